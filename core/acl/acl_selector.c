@@ -132,7 +132,7 @@ static const struct {
     const char *word;
     void (*set)(struct acl_selector *selector, bool is_all);
     bool is_all;
-} keyword_rules[] = {
+} selector_keywords[] = {
     {"allkeys", set_keys, true},         {"~*", set_keys, true},
     {"resetkeys", set_keys, false},      {"allchannels", set_channels, true},
     {"&*", set_channels, true},          {"resetchannels", set_channels, false},
@@ -368,9 +368,9 @@ static enum acl_error apply_channel(struct acl_selector *selector, struct bytes 
 
 enum acl_error acl_selector_apply(struct acl_selector *selector, const struct acl_catalog *catalog,
                                   struct bytes rule) {
-    for (size_t i = 0; i < COUNT_OF(keyword_rules); i++) {
-        if (bytes_is_word(rule, keyword_rules[i].word)) {
-            keyword_rules[i].set(selector, keyword_rules[i].is_all);
+    for (size_t i = 0; i < COUNT_OF(selector_keywords); i++) {
+        if (bytes_is_word(rule, selector_keywords[i].word)) {
+            selector_keywords[i].set(selector, selector_keywords[i].is_all);
             return ACL_ERROR_NONE;
         }
     }

@@ -109,7 +109,7 @@ static void set_clearselectors(struct acl_user *user) {
 static const struct {
     const char *word;
     void (*set)(struct acl_user *user);
-} keyword_rules[] = {
+} user_keywords[] = {
     {"on", set_on},
     {"off", set_off},
     {"nopass", set_nopass},
@@ -253,9 +253,9 @@ enum acl_error acl_user_apply(struct acl_user *user, const struct acl_rules *rul
         reset(user, rules);
         return ACL_ERROR_NONE;
     }
-    for (size_t i = 0; i < COUNT_OF(keyword_rules); i++) {
-        if (bytes_is_word(rule, keyword_rules[i].word)) {
-            keyword_rules[i].set(user);
+    for (size_t i = 0; i < COUNT_OF(user_keywords); i++) {
+        if (bytes_is_word(rule, user_keywords[i].word)) {
+            user_keywords[i].set(user);
             return ACL_ERROR_NONE;
         }
     }

@@ -19,7 +19,7 @@ static uint64_t count_word(uint64_t v) {
     return v * UINT64_C(0x0101010101010101) >> 56;
 }
 
-static uint64_t count_bits(const uint8_t *at, size_t len) {
+static uint64_t portable_count_bits(const uint8_t *at, size_t len) {
     uint64_t count = 0;
     uint64_t rest = 0;
     size_t i = 0;
@@ -30,7 +30,7 @@ static uint64_t count_bits(const uint8_t *at, size_t len) {
     return count + count_word(rest);
 }
 
-static size_t span(const uint8_t *at, size_t len, uint8_t byte) {
+static size_t portable_span(const uint8_t *at, size_t len, uint8_t byte) {
     size_t i = 0;
     while (i + 8 <= len && load_word(at + i) == byte * UINT64_C(0x0101010101010101))
         i += 8;
@@ -39,7 +39,7 @@ static size_t span(const uint8_t *at, size_t len, uint8_t byte) {
     return i;
 }
 
-static uint64_t apply(enum simd_op op, uint64_t a, uint64_t b) {
+static uint64_t apply_to_words(enum simd_op op, uint64_t a, uint64_t b) {
     switch (op) {
     case SIMD_AND: return a & b;
     case SIMD_OR: return a | b;
@@ -50,19 +50,19 @@ static uint64_t apply(enum simd_op op, uint64_t a, uint64_t b) {
     return ~a;
 }
 
-static void combine(enum simd_op op, uint8_t *to, const uint8_t *a, const uint8_t *b, size_t len) {
+static void portable_combine(enum simd_op op, uint8_t *to, const uint8_t *a, const uint8_t *b, size_t len) {
     size_t i = 0;
     for (; i + 8 <= len; i += 8) {
-        uint64_t word = apply(op, load_word(a + i), load_word(b + i));
+        uint64_t word = apply_to_words(op, load_word(a + i), load_word(b + i));
         memcpy(to + i, &word, sizeof word);
     }
     for (; i < len; i++)
-        to[i] = (uint8_t)apply(op, a[i], b[i]);
+        to[i] = (uint8_t)apply_to_words(op, a[i], b[i]);
 }
 
 /* ---- sextets ---- */
 
-static void raise_sextets(uint8_t *values, const uint8_t *packed, size_t count) {
+static void portable_raise_sextets(uint8_t *values, const uint8_t *packed, size_t count) {
     for (size_t i = 0; i < count; packed += 3) {
         uint32_t four = (uint32_t)(packed[0] | packed[1] << 8 | packed[2] << 16);
         for (size_t end = i + 4; i < end; i++, four >>= 6)
@@ -70,7 +70,7 @@ static void raise_sextets(uint8_t *values, const uint8_t *packed, size_t count) 
     }
 }
 
-static void pack_sextets(uint8_t *packed, const uint8_t *values, size_t count) {
+static void portable_pack_sextets(uint8_t *packed, const uint8_t *values, size_t count) {
     for (size_t i = 0; i < count; i += 4) {
         uint32_t four =
             (uint32_t)(values[i] | values[i + 1] << 6 | values[i + 2] << 12 | values[i + 3] << 18);
@@ -80,14 +80,14 @@ static void pack_sextets(uint8_t *packed, const uint8_t *values, size_t count) {
     }
 }
 
-static void count_sextets(uint32_t counts[SIMD_SEXTET_VALUES], const uint8_t *values, size_t count) {
+static void portable_count_sextets(uint32_t counts[SIMD_SEXTET_VALUES], const uint8_t *values, size_t count) {
     for (size_t i = 0; i < count; i++)
         counts[values[i]]++;
 }
 
 /* ---- sorted integers ---- */
 
-static size_t rank(struct simd_sorted sorted, int64_t value) {
+static size_t portable_rank(struct simd_sorted sorted, int64_t value) {
     size_t first = 0;
     for (size_t left = sorted.count; left > 0;) {
         size_t half = left / 2;
@@ -98,10 +98,10 @@ static size_t rank(struct simd_sorted sorted, int64_t value) {
     return first;
 }
 
-static size_t filter(struct simd_sorted sorted, int64_t *values, size_t count, bool is_present) {
+static size_t portable_filter(struct simd_sorted sorted, int64_t *values, size_t count, bool is_present) {
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
-        size_t at = rank(sorted, values[i]);
+        size_t at = portable_rank(sorted, values[i]);
         if ((at < sorted.count && simd_sorted_at(sorted, at) == values[i]) == is_present)
             values[kept++] = values[i];
     }
@@ -110,7 +110,7 @@ static size_t filter(struct simd_sorted sorted, int64_t *values, size_t count, b
 
 /* ---- distances ---- */
 
-static uint64_t count_differences(const uint8_t *a, const uint8_t *b, size_t len) {
+static uint64_t portable_count_differences(const uint8_t *a, const uint8_t *b, size_t len) {
     uint64_t count = 0;
     size_t i = 0;
     for (; i + 8 <= len; i += 8)
@@ -120,7 +120,7 @@ static uint64_t count_differences(const uint8_t *a, const uint8_t *b, size_t len
     return count;
 }
 
-static int32_t dot_bytes(const int8_t *a, const int8_t *b, size_t count) {
+static int32_t portable_dot_bytes(const int8_t *a, const int8_t *b, size_t count) {
     int32_t sum = 0;
     for (size_t i = 0; i < count; i++)
         sum += a[i] * b[i];
@@ -140,8 +140,8 @@ static float number_at(enum simd_format format, const uint8_t *at) {
     return format == SIMD_FLOAT16 ? number * 0x1p112f : number;
 }
 
-static float sum_terms(enum simd_format format, bool is_distance, const uint8_t *a, const uint8_t *b,
-                       size_t count) {
+static float portable_sum_terms(enum simd_format format, bool is_distance, const uint8_t *a, const uint8_t *b,
+                                size_t count) {
     float sums[SIMD_FLOAT_SUMS] = {0};
     for (size_t at = 0; at < 4 * count; at += simd_format_bits(format) / 8) {
         float x = number_at(format, a + at), y = number_at(format, b + at);
@@ -153,15 +153,17 @@ static float sum_terms(enum simd_format format, bool is_distance, const uint8_t 
     return sums[0];
 }
 
-static float dot_floats(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count) {
-    return sum_terms(format, false, a, b, count);
+static float portable_dot_floats(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count) {
+    return portable_sum_terms(format, false, a, b, count);
 }
 
-static float squared_distance(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count) {
-    return sum_terms(format, true, a, b, count);
+static float portable_squared_distance(enum simd_format format, const uint8_t *a, const uint8_t *b,
+                                       size_t count) {
+    return portable_sum_terms(format, true, a, b, count);
 }
 
 const struct simd_kernels simd_portable = {
-    count_bits, span,   combine,           raise_sextets, pack_sextets, count_sextets,
-    rank,       filter, count_differences, dot_bytes,     dot_floats,   squared_distance,
+    portable_count_bits,        portable_span,          portable_combine,    portable_raise_sextets,
+    portable_pack_sextets,      portable_count_sextets, portable_rank,       portable_filter,
+    portable_count_differences, portable_dot_bytes,     portable_dot_floats, portable_squared_distance,
 };

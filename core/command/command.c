@@ -91,6 +91,18 @@
 static const struct command table[COMMAND_COUNT] = {
 #include "core/command/commands.def"
 };
+#undef NO_KEYS
+#undef KEYS__RANGE
+#undef KEYS__COUNTED
+#undef KEYS__WORD
+#undef KEYS
+#undef KEYS2
+#undef NUMKEYS
+#undef KEYS_NUMKEYS
+#undef KEYS_OPTION
+#undef KEYS_OPTION2
+#undef MIGRATE_KEYS
+#undef STREAMS
 #undef COMMAND
 #undef SUBCOMMAND
 

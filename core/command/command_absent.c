@@ -4,7 +4,7 @@
 #include "core/base/attr.h"
 
 /* clang-format off */
-static const char *const names[] = {
+static const char *const absent_names[] = {
     "clusterscan", "cluster|flushslot",
     "cluster|migrateslots", "cluster|getslotmigrations", "cluster|cancelslotmigrations",
     "timeseries.clusterset", "timeseries.refreshcluster",
@@ -34,5 +34,5 @@ bool command_absent_is_search(struct bytes name) {
 }
 
 bool command_absent_has(struct bytes name) {
-    return is_listed(name, names, COUNT_OF(names)) || command_absent_is_search(name);
+    return is_listed(name, absent_names, COUNT_OF(absent_names)) || command_absent_is_search(name);
 }

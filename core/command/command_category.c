@@ -2,7 +2,7 @@
  * column. A container gets no category from its group, since its subcommands have their own. */
 #include "core/command/command_category.h"
 
-static const char *const names[CATEGORY_COUNT] = {
+static const char *const category_names[CATEGORY_COUNT] = {
 #define X(name, text) [CATEGORY_##name] = text,
     COMMAND_CATEGORIES(X)
 #undef X
@@ -11,12 +11,12 @@ static const char *const names[CATEGORY_COUNT] = {
 };
 
 const char *command_category_name(enum command_category category) {
-    return names[category];
+    return category_names[category];
 }
 
 enum command_category command_category_find(struct bytes name) {
     unsigned i = 0;
-    while (i < CATEGORY_COUNT && !bytes_is_word(name, names[i]))
+    while (i < CATEGORY_COUNT && !bytes_is_word(name, category_names[i]))
         i++;
     return (enum command_category)i;
 }
@@ -25,23 +25,23 @@ static uint32_t flag_bits(const struct command *c) {
     static const struct {
         uint32_t flags;
         uint32_t bits;
-    } table[] = {
+    } implied[] = {
         {CMD_WRITE, CATEGORY(WRITE)},
         {CMD_ADMIN, CATEGORY(ADMIN) | CATEGORY(DANGEROUS)},
         {CMD_PUBSUB, CATEGORY(PUBSUB)},
         {CMD_BLOCKING, CATEGORY(BLOCKING)},
     };
     uint32_t bits = c->flags & CMD_FAST ? CATEGORY(FAST) : CATEGORY(SLOW);
-    for (size_t i = 0; i < COUNT_OF(table); i++)
-        if (c->flags & table[i].flags)
-            bits |= table[i].bits;
+    for (size_t i = 0; i < COUNT_OF(implied); i++)
+        if (c->flags & implied[i].flags)
+            bits |= implied[i].bits;
     if ((c->flags & CMD_READONLY) && c->group != GROUP_SCRIPTING) /* +@read must not grant scripting */
         bits |= CATEGORY(READ);
     return bits;
 }
 
 static uint32_t group_bits(const struct command *c) {
-    static const uint32_t table[GROUP_COUNT] = {
+    static const uint32_t of_group[GROUP_COUNT] = {
 #define TYPE(id, ...)                                   [GROUP_##id] = 1U << CATEGORY_##id,
 #define MODULE_TYPE(id, prefix, name, module, category) category([GROUP_##id] = 1U << CATEGORY_##id, )
 #include "core/types/types.def"
@@ -50,7 +50,7 @@ static uint32_t group_bits(const struct command *c) {
         [GROUP_HYPERLOGLOG] = CATEGORY(HYPERLOGLOG), [GROUP_SCRIPTING] = CATEGORY(SCRIPTING),
         [GROUP_SEARCH] = CATEGORY(SEARCH),           [GROUP_TRANSACTIONS] = CATEGORY(TRANSACTION),
     };
-    return command_is_container(c) ? 0 : table[c->group];
+    return command_is_container(c) ? 0 : of_group[c->group];
 }
 
 uint32_t command_category_bits(const struct command *c) {

@@ -40,7 +40,7 @@ static struct added_name *find_added(const struct command_names *names, struct b
     return NULL;
 }
 
-static const struct command *find_top(const struct command_names *names, struct bytes name) {
+static const struct command *find_top_level_name(const struct command_names *names, struct bytes name) {
     const struct added_name *added = find_added(names, name);
     if (added)
         return added->command;
@@ -66,7 +66,7 @@ void command_names_select_sentinel(struct command_names *names) {
 
 bool command_names_rename(struct command_names *names, struct bytes from, struct bytes to,
                           const char **why_out) {
-    const struct command *command = find_top(names, from);
+    const struct command *command = find_top_level_name(names, from);
     *why_out = "";
     if (!command && command_absent_has(from) && from.ptr[0] != '@')
         return true;
@@ -74,7 +74,7 @@ bool command_names_rename(struct command_names *names, struct bytes from, struct
         *why_out = "No such command in rename-command";
         return false;
     }
-    if (to.len && !bytes_equal_nocase(from, to) && find_top(names, to)) {
+    if (to.len && !bytes_equal_nocase(from, to) && find_top_level_name(names, to)) {
         *why_out = "Target command name already exists";
         return false;
     }
@@ -92,7 +92,7 @@ bool command_names_rename(struct command_names *names, struct bytes from, struct
 
 const struct command *command_names_find_changed(const struct command_names *names, int argc,
                                                  const struct bytes *argv) {
-    const struct command *top = find_top(names, argv[0]);
+    const struct command *top = find_top_level_name(names, argv[0]);
     if (!top || argc < 2)
         return top;
     for (const struct command *sub = NULL; (sub = command_sub_next(top, sub)) != NULL;)

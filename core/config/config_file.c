@@ -29,11 +29,6 @@ struct parser {
 static bool read_text(struct parser *parser, struct bytes text);
 static bool read_file(struct parser *parser, const char *path);
 
-static bool reject(struct buf *why, const char *text) {
-    buf_put(why, text, strlen(text));
-    return false;
-}
-
 static bool is_command_line(const struct parser *parser) {
     return parser->depth == 0 && parser->source && strcmp(parser->source, CONFIG__COMMAND_LINE) == 0;
 }
@@ -43,7 +38,7 @@ static bool is_command_line(const struct parser *parser) {
 static bool add_rename(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
     struct config *cfg = parser->cfg;
     if (tokens->items[1].len == 0)
-        return reject(why, "No such command in rename-command");
+        return config__reject(why, "No such command in rename-command");
     cfg->renames = mem_realloc(cfg->renames, (cfg->rename_count + 1) * sizeof(*cfg->renames));
     cfg->renames[cfg->rename_count++] =
         (struct config_rename){config__dup(tokens->items[1]), config__dup(tokens->items[2])};
@@ -53,7 +48,7 @@ static bool add_rename(struct parser *parser, const struct config__tokens *token
 static bool add_sentinel_line(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
     struct config *cfg = parser->cfg;
     if (!cfg->is_sentinel)
-        return reject(why, "sentinel directive while not in sentinel mode");
+        return config__reject(why, "sentinel directive while not in sentinel mode");
     if (tokens->count > 1) /* a bare --sentinel only selects the mode */
         config_lines_add(&cfg->sentinel_lines, tokens->items + 1, tokens->count - 1);
     return true;
@@ -82,15 +77,15 @@ static bool load_module(ATTR_UNUSED struct parser *parser, const struct config__
     for (size_t i = 0; i < COUNT_OF(built_in); i++) {
         if (bytes_equal(bytes_of(path.ptr + at, path.len - at), bytes_cstr(built_in[i])))
             return tokens->count == 2 ||
-                   reject(why, "this module is built in; replace its arguments with its directives");
+                   config__reject(why, "this module is built in; replace its arguments with its directives");
     }
-    return reject(why, "this server cannot load modules");
+    return config__reject(why, "this server cannot load modules");
 }
 
 static bool include(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
     parser->is_too_deep |= parser->depth == INCLUDE_DEPTH_MAX;
     if (parser->is_too_deep)
-        return reject(why, "include directives are nested too deeply"); /* I1 */
+        return config__reject(why, "include directives are nested too deeply"); /* I1 */
     char *path = config__dup(tokens->items[1]);
     bool is_read = true;
     if (strpbrk(path, "*?[")) {
@@ -185,7 +180,7 @@ static bool reject_unknown(const struct parser *parser, struct bytes word, struc
     struct bytes name = up_to_equals(word);
     bool is_known = config_find(name) != CONFIG_COUNT || find_statement(name);
     const char *nearest = nearest_directive(name);
-    reject(why, "Bad directive or wrong number of arguments:");
+    config__reject(why, "Bad directive or wrong number of arguments:");
     if (!is_known)
         buf_printf(why, " there is no directive '%.*s'.", (int)name.len, name.ptr);
     if (!is_known && nearest)
@@ -202,7 +197,7 @@ static bool apply_non_table_directive(struct parser *parser, const struct config
     if (!statement)
         return reject_unknown(parser, tokens->items[0], why);
     if (tokens->count - 1 < statement->args_min || tokens->count - 1 > statement->args_max)
-        return reject(why, "wrong number of arguments");
+        return config__reject(why, "wrong number of arguments");
     return !statement->apply || statement->apply(parser, tokens, why);
 }
 
@@ -221,7 +216,7 @@ static bool apply_tokens(struct parser *parser, const struct config__tokens *tok
 static bool apply_line(struct parser *parser, struct bytes line, struct buf *why) {
     struct config__tokens tokens;
     if (!config__tokens_split_quoted(line, &tokens))
-        return reject(why, "Unbalanced quotes in configuration line");
+        return config__reject(why, "Unbalanced quotes in configuration line");
     bool is_done = tokens.count == 0 || apply_tokens(parser, &tokens, why);
     config__tokens_deinit(&tokens);
     return is_done;
@@ -250,14 +245,14 @@ static enum config_finding describe_directive(struct bytes name, struct buf *tex
     };
     enum config_id id = config_find(name);
     if (id == CONFIG_COUNT) {
-        reject(text, "Obsolete.");
+        config__reject(text, "Obsolete.");
         return find_statement(name)->apply == NULL ? CONFIG_FINDING_IGNORED : CONFIG_FINDING_KINDS;
     }
     if (config__rows[id].flags & CONFIG_ACCEPTED) {
-        reject(text, config__rows[id].help);
+        config__reject(text, config__rows[id].help);
         return CONFIG_FINDING_IGNORED;
     }
-    reject(text, differences[id] ? differences[id] : "");
+    config__reject(text, differences[id] ? differences[id] : "");
     return differences[id] ? CONFIG_FINDING_DIFFERENT : CONFIG_FINDING_KINDS;
 }
 

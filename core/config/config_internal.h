@@ -3,6 +3,14 @@
 
 #include "core/config/config.h"
 
+#include <string.h>
+
+/* Appends the reason `why` to `error_out` and returns false, so that a parser can fail in one statement. */
+static inline bool config__reject(struct buf *error_out, const char *why) {
+    buf_put(error_out, why, strlen(why));
+    return false;
+}
+
 /* ---- tokenizing and quoting */
 
 /* The tokens of a line. They point into `storage` or, if that is NULL, into the input. */

@@ -17,18 +17,13 @@ enum {
     PERMISSION_MAX = 0777,
 };
 
-static bool reject(struct buf *error_out, const char *why) {
-    buf_put(error_out, why, strlen(why));
-    return false;
-}
-
 /* A single empty argument means an empty list: `save ""`, `bind ""`. */
 static size_t effective_count(const struct bytes *args, size_t count) {
     return count == 1 && args[0].len == 0 ? 0 : count;
 }
 
 /* Parses an integer, allowing a plus sign and leading zeros. */
-static bool read_int(struct bytes text, int64_t *value_out) {
+static bool read_lenient_int(struct bytes text, int64_t *value_out) {
     if (text.len > 1 && text.ptr[0] == '+' && text.ptr[1] != '-')
         text = bytes_of(text.ptr + 1, text.len - 1);
     while (text.len > 1 && text.ptr[0] == '0')
@@ -69,7 +64,7 @@ static bool words_set(struct config *cfg, void *field, const struct bytes *args,
     count = effective_count(args, count);
     for (size_t i = 0; i < count; i++)
         if (args[i].len == 0 || memchr(args[i].ptr, 0, args[i].len) || memchr(args[i].ptr, ' ', args[i].len))
-            return reject(error_out, "a name or address must not be empty or contain spaces");
+            return config__reject(error_out, "a name or address must not be empty or contain spaces");
     config__list_deinit(field);
     *(struct config_list *)field = config__list_of(args, count);
     return true;
@@ -80,7 +75,7 @@ const struct config__special config__special_repl_redis_modules = {words_set, li
 static bool bind_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
                      enum config__source source, struct buf *error_out) {
     if (count > BIND_ADDRESS_COUNT_MAX)
-        return reject(error_out, "Too many bind addresses specified.");
+        return config__reject(error_out, "Too many bind addresses specified.");
     return words_set(cfg, field, args, count, source, error_out);
 }
 
@@ -100,14 +95,14 @@ static bool replicaof_set(struct config *cfg, void *field, const struct bytes *a
     (void)source;
     count = effective_count(args, count);
     if (count != 0 && count != 2)
-        return reject(error_out, "wrong number of arguments");
+        return config__reject(error_out, "wrong number of arguments");
     if (count == 2 && bytes_is_word(args[0], "no") && bytes_is_word(args[1], "one"))
         count = 0;
     int64_t port;
     if (count == 2 && (!num_parse_int(args[1], &port) || port < 0 || port > 65535))
-        return reject(error_out, "Invalid master port");
+        return config__reject(error_out, "Invalid master port");
     if (count == 2 && !config_is_host(args[0]))
-        return reject(error_out, "Invalid master host");
+        return config__reject(error_out, "Invalid master host");
     config__list_deinit(field);
     *(struct config_list *)field = config__list_of(args, count);
     return true;
@@ -122,7 +117,7 @@ static bool secret_set(struct config *cfg, void *field, const struct bytes *args
     (void)cfg;
     (void)source;
     if (count != 1)
-        return reject(error_out, "wrong number of arguments");
+        return config__reject(error_out, "wrong number of arguments");
     struct config_secret *secret = field;
     char *copy = args[0].len ? config__dup(args[0]) : NULL;
     mem_free(secret->ptr);
@@ -151,16 +146,16 @@ static bool permission_set(struct config *cfg, void *field, const struct bytes *
     (void)cfg;
     (void)source;
     if (count != 1)
-        return reject(error_out, "wrong number of arguments");
+        return config__reject(error_out, "wrong number of arguments");
     unsigned value = 0;
     for (size_t i = 0; i < args[0].len; i++) {
         char c = args[0].ptr[i];
         if (c < '0' || c > '7' || args[0].len > 10)
-            return reject(error_out, "argument couldn't be parsed as an octal number");
+            return config__reject(error_out, "argument couldn't be parsed as an octal number");
         value = value * 8 + (unsigned)(c - '0');
     }
     if (args[0].len == 0)
-        return reject(error_out, "argument couldn't be parsed as an octal number");
+        return config__reject(error_out, "argument couldn't be parsed as an octal number");
     if (value > PERMISSION_MAX) {
         buf_printf(error_out, "argument must be between 0 and %o inclusive", (unsigned)PERMISSION_MAX);
         return false;
@@ -183,10 +178,10 @@ static bool oom_values_set(struct config *cfg, void *field, const struct bytes *
     (void)source;
     struct config_oom_values values;
     if (count != COUNT_OF(values.of))
-        return reject(error_out, "wrong number of arguments");
+        return config__reject(error_out, "wrong number of arguments");
     for (size_t i = 0; i < count; i++) {
         int64_t value;
-        if (!read_int(args[i], &value) || value < -OOM_SCORE_MAX || value > OOM_SCORE_MAX) {
+        if (!read_lenient_int(args[i], &value) || value < -OOM_SCORE_MAX || value > OOM_SCORE_MAX) {
             buf_printf(error_out, "Invalid oom-score-adj-values, elements must be between %d and %d.",
                        -OOM_SCORE_MAX, OOM_SCORE_MAX);
             return false;
@@ -247,10 +242,10 @@ static bool slot_stats_set(struct config *cfg, void *field, const struct bytes *
                            enum config__source source, struct buf *error_out) {
     int bits = flags_parse(slot_stats_words, COUNT_OF(slot_stats_words), args, count);
     if (bits < 0)
-        return reject(error_out, "argument(s) must be one of the following: no, yes, cpu, net, mem");
+        return config__reject(error_out, "argument(s) must be one of the following: no, yes, cpu, net, mem");
     if (source == CONFIG__COMMAND &&
         ((unsigned)bits & ~cfg->cluster_slot_stats_enabled & CONFIG_SLOT_STATS_MEM))
-        return reject(error_out, "memory tracking cannot be enabled at runtime");
+        return config__reject(error_out, "memory tracking cannot be enabled at runtime");
     *(unsigned *)field = (unsigned)bits;
     return true;
 }
@@ -280,11 +275,11 @@ static bool shutdown_set(struct config *cfg, void *field, const struct bytes *ar
     (void)source;
     int bits = flags_parse(shutdown_words, COUNT_OF(shutdown_words), args, count);
     if (bits < 0)
-        return reject(
+        return config__reject(
             error_out,
             "argument(s) must be one of the following: default, save, nosave, now, force, safe, failover");
     if ((bits & CONFIG_SHUTDOWN_SAVE) && (bits & CONFIG_SHUTDOWN_NOSAVE))
-        return reject(error_out, "shutdown options SAVE and NOSAVE can't be used simultaneously");
+        return config__reject(error_out, "shutdown options SAVE and NOSAVE can't be used simultaneously");
     *(unsigned *)field = (unsigned)bits;
     return true;
 }
@@ -316,17 +311,17 @@ static bool output_limits_set(struct config *cfg, void *field, const struct byte
     (void)source;
     struct config_output_limits limits = *(struct config_output_limits *)field;
     if (count % 4 != 0)
-        return reject(error_out, "Wrong number of arguments in buffer limit configuration.");
+        return config__reject(error_out, "Wrong number of arguments in buffer limit configuration.");
     for (size_t i = 0; i < count; i += 4) {
         size_t class = class_find(args[i]);
         if (class == CONFIG_CLASS_COUNT)
-            return reject(error_out, "Invalid client class specified in buffer limit configuration.");
+            return config__reject(error_out, "Invalid client class specified in buffer limit configuration.");
         struct config_output_limit *limit = &limits.of[class];
         if (!num_parse_memory(args[i + 1], &limit->hard_bytes) ||
             !num_parse_memory(args[i + 2], &limit->soft_bytes) ||
-            !read_int(args[i + 3], &limit->soft_seconds) || limit->soft_seconds < 0)
-            return reject(error_out,
-                          "Error in hard, soft or soft_seconds setting in buffer limit configuration.");
+            !read_lenient_int(args[i + 3], &limit->soft_seconds) || limit->soft_seconds < 0)
+            return config__reject(
+                error_out, "Error in hard, soft or soft_seconds setting in buffer limit configuration.");
     }
     *(struct config_output_limits *)field = limits;
     return true;
@@ -351,20 +346,20 @@ static bool maxmemory_clients_set(struct config *cfg, void *field, const struct 
     (void)cfg;
     (void)source;
     if (count != 1)
-        return reject(error_out, "wrong number of arguments");
+        return config__reject(error_out, "wrong number of arguments");
     struct bytes text = args[0];
     if (text.len && text.ptr[text.len - 1] == '%') {
         int64_t percent;
         if (!num_parse_int(bytes_of(text.ptr, text.len - 1), &percent) || percent < 0)
-            return reject(error_out, "argument must be a memory or percent value");
+            return config__reject(error_out, "argument must be a memory or percent value");
         if (percent > 100)
-            return reject(error_out, "percentage argument must be less or equal to 100");
+            return config__reject(error_out, "percentage argument must be less or equal to 100");
         *(int64_t *)field = -percent;
         return true;
     }
     uint64_t bytes = 0;
     if (text.len && (!num_parse_memory(text, &bytes) || bytes > INT64_MAX))
-        return reject(error_out, "argument must be a memory or percent value");
+        return config__reject(error_out, "argument must be a memory or percent value");
     *(int64_t *)field = (int64_t)bytes;
     return true;
 }
@@ -388,7 +383,7 @@ static bool save_set(struct config *cfg, void *field, const struct bytes *args, 
     struct config_save *save = field;
     count = effective_count(args, count);
     if (count % 2 != 0)
-        return reject(error_out, "Invalid save parameters");
+        return config__reject(error_out, "Invalid save parameters");
     size_t kept = source == CONFIG__FILE && cfg->save_is_given && count ? save->count : 0;
     size_t total = kept + count / 2;
     struct config_save_point *points = total ? mem_alloc(total * sizeof(*points)) : NULL;
@@ -398,10 +393,10 @@ static bool save_set(struct config *cfg, void *field, const struct bytes *args, 
     for (size_t i = 0; i < count; i += 2) {
         struct config_save_point *point = &points[kept + i / 2];
         int64_t changes;
-        if (!read_int(args[i], &point->seconds) || !read_int(args[i + 1], &changes) || point->seconds < 1 ||
-            changes < 0 || changes > INT_MAX) {
+        if (!read_lenient_int(args[i], &point->seconds) || !read_lenient_int(args[i + 1], &changes) ||
+            point->seconds < 1 || changes < 0 || changes > INT_MAX) {
             mem_free(points);
-            return reject(error_out, "Invalid save parameters");
+            return config__reject(error_out, "Invalid save parameters");
         }
         point->changes = (int)changes;
     }
@@ -444,7 +439,7 @@ static bool percentiles_set(struct config *cfg, void *field, const struct bytes 
     }
     if (why) {
         mem_free(values);
-        return reject(error_out, why);
+        return config__reject(error_out, why);
     }
     struct config_percentiles *percentiles = field;
     mem_free(percentiles->values);
@@ -510,7 +505,7 @@ static bool notify_set(struct config *cfg, void *field, const struct bytes *args
     (void)cfg;
     (void)source;
     if (count != 1)
-        return reject(error_out, "wrong number of arguments");
+        return config__reject(error_out, "wrong number of arguments");
     unsigned bits = 0;
     for (size_t i = 0; i < args[0].len; i++) {
         unsigned bit = args[0].ptr[i] == 'A' ? (unsigned)CONFIG_NOTIFY_ALL : 0;
@@ -518,7 +513,7 @@ static bool notify_set(struct config *cfg, void *field, const struct bytes *args
             if (args[0].ptr[i] == notify_letters[k].letter)
                 bit = notify_letters[k].bits;
         if (bit == 0)
-            return reject(error_out, "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.");
+            return config__reject(error_out, "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.");
         bits |= bit;
     }
     *(unsigned *)field = bits;

@@ -70,6 +70,7 @@ const struct config__row config__rows[CONFIG_COUNT] = {
                          .help = (row_help)},
 #include "core/config/config.def"
 };
+#undef NUMBER_ROW
 
 /* The first letter, in either case, rules out most rows. */
 static bool is_named(struct bytes name, const char *word) {

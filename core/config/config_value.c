@@ -25,11 +25,6 @@ const void *config__field_const(const struct config *cfg, const struct config__r
     return (const char *)cfg + row->offset;
 }
 
-static bool reject(struct buf *error_out, const char *why) {
-    buf_put(error_out, why, strlen(why));
-    return false;
-}
-
 /* ---- validation of specific string directives */
 
 /* Validates proc-title-template: each {variable} must be known, and {{ is a literal brace. */
@@ -73,29 +68,29 @@ static bool check_file_name(enum config_id id, const char *text, struct buf *err
 static bool check_directory(const char *text, struct buf *error_out) {
     struct stat info;
     if (stat(text, &info) != 0)
-        return reject(error_out, strerror(errno));
-    return S_ISDIR(info.st_mode) || reject(error_out, strerror(ENOTDIR));
+        return config__reject(error_out, strerror(errno));
+    return S_ISDIR(info.st_mode) || config__reject(error_out, strerror(ENOTDIR));
 }
 
 static bool check_hostname(const char *text, struct buf *error_out) {
     if (strlen(text) >= 256)
-        return reject(error_out, "Hostnames must be less than 256 characters");
+        return config__reject(error_out, "Hostnames must be less than 256 characters");
     static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.";
     return text[strspn(text, allowed)] == 0 ||
-           reject(error_out, "Hostnames may only contain alphanumeric characters, hyphens or dots");
+           config__reject(error_out, "Hostnames may only contain alphanumeric characters, hyphens or dots");
 }
 
 static bool check_announced_ip(const char *text, struct buf *error_out) {
     if (strlen(text) >= 46)
-        return reject(error_out, "Hostnames for cluster-announce-ip must be less than 46 characters");
+        return config__reject(error_out, "Hostnames for cluster-announce-ip must be less than 46 characters");
     return (strchr(text, ':') && config_is_host(bytes_cstr(text))) || check_hostname(text, error_out);
 }
 
 static bool check_nodename(const char *text, struct buf *error_out) {
     for (const char *at = text; *at; at++)
         if ((uint8_t)*at <= ' ' || strchr(",=\"'\\", *at))
-            return reject(error_out, "Announced human node name contained invalid character");
-    return strlen(text) < 256 || reject(error_out, "Node names must be less than 256 characters");
+            return config__reject(error_out, "Announced human node name contained invalid character");
+    return strlen(text) < 256 || config__reject(error_out, "Node names must be less than 256 characters");
 }
 
 static bool check_string(enum config_id id, const char *text, enum config__source source,
@@ -105,7 +100,7 @@ static bool check_string(enum config_id id, const char *text, enum config__sourc
     if (id == CONFIG_dir && source != CONFIG__RESTORE)
         return check_directory(text, error_out);
     if (id == CONFIG_availability_zone && strpbrk(text, "\r\n"))
-        return reject(error_out, "argument must not contain a line break");
+        return config__reject(error_out, "argument must not contain a line break");
     if (id == CONFIG_cluster_announce_ip)
         return check_announced_ip(text, error_out);
     if (id == CONFIG_cluster_announce_human_nodename)
@@ -113,7 +108,7 @@ static bool check_string(enum config_id id, const char *text, enum config__sourc
     if (id == CONFIG_cluster_announce_hostname)
         return check_hostname(text, error_out);
     if (id == CONFIG_proc_title_template && !check_title(text))
-        return reject(error_out, "template format is invalid or contains unknown variables");
+        return config__reject(error_out, "template format is invalid or contains unknown variables");
     return true;
 }
 
@@ -122,7 +117,7 @@ static bool check_string(enum config_id id, const char *text, enum config__sourc
 static bool set_bool(bool *field, struct bytes text, struct buf *error_out) {
     bool is_yes = bytes_is_word(text, "yes");
     if (!is_yes && !bytes_is_word(text, "no"))
-        return reject(error_out, "argument must be 'yes' or 'no'");
+        return config__reject(error_out, "argument must be 'yes' or 'no'");
     *field = is_yes;
     return true;
 }
@@ -132,7 +127,7 @@ static bool read_int(const struct config__row *row, struct bytes text, int64_t *
                      struct buf *error_out) {
     int64_t value, min = (int64_t)row->min, max = (int64_t)row->max;
     if (!num_parse_int(text, &value))
-        return reject(error_out, "argument couldn't be parsed into an integer");
+        return config__reject(error_out, "argument couldn't be parsed into an integer");
     if (value < min || value > max) {
         buf_printf(error_out, "argument must be between %" PRId64 " and %" PRId64 " inclusive", min, max);
         return false;
@@ -173,7 +168,7 @@ static bool set_memory(enum config_id id, uint64_t *field, struct bytes text, st
     const struct config__row *row = &config__rows[id];
     uint64_t value = 0; /* an empty string means 0 */
     if (text.len && !num_parse_memory(text, &value))
-        return reject(error_out, "argument must be a memory value");
+        return config__reject(error_out, "argument must be a memory value");
     if (value < row->min || value > row->max) {
         buf_printf(error_out, "argument must be between %" PRIu64 " and %" PRIu64 " inclusive", row->min,
                    row->max);
@@ -200,7 +195,7 @@ static bool set_enum(const struct config__row *row, int *field, struct bytes tex
 static bool set_string(enum config_id id, char **field, struct bytes text, enum config__source source,
                        struct buf *error_out) {
     if (text.len && memchr(text.ptr, 0, text.len))
-        return reject(error_out, "argument must not contain a zero byte");
+        return config__reject(error_out, "argument must not contain a zero byte");
     char *copy = config__dup(text);
     if (!check_string(id, copy, source, error_out)) {
         mem_free(copy);
@@ -258,7 +253,7 @@ bool config__set_args(struct config *cfg, enum config_id id, const struct bytes 
     if (row->kind == CONFIG__SPECIAL)
         is_set = row->special->set(cfg, config__field(cfg, row), args, count, source, error_out);
     else if (count != 1)
-        return reject(error_out, "wrong number of arguments");
+        return config__reject(error_out, "wrong number of arguments");
     else
         is_set = set_single(cfg, id, args[0], source, error_out);
     if (is_set && (row->flags & CONFIG_ONLY_DEFAULT) && !config__is_default(cfg, id))

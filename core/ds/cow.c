@@ -41,7 +41,7 @@ struct cow {
 };
 
 /* A bijection, so equal hashes mean equal addresses. */
-static uint64_t hash_of(const void *block) {
+static uint64_t hash_of_address(const void *block) {
     uint64_t hash = (uint64_t)(uintptr_t)block * UINT64_C(0x9e3779b97f4a7c15);
     return hash ^ hash >> 32;
 }
@@ -100,7 +100,7 @@ static struct cow *lock_slot(struct cow **slot) {
 /* The same, but also returns NULL if the address has a record (I1). */
 static struct cow *lock_if_unrecorded(struct cow **slot, const void *block) {
     struct cow *cow = lock_slot(slot);
-    if (cow == NULL || hashtable_find(&cow->records, hash_of(block)) == NULL)
+    if (cow == NULL || hashtable_find(&cow->records, hash_of_address(block)) == NULL)
         return cow;
     cow_unlock(cow);
     return NULL;
@@ -108,7 +108,8 @@ static struct cow *lock_if_unrecorded(struct cow **slot, const void *block) {
 
 static void record_and_unlock(struct cow *cow, const void *block, void *contents) {
     struct cow_record *record = mem_alloc(sizeof *record);
-    *record = (struct cow_record){.node.hash = hash_of(block), .older = cow->newest, .contents = contents};
+    *record =
+        (struct cow_record){.node.hash = hash_of_address(block), .older = cow->newest, .contents = contents};
     hashtable_add(&cow->records, &record->node);
     cow->newest = record;
     size_t bytes = mem_usable(record) + (contents ? mem_usable(contents) : 0);
@@ -233,7 +234,8 @@ struct cow *cow_begin(struct cow **slot, struct cow_charge charge) {
 }
 
 const void *cow_read(const struct cow *cow, const void *block) {
-    struct hashtable_node *node = cow && cow->newest ? hashtable_find(&cow->records, hash_of(block)) : NULL;
+    struct hashtable_node *node =
+        cow && cow->newest ? hashtable_find(&cow->records, hash_of_address(block)) : NULL;
     if (node == NULL)
         return block;
     const void *contents = CONTAINER_OF(node, struct cow_record, node)->contents;

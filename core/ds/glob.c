@@ -12,16 +12,16 @@
  *   - ranges compare signed chars; GLOB_NOCASE folds ranges but not escaped bytes in a class. */
 #include "core/ds/glob.h"
 
-static int fold(char c, bool nocase) {
+static int fold_case(char c, bool nocase) {
     int value = (signed char)c; /* NOLINT(bugprone-signed-char-misuse): see the ranges above */
     return nocase && value >= 'A' && value <= 'Z' ? value + ('a' - 'A') : value;
 }
 
 static bool in_range(char low, char high, char c, bool nocase) {
-    bool is_reversed = fold(low, false) > fold(high, false);
-    int from = fold(is_reversed ? high : low, nocase);
-    int to = fold(is_reversed ? low : high, nocase);
-    int value = fold(c, nocase);
+    bool is_reversed = fold_case(low, false) > fold_case(high, false);
+    int from = fold_case(is_reversed ? high : low, nocase);
+    int to = fold_case(is_reversed ? low : high, nocase);
+    int value = fold_case(c, nocase);
     return value >= from && value <= to;
 }
 
@@ -41,7 +41,7 @@ static bool match_class(struct bytes pattern, size_t at, char c, bool nocase, si
             is_hit |= in_range(p[at], p[at + 2], c, nocase);
             at += 3;
         } else {
-            is_hit |= fold(p[at], nocase) == fold(c, nocase);
+            is_hit |= fold_case(p[at], nocase) == fold_case(c, nocase);
             at++;
         }
     }
@@ -61,7 +61,7 @@ static bool match_one(struct bytes pattern, size_t at, char c, bool nocase, size
     default: break;
     }
     *next_out = at + 1;
-    return fold(pattern.ptr[at], nocase) == fold(c, nocase);
+    return fold_case(pattern.ptr[at], nocase) == fold_case(c, nocase);
 }
 
 /* Returns the position after the run of '*' at pattern[at]. Only a repeated one costs a step. */

@@ -20,19 +20,19 @@ struct journal_record {
 };
 
 /* A bijection, so equal hashes mean equal keys. */
-static uint64_t hash_of(const void *start, bool is_range) {
+static uint64_t hash_of_record_key(const void *start, bool is_range) {
     uint64_t hash = ((uint64_t)(uintptr_t)start << 1 | is_range) * UINT64_C(0x9e3779b97f4a7c15);
     return hash ^ hash >> 32;
 }
 
 static struct journal_record *find(const struct journal *journal, const void *start, bool is_range) {
-    struct hashtable_node *node = hashtable_find(&journal->records, hash_of(start, is_range));
+    struct hashtable_node *node = hashtable_find(&journal->records, hash_of_record_key(start, is_range));
     return node ? CONTAINER_OF(node, struct journal_record, node) : NULL;
 }
 
 static struct journal_record *add(struct journal *journal, const void *start, bool is_range, size_t bytes) {
     struct journal_record *record = mem_alloc(sizeof *record + bytes);
-    *record = (struct journal_record){.node.hash = hash_of(start, is_range),
+    *record = (struct journal_record){.node.hash = hash_of_record_key(start, is_range),
                                       .older = journal->newest,
                                       .start = (void *)(uintptr_t)start,
                                       .bytes = bytes};

@@ -96,7 +96,7 @@ static struct ordset_node *inner_new(struct ordset *set) {
     return node;
 }
 
-static void node_free(struct ordset *set, struct ordset_node *node) {
+static void free_set_node(struct ordset *set, struct ordset_node *node) {
     *set->bytes -= mem_usable(node); /* I4 */
     if (is_frozen(set))
         cow_free(set->cow, node);
@@ -301,7 +301,7 @@ static void update_parent_keys(struct ordset *set, struct ordset_iter *path, siz
     }
 }
 
-static void leaf_insert(struct ordset *set, struct ordset_node *leaf, size_t at, const void *item) {
+static void insert_in_leaf(struct ordset *set, struct ordset_node *leaf, size_t at, const void *item) {
     unsigned char *to = leaf_item(set, leaf, at);
     dcheck(leaf->count < leaf->cap && at <= leaf->count);
     memmove(to + set->type->item_bytes, to, (leaf->count - at) * set->type->item_bytes);
@@ -382,7 +382,7 @@ static void *add_split(struct ordset *set, struct ordset_iter *path, size_t rank
     struct ordset_node *leaf = path->nodes[0];
     if (rank == leaf->count && is_rightmost(set, path)) {
         struct ordset_node *next = leaf_new(set, LEAF_ITEMS_MIN);
-        leaf_insert(set, next, 0, item);
+        insert_in_leaf(set, next, 0, item);
         link_sibling(set, path, next, 0);
         return leaf_item(set, next, 0);
     }
@@ -390,7 +390,7 @@ static void *add_split(struct ordset *set, struct ordset_iter *path, size_t rank
     node_move_tail(set, leaf, next, leaf->count / 2u, 0);
     bool is_left = rank <= leaf->count;
     size_t at = is_left ? rank : rank - leaf->count;
-    leaf_insert(set, is_left ? leaf : next, at, item);
+    insert_in_leaf(set, is_left ? leaf : next, at, item);
     if (at == 0 && is_left)
         update_parent_keys(set, path, 0);
     link_sibling(set, path, next, 0);
@@ -404,7 +404,7 @@ void *ordset_add(struct ordset *set, const void *wanted, const void *item) {
     if (set->root == NULL) {
         set->root = leaf_new(set, LEAF_ITEMS_MIN);
         set->height = 1;
-        leaf_insert(set, set->root, 0, item);
+        insert_in_leaf(set, set->root, 0, item);
         return leaf_item(set, set->root, 0);
     }
     size_t rank = descend(set, wanted, &path, &is_equal);
@@ -421,7 +421,7 @@ void *ordset_add(struct ordset *set, const void *wanted, const void *item) {
         else
             inner_children(path.nodes[1])[path.at[1]] = leaf;
     }
-    leaf_insert(set, leaf, rank, item);
+    insert_in_leaf(set, leaf, rank, item);
     if (rank == 0)
         update_parent_keys(set, &path, 0);
     return leaf_item(set, leaf, rank);
@@ -456,7 +456,7 @@ static bool try_merge(struct ordset *set, struct ordset_node *parent, size_t at,
     }
     left->count = (uint16_t)(left->count + right->count);
     inner_remove(set, parent, at + 1);
-    node_free(set, right);
+    free_set_node(set, right);
     return true;
 }
 
@@ -467,7 +467,7 @@ static void shrink(struct ordset *set, struct ordset_iter *path) {
         struct ordset_node *parent = path->nodes[level + 1];
         size_t at = path->at[level + 1];
         if (node->count == 0) {
-            node_free(set, node);
+            free_set_node(set, node);
             inner_remove(set, parent, at);
             if (at == 0 && parent->count > 0)
                 update_parent_keys(set, path, level + 1);
@@ -485,10 +485,10 @@ static void shrink(struct ordset *set, struct ordset_iter *path) {
         struct ordset_node *root = set->root;
         set->root = inner_children(root)[0];
         set->height--;
-        node_free(set, root);
+        free_set_node(set, root);
     }
     if (set->root->count == 0) {
-        node_free(set, set->root);
+        free_set_node(set, set->root);
         set->root = NULL;
         set->height = 0;
     }
@@ -610,8 +610,8 @@ static int compare_keys(const struct ordset *set, const unsigned char *a, const 
     return compare(set, wanted, b);
 }
 
-static void check_below(const struct ordset *set, const struct ordset_node *node, size_t level,
-                        struct ordset_checked *seen) {
+static void check_subtree(const struct ordset *set, const struct ordset_node *node, size_t level,
+                          struct ordset_checked *seen) {
     must(node->count > 0); /* I3 */
     must(node->count <= node->cap && node->cap <= (level == 0 ? set->leaf_max : ORDSET_NODE_ITEMS));
     seen->bytes += mem_usable(node);
@@ -619,7 +619,7 @@ static void check_below(const struct ordset *set, const struct ordset_node *node
         const struct ordset_node *child = inner_children(node)[i];
         must(memcmp(inner_key(set, node, i), node_key(set, child, level - 1), set->type->key_bytes) ==
              0); /* I2 */
-        check_below(set, child, level - 1, seen);
+        check_subtree(set, child, level - 1, seen);
     }
     for (size_t i = 0; level == 0 && i < node->count; i++) {
         const unsigned char *item = leaf_item(set, node, i);
@@ -636,7 +636,7 @@ size_t ordset_check(const struct ordset *set) {
     must((set->root == NULL) == (set->height == 0));
     if (set->root != NULL) {
         must(set->height == 1 || set->root->count >= 2); /* I3 */
-        check_below(set, set->root, set->height - 1u, &seen);
+        check_subtree(set, set->root, set->height - 1u, &seen);
     }
     must(seen.items == set->count);
     must(seen.bytes <= *set->bytes); /* I4; other sets may share the counter */

@@ -24,7 +24,7 @@ static size_t block_bytes(size_t count, size_t used) {
 }
 
 /* Returns a block without items. */
-static struct packed_node *block_new(size_t bytes) {
+static struct packed_node *allocate_node(size_t bytes) {
     must(bytes / 16 <= UINT16_MAX);
     struct packed_node *n = mem_alloc(bytes);
     n->count = 0;
@@ -50,7 +50,7 @@ static void set_offset(struct packed_node *n, size_t slot, size_t offset) {
 
 /* Moves n to a block of `bytes` bytes and returns it. */
 static struct packed_node *block_resize(struct packed_node *n, size_t bytes) {
-    struct packed_node *to = block_new(bytes);
+    struct packed_node *to = allocate_node(bytes);
     to->count = n->count;
     to->used = n->used;
     memcpy(to->data, n->data, n->count);
@@ -66,7 +66,7 @@ static struct packed_node *block_resize(struct packed_node *n, size_t bytes) {
 }
 
 struct packed_node *packed_node_new(size_t count, size_t used) {
-    return count == 0 ? NULL : block_new(block_bytes(count, used));
+    return count == 0 ? NULL : allocate_node(block_bytes(count, used));
 }
 
 /* Appends an item. The caller has ensured capacity. */
@@ -196,7 +196,7 @@ void packed_node_split(struct packed_node *n, uint64_t bit, uint64_t seed, bool 
 struct packed_node *packed_node_copy(const struct packed_node *n) {
     if (n == NULL)
         return NULL;
-    struct packed_node *copy = block_new(packed_node_bytes(n));
+    struct packed_node *copy = allocate_node(packed_node_bytes(n));
     memcpy(copy, n, packed_node_bytes(n));
     return copy;
 }

@@ -210,7 +210,7 @@ static void grow(struct packed_table *t) {
     }
 }
 
-static void shrink(struct packed_table *t) {
+static void shrink_table(struct packed_table *t) {
     size_t from = t->node_count - 1;
     if (t->node_count == (t->mask >> 1) + 1)
         t->mask >>= 1;
@@ -549,7 +549,7 @@ static void remove_only(struct packed_table *t, struct packed_at at) {
 void packed_table_remove(struct packed_table *t, struct packed_at at) {
     remove_only(t, at);
     if (is_underfull(t))
-        shrink(t);
+        shrink_table(t);
 }
 
 bool packed_table_remove_field(struct packed_table *t, struct bytes field) {
@@ -662,7 +662,7 @@ bool packed_table_expire_step(struct packed_table *t, int64_t now_ms, size_t ite
     if (is_done)
         t->expire_min = min; /* I4 */
     while (is_underfull(t))
-        shrink(t);
+        shrink_table(t);
     return is_done;
 }
 

@@ -23,10 +23,10 @@
 enum {
     PLAIN_HEAD = 8,
     LZF_HEAD = 8,
-    LZF_GAIN_MIN = 8,    /* minimum bytes saved by compression */
-    LZF_BYTES_MIN = 48,  /* smaller listpacks are not compressed */
-    NODE_SMALL = 256,    /* blocks up to this size are not made smaller */
-    NODE_SPARE_PART = 4, /* I2: a quarter */
+    LZF_GAIN_MIN = 8,      /* minimum bytes saved by compression */
+    LZF_BYTES_MIN = 48,    /* smaller listpacks are not compressed */
+    NODE_SHRINK_MIN = 256, /* blocks up to this size are not made smaller */
+    NODE_SPARE_PART = 4,   /* I2: a quarter */
 };
 
 static void count_block(struct qlist_memory *memory, const unsigned char *block) {
@@ -148,8 +148,8 @@ static void move_inside(struct qlist_node *node, enum qlist_end end, size_t usab
 }
 
 /* Makes room for an element of `len` bytes at `end`, which has too little. */
-static void make_room(struct qlist_node *node, enum qlist_end end, size_t len, size_t block_max,
-                      struct qlist_memory *memory) {
+static void make_room_at_end(struct qlist_node *node, enum qlist_end end, size_t len, size_t block_max,
+                             struct qlist_memory *memory) {
     size_t usable = mem_usable(node->block);
     size_t bytes = listpack_bytes(qlist_node_packed(node));
     size_t need = bytes + len + LISTPACK_ELEMENT_OVERHEAD_MAX;
@@ -179,7 +179,7 @@ void qlist_node_push(struct qlist_node *node, enum qlist_end end, struct bytes v
             if (LIKELY(listpack_extend_back(lp, rest, value)))
                 break;
         }
-        make_room(node, end, value.len, block_max, memory); /* I2 */
+        make_room_at_end(node, end, value.len, block_max, memory); /* I2 */
     }
     node->count++;
 }
@@ -194,7 +194,7 @@ void qlist_node_pop(struct qlist_node *node, enum qlist_end end, struct qlist_me
     node->count--;
     size_t usable = mem_usable(node->block);
     size_t bytes = listpack_bytes(qlist_node_packed(node));
-    if (UNLIKELY(usable > NODE_SMALL && bytes < usable / NODE_SPARE_PART))
+    if (UNLIKELY(usable > NODE_SHRINK_MIN && bytes < usable / NODE_SPARE_PART))
         move_block(node, end, 2 * bytes, memory); /* I3 */
 }
 

@@ -13,7 +13,7 @@
 #include <stdio.h>
 
 enum {
-    REPEAT_MAX = 255,
+    REPEAT_COUNT_MAX = 255,
     BACKTRACK_KIB_MAX = 16 * 1024,
     KEPT_STEPS_MAX = 1000, /* after a longer search, the memory for backtracking is freed */
 };
@@ -72,7 +72,7 @@ static void put_operator(struct rewriter *r, const char *text) {
 }
 
 /* Reads up to `digits_max` digits, saturating above 0xffff. Returns -1 if there is none. */
-static int read_number(struct rewriter *r, int base, int digits_max) {
+static int parse_digits(struct rewriter *r, int base, int digits_max) {
     int number = -1;
     for (; digits_max > 0 && is_next(r, base == 10 ? "0123456789" : "0123456789abcdefABCDEF"); digits_max--) {
         int digit = *r->at <= '9' ? *r->at - '0' : (*r->at | 0x20) - 'a' + 10;
@@ -84,7 +84,7 @@ static int read_number(struct rewriter *r, int base, int digits_max) {
 
 static void rewrite_hex(struct rewriter *r) {
     bool has_braces = take(r, "{");
-    int byte = read_number(r, 16, has_braces ? 8 : 2);
+    int byte = parse_digits(r, 16, has_braces ? 8 : 2);
     if (has_braces && !take(r, "}"))
         fail(r, INVALID("Missing '}'"));
     if (byte > 0xff)
@@ -194,12 +194,12 @@ static void rewrite_open(struct rewriter *r) {
 
 /* After "{". */
 static void rewrite_bounds(struct rewriter *r) {
-    int least = read_number(r, 10, INT32_MAX);
+    int least = parse_digits(r, 10, INT32_MAX);
     bool has_comma = take(r, ",");
-    int most = has_comma ? read_number(r, 10, INT32_MAX) : least;
+    int most = has_comma ? parse_digits(r, 10, INT32_MAX) : least;
     if (most >= 0 && least > most)
         fail(r, INVALID("Invalid contents of {}"));
-    if (least > REPEAT_MAX || most > REPEAT_MAX)
+    if (least > REPEAT_COUNT_MAX || most > REPEAT_COUNT_MAX)
         fail(r, INVALID("Maximum repetition in {} larger than 255"));
     if (r->at == r->end)
         fail(r, INVALID("Missing '}'"));
@@ -435,3 +435,5 @@ bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left) 
     *steps_left = result >= 0 || result == PCRE2_ERROR_NOMATCH ? regex->steps_left : 0;
     return result >= 0;
 }
+
+#undef INVALID

@@ -17,7 +17,7 @@
 #define WALL_START_DEFAULT_MS 1700000000000LL
 #define DISK_MIN_DEFAULT_NS   20000
 #define DISK_MAX_DEFAULT_NS   2000000
-#define ARENA_BYTES           ((size_t)256 << 10)
+#define SIM_ARENA_BYTES       ((size_t)256 << 10)
 #define READ_BYTES            ((size_t)16 << 10)
 
 /* In io_stream.flags: a send was prepared in this iteration. */
@@ -190,13 +190,13 @@ struct io *io_sim_step(struct io_sim *sim) {
 
 /* ---- event loop ---- */
 
-static void fail_stream(struct sim_io *s, struct io_stream *stream) {
+static void sim_fail_stream(struct sim_io *s, struct io_stream *stream) {
     io__drop_rest(stream);
     stream->flags |= IO_STREAM_BROKEN;
     io_reaped__end(&s->reaped, stream, ERR_CLOSED, true);
 }
 
-static void fail_send(struct sim_io *s, struct io_stream *stream) {
+static void sim_fail_send(struct sim_io *s, struct io_stream *stream) {
     io__fail_send(stream);
     io_reaped__drained(&s->reaped, stream);
 }
@@ -210,13 +210,13 @@ static void poll_sends(struct sim_io *s, struct io_stream *stream) {
         if (is_closing)
             return;
         if (sent < 0)
-            fail_send(s, stream);
+            sim_fail_send(s, stream);
         else if ((size_t)sent < stream->sending.len)
             io__keep_rest(stream, (size_t)sent);
     } else if ((stream->flags & IO_STREAM_BUSY) && !is_closing) {
         ssize_t sent = io_sim_net__write(s->sim, end, io__rest(stream));
         if (sent < 0) {
-            fail_send(s, stream);
+            sim_fail_send(s, stream);
             return;
         }
         stream->unsent_bytes -= (size_t)sent;
@@ -239,7 +239,7 @@ static void poll_receive(struct sim_io *s, struct io_stream *stream) {
     else if (n == 0)
         io_reaped__end(&s->reaped, stream, ERR_CLOSED, false);
     else if (n == IO_SIM_RESET)
-        fail_stream(s, stream);
+        sim_fail_stream(s, stream);
 }
 
 /* Randomly rotates the list, so that callers cannot depend on the order of streams. */
@@ -521,7 +521,7 @@ enum err io_sim__open(const struct io_options *options, struct io **io_out) {
     link_init_head(&s->senders);
     link_init_head(&s->listeners);
     link_init_head(&s->file_ops);
-    io_reaped__init(&s->reaped, ARENA_BYTES);
+    io_reaped__init(&s->reaped, SIM_ARENA_BYTES);
     link_push_back(&s->sim->ios, &s->link);
     update_clock(s);
     *io_out = &s->base;

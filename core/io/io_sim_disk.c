@@ -237,7 +237,7 @@ static enum err sim_open(struct io_fs *fs, const char *path, int flags, mode_t m
     return flags & O_TRUNC ? io_fs_truncate(fs, *fd_out, 0) : ERR_OK;
 }
 
-static enum err sim_close(struct io_fs *fs, int fd) {
+static enum err sim_close_file(struct io_fs *fs, int fd) {
     struct io_sim *sim = disk_of(fs)->sim;
     struct sim_handle *handle = handle_of(sim, fd);
     if (!handle)
@@ -382,7 +382,7 @@ static enum err sim_list(struct io_fs *fs, const char *path, void (*each)(void *
 
 static const struct io_fs_ops sim_fs_ops = {
     .open = sim_open,
-    .close = sim_close,
+    .close = sim_close_file,
     .size = sim_size,
     .read = sim_read,
     .write = sim_write,
@@ -424,7 +424,7 @@ static void close_all(struct io_sim *sim, const struct sim_disk *disk) {
     for (size_t i = 0; i < sim->fd_count; i++) {
         struct sim_handle *handle = handle_of(sim, IO_SIM_FD_BASE + (int)i);
         if (handle && handle->disk == disk)
-            (void)sim_close(&handle->disk->fs, IO_SIM_FD_BASE + (int)i);
+            (void)sim_close_file(&handle->disk->fs, IO_SIM_FD_BASE + (int)i);
     }
 }
 

@@ -167,7 +167,7 @@ static const char *take_error(const struct io_tls_stream *t) {
 }
 
 /* Ends the stream in both directions, after trying to send the alert. */
-static void fail(struct io_tls_stream *t, const char *error) {
+static void fail_session(struct io_tls_stream *t, const char *error) {
     send_last_output(t);
     t->error = error;
     t->end = ERR_CORRUPT;
@@ -192,7 +192,7 @@ bool io_tls__encrypt(struct io_tls_stream *t, struct bytes data) {
 static bool encrypt(struct io_tls_stream *t, struct bytes data) {
     if (io_tls__encrypt(t, data))
         return true;
-    fail(t, t->error);
+    fail_session(t, t->error);
     return false;
 }
 
@@ -267,18 +267,18 @@ static void decrypt(struct io_tls_stream *t, struct buf *plaintext) {
             break;
         }
         if (!is_read && status != SSL_ERROR_WANT_READ) {
-            fail(t, take_error(t));
+            fail_session(t, take_error(t));
             break;
         }
     }
     t->unread = BYTES_NONE;
     if (t->out.len > OWN_OUTPUT_BYTES_MAX)
-        fail(t, "the peer does not read");
+        fail_session(t, "the peer does not read");
     send_own_output(t);
 }
 
 /* Decrypts t->unread for the owner. */
-static void deliver(struct io_tls_stream *t) {
+static void deliver_plaintext(struct io_tls_stream *t) {
     struct io_tls *all = t->stream->backend->tls;
     struct buf plaintext = all->plaintext;
     buf_init(&all->plaintext);
@@ -298,7 +298,7 @@ static void step_handshake(struct io_tls_stream *t) {
     t->unread = buf_bytes(&t->stored);
     int status = SSL_get_error(t->ssl, SSL_do_handshake(t->ssl));
     if (status != SSL_ERROR_NONE && status != SSL_ERROR_WANT_READ)
-        fail(t, take_error(t));
+        fail_session(t, take_error(t));
     ERR_clear_error(); /* I4 */
     send_own_output(t);
     if (t->end != ERR_OK || status == SSL_ERROR_NONE)
@@ -312,7 +312,7 @@ static void step_handshake(struct io_tls_stream *t) {
     if (t->owner->on_secured)
         t->owner->on_secured(stream);
     if (!(stream->flags & IO_STREAM_CLOSING))
-        deliver(t);
+        deliver_plaintext(t);
 }
 
 static void queue_handshake(struct io_tls_stream *t) {
@@ -328,7 +328,7 @@ static void on_data(struct io_stream *stream, struct bytes data) {
         return;
     if (LIKELY(!(stream->flags & IO_STREAM_HANDSHAKING))) {
         t->unread = data;
-        deliver(t);
+        deliver_plaintext(t);
         return;
     }
     buf_put_bytes(&t->stored, data);
@@ -494,7 +494,7 @@ void io_stream_secure(struct io *io, struct io_stream *stream, struct ssl_st *ss
     stream->ops = &ops;
     stream->flags |= IO_STREAM_HANDSHAKING;
     if (!ssl || !attach_bio(t))
-        fail(t, take_error(t));
+        fail_session(t, take_error(t));
     else if (!SSL_is_server(ssl))
         queue_handshake(t);
 }

@@ -51,7 +51,7 @@ void io_uring_accept__stop(struct uring *u, struct io_listener *listener) {
     listener->backend = NULL;
 }
 
-static void fail(struct uring *u, struct uring_listener *l, int error) {
+static void fail_accept(struct uring *u, struct uring_listener *l, int error) {
     l->retry_at_ns = io__monotonic_ns() + IO_ACCEPT_RETRY_NS;
     u->retry_count++;
     if (l->listener->on_accept_error)
@@ -73,7 +73,7 @@ void io_uring_accept__complete(struct uring *u, const struct io_uring_cqe *cqe) 
     if (cqe->res >= 0)
         l->listener->on_accept(l->listener, cqe->res);
     else if (has_ended && !is_transient)
-        fail(u, l, -cqe->res);
+        fail_accept(u, l, -cqe->res);
 }
 
 void io_uring_accept__retry(struct uring *u, int64_t *timeout_ns) {

@@ -189,7 +189,7 @@ void io_uring_recv__cancel(struct uring *u, struct io_stream *stream) {
 
 /* ---- completions ---- */
 
-static void deliver(struct io_stream *stream, int result, struct bytes data) {
+static void deliver_received(struct io_stream *stream, int result, struct bytes data) {
     if (stream->flags & (IO_STREAM_ENDED | IO_STREAM_CLOSING))
         return;
     if (result > 0) {
@@ -224,7 +224,7 @@ static void deliver_view(struct uring *u, struct io_stream *stream, const struct
     u->buf_filled += is_last;
     if (outer == 0 && has_buffer)
         u->buf_viewed = index + 1;
-    deliver(stream, cqe->res, data);
+    deliver_received(stream, cqe->res, data);
     u->buf_viewed = outer;
     if (outer == 0) {
         is_last |= u->buf_viewed_is_done;

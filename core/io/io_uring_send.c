@@ -47,7 +47,7 @@ static bool is_short(int result) {
     return result >= 0 || result == -EAGAIN || result == -EINTR;
 }
 
-static void fail(struct io_stream *stream) {
+static void fail_pending_send(struct io_stream *stream) {
     io__fail_send(stream);
     if (!(stream->flags & IO_STREAM_CLOSING))
         stream->ops->on_drained(stream);
@@ -67,7 +67,7 @@ void io_uring_send__scan(struct uring *u, const struct io_uring_cqe *cqe) {
 void io_uring_send__complete(struct uring *u, const struct io_uring_cqe *cqe) {
     struct io_stream *stream = io_uring_ring__object(u, cqe->user_data);
     if (stream && !is_short(cqe->res))
-        fail(stream);
+        fail_pending_send(stream);
 }
 
 void io_uring_send__resent(struct uring *u, const struct io_uring_cqe *cqe) {
@@ -79,7 +79,7 @@ void io_uring_send__resent(struct uring *u, const struct io_uring_cqe *cqe) {
     if (stream->flags & IO_STREAM_CLOSING) {
         io_uring_send__check_closed(u, stream);
     } else if (!is_short(cqe->res)) {
-        fail(stream);
+        fail_pending_send(stream);
     } else if (stream->unsent_bytes > 0) {
         resend(u, stream);
     } else {

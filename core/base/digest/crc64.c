@@ -62,6 +62,12 @@ static const uint64_t tables[8][256] = {
     TABLE(0x381d0015c96f4444, 0x703a002b92de8888, 0xe074005725bd1110, 0xebb126fd13edb14b, 0xfc3b6ba97f4cf1fd,
           0xd32ff101a60e7091, 0x8d06c450148b7249, 0x3154aef3718177f9),
 };
+#undef BIT
+#undef ENTRY
+#undef ENTRIES_4
+#undef ENTRIES_16
+#undef ENTRIES_64
+#undef TABLE
 
 static uint64_t feed_by_tables(uint64_t crc, const unsigned char *at, size_t len) {
     for (; len >= 8; at += 8, len -= 8) {
