@@ -3,6 +3,7 @@
 #include "core/base/arena.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #ifdef __has_feature
 #if __has_feature(address_sanitizer)
@@ -66,13 +67,11 @@ static void *take(struct arena *arena, size_t bytes) {
         arena->used_bytes += bytes;
         return newest->data + arena->used_bytes - bytes;
     }
-    size_t capacity = arena->bytes + ARENA_BLOCK_BYTES_MIN;
-    if (capacity > ARENA_BLOCK_BYTES_MAX)
-        capacity = ARENA_BLOCK_BYTES_MAX;
+    size_t capacity = MIN_OF(arena->bytes + ARENA_BLOCK_BYTES_MIN, ARENA_BLOCK_BYTES_MAX);
     if (newest != NULL && bytes > capacity / 4)
         return push_block(arena, &newest->older, bytes);
     arena->used_bytes = bytes;
-    return push_block(arena, &arena->newest, bytes > capacity ? bytes : capacity);
+    return push_block(arena, &arena->newest, MAX_OF(bytes, capacity));
 }
 
 void *arena_alloc(struct arena *arena, size_t bytes) {

@@ -19,6 +19,7 @@
 #pragma once
 
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -86,7 +87,7 @@ static inline int64_t budget_allowance(const struct budget *budget) {
 /* A fixed budget for a part of the work: at most `work_max`, and no more than `budget` allows without asking its
  * owner. Afterwards, charge `budget` with what the part has spent. */
 static inline struct budget budget_part(const struct budget *budget, int64_t work_max) {
-    return budget_fixed(budget->left < work_max ? budget->left : work_max);
+    return budget_fixed(MIN_OF(budget->left, work_max));
 }
 
 /* All work recorded so far, including any beyond the end. */

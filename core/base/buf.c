@@ -10,6 +10,7 @@
 
 #include "core/base/buf_ref.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num_fixed.h"
 
 #include <stdio.h>
@@ -26,12 +27,8 @@ void buf__grow(struct buf *b, size_t more, bool is_counted) {
     size_t need = b->len + more;
     must(need >= more);
     size_t cap = b->cap ? b->cap : BUF_FIRST_BYTES;
-    while (cap < need) {
-        size_t step = cap < BUF_DOUBLE_MAX_BYTES ? cap : cap / 4;
-        if (cap >= BUF_DOUBLE_MAX_BYTES && step < BUF_DOUBLE_MAX_BYTES)
-            step = BUF_DOUBLE_MAX_BYTES;
-        cap += step;
-    }
+    while (cap < need)
+        cap += cap < BUF_DOUBLE_MAX_BYTES ? cap : MAX_OF(cap / 4, BUF_DOUBLE_MAX_BYTES);
     buf__reserve(b, cap, is_counted);
 }
 

@@ -1,12 +1,14 @@
 /* bytes.c: comparisons of byte views. */
 #include "core/base/bytes.h"
 
+#include "core/base/min_max.h"
+
 static unsigned char bytes_lower(char c) {
     return (unsigned char)(c >= 'A' && c <= 'Z' ? c + 32 : c);
 }
 
 int bytes_compare(struct bytes a, struct bytes b) {
-    size_t common = a.len < b.len ? a.len : b.len;
+    size_t common = MIN_OF(a.len, b.len);
     int order = common ? memcmp(a.ptr, b.ptr, common) : 0;
     if (order != 0)
         return order;

@@ -19,6 +19,7 @@
 #include "core/base/heap.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/page_heap.h"
 
 #include <string.h>
@@ -66,7 +67,7 @@ uint64_t heap_address_limit_bytes(void) {
     struct rlimit all, writable;
     if (getrlimit(RLIMIT_AS, &all) != 0 || getrlimit(RLIMIT_DATA, &writable) != 0)
         return UINT64_MAX;
-    return all.rlim_cur < writable.rlim_cur ? all.rlim_cur : writable.rlim_cur;
+    return MIN_OF(all.rlim_cur, writable.rlim_cur);
 }
 
 struct heap *heap_new_without_slabs(void) {
@@ -405,9 +406,7 @@ void heap_age(struct heap *heap) {
 }
 
 bool heap_release_idle(struct heap *heap, size_t bytes_max) {
-    size_t page_count = bytes_max / PAGE_HEAP_PAGE_BYTES;
-    if (page_count > heap->releasable_pages)
-        page_count = heap->releasable_pages;
+    size_t page_count = MIN_OF(bytes_max / PAGE_HEAP_PAGE_BYTES, heap->releasable_pages);
     heap->releasable_pages -= page_count;
     page_heap_release(&heap->pages, page_count);
     return heap->releasable_pages != 0;
@@ -444,12 +443,12 @@ void heap_check(const struct heap *heap) {
     for (const struct heap_class *c = heap->classes; c < heap->classes + CLASS_COUNT; c++) {
         size_t free_blocks = 0;
         size_t slab_count = 0;
-        for (struct link *node = c->slabs.next; node != &c->slabs; node = node->next, slab_count++) {
-            const struct page_span *slab = slab_of(node);
+        LINK_FOR_EACH (const struct page_span, slab, &c->slabs, link) {
+            slab_count++;
             size_t room = slab->capacity - slab_used(slab);
             must(slab->size_class == c);
-            must(room > 0);                                       /* I1 */
-            must(slab_used(slab) > 0 || node->next == &c->slabs); /* I2 */
+            must(room > 0);                                            /* I1 */
+            must(slab_used(slab) > 0 || slab->link.next == &c->slabs); /* I2 */
             free_blocks += room;
             for (const void *block = slab->free_list; block; block = block_next(block), room--) {
                 must(room > 0);

@@ -10,6 +10,7 @@
 
 #include "core/base/attr.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <stdbool.h>
 
@@ -52,8 +53,7 @@ struct histogram *histogram_sum(struct histogram *sum, const struct histogram *h
     must(sum->precision == h->precision);
     if (first < sum->first || end > sum->end) {
         struct histogram *narrow = sum;
-        sum =
-            new_range(h->precision, first < sum->first ? first : sum->first, end > sum->end ? end : sum->end);
+        sum = new_range(h->precision, MIN_OF(first, sum->first), MAX_OF(end, sum->end));
         add_range(sum, narrow, narrow->first, narrow->end);
         mem_free(narrow);
     }
@@ -80,11 +80,7 @@ uint64_t histogram_percentile(const struct histogram *h, double percent) {
     uint64_t total = histogram_count(h);
     if (total == 0)
         return 0;
-    uint64_t wanted = (uint64_t)(percent / 100 * (double)total + 0.5);
-    if (wanted < 1)
-        wanted = 1;
-    if (wanted > total)
-        wanted = total;
+    uint64_t wanted = CLAMP((uint64_t)(percent / 100 * (double)total + 0.5), 1, total);
     uint64_t seen = 0;
     unsigned i = 0;
     while ((seen += h->counts[i]) < wanted)

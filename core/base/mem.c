@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 
 #include "core/base/heap.h"
+#include "core/base/min_max.h"
 #include "core/base/page_heap.h"
 
 #include <dlfcn.h>
@@ -290,7 +291,7 @@ static void *mem_heap_realloc(void *block, size_t bytes) {
     void *moved = mem_raw_alloc(bytes > usable && bytes < usable + slack ? usable + slack : bytes,
                                 mem_is_counted(block));
     if (moved) {
-        memcpy(moved, block, bytes < usable ? bytes : usable);
+        memcpy(moved, block, MIN_OF(bytes, usable));
         heap_free(mem_heap, block);
     }
     return moved;

@@ -12,6 +12,7 @@
 #include "core/base/page_heap.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <unistd.h>
 
@@ -140,8 +141,7 @@ static void span_take(struct page_heap *heap, struct page_span *span, size_t pag
         bin_add(heap, span_new(page_heap_region_of(span), cut, span_end(span)), state);
         span_set_range(span, span->first_page, cut);
     }
-    if (heap->dirty_pages < heap->idle_pages)
-        heap->idle_pages = heap->dirty_pages;
+    heap->idle_pages = MIN_OF(heap->idle_pages, heap->dirty_pages);
 }
 
 /* Extends a span over its neighbours that are in `state` (I3). */
@@ -273,25 +273,23 @@ static void span_release(struct page_heap *heap, struct page_span *span) {
         region_free(heap, span); /* I3 */
         return;
     }
-    region_discard(page_heap_region_of(span), from > span->first_page ? from : span->first_page,
-                   to < span_end(span) ? to : span_end(span));
+    region_discard(page_heap_region_of(span), MAX_OF(from, span->first_page), MIN_OF(to, span_end(span)));
     bin_add(heap, span, PAGE_SPAN_CLEAN);
 }
 
 void page_heap_release(struct page_heap *heap, size_t page_count) {
     size_t kept = heap->dirty_pages > page_count ? heap->dirty_pages - page_count : 0;
     while (heap->dirty_pages > kept) {
-        struct page_span *span = CONTAINER_OF(heap->dirty_by_age.next, struct page_span, age_link);
+        struct page_span *span = LINK_FIRST(struct page_span, &heap->dirty_by_age, age_link);
         size_t excess = heap->dirty_pages - kept;
-        span_take(heap, span, excess > RELEASE_PAGES_MIN ? excess : RELEASE_PAGES_MIN);
+        span_take(heap, span, MAX_OF(excess, RELEASE_PAGES_MIN));
         span_release(heap, span);
     }
 }
 
 void page_heap_check(const struct page_heap *heap) {
     size_t pages[PAGE_SPAN_USED + 1] = {0};
-    for (struct link *node = heap->regions.next; node != &heap->regions; node = node->next) {
-        struct page_region *region = CONTAINER_OF(node, struct page_region, link);
+    LINK_FOR_EACH (struct page_region, region, &heap->regions, link) {
         must(page_heap_contains(region)); /* I4 */
         uint8_t previous = PAGE_SPAN_USED;
         for (uint32_t page = HEADER_PAGES; page < PAGE_HEAP_REGION_PAGES;) {

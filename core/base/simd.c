@@ -3,6 +3,7 @@
  * Each kernel passes what does not fill its vectors to the portable version. */
 #include "core/base/simd.h"
 
+#include "core/base/min_max.h"
 #include "core/base/simd_vector.h"
 
 #ifdef VECTOR_IS_USABLE
@@ -170,7 +171,7 @@ VECTOR_INLINE size_t rank_by(struct simd_sorted sorted, int64_t value) {
         return simd_portable.rank(sorted, value);
     for (size_t left = sorted.count; left > per_vector; left -= left / 2)
         first = simd_sorted_at(sorted, first + left / 2) < value ? first + left / 2 : first;
-    first = first < sorted.count - per_vector ? first : sorted.count - per_vector;
+    first = MIN_OF(first, sorted.count - per_vector);
     return first + vector_count_true(compare(sorted, first, value, false)) / sorted.width;
 }
 
@@ -194,7 +195,7 @@ VECTOR_INLINE size_t filter_by(struct simd_sorted sorted, int64_t *values, size_
         while (first < last && simd_sorted_at(sorted, first + per_vector - 1) < value)
             first += per_vector;
         values[kept] = value;
-        kept += vector_is_zero(compare(sorted, first < last ? first : last, value, true)) != is_present;
+        kept += vector_is_zero(compare(sorted, MIN_OF(first, last), value, true)) != is_present;
     }
     return kept;
 }

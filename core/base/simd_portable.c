@@ -2,6 +2,8 @@
  * not fill a vector. They work on 8 bytes at a time where that is simple. */
 #include "core/base/simd.h"
 
+#include "core/base/min_max.h"
+
 #include <string.h>
 
 static uint64_t load_word(const uint8_t *at) {
@@ -66,7 +68,7 @@ static void portable_raise_sextets(uint8_t *values, const uint8_t *packed, size_
     for (size_t i = 0; i < count; packed += 3) {
         uint32_t four = (uint32_t)(packed[0] | packed[1] << 8 | packed[2] << 16);
         for (size_t end = i + 4; i < end; i++, four >>= 6)
-            values[i] = (four & 63) > values[i] ? four & 63 : values[i];
+            values[i] = (uint8_t)MAX_OF(four & 63, values[i]);
     }
 }
 

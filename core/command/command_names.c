@@ -5,6 +5,7 @@
  * Configurations rename only a few commands, so the list is searched linearly. */
 #include "core/command/command_names.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/command/command_absent.h"
 
@@ -16,8 +17,7 @@ struct added_name {
 
 struct command_names {
     bool is_hidden[COMMAND_COUNT];
-    struct added_name *added;
-    size_t added_count;
+    struct DYNARRAY(struct added_name) added;
 };
 
 struct command_names *command_names_new(void) {
@@ -27,16 +27,16 @@ struct command_names *command_names_new(void) {
 void command_names_free(struct command_names *names) {
     if (!names)
         return;
-    for (size_t i = 0; i < names->added_count; i++)
-        mem_free(names->added[i].name);
-    mem_free(names->added);
+    for (size_t i = 0; i < names->added.count; i++)
+        mem_free(names->added.items[i].name);
+    DYNARRAY_DEINIT(&names->added);
     mem_free(names);
 }
 
 static struct added_name *find_added(const struct command_names *names, struct bytes name) {
-    for (size_t i = 0; i < names->added_count; i++)
-        if (bytes_equal_nocase(bytes_of(names->added[i].name, names->added[i].len), name))
-            return &names->added[i];
+    for (size_t i = 0; i < names->added.count; i++)
+        if (bytes_equal_nocase(bytes_of(names->added.items[i].name, names->added.items[i].len), name))
+            return &names->added.items[i];
     return NULL;
 }
 
@@ -49,8 +49,7 @@ static const struct command *find_top_level_name(const struct command_names *nam
 }
 
 static void add(struct command_names *names, struct bytes name, const struct command *command) {
-    names->added = mem_realloc(names->added, (names->added_count + 1) * sizeof *names->added);
-    struct added_name *added = &names->added[names->added_count++];
+    struct added_name *added = DYNARRAY_EXTEND(&names->added, 1);
     *added = (struct added_name){mem_alloc(name.len), name.len, command};
     memcpy(added->name, name.ptr, name.len);
 }
@@ -81,7 +80,7 @@ bool command_names_rename(struct command_names *names, struct bytes from, struct
     struct added_name *old = find_added(names, from);
     if (old) {
         mem_free(old->name);
-        *old = names->added[--names->added_count];
+        *old = DYNARRAY_POP(&names->added);
     } else {
         names->is_hidden[command->id] = true;
     }
@@ -104,9 +103,9 @@ const struct command *command_names_find_changed(const struct command_names *nam
 struct bytes command_names_current(const struct command_names *names, const struct command *command) {
     if (command->parent != COMMAND_NONE)
         command = command_get(command->parent);
-    for (size_t i = 0; i < names->added_count; i++)
-        if (names->added[i].command == command)
-            return bytes_of(names->added[i].name, names->added[i].len);
+    for (size_t i = 0; i < names->added.count; i++)
+        if (names->added.items[i].command == command)
+            return bytes_of(names->added.items[i].name, names->added.items[i].len);
     return names->is_hidden[command->id] ? BYTES_NONE : bytes_cstr(command->name);
 }
 

@@ -6,9 +6,10 @@
  *
  *   I1  Includes nest at most INCLUDE_DEPTH_MAX deep, so a cycle is reported instead of overflowing the stack. */
 #include "core/config/config_internal.h"
-#include "core/config/config_journal.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/config/config_journal.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -138,12 +139,13 @@ static size_t edit_distance(struct bytes typed, const char *name) {
             size_t best = i + k;
             if (i > 0 && k > 0) {
                 char letter = (char)tolower((unsigned char)typed.ptr[i - 1]);
-                size_t gap = 1u + (cost[i - 1][k] < cost[i][k - 1] ? cost[i - 1][k] : cost[i][k - 1]);
+                size_t gap = 1 + (size_t)MIN_OF(cost[i - 1][k], cost[i][k - 1]);
                 best = (size_t)cost[i - 1][k - 1] + (letter != name[k - 1]);
-                best = gap < best ? gap : best;
+                best = MIN_OF(gap, best);
                 bool is_swap = i > 1 && k > 1 && letter == name[k - 2] &&
                                tolower((unsigned char)typed.ptr[i - 2]) == name[k - 1];
-                best = is_swap && cost[i - 2][k - 2] + 1u < best ? cost[i - 2][k - 2] + 1u : best;
+                if (is_swap)
+                    best = MIN_OF(best, cost[i - 2][k - 2] + 1u);
             }
             cost[i][k] = (uint8_t)best;
         }

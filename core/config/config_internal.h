@@ -1,6 +1,7 @@
 /* config_internal.h: internals of core/config: the tokenizer, the directive table, and access to one directive. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/config/config.h"
 
 #include <string.h>
@@ -15,9 +16,7 @@ static inline bool config__reject(struct buf *error_out, const char *why) {
 
 /* The tokens of a line. They point into `storage` or, if that is NULL, into the input. */
 struct config__tokens {
-    struct bytes *items;
-    size_t count;
-    size_t cap;
+    struct DYNARRAY(struct bytes);
     char *storage;
 };
 

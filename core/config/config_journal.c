@@ -3,6 +3,7 @@
 #include "core/config/config_journal.h"
 
 #include "core/base/digest/crc64.h"
+#include "core/base/min_max.h"
 
 #include <endian.h>
 #include <string.h>
@@ -25,7 +26,7 @@ size_t config_journal_offset(struct bytes file) {
     for (size_t at = 0; at < file.len; at++) {
         size_t left = file.len - at;
         bool is_in_zeros = left < MARK_BYTES && at > 0 && file.ptr[at - 1] == '\0';
-        if (!is_in_zeros && memcmp(file.ptr + at, MARK, left < MARK_BYTES ? left : MARK_BYTES) == 0)
+        if (!is_in_zeros && memcmp(file.ptr + at, MARK, MIN_OF(left, MARK_BYTES)) == 0)
             return at;
     }
     return file.len;

@@ -11,6 +11,7 @@
  * Cost: O(directives * lines). */
 #include "core/config/config_internal.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 
 #include <ctype.h>
@@ -29,19 +30,13 @@ struct line {
 };
 
 struct rewrite {
-    struct line *lines;
-    size_t count;
-    size_t cap;
+    struct DYNARRAY(struct line) lines;
     bool has_signature;
     bool is_all; /* also write default values */
 };
 
 static void add_line(struct rewrite *rewrite, struct line line) {
-    if (rewrite->count == rewrite->cap) {
-        rewrite->cap = rewrite->cap ? rewrite->cap * 2 : 64;
-        rewrite->lines = mem_realloc(rewrite->lines, rewrite->cap * sizeof(*rewrite->lines));
-    }
-    rewrite->lines[rewrite->count++] = line;
+    DYNARRAY_PUSH(&rewrite->lines, line);
 }
 
 /* Gives each `sentinel` option of each primary its own owner, so that it stays next to its comment. `name` is empty for
@@ -91,8 +86,8 @@ static void read_lines(struct rewrite *rewrite, struct bytes text) {
 static void put_line(struct rewrite *rewrite, unsigned owner, struct bytes text, bool is_needed) {
     char *own = config__dup(text);
     struct bytes copy = bytes_of(own, text.len);
-    for (size_t i = 0; i < rewrite->count; i++) {
-        struct line *line = &rewrite->lines[i];
+    for (size_t i = 0; i < rewrite->lines.count; i++) {
+        struct line *line = &rewrite->lines.items[i];
         if (line->owner != owner || line->is_used)
             continue;
         *line = (struct line){copy, own, owner, true};
@@ -103,7 +98,7 @@ static void put_line(struct rewrite *rewrite, unsigned owner, struct bytes text,
         return;
     }
     if (!rewrite->has_signature) {
-        if (rewrite->count && rewrite->lines[rewrite->count - 1].text.len)
+        if (rewrite->lines.count && DYNARRAY_LAST(&rewrite->lines).text.len)
             add_line(rewrite, (struct line){BYTES_NONE, NULL, OWNER_NONE, true});
         add_line(rewrite, (struct line){bytes_cstr(SIGNATURE), NULL, OWNER_NONE, true});
         rewrite->has_signature = true;
@@ -148,8 +143,8 @@ static void put_value(const struct config *cfg, enum config_id id, struct buf *o
 /* The first `save` line of a file discards the default save points, so either all points are written or none. */
 static void put_save(struct rewrite *rewrite, const struct config *cfg, struct buf *text) {
     bool is_needed = !config__is_default(cfg, CONFIG_save);
-    for (size_t i = 0; i < rewrite->count; i++)
-        is_needed = is_needed || rewrite->lines[i].owner == CONFIG_save;
+    for (size_t i = 0; i < rewrite->lines.count; i++)
+        is_needed = is_needed || rewrite->lines.items[i].owner == CONFIG_save;
     if (cfg->save.count == 0)
         put_line(rewrite, CONFIG_save, BYTES_LIT("save \"\""), is_needed);
     for (size_t i = 0; i < cfg->save.count; i++) {
@@ -213,8 +208,8 @@ static void put_users(struct rewrite *rewrite, const struct config *cfg, struct 
 /* Writes the kept lines, collapsing each run of blank and removed lines into one blank line. */
 static void write_lines(const struct rewrite *rewrite, struct buf *text_out) {
     bool was_blank = false;
-    for (size_t i = 0; i < rewrite->count; i++) {
-        const struct line *line = &rewrite->lines[i];
+    for (size_t i = 0; i < rewrite->lines.count; i++) {
+        const struct line *line = &rewrite->lines.items[i];
         bool is_blank = !line->is_used || line->text.len == 0;
         if (!is_blank)
             buf_put_bytes(text_out, line->text);
@@ -225,9 +220,9 @@ static void write_lines(const struct rewrite *rewrite, struct buf *text_out) {
 }
 
 static void free_lines(struct rewrite *rewrite) {
-    for (size_t i = 0; i < rewrite->count; i++)
-        mem_free(rewrite->lines[i].own);
-    mem_free(rewrite->lines);
+    for (size_t i = 0; i < rewrite->lines.count; i++)
+        mem_free(rewrite->lines.items[i].own);
+    DYNARRAY_DEINIT(&rewrite->lines);
 }
 
 static void rewrite_text(const struct config *cfg, struct bytes old_text, bool is_all, struct buf *text_out) {
@@ -262,9 +257,10 @@ void config_rewrite_sentinel(const struct config *cfg, struct bytes old_text, st
     struct rewrite rewrite = {0};
     struct buf text = {0};
     read_lines(&rewrite, old_text);
-    for (size_t i = 0; i < rewrite.count; i++) {
-        unsigned owner = rewrite.lines[i].owner;
-        rewrite.lines[i].is_used = owner != CONFIG_loglevel && owner != OWNER_USERS && owner < OWNER_SENTINEL;
+    for (size_t i = 0; i < rewrite.lines.count; i++) {
+        unsigned owner = rewrite.lines.items[i].owner;
+        rewrite.lines.items[i].is_used =
+            owner != CONFIG_loglevel && owner != OWNER_USERS && owner < OWNER_SENTINEL;
     }
     put_row(&rewrite, cfg, CONFIG_loglevel, &text);
     put_users(&rewrite, cfg, &text);

@@ -15,16 +15,8 @@ static bool is_blank(char c) {
     return c == ' ' || (c >= '\t' && c <= '\r');
 }
 
-static void tokens_add(struct config__tokens *tokens, struct bytes word) {
-    if (tokens->count == tokens->cap) {
-        tokens->cap = tokens->cap ? tokens->cap * 2 : 8;
-        tokens->items = mem_realloc(tokens->items, tokens->cap * sizeof(*tokens->items));
-    }
-    tokens->items[tokens->count++] = word;
-}
-
 void config__tokens_deinit(struct config__tokens *tokens) {
-    mem_free(tokens->items);
+    DYNARRAY_DEINIT(tokens);
     mem_free(tokens->storage);
     *tokens = (struct config__tokens){0};
 }
@@ -97,7 +89,7 @@ bool config__tokens_split_quoted(struct bytes line, struct config__tokens *token
             }
             *to++ = line.ptr[at++];
         }
-        tokens_add(tokens_out, bytes_of(begin, (size_t)(to - begin)));
+        DYNARRAY_PUSH(tokens_out, bytes_of(begin, (size_t)(to - begin)));
     }
 }
 
@@ -108,7 +100,7 @@ void config__tokens_split_spaces(struct bytes text, struct config__tokens *token
     size_t begin = 0;
     for (size_t i = 0; i <= text.len; i++)
         if (i == text.len || text.ptr[i] == ' ') {
-            tokens_add(tokens_out, bytes_of(text.ptr + begin, i - begin));
+            DYNARRAY_PUSH(tokens_out, bytes_of(text.ptr + begin, i - begin));
             begin = i + 1;
         }
 }

@@ -7,6 +7,7 @@
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 
 #include <errno.h>
@@ -141,7 +142,7 @@ static bool set_int(enum config_id id, int *field, struct bytes text, struct buf
     if (!read_int(&config__rows[id], text, &value, error_out))
         return false;
     if (id == CONFIG_hz)
-        value = value < HZ_MIN ? HZ_MIN : value > HZ_MAX ? HZ_MAX : value;
+        value = CLAMP(value, HZ_MIN, HZ_MAX);
     *field = (int)value;
     return true;
 }
@@ -160,7 +161,7 @@ static bool set_double(const struct config__row *row, double *field, struct byte
                    real->max);
         return false;
     }
-    *field = value < real->cap ? value : real->cap;
+    *field = MIN_OF(value, real->cap);
     return true;
 }
 
@@ -174,8 +175,8 @@ static bool set_memory(enum config_id id, uint64_t *field, struct bytes text, st
                    row->max);
         return false;
     }
-    if (id == CONFIG_repl_backlog_size && value < BACKLOG_BYTES_MIN)
-        value = BACKLOG_BYTES_MIN;
+    if (id == CONFIG_repl_backlog_size)
+        value = MAX_OF(value, BACKLOG_BYTES_MIN);
     *field = value;
     return true;
 }

@@ -5,6 +5,7 @@
  * writes the result once, however many sources there are. */
 #include "core/ds/bitops.h"
 
+#include "core/base/min_max.h"
 #include "core/base/simd.h"
 
 #include <stdlib.h>
@@ -164,7 +165,7 @@ void bitops_combine(enum bitops_op op, const struct bytes *sources, size_t count
     for (struct block b = {simd(), 0, 0}; b.at < len; b.at += b.len) {
         uint8_t *to = is_source ? staged : (uint8_t *)dst + b.at;
         const uint8_t *result = NULL;
-        b.len = len - b.at < BLOCK_BYTES ? len - b.at : BLOCK_BYTES;
+        b.len = MIN_OF(len - b.at, BLOCK_BYTES);
         while (count > 2 && sources[count - 1].len <= b.at && sources[count - 2].len <= b.at)
             count--; /* one source of zeros has the effect of many */
         switch (op) {

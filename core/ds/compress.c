@@ -4,14 +4,14 @@
  * decompressor checks all bounds and is safe on untrusted input. */
 #include "core/ds/compress.h"
 
+#include "core/base/min_max.h"
+
 #include <liblzf/lzf.h>
 
 size_t compress_pack(struct bytes data, void *to, size_t capacity) {
     if (data.len == 0 || data.len > UINT32_MAX || capacity == 0)
         return 0;
-    if (capacity > UINT32_MAX)
-        capacity = UINT32_MAX;
-    return lzf_compress(data.ptr, (unsigned)data.len, to, (unsigned)capacity);
+    return lzf_compress(data.ptr, (unsigned)data.len, to, (unsigned)MIN_OF(capacity, UINT32_MAX));
 }
 
 bool compress_unpack(struct bytes packed, void *to, size_t len) {
@@ -36,7 +36,7 @@ enum {
 
 static char *put_literal(char *to, const char *from, size_t count) {
     for (size_t piece; count > 0; from += piece, to += piece, count -= piece) {
-        piece = count < LITERAL_MAX ? count : LITERAL_MAX;
+        piece = MIN_OF(count, LITERAL_MAX);
         *to++ = (char)(piece - 1);
         memcpy(to, from, piece);
     }
@@ -46,10 +46,8 @@ static char *put_literal(char *to, const char *from, size_t count) {
 /* Repeats the last byte at least REPEAT_MIN times. */
 static char *put_repeat(char *to, size_t count) {
     for (size_t piece; count > 0; count -= piece) {
-        piece = count <= REPEAT_MAX               ? count
-                : count - REPEAT_MIN < REPEAT_MAX ? count - REPEAT_MIN
-                                                  : REPEAT_MAX;
-        size_t kind = piece - 2 < KIND_LONG ? piece - 2 : KIND_LONG;
+        piece = count <= REPEAT_MAX ? count : MIN_OF(count - REPEAT_MIN, REPEAT_MAX);
+        size_t kind = MIN_OF(piece - 2, KIND_LONG);
         *to++ = (char)(kind << NUMBER_BITS);
         if (kind == KIND_LONG)
             *to++ = (char)(piece - 2 - KIND_LONG);
@@ -96,7 +94,7 @@ size_t compress_unpack_piece(struct bytes packed, char *to, size_t len, size_t *
             memcpy(to + at, token + 1, count);
         /* An overlapping source is periodic, so each copy may be twice as long as the one before. */
         for (size_t copied = 0, piece; distance != 0 && copied < count; copied += piece) {
-            piece = count - copied < distance + copied ? count - copied : distance + copied;
+            piece = MIN_OF(count - copied, distance + copied);
             memcpy(to + at + copied, to + at - distance, piece);
         }
         at += count;

@@ -11,6 +11,7 @@
  * The lock is contended only if the key has been lent or renamed to another shard. */
 #include "core/ds/cow.h"
 
+#include "core/base/min_max.h"
 #include "core/ds/hashtable.h"
 
 #include <sched.h>
@@ -130,7 +131,7 @@ static const void *page_key(const char *page) {
 }
 
 static size_t page_bytes(struct bytes area, size_t offset) {
-    return area.len - offset < COW_PAGE_BYTES ? area.len - offset : COW_PAGE_BYTES;
+    return MIN_OF(area.len - offset, COW_PAGE_BYTES);
 }
 
 void cow_preserve_pages(struct cow **slot, const void *block, struct bytes area, size_t offset, size_t len) {

@@ -16,6 +16,8 @@
  * Cost: nine seeks, and one distance per point in the cells, which cover about ten times the shape's area. */
 #include "core/ds/geohash.h"
 
+#include "core/base/min_max.h"
+
 #include <math.h>
 
 #define EARTH_RADIUS   6372797.560856 /* metres */
@@ -85,7 +87,7 @@ static double middle(uint32_t number, double max) {
     double value = (stripe_edge(number, max, GEOHASH_STEP_MAX) +
                     stripe_edge((uint64_t)number + 1, max, GEOHASH_STEP_MAX)) /
                    2;
-    return value > max ? max : value < -max ? -max : value;
+    return CLAMP(value, -max, max);
 }
 
 struct geohash_point geohash_decode(uint64_t hash) {
@@ -209,7 +211,7 @@ static unsigned step_for(const struct geohash_shape *shape) {
     double lat = fabs(shape->centre.lat);
     if (lat > 66) /* cells become narrow towards the poles */
         step -= lat > 80 ? 2 : 1;
-    return step < 1 ? 1 : step > GEOHASH_STEP_MAX ? GEOHASH_STEP_MAX : (unsigned)step;
+    return (unsigned)CLAMP(step, 1, GEOHASH_STEP_MAX);
 }
 
 /* The cell of a grid of 2^step columns and rows. */

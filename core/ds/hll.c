@@ -11,6 +11,7 @@
 #include "core/ds/hll.h"
 
 #include "core/base/digest/murmur.h"
+#include "core/base/min_max.h"
 #include "core/base/simd.h"
 
 #include <math.h>
@@ -200,7 +201,7 @@ static enum hll_added raise_from(struct buf *hll, struct cursor *from, unsigned 
     if (run.value >= value)
         return HLL_SAME;
     unsigned char *to = write_run(text, run.value, index - first);
-    to = write_run(to, value <= RUN_VALUE_MAX ? value : RUN_VALUE_MAX, 1);
+    to = write_run(to, MIN_OF(value, RUN_VALUE_MAX), 1);
     to = write_run(to, run.value, first + run.length - 1 - index);
     size_t len = (size_t)(to - text);
     if (value > RUN_VALUE_MAX || (len > run.bytes && hll->len + len - run.bytes > sparse_max)) {
@@ -272,8 +273,7 @@ bool hll_merge(uint8_t *registers, struct bytes hll) {
         if (run.length > HLL_REGISTERS - index)
             return false;
         for (unsigned i = 0; run.value > 0 && i < run.length; i++)
-            if (run.value > registers[index + i])
-                registers[index + i] = (uint8_t)run.value;
+            registers[index + i] = (uint8_t)MAX_OF(registers[index + i], run.value);
         index += run.length;
     }
     return index == HLL_REGISTERS && at == end;
@@ -366,8 +366,7 @@ bool hll_count(struct bytes hll, uint64_t *count_out) {
 void hll_registers_add(uint8_t *registers, struct bytes element) {
     unsigned index;
     unsigned value = element_value(element, &index);
-    if (value > registers[index])
-        registers[index] = (uint8_t)value;
+    registers[index] = (uint8_t)MAX_OF(registers[index], value);
 }
 
 uint64_t hll_registers_count(const uint8_t *registers) {

@@ -9,6 +9,7 @@
 #include "core/ds/intset.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/simd.h"
 
 #include <string.h>
@@ -123,7 +124,7 @@ size_t intset_merge(const unsigned char *is, const int64_t *values, size_t count
     while (i < count && j < sorted.count) { /* branchless */
         int64_t a = values[i];
         int64_t b = simd_sorted_at(sorted, j);
-        merged_out[total++] = a < b ? a : b;
+        merged_out[total++] = MIN_OF(a, b);
         i += a <= b;
         j += b <= a;
     }
@@ -138,7 +139,7 @@ unsigned char *intset_new_of(const int64_t *values, size_t count) {
     must(count > 0 && count <= INTSET_COUNT_MAX);
     size_t low = width_needed(values[0]);
     size_t high = width_needed(values[count - 1]);
-    size_t width = low > high ? low : high; /* I2 */
+    size_t width = MAX_OF(low, high); /* I2 */
     unsigned char *is = mem_alloc(INTSET_HEADER_BYTES + count * width);
     set_header(is, width, count);
     for (size_t i = 0; i < count; i++)
@@ -172,7 +173,7 @@ unsigned char *intset_add(unsigned char *is, int64_t value, bool *is_added_out) 
         return is;
     size_t width = width_of(is);
     size_t needed = width_needed(value);
-    is = open_gap(is, needed > width ? needed : width, index);
+    is = open_gap(is, MAX_OF(needed, width), index);
     write_number(is, width_of(is), index, value);
     return is;
 }

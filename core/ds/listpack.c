@@ -36,6 +36,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <stdio.h>
 
@@ -87,7 +88,7 @@ static size_t stored_count(const unsigned char *lp) {
 }
 
 static void set_count(unsigned char *lp, size_t count) {
-    size_t stored = count < LISTPACK_COUNT_UNKNOWN ? count : LISTPACK_COUNT_UNKNOWN;
+    size_t stored = MIN_OF(count, LISTPACK_COUNT_UNKNOWN);
     lp[4] = (unsigned char)stored;
     lp[5] = (unsigned char)(stored >> 8);
 }
@@ -390,7 +391,7 @@ unsigned char *listpack_finder_find(struct listpack_finder *f, const unsigned ch
 
 unsigned char *listpack_new(size_t capacity) {
     must(capacity <= LISTPACK_BYTES_MAX);
-    unsigned char *lp = mem_alloc(capacity > LISTPACK_EMPTY_BYTES ? capacity : LISTPACK_EMPTY_BYTES);
+    unsigned char *lp = mem_alloc(MAX_OF(capacity, LISTPACK_EMPTY_BYTES));
     set_bytes(lp, LISTPACK_EMPTY_BYTES);
     set_count(lp, 0);
     lp[LISTPACK_HEADER_BYTES] = LISTPACK_END;

@@ -26,6 +26,7 @@
 #include "core/ds/ordset.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <string.h>
 
@@ -414,7 +415,7 @@ void *ordset_add(struct ordset *set, const void *wanted, const void *item) {
     if (leaf->count == set->leaf_max)
         return add_split(set, &path, rank, item);
     if (leaf->count == leaf->cap) {
-        leaf = leaf_grow(set, leaf, leaf->cap * 2u < set->leaf_max ? leaf->cap * 2u : set->leaf_max);
+        leaf = leaf_grow(set, leaf, MIN_OF(leaf->cap * 2u, set->leaf_max));
         path.nodes[0] = leaf;
         if (set->height == 1)
             set->root = leaf;

@@ -13,13 +13,14 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 /* The size class needed for `count` items with `used` bytes of records. */
 static size_t block_bytes(size_t count, size_t used) {
     size_t bytes = PACKED_NODE_HEADER + count * 3 + used;
     if (UNLIKELY(bytes > (size_t)PACKED_NODE_NARROW16 * 16))
         bytes += count * 2;
-    bytes = mem_good_size(bytes < 32 ? 32 : bytes);
+    bytes = mem_good_size(MAX_OF(bytes, 32));
     return (bytes + 15) & ~(size_t)15; /* I2; classes above 32 bytes are multiples of 16 */
 }
 

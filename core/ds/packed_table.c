@@ -32,6 +32,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/ds/packed_node.h"
 
@@ -83,8 +84,8 @@ static void node_put(struct packed_table *t, size_t index, struct packed_node *n
     cow_note_new(&t->cow, n);
     *node_ref(t, index) = n;
     t->bytes += packed_node_bytes(n); /* I2 */
-    t->max_fill = count > t->max_fill ? count : t->max_fill;
-    t->max_fill_since = count > t->max_fill_since ? count : t->max_fill_since;
+    t->max_fill = MAX_OF(count, t->max_fill);
+    t->max_fill_since = MAX_OF(count, t->max_fill_since);
 }
 
 /* Returns a node and subtracts it from the accounting. Call node_put after modifying it. */
@@ -174,7 +175,7 @@ static void lower_expire_bound(struct packed_table *t, size_t node, int64_t expi
     }
     if (expire_ms < t->chunk_mins[node / CHUNK])
         set_chunk_min(t, node / CHUNK, expire_ms);
-    t->expire_min = expire_ms < t->expire_min ? expire_ms : t->expire_min; /* I4 */
+    t->expire_min = MIN_OF(expire_ms, t->expire_min); /* I4 */
 }
 
 /* Carries the expiry bound over when items move between nodes. */
@@ -632,7 +633,7 @@ static bool sweep_chunk(struct packed_table *t, size_t chunk, int64_t now_ms, si
             struct packed_at at = {i, (uint32_t)slot};
             int64_t expire_ms = packed_record_expire_ms(record_at(t, at), t->has_values);
             if (expire_ms > now_ms || expire_ms == PACKED_NO_EXPIRE) {
-                min = expire_ms < min ? expire_ms : min;
+                min = MIN_OF(expire_ms, min);
                 continue;
             }
             if (*removed >= items_max)
@@ -657,7 +658,7 @@ bool packed_table_expire_step(struct packed_table *t, int64_t now_ms, size_t ite
     for (size_t c = 0; c < t->chunk_count && is_done; c++) {
         if (t->chunk_mins[c] <= now_ms)
             is_done = sweep_chunk(t, c, now_ms, items_max, visitor, &removed);
-        min = t->chunk_mins[c] < min ? t->chunk_mins[c] : min;
+        min = MIN_OF(t->chunk_mins[c], min);
     }
     if (is_done)
         t->expire_min = min; /* I4 */

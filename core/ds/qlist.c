@@ -18,6 +18,7 @@
 #include "core/ds/qlist_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 struct qlist *qlist_new(const struct qlist_limits *limits) {
     struct qlist *q = mem_zalloc(sizeof *q);
@@ -250,7 +251,7 @@ bool qlist__node_for(struct qlist *q, struct bytes value, enum qlist_end end, si
 /* Initial capacity of a new end node, proportional to the size of the list. */
 static size_t new_node_capacity(const struct qlist *q) {
     size_t capacity = q->memory.bytes / 8;
-    return capacity < q->limits.bytes_max ? capacity : q->limits.bytes_max;
+    return MIN_OF(capacity, q->limits.bytes_max);
 }
 
 bool qlist_push(struct qlist *q, enum qlist_end end, struct bytes value) {

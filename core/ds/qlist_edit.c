@@ -8,6 +8,7 @@
 #include "core/ds/qlist_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 /* Splits a packed node before element `offset` (0 < offset < count). Returns the position of the second half. */
 static struct qlist_pos split_node(struct qlist *q, struct qlist_pos at, size_t offset) {
@@ -173,7 +174,7 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
             at = qlist__drop_node(q, at);
             continue;
         }
-        size_t here = node->count - offset < count ? node->count - offset : count;
+        size_t here = MIN_OF(node->count - offset, count);
         bool was_compressed = node->kind == QLIST_LZF;
         qlist_node_decompress(node, &q->memory);
         unsigned char *lp = qlist_node_take(node, &q->memory);

@@ -18,6 +18,7 @@
 #include "core/ds/qlist_node.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/ds/compress.h"
 
 enum {
@@ -44,7 +45,7 @@ struct qlist_node qlist_node_of(unsigned char *lp, struct qlist_memory *memory) 
 struct qlist_node qlist_node_new(struct bytes value, enum qlist_end end, size_t capacity,
                                  struct qlist_memory *memory) {
     size_t need = LISTPACK_EMPTY_BYTES + value.len + LISTPACK_ELEMENT_OVERHEAD_MAX;
-    unsigned char *lp = listpack_new(capacity > need ? capacity : need);
+    unsigned char *lp = listpack_new(MAX_OF(capacity, need));
     struct qlist_node node = {.block = lp, .kind = QLIST_PACKED};
     if (end == QLIST_HEAD) {
         size_t gap = mem_usable(lp) - LISTPACK_EMPTY_BYTES;
@@ -157,10 +158,8 @@ static void make_room_at_end(struct qlist_node *node, enum qlist_end end, size_t
         move_inside(node, end, usable);
         return;
     }
-    size_t wanted = usable + usable / 2;
-    if (wanted > block_max)
-        wanted = block_max;
-    move_block(node, end, wanted > need ? wanted : need, memory);
+    size_t wanted = MIN_OF(usable + usable / 2, block_max);
+    move_block(node, end, MAX_OF(wanted, need), memory);
 }
 
 void qlist_node_push(struct qlist_node *node, enum qlist_end end, struct bytes value, size_t block_max,

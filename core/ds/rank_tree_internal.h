@@ -1,6 +1,7 @@
 /* rank_tree_internal.h: declarations shared by rank_tree*.c. */
 #pragma once
 
+#include "core/base/min_max.h"
 #include "core/ds/rank_tree.h"
 
 enum {
@@ -48,7 +49,7 @@ static inline uint64_t rank_tree__approx(const struct rank_leaf *leaf, double sc
     if (ordered <= leaf->base)
         return 0;
     uint64_t approx = (ordered - leaf->base) >> leaf->shift;
-    return approx < RANK_APPROX_MAX ? approx : RANK_APPROX_MAX;
+    return MIN_OF(approx, RANK_APPROX_MAX);
 }
 
 /* Recomputes base, shift and the approximate scores from the leaf's members. */

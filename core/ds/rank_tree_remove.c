@@ -4,6 +4,8 @@
  * splitting and merging. Otherwise it stays underfull until it is empty. */
 #include "core/ds/rank_tree_internal.h"
 
+#include "core/base/min_max.h"
+
 enum {
     LEAF_SMALL = RANK_LEAF_MAX / 2,
     LEAF_JOINED_MAX = RANK_LEAF_MAX * 3 / 4,
@@ -174,9 +176,7 @@ void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
     while (count > 0) {
         struct rank_path path;
         rank_tree__descend_rank(t, from, &path);
-        unsigned here = path.leaf->count - path.at;
-        if (here > count)
-            here = (unsigned)count;
+        unsigned here = (unsigned)MIN_OF(path.leaf->count - path.at, count);
         struct zset_member *removed[RANK_LEAF_MAX]; /* freed after they are unlinked */
         for (unsigned i = 0; i < here; i++)
             removed[i] = zset_member_of_word(path.leaf->words[path.at + i]);

@@ -7,6 +7,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>
@@ -98,7 +99,7 @@ static void rewrite_escape(struct rewriter *r) {
         fail(r, INVALID("Trailing backslash"));
     } else if (is_next(r, "0123456789")) {
         unsigned end = (unsigned)(*r->at++ - '0') + 1;
-        r->reference_end = end > r->reference_end ? end : r->reference_end;
+        r->reference_end = MAX_OF(end, r->reference_end);
         put_byte(r, 0);
     } else if (is_next(r, "dDsSwWtnrfae")) {
         buf_printf(&r->out, "\\%c", *r->at++);
@@ -205,7 +206,7 @@ static void rewrite_bounds(struct rewriter *r) {
         fail(r, INVALID("Missing '}'"));
     if (!take(r, "}") || (least < 0 && !has_comma))
         fail(r, INVALID("Invalid contents of {}"));
-    buf_printf(&r->out, "{%d,", least < 0 ? 0 : least);
+    buf_printf(&r->out, "{%d,", MAX_OF(least, 0));
     if (most >= 0)
         buf_printf(&r->out, "%d", most);
     buf_put_char(&r->out, '}');
@@ -388,7 +389,7 @@ static uint64_t step_weight(struct bytes pattern) {
         for (; at < end && ((*at >= '0' && *at <= '9') || *at == ' ' || *at == '\t') && count <= COUNT_MAX;
              at++)
             count = *at >= '0' ? count * 10 + (uint64_t)(*at - '0') : count;
-        repeats = count > repeats ? count : repeats;
+        repeats = MAX_OF(count, repeats);
     }
     return 1 + members * repeats / TESTS_PER_STEP;
 }
@@ -397,7 +398,7 @@ struct regex *regex_new_unicode(struct bytes pattern, bool is_whole, uint64_t *s
     char why[REGEX_ERROR_MAX];
     struct buf text = {0};
     uint64_t steps = compile_steps(pattern);
-    *steps_left -= steps < *steps_left ? steps : *steps_left;
+    *steps_left -= MIN_OF(steps, *steps_left);
     if (*steps_left == 0 || !is_common_syntax(pattern))
         return NULL;
     BUF_PUT_LIT(&text, "(*ANYCRLF)");

@@ -9,6 +9,7 @@
 #include "core/ds/top_k.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <stdlib.h>
 
@@ -79,7 +80,7 @@ void top_k_add(struct top_k *top, struct top_k_item item) {
         drop_lighter_half(top);
         slot = find_slot(top, item.id);
     }
-    size_t bytes = item.name.len < TOP_K_NAME_BYTES_MAX ? item.name.len : TOP_K_NAME_BYTES_MAX;
+    size_t bytes = MIN_OF(item.name.len, TOP_K_NAME_BYTES_MAX);
     char *name = mem_alloc(bytes + 1);
     if (bytes)
         memcpy(name, item.name.ptr, bytes);

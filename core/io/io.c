@@ -8,6 +8,7 @@
 #include "core/io/io_backend.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/io/io_pool.h"
 #include "core/io/io_tls.h"
@@ -220,7 +221,7 @@ void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes) {
     if (stream->undelivered != 0 || stream->tls) /* other data comes first, or needs decrypting */
         return;
     stream->recv_to = to;
-    stream->recv_bytes = (uint32_t)(bytes < IO_TRANSFER_BYTES_MAX ? bytes : IO_TRANSFER_BYTES_MAX);
+    stream->recv_bytes = (uint32_t)MIN_OF(bytes, IO_TRANSFER_BYTES_MAX);
 }
 
 static bool stream_is_free(const struct io_stream *stream) {
@@ -264,7 +265,7 @@ size_t io__send_now(struct io_stream *stream, struct bytes data) {
     struct io *io = stream->backend;
     if (!io->ops->has_sockets)
         return 0;
-    size_t len = data.len < IO_TRANSFER_BYTES_MAX ? data.len : IO_TRANSFER_BYTES_MAX;
+    size_t len = MIN_OF(data.len, IO_TRANSFER_BYTES_MAX);
     io->syscalls++;
     ssize_t sent = send(stream->fd, data.ptr, len, MSG_DONTWAIT | MSG_NOSIGNAL);
     return sent > 0 ? (size_t)sent : 0;
@@ -335,7 +336,7 @@ int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue) {
         return 0;
     int64_t blocked_ns = queue == IO_QUEUE_AOF ? io_file_blocked_ns(io) : 0;
     int64_t worker_ns = io_pool_busy_ns(io->pool, queue);
-    return blocked_ns > worker_ns ? blocked_ns : worker_ns;
+    return MAX_OF(blocked_ns, worker_ns);
 }
 
 void io_file_block_begin(struct io *io) {

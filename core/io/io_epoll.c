@@ -13,11 +13,11 @@
  *       socket is closed.
  *   I2  WATCH_IN and WATCH_OUT mirror the epoll set; with neither, the descriptor is not registered.
  *   I3  epoll_event.data is an aligned pointer with a tag in its low bits. */
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/io/io_backend.h"
 #include "core/io/io_reaped.h"
-
-#include "core/base/mem.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -115,7 +115,7 @@ static ssize_t send_now(struct epoll *e, const struct io_stream *stream, struct 
     size_t sent = 0;
     while (sent < data.len) {
         size_t left = data.len - sent;
-        size_t chunk = left < IO_TRANSFER_BYTES_MAX ? left : IO_TRANSFER_BYTES_MAX;
+        size_t chunk = MIN_OF(left, IO_TRANSFER_BYTES_MAX);
         e->base.syscalls++;
         ssize_t n = send(stream->fd, data.ptr + sent, chunk, MSG_DONTWAIT | MSG_NOSIGNAL);
         if (n < 0 && errno == EINTR)
@@ -132,8 +132,7 @@ static ssize_t send_now(struct epoll *e, const struct io_stream *stream, struct 
 }
 
 static void send_prepared(struct epoll *e) {
-    for (struct link *node; (node = link_pop_front(&e->sends)) != NULL;) {
-        struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
+    LINK_POP_EACH (struct io_stream, stream, &e->sends, link) {
         ssize_t sent = send_now(e, stream, stream->sending);
         bool is_closing = (stream->flags & IO_STREAM_CLOSING) != 0;
         if (is_closing)
@@ -164,8 +163,7 @@ static void send_rest(struct epoll *e, struct io_stream *stream) {
 }
 
 static void close_streams(struct epoll *e) {
-    for (struct link *node; (node = link_pop_front(&e->closes)) != NULL;) {
-        struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
+    LINK_POP_EACH (struct io_stream, stream, &e->closes, link) {
         unwatch(e, stream);
         io__drop_rest(stream);
         e->base.syscalls++;
@@ -182,7 +180,7 @@ static void receive(struct epoll *e, struct io_stream *stream) {
     if (space < RECV_BYTES_MIN)
         return;
     e->base.syscalls++;
-    space = space < RECV_BYTES ? space : RECV_BYTES;
+    space = MIN_OF(space, RECV_BYTES);
     to = io_reaped__follow_plan(stream, to, &space);
     ssize_t n = recv(stream->fd, to, space, MSG_DONTWAIT);
     if (n > 0) {
@@ -241,8 +239,7 @@ static void retry_accepts(struct epoll *e, int64_t *timeout_ns) {
     if (e->retry_count == 0)
         return;
     int64_t now = io__monotonic_ns();
-    for (struct link *node = e->listeners.next; node != &e->listeners; node = node->next) {
-        struct epoll_listener *l = CONTAINER_OF(node, struct epoll_listener, link);
+    LINK_FOR_EACH (struct epoll_listener, l, &e->listeners, link) {
         if (l->retry_at_ns == 0)
             continue;
         if (l->retry_at_ns <= now && watch_listener(e, l) == ERR_OK) {
@@ -298,7 +295,7 @@ static int timeout_to_ms(int64_t timeout_ns) {
     if (timeout_ns < 0)
         return -1;
     int64_t ms = (timeout_ns + NS_PER_MS - 1) / NS_PER_MS;
-    return ms < INT_MAX ? (int)ms : INT_MAX;
+    return (int)MIN_OF(ms, INT_MAX);
 }
 
 static unsigned epoll_poll(struct io *io, int64_t timeout_ns) {
@@ -417,7 +414,7 @@ enum err io_epoll__open(const struct io_options *options, struct io **io_out) {
     link_init_head(&e->closes);
     link_init_head(&e->listeners);
     size_t limit = options->recv_memory_bytes;
-    io_reaped__init(&e->reaped, limit != 0 && limit < ARENA_BYTES ? limit : ARENA_BYTES);
+    io_reaped__init(&e->reaped, limit != 0 ? MIN_OF(limit, ARENA_BYTES) : ARENA_BYTES);
     e->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     e->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (e->epoll_fd < 0 || e->wake_fd < 0 ||

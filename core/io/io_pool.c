@@ -9,6 +9,7 @@
 #include "core/io/io_pool.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/io/failpoint.h"
 #include "core/io/io_backend.h"
 #include "core/io/io_worker.h"
@@ -43,7 +44,7 @@ static enum err write_all(struct io_file_op *op) {
     enum err injected = failpoint_write(op->fd, &data);
     while (op->done_bytes < data.len) {
         size_t left = data.len - op->done_bytes;
-        size_t chunk = left < IO_TRANSFER_BYTES_MAX ? left : IO_TRANSFER_BYTES_MAX;
+        size_t chunk = MIN_OF(left, IO_TRANSFER_BYTES_MAX);
         ssize_t n = pwrite(op->fd, data.ptr + op->done_bytes, chunk, (off_t)(op->offset + op->done_bytes));
         if (n <= 0)
             return n < 0 ? err_from_errno(errno) : ERR_IO;
@@ -123,8 +124,7 @@ unsigned io_pool_reap(struct io_pool *pool) {
 }
 
 void io_pool_dispatch(struct io_pool *pool) {
-    for (struct link *node; (node = link_pop_front(&pool->reaped)) != NULL;) {
-        struct io_file_op *op = CONTAINER_OF(node, struct io_file_op, link);
+    LINK_POP_EACH (struct io_file_op, op, &pool->reaped, link) {
         pool->reaped_count--;
         op->on_done(op, op->result, op->done_bytes);
     }

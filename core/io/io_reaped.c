@@ -33,15 +33,11 @@ void io_reaped__init(struct io_reaped *r, size_t arena_bytes) {
 void io_reaped__deinit(struct io_reaped *r) {
     mem_free(r->arena);
     mem_free(r->spare);
-    mem_free(r->events);
+    DYNARRAY_DEINIT(&r->events);
 }
 
 static inline struct io_reaped_event *push(struct io_reaped *r, enum io_reaped_kind kind, void *object) {
-    if (r->count == r->cap) {
-        r->cap = r->cap ? r->cap * 2 : 64;
-        r->events = mem_realloc_uncounted(r->events, r->cap * sizeof *r->events);
-    }
-    struct io_reaped_event *event = &r->events[r->count++];
+    struct io_reaped_event *event = DYNARRAY_EXTEND(&r->events, 1);
     *event = (struct io_reaped_event){.kind = kind, .object = object};
     return event;
 }
@@ -87,8 +83,8 @@ void io_reaped__file(struct io_reaped *r, struct io_file_op *op) {
 
 void io_reaped__cancel_listener(struct io_reaped *r, const struct io_listener *listener,
                                 void (*close_fd)(void *ctx, int fd), void *ctx) {
-    for (size_t i = r->next; i < r->count; i++) {
-        struct io_reaped_event *event = &r->events[i];
+    for (size_t i = r->next; i < r->events.count; i++) {
+        struct io_reaped_event *event = &r->events.items[i];
         bool is_accepted = event->kind == REAPED_ACCEPTED;
         if (event->object != listener || (!is_accepted && event->kind != REAPED_ACCEPT_FAILED))
             continue;
@@ -153,13 +149,13 @@ static void swap_arenas(struct io_reaped *r) {
 
 void io_reaped__dispatch(struct io_reaped *r) {
     r->depth++;
-    while (r->next < r->count) {
-        struct io_reaped_event event = r->events[r->next++];
+    while (r->next < r->events.count) {
+        struct io_reaped_event event = r->events.items[r->next++];
         dispatch_event(event);
     }
     if (--r->depth != 0)
         swap_arenas(r);
     else
         r->has_swapped = false;
-    r->next = r->count = r->arena_used = 0;
+    r->next = r->events.count = r->arena_used = 0;
 }

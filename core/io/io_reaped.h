@@ -5,14 +5,13 @@
  * both. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/io/io_backend.h"
 
 struct io_reaped_event;
 
 struct io_reaped {
-    struct io_reaped_event *events;
-    size_t count;
-    size_t cap;
+    struct DYNARRAY(struct io_reaped_event) events;
     size_t next;      /* the first event not yet dispatched */
     char *arena;      /* never reallocated: events point into it */
     char *spare;      /* second arena for nested dispatch; allocated on demand */
@@ -27,7 +26,7 @@ void io_reaped__deinit(struct io_reaped *r);
 
 /* Number of events that wait for dispatch. */
 static inline unsigned io_reaped__waiting(const struct io_reaped *r) {
-    return (unsigned)(r->count - r->next);
+    return (unsigned)(r->events.count - r->next);
 }
 
 /* Free bytes of the arena, to be filled and then reported by io_reaped__data. */

@@ -6,6 +6,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/io/io_tls.h"
 
 #include <errno.h>
@@ -23,7 +24,7 @@ enum {
 static enum err socket_write(struct io_sender *sender, struct bytes data, size_t *sent_out) {
     for (*sent_out = 0; *sent_out < data.len;) {
         size_t left = data.len - *sent_out;
-        size_t len = left < IO_TRANSFER_BYTES_MAX ? left : IO_TRANSFER_BYTES_MAX;
+        size_t len = MIN_OF(left, IO_TRANSFER_BYTES_MAX);
         ssize_t sent = send(sender->fd, data.ptr + *sent_out, len, MSG_DONTWAIT | MSG_NOSIGNAL);
         if (sent < 0 && errno != EAGAIN && errno != EINTR)
             return errno == EPIPE ? ERR_CLOSED : err_from_errno(errno);
@@ -61,7 +62,7 @@ static enum err send_encrypted(struct io_sender *sender, struct bytes data, size
     enum err e = send_ciphertext(sender);
     while (e == ERR_OK && *sent_out < data.len && io_sender_is_flushed(sender)) { /* I1 */
         size_t left = data.len - *sent_out;
-        size_t len = left < ENCRYPT_BYTES ? left : ENCRYPT_BYTES;
+        size_t len = MIN_OF(left, ENCRYPT_BYTES);
         if (!io_tls__encrypt(sender->tls, bytes_of(data.ptr + *sent_out, len)))
             return ERR_CORRUPT;
         *sent_out += len;

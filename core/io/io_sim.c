@@ -9,6 +9,7 @@
 #include "core/io/io_sim_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 #include <errno.h>
@@ -58,7 +59,7 @@ void io_sim_free(struct io_sim *sim) {
     must(link_is_empty(&sim->ios));
     io_sim_net__free_all(sim);
     io_sim_disk__free_all(sim);
-    mem_free(sim->fds);
+    DYNARRAY_DEINIT(&sim->fds);
     mem_free(sim);
 }
 
@@ -72,25 +73,22 @@ int64_t io_sim__between(struct io_sim *sim, int64_t min, int64_t max) {
 
 int io_sim__take_fd(struct io_sim *sim, enum sim_fd_kind kind, void *object) {
     size_t i = 0;
-    while (i < sim->fd_count && sim->fds[i].kind != SIM_FD_FREE)
+    while (i < sim->fds.count && sim->fds.items[i].kind != SIM_FD_FREE)
         i++;
-    if (i == sim->fd_count) {
-        sim->fds = mem_realloc_uncounted(sim->fds, (i + 1) * 2 * sizeof *sim->fds);
-        memset(sim->fds + i, 0, (i + 2) * sizeof *sim->fds);
-        sim->fd_count = (i + 1) * 2;
-    }
-    sim->fds[i] = (struct sim_fd){kind, object};
+    if (i == sim->fds.count)
+        DYNARRAY_EXTEND(&sim->fds, 1);
+    sim->fds.items[i] = (struct sim_fd){kind, object};
     return IO_SIM_FD_BASE + (int)i;
 }
 
 void io_sim__free_fd(struct io_sim *sim, int fd) {
-    sim->fds[fd - IO_SIM_FD_BASE] = (struct sim_fd){SIM_FD_FREE, NULL};
+    sim->fds.items[fd - IO_SIM_FD_BASE] = (struct sim_fd){SIM_FD_FREE, NULL};
 }
 
 void *io_sim__fd_object(const struct io_sim *sim, int fd, enum sim_fd_kind kind) {
-    if (fd < IO_SIM_FD_BASE || (size_t)(fd - IO_SIM_FD_BASE) >= sim->fd_count)
+    if (fd < IO_SIM_FD_BASE || (size_t)(fd - IO_SIM_FD_BASE) >= sim->fds.count)
         return NULL;
-    const struct sim_fd *f = &sim->fds[fd - IO_SIM_FD_BASE];
+    const struct sim_fd *f = &sim->fds.items[fd - IO_SIM_FD_BASE];
     return f->kind == kind ? f->object : NULL;
 }
 
@@ -124,40 +122,36 @@ static bool wants_bytes(const struct io_stream *stream) {
     return !(stream->flags & (IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING));
 }
 
-static int64_t earlier(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
-
 static int64_t stream_due(const struct sim_io *s, const struct io_stream *stream) {
     if (stream->flags & (SIM_PREPARED | IO_STREAM_CLOSING))
         return 0;
     int64_t at = SIM_NEVER;
     if (stream->flags & IO_STREAM_BUSY)
-        at = earlier(at, io_sim_net__writable_at(s->sim, end_of(s, stream)));
+        at = MIN_OF(at, io_sim_net__writable_at(s->sim, end_of(s, stream)));
     if (wants_bytes(stream))
-        at = earlier(at, io_sim_net__readable_at(end_of(s, stream)));
+        at = MIN_OF(at, io_sim_net__readable_at(end_of(s, stream)));
     return at;
 }
 
 static int64_t listener_due(const struct sim_listener *l) {
     int64_t at = io_sim_net__acceptable_at(l->port);
-    return at > l->retry_at_ns ? at : l->retry_at_ns;
+    return MAX_OF(at, l->retry_at_ns);
 }
 
 static int64_t file_op_due(const struct sim_io *s, const struct sim_file_op *f) {
     int64_t stalled = io_sim_disk__stalled_until(s->sim, f->op->fd);
-    return f->due_ns > stalled ? f->due_ns : stalled;
+    return MAX_OF(f->due_ns, stalled);
 }
 
 /* The earliest time at which a poll of this io finds something (I2). */
 static int64_t io_due(const struct sim_io *s) {
     int64_t at = io_reaped__waiting(&s->reaped) > 0 ? 0 : SIM_NEVER;
-    for (struct link *n = s->streams.next; n != &s->streams; n = n->next)
-        at = earlier(at, stream_due(s, CONTAINER_OF(n, struct io_stream, link)));
-    for (struct link *n = s->listeners.next; n != &s->listeners; n = n->next)
-        at = earlier(at, listener_due(CONTAINER_OF(n, struct sim_listener, link)));
-    for (struct link *n = s->file_ops.next; n != &s->file_ops; n = n->next)
-        at = earlier(at, file_op_due(s, CONTAINER_OF(n, struct sim_file_op, link)));
+    LINK_FOR_EACH (const struct io_stream, stream, &s->streams, link)
+        at = MIN_OF(at, stream_due(s, stream));
+    LINK_FOR_EACH (const struct sim_listener, l, &s->listeners, link)
+        at = MIN_OF(at, listener_due(l));
+    LINK_FOR_EACH (const struct sim_file_op, f, &s->file_ops, link)
+        at = MIN_OF(at, file_op_due(s, f));
     return at;
 }
 
@@ -166,22 +160,20 @@ static int64_t io_due(const struct sim_io *s) {
 static int64_t runnable_at(const struct sim_io *s) {
     if (s->is_awake)
         return 0;
-    return earlier(io_due(s), s->sleeps_until_ns);
+    return MIN_OF(io_due(s), s->sleeps_until_ns);
 }
 
 struct io *io_sim_step(struct io_sim *sim) {
     int64_t first = SIM_NEVER;
-    for (struct link *n = sim->ios.next; n != &sim->ios; n = n->next)
-        first = earlier(first, runnable_at(CONTAINER_OF(n, struct sim_io, link)));
+    LINK_FOR_EACH (const struct sim_io, s, &sim->ios, link)
+        first = MIN_OF(first, runnable_at(s));
     if (first == SIM_NEVER)
         return NULL;
-    if (sim->now_ns < first)
-        sim->now_ns = first;
+    sim->now_ns = MAX_OF(sim->now_ns, first);
     /* Choose uniformly among the runnable ios. */
     struct sim_io *chosen = NULL;
     unsigned seen = 0;
-    for (struct link *n = sim->ios.next; n != &sim->ios; n = n->next) {
-        struct sim_io *s = CONTAINER_OF(n, struct sim_io, link);
+    LINK_FOR_EACH (struct sim_io, s, &sim->ios, link) {
         if (runnable_at(s) <= sim->now_ns && io_sim__one_in(sim, ++seen))
             chosen = s;
     }
@@ -233,7 +225,7 @@ static void poll_receive(struct sim_io *s, struct io_stream *stream) {
     if (!wants_bytes(stream) || space == 0)
         return;
     to = io_reaped__follow_plan(stream, to, &space);
-    ssize_t n = io_sim_net__read(s->sim, end_of(s, stream), to, space < READ_BYTES ? space : READ_BYTES);
+    ssize_t n = io_sim_net__read(s->sim, end_of(s, stream), to, MIN_OF(space, READ_BYTES));
     if (n > 0)
         io_reaped__data(&s->reaped, stream, (size_t)n);
     else if (n == 0)
@@ -253,9 +245,7 @@ static void shuffle(struct sim_io *s) {
 
 static void poll_streams(struct sim_io *s) {
     shuffle(s);
-    for (struct link *node = s->streams.next, *next; node != &s->streams; node = next) {
-        next = node->next;
-        struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
+    LINK_FOR_EACH_SAFE (struct io_stream, stream, &s->streams, link) {
         poll_sends(s, stream);
         if (stream->flags & IO_STREAM_CLOSING) {
             io__drop_rest(stream);
@@ -282,9 +272,7 @@ static void poll_listener(struct sim_io *s, struct sim_listener *l) {
 }
 
 static void poll_files(struct sim_io *s) {
-    for (struct link *node = s->file_ops.next, *next; node != &s->file_ops; node = next) {
-        next = node->next;
-        struct sim_file_op *f = CONTAINER_OF(node, struct sim_file_op, link);
+    LINK_FOR_EACH_SAFE (struct sim_file_op, f, &s->file_ops, link) {
         if (file_op_due(s, f) > s->sim->now_ns)
             continue;
         io_sim_disk__perform(s->sim, f->op);
@@ -309,8 +297,8 @@ static unsigned sim_poll(struct io *io, int64_t timeout_ns) {
     io->iteration++;
     io->syscalls++;
     poll_streams(s);
-    for (struct link *node = s->listeners.next; node != &s->listeners; node = node->next)
-        poll_listener(s, CONTAINER_OF(node, struct sim_listener, link));
+    LINK_FOR_EACH (struct sim_listener, l, &s->listeners, link)
+        poll_listener(s, l);
     poll_files(s);
     update_clock(s);
     unsigned events = io_reaped__waiting(&s->reaped);
@@ -396,7 +384,7 @@ static void sim_file_submit(struct io *io, struct io_file_op *op) {
     int64_t min = o->disk_delay_min_ns ? o->disk_delay_min_ns : DISK_MIN_DEFAULT_NS;
     struct sim_file_op *f = mem_zalloc_uncounted(sizeof *f);
     f->op = op;
-    f->due_ns = s->sim->now_ns + io_sim__between(s->sim, min < max ? min : max, max);
+    f->due_ns = s->sim->now_ns + io_sim__between(s->sim, MIN_OF(min, max), max);
     link_push_back(&s->file_ops, &f->link);
 }
 
@@ -451,29 +439,25 @@ static void sim_close(struct io *io) {
 
 void io_sim_kill(struct io *io, bool silent) {
     struct sim_io *s = sim_io_of(io);
-    for (struct link *node; (node = link_pop_front(&s->streams)) != NULL;) {
-        struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
+    LINK_POP_EACH (struct io_stream, stream, &s->streams, link) {
         io__drop_rest(stream);
         if (silent)
             io_sim_net__partition(end_of(s, stream), true);
         io_sim_net__reset(s->sim, end_of(s, stream));
     }
-    for (struct link *node; (node = link_pop_front(&s->senders)) != NULL;)
-        kill_sender(CONTAINER_OF(node, struct io_sender, link), silent);
-    while (!link_is_empty(&s->listeners))
-        sim_listener_stop(io, CONTAINER_OF(s->listeners.next, struct sim_listener, link)->listener);
-    for (struct link *node; (node = link_pop_front(&s->file_ops)) != NULL;)
-        mem_free(CONTAINER_OF(node, struct sim_file_op, link));
+    LINK_POP_EACH (struct io_sender, sender, &s->senders, link)
+        kill_sender(sender, silent);
+    LINK_POP_EACH (struct sim_listener, l, &s->listeners, link)
+        sim_listener_stop(io, l->listener);
+    LINK_POP_EACH (struct sim_file_op, f, &s->file_ops, link)
+        mem_free(f);
     free_sim_io(s);
 }
 
 /* Interrupts all operations in flight on the node's files. */
 static void interrupt_files(struct io_sim *sim, unsigned node_index) {
-    for (struct link *n = sim->ios.next; n != &sim->ios; n = n->next) {
-        struct sim_io *s = CONTAINER_OF(n, struct sim_io, link);
-        for (struct link *node = s->file_ops.next, *next; node != &s->file_ops; node = next) {
-            next = node->next;
-            struct sim_file_op *f = CONTAINER_OF(node, struct sim_file_op, link);
+    LINK_FOR_EACH (struct sim_io, s, &sim->ios, link) {
+        LINK_FOR_EACH_SAFE (struct sim_file_op, f, &s->file_ops, link) {
             if (!io_sim_disk__is_on_node(sim, f->op->fd, node_index))
                 continue;
             io_sim_disk__interrupt(sim, f->op);

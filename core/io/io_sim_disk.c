@@ -16,6 +16,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <fcntl.h>
 
@@ -67,8 +68,7 @@ static size_t page_count(size_t bytes) {
 
 /* Makes bytes [from, to) durable, extending the durable file if needed. */
 static void write_back(struct sim_file *file, size_t from, size_t to) {
-    if (to > file->data.len)
-        to = file->data.len;
+    to = MIN_OF(to, file->data.len);
     if (from >= to)
         return;
     if (file->stable.len < to)
@@ -131,7 +131,7 @@ static enum err write_file(struct sim_disk *disk, struct sim_file *file, struct 
         if (old < offset + len)
             resize(&file->data, offset + len);
         memcpy(file->data.ptr + offset, data.ptr, len);
-        mark_dirty(file, old < offset ? old : offset, offset + len); /* a hole is dirty too */
+        mark_dirty(file, MIN_OF(old, offset), offset + len); /* a hole is dirty too */
         if (io_sim__one_in(disk->sim, 8))
             write_back_page(file, rng_below(&disk->sim->rng, file->dirty.len));
     }
@@ -193,8 +193,7 @@ static void change_names(struct sim_disk *disk, enum sim_change_kind kind, char 
 
 /* Makes the first `count` changes durable and forgets the others. */
 static void commit_changes(struct sim_disk *disk, size_t count) {
-    while (!link_is_empty(&disk->changes)) {
-        struct sim_change *c = CONTAINER_OF(disk->changes.next, struct sim_change, link);
+    LINK_POP_EACH (struct sim_change, c, &disk->changes, link) {
         if (count > 0) {
             apply(&disk->stable, c);
             count--;
@@ -262,7 +261,7 @@ static enum err sim_read(struct io_fs *fs, int fd, void *to, size_t len, uint64_
     const struct buf *data = &handle->file->data;
     if (offset >= data->len)
         return ERR_OK;
-    *read_out = len < data->len - offset ? len : data->len - offset;
+    *read_out = MIN_OF(len, data->len - offset);
     memcpy(to, data->ptr + offset, *read_out);
     return ERR_OK;
 }
@@ -350,15 +349,14 @@ static enum err sim_sync_dir(struct io_fs *fs, const char *path) {
     char *dir = io_sim_names__normalize(path);
     /* The journal is ordered: commit everything up to this directory's last change. */
     size_t index = 0, count = 0;
-    for (struct link *n = disk->changes.next; n != &disk->changes; n = n->next) {
-        const struct sim_change *c = CONTAINER_OF(n, struct sim_change, link);
+    LINK_FOR_EACH (const struct sim_change, c, &disk->changes, link) {
         index++;
         if (io_sim_names__is_in(c->path, dir) || (c->to && io_sim_names__is_in(c->to, dir)))
             count = index;
     }
     mem_free(dir);
     while (count-- > 0) {
-        struct sim_change *c = CONTAINER_OF(disk->changes.next, struct sim_change, link);
+        struct sim_change *c = LINK_POP(struct sim_change, &disk->changes, link);
         apply(&disk->stable, c);
         free_change(c);
     }
@@ -398,18 +396,16 @@ static const struct io_fs_ops sim_fs_ops = {
 /* ---- disks ---- */
 
 static struct sim_disk *get_disk(struct io_sim *sim, unsigned node) {
-    while (sim->disk_count <= node) {
-        sim->disks = mem_realloc_uncounted(sim->disks, (sim->disk_count + 1) * sizeof(struct sim_disk *));
-        sim->disks[sim->disk_count++] = NULL;
-    }
-    if (!sim->disks[node]) {
+    while (sim->disks.count <= node)
+        DYNARRAY_PUSH(&sim->disks, NULL);
+    if (!sim->disks.items[node]) {
         struct sim_disk *disk = mem_zalloc_uncounted(sizeof *disk);
         disk->fs.ops = &sim_fs_ops;
         disk->sim = sim;
         link_init_head(&disk->changes);
-        sim->disks[node] = disk;
+        sim->disks.items[node] = disk;
     }
-    return sim->disks[node];
+    return sim->disks.items[node];
 }
 
 struct io_fs *io_sim_fs(struct io_sim *sim, unsigned node) {
@@ -421,7 +417,7 @@ struct io_sim_faults *io_sim_faults(struct io_sim *sim, unsigned node) {
 }
 
 static void close_all(struct io_sim *sim, const struct sim_disk *disk) {
-    for (size_t i = 0; i < sim->fd_count; i++) {
+    for (size_t i = 0; i < sim->fds.count; i++) {
         struct sim_handle *handle = handle_of(sim, IO_SIM_FD_BASE + (int)i);
         if (handle && handle->disk == disk)
             (void)sim_close_file(&handle->disk->fs, IO_SIM_FD_BASE + (int)i);
@@ -429,19 +425,19 @@ static void close_all(struct io_sim *sim, const struct sim_disk *disk) {
 }
 
 void io_sim_disk__free_all(struct io_sim *sim) {
-    for (size_t i = 0; i < sim->disk_count; i++) {
-        struct sim_disk *disk = sim->disks[i];
+    for (size_t i = 0; i < sim->disks.count; i++) {
+        struct sim_disk *disk = sim->disks.items[i];
         if (!disk)
             continue;
         close_all(sim, disk);
         commit_changes(disk, 0);
         io_sim_names__clear(&disk->now);
         io_sim_names__clear(&disk->stable);
-        mem_free(disk->now.items);
-        mem_free(disk->stable.items);
+        DYNARRAY_DEINIT(&disk->now);
+        DYNARRAY_DEINIT(&disk->stable);
         mem_free(disk);
     }
-    mem_free(sim->disks);
+    DYNARRAY_DEINIT(&sim->disks);
 }
 
 /* ---- power cuts ---- */
@@ -478,7 +474,7 @@ void io_sim_disk__power_cut(struct io_sim *sim, unsigned node) {
     struct sim_disk *disk = get_disk(sim, node);
     close_all(sim, disk);
     size_t changes = 0;
-    for (struct link *n = disk->changes.next; n != &disk->changes; n = n->next)
+    LINK_FOR_EACH (const struct sim_change, c, &disk->changes, link)
         changes++;
     commit_changes(disk, rng_below(&sim->rng, changes + 1));
     io_sim_names__clear(&disk->now);
@@ -518,7 +514,7 @@ int64_t io_sim_disk__stalled_until(const struct io_sim *sim, int fd) {
 
 bool io_sim_disk__is_on_node(const struct io_sim *sim, int fd, unsigned node) {
     const struct sim_handle *handle = handle_of(sim, fd);
-    return handle && node < sim->disk_count && handle->disk == sim->disks[node];
+    return handle && node < sim->disks.count && handle->disk == sim->disks.items[node];
 }
 
 void io_sim_disk__interrupt(struct io_sim *sim, struct io_file_op *op) {

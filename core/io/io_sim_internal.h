@@ -2,6 +2,7 @@
  * (files, power loss). */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/io/io_fs_ops.h"
 #include "core/io/io_reaped.h"
 #include "core/io/io_sim.h"
@@ -26,12 +27,10 @@ struct io_sim {
     struct rng rng;
     int64_t now_ns;
     int64_t wall_jump_ms;
-    struct link ios;   /* of struct sim_io */
-    struct link ports; /* of struct sim_port */
-    struct sim_fd *fds;
-    size_t fd_count;
-    struct sim_disk **disks; /* by node; NULL where none was made */
-    size_t disk_count;
+    struct link ios;                          /* of struct sim_io */
+    struct link ports;                        /* of struct sim_port */
+    struct DYNARRAY(struct sim_fd) fds;       /* by descriptor minus IO_SIM_FD_BASE */
+    struct DYNARRAY(struct sim_disk *) disks; /* by node; NULL for a node that has not used its disk */
     unsigned accepts_to_fail;
     int accept_errno;
 };

@@ -68,20 +68,16 @@ void io_sim_names__remove(struct sim_names *names, const char *path) {
         return;
     mem_free(name->path);
     io_sim_names__unref(name->file);
-    *name = names->items[--names->count];
+    *name = DYNARRAY_POP(names);
 }
 
 void io_sim_names__put(struct sim_names *names, const char *path, struct sim_file *file) {
     io_sim_names__ref(file);
     io_sim_names__remove(names, path);
-    if (names->count == names->cap) {
-        names->cap = names->cap ? names->cap * 2 : 16;
-        names->items = mem_realloc_uncounted(names->items, names->cap * sizeof *names->items);
-    }
     size_t bytes = strlen(path) + 1;
     char *copy = mem_alloc_uncounted(bytes);
     memcpy(copy, path, bytes);
-    names->items[names->count++] = (struct sim_name){copy, file};
+    DYNARRAY_PUSH(names, (struct sim_name){copy, file});
 }
 
 bool io_sim_names__is_in(const char *path, const char *dir) {

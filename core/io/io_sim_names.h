@@ -4,6 +4,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 
 /* File contents, maintained by io_sim_disk.c. */
 struct sim_file {
@@ -20,11 +21,7 @@ struct sim_name {
     struct sim_file *file;
 };
 
-struct sim_names {
-    struct sim_name *items;
-    size_t count;
-    size_t cap;
-};
+struct sim_names DYNARRAY(struct sim_name);
 
 /* Acquire and release a reference. Both accept NULL. */
 struct sim_file *io_sim_names__ref(struct sim_file *file);

@@ -9,6 +9,7 @@
 #include "core/io/io_sim_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <errno.h>
 
@@ -62,7 +63,7 @@ static int64_t random_delay(struct io_sim *sim) {
     const struct io_sim_options *o = &sim->options;
     int64_t max = o->net_delay_max_ns ? o->net_delay_max_ns : DELAY_MAX_DEFAULT_NS;
     int64_t min = o->net_delay_min_ns ? o->net_delay_min_ns : DELAY_MIN_DEFAULT_NS;
-    return io_sim__between(sim, min < max ? min : max, max);
+    return io_sim__between(sim, MIN_OF(min, max), max);
 }
 
 static size_t window_bytes(const struct io_sim *sim) {
@@ -82,8 +83,8 @@ static void init_end(struct sim_conn *conn, unsigned index) {
 }
 
 static void drop_chunks(struct sim_pipe *channel) {
-    for (struct link *node; (node = link_pop_front(&channel->chunks)) != NULL;)
-        mem_free(CONTAINER_OF(node, struct sim_chunk, link));
+    LINK_POP_EACH (struct sim_chunk, chunk, &channel->chunks, link)
+        mem_free(chunk);
     channel->bytes = 0;
 }
 
@@ -96,8 +97,7 @@ static void free_if_closed(struct sim_conn *conn) {
 }
 
 static struct sim_port *find_port(const struct io_sim *sim, int number) {
-    for (struct link *node = sim->ports.next; node != &sim->ports; node = node->next) {
-        struct sim_port *port = CONTAINER_OF(node, struct sim_port, link);
+    LINK_FOR_EACH (struct sim_port, port, &sim->ports, link) {
         if (port->port == number)
             return port;
     }
@@ -116,8 +116,8 @@ int io_sim_listen(struct io_sim *sim, int port) {
 }
 
 static void close_port(struct io_sim *sim, struct sim_port *port) {
-    for (struct link *node; (node = link_pop_front(&port->queue)) != NULL;)
-        io_sim_net__reset(sim, &CONTAINER_OF(node, struct sim_conn, link)->ends[1]);
+    LINK_POP_EACH (struct sim_conn, conn, &port->queue, link)
+        io_sim_net__reset(sim, &conn->ends[1]);
     link_remove(&port->link);
     io_sim__free_fd(sim, port->fd);
     mem_free(port);
@@ -139,26 +139,22 @@ int io_sim_connect(struct io_sim *sim, int port) {
 int io_sim_net__accept(struct io_sim *sim, struct sim_port *port) {
     if (io_sim_net__acceptable_at(port) > sim->now_ns)
         return -1;
-    struct sim_conn *conn = CONTAINER_OF(link_pop_front(&port->queue), struct sim_conn, link);
+    struct sim_conn *conn = LINK_POP(struct sim_conn, &port->queue, link);
     conn->ends[1].fd = io_sim__take_fd(sim, SIM_FD_END, &conn->ends[1]);
     return conn->ends[1].fd;
 }
 
 int64_t io_sim_net__acceptable_at(const struct sim_port *port) {
-    if (link_is_empty(&port->queue))
-        return SIM_NEVER;
-    return CONTAINER_OF(port->queue.next, struct sim_conn, link)->arrives_ns;
+    const struct sim_conn *first = LINK_FIRST(struct sim_conn, &port->queue, link);
+    return first != NULL ? first->arrives_ns : SIM_NEVER;
 }
 
 /* ---- transfers ---- */
 
 /* The time at which something sent now arrives. */
 static int64_t arrival(struct io_sim *sim, struct sim_pipe *channel) {
-    int64_t at = sim->now_ns + random_delay(sim);
-    if (at < channel->last_ns)
-        at = channel->last_ns; /* I2 */
-    channel->last_ns = at;
-    return at;
+    channel->last_ns = MAX_OF(sim->now_ns + random_delay(sim), channel->last_ns); /* I2 */
+    return channel->last_ns;
 }
 
 static size_t random_part(struct io_sim *sim, size_t len) {
@@ -179,7 +175,7 @@ ssize_t io_sim_net__write(struct io_sim *sim, struct sim_endpoint *end, struct b
         return IO_SIM_RESET;
     struct sim_pipe *channel = &end->other->in;
     size_t space = window_bytes(sim) - channel->bytes;
-    size_t len = data.len < space ? data.len : space;
+    size_t len = MIN_OF(data.len, space);
     for (size_t done = 0; done < len;) {
         size_t part = random_part(sim, len - done);
         struct sim_chunk *chunk = mem_alloc_uncounted(sizeof *chunk + part);
@@ -199,13 +195,13 @@ ssize_t io_sim_net__read(struct io_sim *sim, struct sim_endpoint *end, void *to,
     if (channel->reset_ns <= sim->now_ns)
         return IO_SIM_RESET;
     size_t done = 0;
-    size_t wanted = random_part(sim, len < channel->bytes ? len : channel->bytes);
+    size_t wanted = random_part(sim, MIN_OF(len, channel->bytes));
     while (done < wanted) {
-        struct sim_chunk *chunk = CONTAINER_OF(channel->chunks.next, struct sim_chunk, link);
+        struct sim_chunk *chunk = LINK_FIRST(struct sim_chunk, &channel->chunks, link);
         if (chunk->arrives_ns > sim->now_ns)
             break;
         size_t left = chunk->len - chunk->read;
-        size_t part = left < wanted - done ? left : wanted - done;
+        size_t part = MIN_OF(left, wanted - done);
         memcpy((char *)to + done, chunk->bytes + chunk->read, part);
         chunk->read += part;
         channel->bytes -= part; /* I1 */
@@ -224,10 +220,8 @@ int64_t io_sim_net__readable_at(const struct sim_endpoint *end) {
     const struct sim_pipe *channel = &end->in;
     if (end->conn->is_partitioned)
         return SIM_NEVER;
-    int64_t at = link_is_empty(&channel->chunks)
-                     ? channel->finished_ns
-                     : CONTAINER_OF(channel->chunks.next, struct sim_chunk, link)->arrives_ns;
-    return at < channel->reset_ns ? at : channel->reset_ns;
+    const struct sim_chunk *first = LINK_FIRST(struct sim_chunk, &channel->chunks, link);
+    return MIN_OF(first != NULL ? first->arrives_ns : channel->finished_ns, channel->reset_ns);
 }
 
 int64_t io_sim_net__writable_at(const struct io_sim *sim, const struct sim_endpoint *end) {
@@ -310,10 +304,10 @@ void io_sim_partition(struct io_sim *sim, int fd, bool is_partitioned) {
 }
 
 void io_sim_net__free_all(struct io_sim *sim) {
-    for (size_t i = 0; i < sim->fd_count; i++) {
-        if (sim->fds[i].kind == SIM_FD_END)
-            close_end(sim, sim->fds[i].object);
+    for (size_t i = 0; i < sim->fds.count; i++) {
+        if (sim->fds.items[i].kind == SIM_FD_END)
+            close_end(sim, sim->fds.items[i].object);
     }
-    while (!link_is_empty(&sim->ports))
-        close_port(sim, CONTAINER_OF(sim->ports.next, struct sim_port, link));
+    LINK_POP_EACH (struct sim_port, port, &sim->ports, link)
+        close_port(sim, port);
 }

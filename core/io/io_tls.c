@@ -17,7 +17,9 @@
 #include "core/io/io_tls.h"
 
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/io/io_tls_direct.h"
 
 #include <fcntl.h>
@@ -35,17 +37,17 @@ enum {
     PLAINTEXT_KEEP_BYTES = 128 << 10,
 };
 
-/* Per io. */
-struct io_tls {
-    struct link handshakes; /* streams with stored input */
-    struct link due;        /* streams with unsent `out` or a postponed call */
-    struct buf lent;        /* array of struct lent_block, oldest first (I3) */
-    struct buf plaintext;   /* taken out while on_data reads it */
-};
-
 struct lent_block {
     void *block;
     uint64_t iteration;
+};
+
+/* Per io. */
+struct io_tls {
+    struct link handshakes;                  /* streams with stored input */
+    struct link due;                         /* streams with unsent `out` or a postponed call */
+    struct DYNARRAY(struct lent_block) lent; /* oldest first (I3) */
+    struct buf plaintext;                    /* taken out while on_data reads it */
 };
 
 struct io_tls_stream {
@@ -70,7 +72,7 @@ struct io_tls_stream {
 
 static int bio_read(BIO *bio, char *to, size_t bytes, size_t *read_out) {
     struct io_tls_stream *t = BIO_get_data(bio);
-    *read_out = bytes < t->unread.len ? bytes : t->unread.len;
+    *read_out = MIN_OF(bytes, t->unread.len);
     if (*read_out == 0) {
         BIO_set_retry_read(bio);
         return 0;
@@ -123,8 +125,7 @@ static bool is_socket_free(const struct io_stream *stream) {
 /* Queues `out`, from offset `sent` on, as this iteration's send. */
 static void queue_output(struct io_tls_stream *t, size_t sent) {
     struct io *io = t->stream->backend;
-    struct lent_block lent = {t->out.ptr, io->iteration};
-    buf_put(&io->tls->lent, &lent, sizeof lent); /* I3 */
+    DYNARRAY_PUSH(&io->tls->lent, (struct lent_block){t->out.ptr, io->iteration}); /* I3 */
     io__queue_send(t->stream, bytes_of(t->out.ptr + sent, t->out.len - sent));
     buf_init(&t->out);
 }
@@ -220,7 +221,7 @@ static struct bytes gather_take(struct gather *from, size_t bytes, char *space) 
         }
         const char *at = (const char *)from->piece->iov_base + from->offset;
         size_t left = from->piece->iov_len - from->offset;
-        size_t len = left < bytes - taken ? left : bytes - taken;
+        size_t len = MIN_OF(left, bytes - taken);
         from->offset += len;
         if (len == bytes)
             return bytes_of(at, len);
@@ -241,7 +242,7 @@ size_t io_tls__send_now(struct io_stream *stream, const struct iovec *pieces, si
         size_t end = total - taken < SEND_NOW_BYTES + RECORD_BYTES ? total : taken + SEND_NOW_BYTES;
         reserve_output(t, end - taken);
         for (size_t len; taken < end; taken += len) {
-            len = end - taken < RECORD_BYTES ? end - taken : RECORD_BYTES;
+            len = MIN_OF(end - taken, RECORD_BYTES);
             if (!encrypt(t, gather_take(&from, len, space)))
                 return taken;
         }
@@ -391,12 +392,14 @@ static void run_due(struct io_tls_stream *t) {
 }
 
 static void free_lent(struct io_tls *all, uint64_t before_iteration) {
-    const struct lent_block *lent = (const void *)all->lent.ptr;
+    struct lent_block *lent = all->lent.items;
     size_t count = 0;
-    while (count < all->lent.len / sizeof *lent && lent[count].iteration < before_iteration)
+    while (count < all->lent.count && lent[count].iteration < before_iteration)
         mem_free(lent[count++].block);
-    if (count != 0)
-        buf_consume(&all->lent, count * sizeof *lent);
+    if (count == 0)
+        return;
+    all->lent.count -= count;
+    memmove(lent, lent + count, all->lent.count * sizeof *lent);
 }
 
 bool io_tls__is_due(const struct io_tls *all) {
@@ -406,23 +409,23 @@ bool io_tls__is_due(const struct io_tls *all) {
 void io_tls__dispatch(struct io *io) {
     struct io_tls *all = io->tls;
     free_lent(all, io->iteration);
-    for (unsigned steps = 0; !link_is_empty(&all->handshakes); steps++) {
-        struct io_tls_stream *t = CONTAINER_OF(all->handshakes.next, struct io_tls_stream, handshake_link);
-        if (steps >= t->steps_max)
+    for (unsigned steps = 0;; steps++) {
+        struct io_tls_stream *t = LINK_FIRST(struct io_tls_stream, &all->handshakes, handshake_link);
+        if (t == NULL || steps >= t->steps_max)
             break;
         step_handshake(t);
     }
     struct link due;
     link_init_head(&due);
     link_move_all(&due, &all->due);
-    for (struct link *node; (node = link_pop_front(&due)) != NULL;)
-        run_due(CONTAINER_OF(node, struct io_tls_stream, due_link));
+    LINK_POP_EACH (struct io_tls_stream, t, &due, due_link)
+        run_due(t);
 }
 
 void io_tls__free(struct io_tls *all) {
     must(!io_tls__is_due(all));
     free_lent(all, UINT64_MAX);
-    buf_deinit(&all->lent);
+    DYNARRAY_DEINIT(&all->lent);
     buf_deinit(&all->plaintext);
     mem_free(all);
 }

@@ -14,6 +14,7 @@
 #include <liburing.h>
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/io/io_uring_ring.h"
 
 #include <errno.h>
@@ -108,7 +109,7 @@ static void uring_dispatch(struct io *io) {
         unsigned head = *cq->khead;
         unsigned left = u->reaped - head;
         if (done % URING_LOOKAHEAD == 0 && left > 1)
-            io_uring_recv__lookahead(u, head, left < URING_LOOKAHEAD ? left : URING_LOOKAHEAD);
+            io_uring_recv__lookahead(u, head, MIN_OF(left, URING_LOOKAHEAD));
         struct io_uring_cqe cqe = cq->cqes[head & cq->ring_mask];
         io_uring_smp_store_release(cq->khead, head + 1);
         handle(u, &cqe);

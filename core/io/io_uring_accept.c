@@ -80,8 +80,7 @@ void io_uring_accept__retry(struct uring *u, int64_t *timeout_ns) {
     if (LIKELY(u->retry_count == 0))
         return;
     int64_t now = io__monotonic_ns();
-    for (struct link *node = u->listeners.next; node != &u->listeners; node = node->next) {
-        struct uring_listener *l = CONTAINER_OF(node, struct uring_listener, link);
+    LINK_FOR_EACH (struct uring_listener, l, &u->listeners, link) {
         if (l->retry_at_ns == 0)
             continue;
         int64_t left = l->retry_at_ns - now;

@@ -17,6 +17,8 @@
 
 #include "core/io/io_uring_ring.h"
 
+#include "core/base/min_max.h"
+
 #include <errno.h>
 #include <sys/socket.h>
 
@@ -26,7 +28,7 @@ static void prepare(struct uring *u, struct io_stream *stream, enum uring_kind k
     struct io_uring_sqe *sqe = io_uring_ring__sqe(u, IORING_OP_SEND, stream->fd, id);
     bool is_capped = data.len > IO_TRANSFER_BYTES_MAX;
     sqe->addr = (uint64_t)(uintptr_t)data.ptr;
-    sqe->len = (uint32_t)(is_capped ? IO_TRANSFER_BYTES_MAX : data.len);
+    sqe->len = (uint32_t)MIN_OF(data.len, IO_TRANSFER_BYTES_MAX);
     sqe->msg_flags = (uint32_t)(flags | MSG_NOSIGNAL);
     if (kind == URING_SEND && !is_capped)
         sqe->flags = IOSQE_CQE_SKIP_SUCCESS;

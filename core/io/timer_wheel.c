@@ -15,6 +15,8 @@
  * A heap would need O(log n) to add and remove, and nearly all timers are removed before they fire. */
 #include "core/io/timer_wheel.h"
 
+#include "core/base/min_max.h"
+
 #define DIGIT_BITS 6
 #define AHEAD_MAX  ((UINT64_C(1) << (DIGIT_BITS * TIMER_WHEEL_LEVELS)) - 1)
 
@@ -66,10 +68,7 @@ static uint64_t last_deadline(const struct timer_wheel *wheel) {
 
 void timer_wheel_add(struct timer_wheel *wheel, struct timer_node *node, uint64_t deadline) {
     must(!timer_node_is_set(node));
-    uint64_t last = last_deadline(wheel);
-    if (deadline <= wheel->now)
-        deadline = wheel->now + 1; /* I1 */
-    node->deadline = deadline < last ? deadline : last;
+    node->deadline = CLAMP(deadline, wheel->now + 1, last_deadline(wheel)); /* I1 */
     wheel->count++;
     insert_node(wheel, node);
 }
@@ -101,8 +100,7 @@ static void enter_slot(struct timer_wheel *wheel, unsigned level,
                        void (*fire)(void *ctx, struct timer_node *node), void *ctx) {
     unsigned slot = digit_of(wheel->now, level);
     struct link *head = &wheel->slots[level][slot];
-    while (!link_is_empty(head)) {
-        struct timer_node *node = CONTAINER_OF(head->next, struct timer_node, link);
+    for (struct timer_node *node; (node = LINK_FIRST(struct timer_node, head, link)) != NULL;) {
         remove_node(wheel, node);
         if (node->deadline > wheel->now) {
             insert_node(wheel, node); /* lower: the digits from `level` up are equal now */
@@ -137,10 +135,10 @@ void timer_wheel_check(const struct timer_wheel *wheel) {
         for (unsigned slot = 0; slot < TIMER_WHEEL_SLOTS; slot++) {
             const struct link *head = &wheel->slots[level][slot];
             must(link_is_empty(head) == !(wheel->occupied[level] >> slot & 1)); /* I3 */
-            for (const struct link *at = head->next; at != head; at = at->next, count++) {
-                const struct timer_node *node = CONTAINER_OF(at, struct timer_node, link);
+            LINK_FOR_EACH (const struct timer_node, node, head, link) {
+                count++;
                 uint64_t differs = node->deadline ^ wheel->now;
-                must(at->next->prev == at);
+                must(node->link.next->prev == &node->link);
                 must(node->deadline > wheel->now);                                     /* I1 */
                 must((63 - (unsigned)__builtin_clzll(differs)) / DIGIT_BITS == level); /* I2 */
                 must(digit_of(node->deadline, level) == slot);

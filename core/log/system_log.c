@@ -2,6 +2,7 @@
 #include "core/log/system_log.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -79,7 +80,7 @@ void system_log_send(const struct system_log *log, enum loglevel level, struct b
                        log->facility * 8 + system_log_severity(level), months[local.tm_mon], local.tm_mday,
                        local.tm_hour, local.tm_min, local.tm_sec, log->ident, (int)getpid(), (int)text.len,
                        text.ptr);
-    size_t size = len < (int)sizeof line ? (size_t)len : sizeof line - 1;
+    size_t size = MIN_OF((size_t)len, sizeof line - 1);
     ssize_t sent = sendto(log->fd, line, size, MSG_DONTWAIT | MSG_NOSIGNAL, (const struct sockaddr *)&log->to,
                           sizeof log->to);
     (void)sent;

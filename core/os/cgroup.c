@@ -6,6 +6,7 @@
  * A container may mount only a subtree, so the directory is MOUNT_POINT plus the part of PATH below SUBTREE. */
 #include "core/os/cgroup.h"
 
+#include "core/base/min_max.h"
 #include "core/os/kernel_file.h"
 
 #include <limits.h>
@@ -27,10 +28,6 @@ struct controller {
     uint64_t (*read_limit)(const char *directory, bool is_v2); /* of one cgroup; UINT64_MAX: none */
 };
 
-static uint64_t least(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
-
 static uint64_t read_cpus(const char *directory, bool is_v2) {
     uint64_t quota_us = kernel_file_column(directory, is_v2 ? "cpu.max" : "cpu.cfs_quota_us", 0);
     uint64_t period_us = is_v2 ? kernel_file_column(directory, "cpu.max", 1)
@@ -50,7 +47,7 @@ static uint64_t read_limit_bytes(const char *directory, bool is_v2) {
     uint64_t limit = UINT64_MAX;
     for (int i = 0; i < 2 && names->limits[i]; i++) {
         uint64_t bytes = kernel_file_column(directory, names->limits[i], 0);
-        limit = bytes ? least(limit, bytes) : limit;
+        limit = bytes ? MIN_OF(limit, bytes) : limit;
     }
     return limit > INT64_MAX / 2 ? UINT64_MAX : limit; /* v1 shows the lack of a limit as almost INT64_MAX */
 }
@@ -63,7 +60,7 @@ static uint64_t read_free_bytes(const char *directory, bool is_v2) {
     for (int i = 0; i < 2; i++)
         cache += kernel_file_field(directory, "memory.stat", names->cache[i]);
     uint64_t usage = kernel_file_column(directory, names->usage, 0);
-    return limit - least(limit, usage - least(usage, cache));
+    return limit - MIN_OF(limit, usage - MIN_OF(usage, cache));
 }
 
 /* Overwrites the comma-separated list. */
@@ -133,7 +130,7 @@ static uint64_t hierarchy_limit(const char *root, const struct mount *mount) {
     char *relative = directory + strlen(root) + strlen(mount->point);
     for (char *slash; (slash = strrchr(relative, '/')) != NULL;) {
         *slash = '\0';
-        limit = least(limit, mount->controller->read_limit(directory, mount->is_v2));
+        limit = MIN_OF(limit, mount->controller->read_limit(directory, mount->is_v2));
     }
     return limit;
 }
@@ -163,7 +160,7 @@ static uint64_t tightest_limit(const struct cgroup_mounts *mounts, const struct 
     uint64_t limit = UINT64_MAX;
     for (char *rest = copy.lines; rest;)
         if (parse_mount(strsep(&rest, "\n"), controller, &mount))
-            limit = least(limit, hierarchy_limit(mounts->root, &mount));
+            limit = MIN_OF(limit, hierarchy_limit(mounts->root, &mount));
     return limit;
 }
 

@@ -6,6 +6,7 @@
 #include "core/os/cpu.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/os/cgroup.h"
 #include "core/os/syscall_probe.h"
@@ -143,10 +144,8 @@ bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, uns
         return false;
     }
     unsigned quota = has_list ? 0 : cgroup_cpu_quota("");
-    plan->usable = count == 0 ? 1 : quota && quota < count ? quota : count;
-    plan->shard_count = wanted ? wanted : plan->usable;
-    if (plan->shard_count > shards_max)
-        plan->shard_count = shards_max;
+    plan->usable = count == 0 ? 1 : quota != 0 ? MIN_OF(quota, count) : count;
+    plan->shard_count = MIN_OF(wanted ? wanted : plan->usable, shards_max);
     plan->cpus = mem_alloc(plan->shard_count * sizeof *plan->cpus);
     cpu_plan_unpin(plan);
     if (has_list)

@@ -2,6 +2,7 @@
  * needs a privilege, so failing is normal and reported. */
 #include "core/os/oom_score.h"
 
+#include "core/base/min_max.h"
 #include "core/log/logger.h"
 
 #include <errno.h>
@@ -39,7 +40,7 @@ static int oom_score_wanted(const struct oom_score *score, const struct config *
     case OOM_SCORE_ADJ_RELATIVE: value += score->base; break;
     case OOM_SCORE_ADJ_ABSOLUTE: break;
     }
-    return value < OOM_SCORE_MIN ? OOM_SCORE_MIN : value > OOM_SCORE_MAX ? OOM_SCORE_MAX : value;
+    return CLAMP(value, OOM_SCORE_MIN, OOM_SCORE_MAX);
 }
 
 bool oom_score_apply(struct oom_score *score, const struct config *config, const struct logger *logger) {

@@ -1,6 +1,7 @@
 /* os_memory.c: reads statm and meminfo. Formats: proc(5). */
 #include "core/os/os_memory.h"
 
+#include "core/base/min_max.h"
 #include "core/base/page_heap.h"
 #include "core/os/cgroup.h"
 #include "core/os/kernel_file.h"
@@ -21,7 +22,7 @@ static uint64_t meminfo_bytes(const char *root, const char *field) {
 /* The smaller of `bytes` and what `used` leaves of `limit`. */
 static uint64_t apply_limit(uint64_t bytes, uint64_t limit, uint64_t used) {
     uint64_t left = limit > used ? limit - used : 0;
-    return left < bytes ? left : bytes;
+    return MIN_OF(left, bytes);
 }
 
 /* The address space that the process may still reserve; UINT64_MAX if only memory in use is limited. */

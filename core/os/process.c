@@ -6,6 +6,7 @@
 
 #include "core/base/err.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/log/logger.h"
 
@@ -80,11 +81,11 @@ static rlim_t process_spare_files(const struct config *config) {
 
 /* Raises the limit as far as it goes; returns what it is now, at most `wanted`. */
 static rlim_t process_try_raise(rlim_t wanted, struct rlimit limit) {
-    struct rlimit raised = {wanted, limit.rlim_max > wanted ? limit.rlim_max : wanted};
+    struct rlimit raised = {wanted, MAX_OF(limit.rlim_max, wanted)};
     if (setrlimit(RLIMIT_NOFILE, &raised) == 0)
         return wanted;
     int why = errno;
-    raised = (struct rlimit){limit.rlim_max < wanted ? limit.rlim_max : wanted, limit.rlim_max};
+    raised = (struct rlimit){MIN_OF(limit.rlim_max, wanted), limit.rlim_max};
     if (raised.rlim_cur > limit.rlim_cur && setrlimit(RLIMIT_NOFILE, &raised) == 0)
         return raised.rlim_cur;
     errno = why;
@@ -254,7 +255,7 @@ bool process_title_show(const struct process_title *title, const struct config *
     buf_init(&text);
     bool is_valid = process_title_expand(config, title->name ? title->name : "", &text);
     if (is_valid && title->bytes >= 2) {
-        size_t len = text.len < title->bytes - 1 ? text.len : title->bytes - 1;
+        size_t len = MIN_OF(text.len, title->bytes - 1);
         memset(title->start, 0, title->bytes);
         if (len)
             memcpy(title->start, text.ptr, len);

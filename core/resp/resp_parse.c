@@ -26,6 +26,7 @@
 #include "core/resp/resp_parse.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 
 #include <limits.h>
@@ -138,7 +139,7 @@ ATTR_COLD static void parser_shrink(struct resp_parser *p) {
  * limit was exceeded. */
 static size_t find_line_end(struct resp_parser *p, const struct resp_limits *limits, struct bytes data,
                             size_t at, char end_byte, const char *too_big) {
-    size_t from = p->scanned > at ? p->scanned : at;
+    size_t from = MAX_OF(p->scanned, at);
     bool is_over = data.len - at > limits->inline_max_bytes;
     size_t stop = is_over ? at + limits->inline_max_bytes + 1 : data.len;
     const char *found = from < stop ? memchr(data.ptr + from, end_byte, stop - from) : NULL;
@@ -224,7 +225,7 @@ static bool read_array_header(struct resp_parser *p, const struct resp_limits *l
         return false;
     }
     p->at = next;
-    p->args_left = count > 0 ? count : 0;
+    p->args_left = MAX_OF(count, 0);
     return true;
 }
 

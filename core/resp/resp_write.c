@@ -7,6 +7,8 @@
  * buffers with placeholders would make every append slower. */
 #include "core/resp/resp_write.h"
 
+#include "core/base/min_max.h"
+
 /* ---- The client's limit ---- */
 
 /* Short replies are never dropped, so that they need not ask for the limit. */
@@ -23,7 +25,7 @@ size_t resp_bytes_left(const struct resp_out *o) {
     size_t len = o->buf->len - o->begin;
     if (limit == SIZE_MAX && !resp_is_dropped(o))
         return SIZE_MAX;
-    limit = limit > UNLIMITED_BYTES_MAX ? limit : UNLIMITED_BYTES_MAX + 1;
+    limit = MAX_OF(limit, UNLIMITED_BYTES_MAX + 1);
     return resp_is_dropped(o) || len >= limit ? 0 : limit - len;
 }
 
@@ -87,7 +89,7 @@ static void end_error(struct resp_out *o, size_t begin) {
     end_line(o->buf, begin);
     const char *text = o->buf->ptr + begin + 1;
     size_t len = o->buf->len - begin - 1;
-    const char *space = memchr(text, ' ', len <= RESP_ERROR_CODE_MAX ? len : RESP_ERROR_CODE_MAX + 1);
+    const char *space = memchr(text, ' ', MIN_OF(len, RESP_ERROR_CODE_MAX + 1));
     struct bytes code = space ? bytes_of(text, (size_t)(space - text)) : BYTES_LIT("ERR");
     memcpy(o->error_code, code.ptr, code.len);
     o->error_code[code.len] = '\0';
