@@ -72,18 +72,20 @@ const struct acl_user *acl_users_next(const struct acl_users *users, const struc
 }
 
 /* A node that both tables have is the root of a subtree without changes. */
-static void list_changed(const struct acl_users_node *node, const struct acl_users *after, struct buf *ids) {
+static void list_changed(const struct acl_users_node *node, const struct acl_users *after,
+                         struct acl_user_ids *ids) {
     const struct acl_users_node *now =
         node != NULL ? find(after->by_id, (struct probe){.id = node->id}) : NULL;
     if (now == node)
         return;
     if (now == NULL || now->user != node->user)
-        buf_put(ids, &node->id, sizeof node->id);
+        DYNARRAY_PUSH(ids, node->id);
     list_changed(node->children[0], after, ids);
     list_changed(node->children[1], after, ids);
 }
 
-void acl_users_list_changed(const struct acl_users *before, const struct acl_users *after, struct buf *ids) {
+void acl_users_list_changed(const struct acl_users *before, const struct acl_users *after,
+                            struct acl_user_ids *ids) {
     list_changed(before->by_id, after, ids);
 }
 

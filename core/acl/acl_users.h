@@ -6,6 +6,7 @@
 #pragma once
 
 #include "core/acl/acl_user.h"
+#include "core/base/dynarray.h"
 
 struct acl_users_node;
 
@@ -32,9 +33,13 @@ const struct acl_user *acl_users_default(const struct acl_users *users);
 /* Iterates in the bytewise order of the names. Pass NULL to start; returns NULL at the end. */
 const struct acl_user *acl_users_next(const struct acl_users *users, const struct acl_user *previous);
 
-/* Appends, as uint32_t, the ID of each user of `before` that `after` has replaced or removed. If `after` is a changed
+/* The IDs of some users. */
+struct acl_user_ids DYNARRAY(uint32_t);
+
+/* Appends the ID of each user of `before` that `after` has replaced or removed. If `after` is a changed
  * copy of `before`, this takes O(log^2 n) for each change. */
-void acl_users_list_changed(const struct acl_users *before, const struct acl_users *after, struct buf *ids);
+void acl_users_list_changed(const struct acl_users *before, const struct acl_users *after,
+                            struct acl_user_ids *ids);
 
 /* ---- building a table, before it is shared ---- */
 

@@ -275,13 +275,13 @@ static void acl_enforce_recheck_blocked(struct shard *shard, const struct conn *
  * those. */
 static struct conn *acl_enforce_find_stale(const struct shard *shard, const struct acl_change *change,
                                            size_t nth) {
-    uint32_t id = ((const uint32_t *)(const void *)change->changed_ids.ptr)[nth];
+    uint32_t id = change->changed_ids.items[nth];
     struct conn *conn = conn_user_first(&shard->host, id);
     return conn != NULL && conn->user != acl_users_find_id(change->users, id) ? conn : NULL;
 }
 
 bool acl_enforce_affects_conns(const struct shard *shard, const struct acl_change *change) {
-    for (size_t i = 0; i < change->changed_ids.len / sizeof(uint32_t); i++)
+    for (size_t i = 0; i < change->changed_ids.count; i++)
         if (acl_enforce_find_stale(shard, change, i) != NULL)
             return true;
     return false;
@@ -302,7 +302,7 @@ static void acl_enforce_rebind(struct shard *shard, const struct acl_change *cha
 }
 
 void acl_enforce_install(struct shard *shard, const struct acl_change *change) {
-    for (size_t i = 0; i < change->changed_ids.len / sizeof(uint32_t); i++)
+    for (size_t i = 0; i < change->changed_ids.count; i++)
         for (struct conn *conn; (conn = acl_enforce_find_stale(shard, change, i)) != NULL;)
             acl_enforce_rebind(shard, change, conn);
     shard->host.users = change->users;

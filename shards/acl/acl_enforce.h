@@ -104,9 +104,9 @@ void acl_enforce_on_secured(struct conn *conn);
 
 /* The step from one user table to the next. */
 struct acl_change {
-    const struct acl_users *users; /* the new table */
-    struct buf changed_ids;        /* uint32_t: the users that it has replaced or removed */
-    uint64_t caller_id;            /* the connection that has asked for the change, or 0 */
+    const struct acl_users *users;   /* the new table */
+    struct acl_user_ids changed_ids; /* the users that it has replaced or removed */
+    uint64_t caller_id;              /* the connection that has asked for the change, or 0 */
 };
 
 /* True if the shard has a connection of a changed user. */

@@ -59,7 +59,7 @@ static void acl_update_free(void *input) {
     struct acl_update *change = input;
     if (change->before)
         acl_users_free(change->before); /* I1 */
-    buf_deinit(&change->step.changed_ids);
+    DYNARRAY_DEINIT(&change->step.changed_ids);
     mem_free(change);
 }
 

@@ -144,11 +144,10 @@ Test(acl_users, a_change_among_many_users_copies_few) {
             count++;
         }
         cr_assert(count == 10001 && copied < 100, "%u nodes were copied", copied);
-        struct buf ids = {0};
+        struct acl_user_ids ids = {0};
         acl_users_list_changed(old, new, &ids);
-        cr_assert(bytes_equal(buf_bytes(&ids),
-                              bytes_of(&acl_users_find(old, bytes_cstr(name))->id, sizeof(uint32_t))));
-        buf_deinit(&ids);
+        cr_assert(ids.count == 1 && ids.items[0] == acl_users_find(old, bytes_cstr(name))->id);
+        DYNARRAY_DEINIT(&ids);
         acl_users_free(new);
     }
     acl_users_free(old);
