@@ -142,6 +142,10 @@ const void *config__field_const(const struct config *cfg, const struct config__r
 bool config__set_args(struct config *cfg, enum config_id id, const struct bytes *args, size_t count,
                       enum config__source source, struct buf *error_out);
 
+/* Appends " (hint: ...)", with an example of a valid value, to the reason why `arg_count` arguments were rejected.
+ * Appends nothing where the reason is enough, as for a directive that takes yes or no. */
+void config__put_hint(enum config_id id, size_t arg_count, struct buf *error_out);
+
 /* Like config__set_args, from a single string as passed to CONFIG SET. */
 bool config__set_text(struct config *cfg, enum config_id id, struct bytes value, enum config__source source,
                       struct buf *error_out);

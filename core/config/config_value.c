@@ -254,9 +254,11 @@ bool config__set_args(struct config *cfg, enum config_id id, const struct bytes 
     if (row->kind == CONFIG__SPECIAL)
         is_set = row->special->set(cfg, config__field(cfg, row), args, count, source, error_out);
     else if (count != 1)
-        return config__reject(error_out, "wrong number of arguments");
+        is_set = config__reject(error_out, "wrong number of arguments");
     else
         is_set = set_single(cfg, id, args[0], source, error_out);
+    if (!is_set && source != CONFIG__RESTORE)
+        config__put_hint(id, count, error_out);
     if (is_set && (row->flags & CONFIG_ONLY_DEFAULT) && !config__is_default(cfg, id))
         return reject_non_default(cfg, id, error_out);
     return is_set;

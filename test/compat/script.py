@@ -10,6 +10,8 @@ from support.resp import Client, Closed, Error, Map, SetReply, Status, encode, s
 
 SILENCE_SECONDS = 0.02
 PAYLOAD_FOOTER_BYTES = 10  # RDB version and checksum
+# Basalt ends the error for a bad value of a directive with an example. All that precedes it must be Redis's text.
+CONFIG_HINT = re.compile(rb"^(-ERR CONFIG SET failed .*) \(hint: .*\)(?=\r\n)")
 NUMBER = re.compile(r"-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?")
 
 
@@ -312,7 +314,7 @@ def comparable(line, reply):
     if line.args[0] == b"@raw":
         return [len(reply.raw), reply.closed, show(reply.raw)]
     if line.how == "exact" or not reply.replies:
-        return show(reply.raw) + (" (closed)" if reply.closed else "")
+        return show(CONFIG_HINT.sub(rb"\1", reply.raw)) + (" (closed)" if reply.closed else "")
     return reduce(reply.replies if len(reply.replies) > 1 else reply.replies[0], line.how, line.module)
 
 

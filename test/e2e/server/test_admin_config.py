@@ -37,7 +37,7 @@ def test_get_reflects_set(client):
 def test_set_is_atomic(client):
     reply = client("CONFIG", "SET", "maxmemory", "100mb", "maxmemory-samples", "many")
     assert reply == Error("ERR CONFIG SET failed (possibly related to argument 'maxmemory-samples') - "
-                          "argument couldn't be parsed into an integer")
+                          "argument couldn't be parsed into an integer (hint: use a whole number without a unit; the default is 5)")
     assert pairs(client("CONFIG", "GET", "maxmemory")) == {b"maxmemory": b"0"}
 
 

@@ -165,7 +165,7 @@ def test_the_title_can_be_changed(new_server):
     assert title_of(server.process.pid) == f"TEST {server.port}"
     rejection = "ERR CONFIG SET failed (possibly related to argument 'proc-title-template') - template format is invalid or contains unknown variables"
     for wrong in ("{nonsense}", "{port"):
-        assert client("CONFIG", "SET", "proc-title-template", wrong) == rejection
+        assert client("CONFIG", "SET", "proc-title-template", wrong).startswith(rejection)
     assert title_of(server.process.pid) == f"TEST {server.port}"
 
 

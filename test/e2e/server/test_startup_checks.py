@@ -39,6 +39,32 @@ def test_a_wrong_option_is_explained(tmp_path, options, reason):
     assert "Reading the command line\n" in output and reason in output and "at line" not in output
 
 
+BAD_VALUES = [  # the directive, a bad value, Redis 8.8.0's words for it, and the valid value that the hint must name
+    ("maxmemory", "4GiB", "argument must be a memory value", "4gb"),
+    ("maxmemory", "75%", "argument must be a memory value", "512mb"),
+    ("maxmemory", "1.5gb", "argument must be a memory value", "4gb"),
+    ("maxmemory-clients", "5 percent", "argument must be a memory or percent value", "5%"),
+    ("tcp-keepalive", "30s", "argument couldn't be parsed into an integer", "300"),
+    ("bf-error-rate", "1%", "Invalid value for `bf-error-rate`", "0.01"),
+    ("save", "1h", "Invalid save parameters", "3600 1 300 100"),
+    ("client-output-buffer-limit", "32mb", "Wrong number of arguments in buffer limit configuration.", "pubsub 32mb 8mb 60"),
+]
+
+
+@pytest.mark.parametrize("name, bad, reason, good", BAD_VALUES)
+def test_the_error_for_a_bad_value_has_a_good_one(new_server, tmp_path, name, bad, reason, good):
+    client = new_server().client()
+    pattern = re.escape(f"{reason} (hint: ") + ".*" + re.escape(good)
+    assert re.search(pattern, refusal(tmp_path, f"--{name}", bad))
+    assert re.search(pattern, tool("--check-config", "/dev/null", f"--{name}", bad, code=1))
+    assert re.search(pattern, client("CONFIG", "SET", name, bad))
+    assert client("CONFIG", "SET", name, good) == "OK"
+
+
+def test_a_comment_after_a_value_is_explained(tmp_path):
+    assert "and no comment after it" in refusal(tmp_path, "-", text="appendonly yes # for safety\n")
+
+
 def test_a_wrong_line_is_reported_with_its_source(tmp_path):
     path, text = tmp_path / "a.conf", "hz 20\nappendonly=yes\n"
     path.write_text(text)

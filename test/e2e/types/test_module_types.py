@@ -65,9 +65,9 @@ def test_a_directive_that_holds_a_double(new_server, tmp_path):
     path.write_text("toy-ratio 1e-3\n")
     client = new_server(program=failpoint_program(), config_file=path).client()
     for text in "0", "1", "-0.1", "inf":
-        assert client("CONFIG", "SET", "toy-ratio", text).endswith("Value for `toy-ratio` must be in the range (0.000000, 1.000000)")
+        assert "Value for `toy-ratio` must be in the range (0.000000, 1.000000) (hint: " in client("CONFIG", "SET", "toy-ratio", text)
     for text in "", "nan", " 0.1", "0.1x":
-        assert client("CONFIG", "SET", "toy-ratio", text).endswith("Invalid value for `toy-ratio`")
+        assert client("CONFIG", "SET", "toy-ratio", text).endswith("Invalid value for `toy-ratio` (hint: use a decimal number; the default is 0.01)")
     assert client.do("CONFIG GET toy-ratio")[1] == b"0.001"
     for text, shown in ("0.9", "0.25"), ("1e-300", "1e-300"), ("0.12345678901234568", "0.12345678901234568"):
         assert client.pipeline(f"CONFIG SET toy-ratio {text}", "CONFIG REWRITE", "CONFIG GET toy-ratio")[2][1] == shown.encode()

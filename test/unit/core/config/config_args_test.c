@@ -105,7 +105,8 @@ Test(config_args, a_value_may_look_like_an_option) {
 
 Test(config_args, a_missing_value_is_reported) {
     cr_expect_eq(LOAD(NULL, "--port", "1", "--loglevel", "--save", ""), CONFIG_ARGS_ERROR);
-    expect_reason("the command line\n>>> 'loglevel \"--save\" \"\"'\nwrong number of arguments\n");
+    expect_reason(
+        "the command line\n>>> 'loglevel \"--save\" \"\"'\nwrong number of arguments (hint: give one value");
 }
 
 Test(config_args, values_are_quoted_safely) {
@@ -126,7 +127,7 @@ Test(config_args, a_minus_sign_reads_standard_input_before_the_options) {
     teardown();
     setup();
     cr_expect_eq(LOAD(input, "--port", "7000", "-", "--hz", "30"), CONFIG_ARGS_ERROR);
-    expect_reason(">>> 'port \"7000\" \"-\"'\nwrong number of arguments\n");
+    expect_reason(">>> 'port \"7000\" \"-\"'\nwrong number of arguments (hint: use a whole number");
 }
 
 Test(config_args, the_file_is_read_first_and_its_absolute_path_is_stored) {

@@ -52,6 +52,11 @@ static void expect_error(const char *text, unsigned line, const char *shown, con
                line, shown, why);
     error.len = 0;
     cr_expect(!config_load_text(&fresh, bytes_cstr(text), &error), "%s", text);
+    char *hint = memmem(error.ptr, error.len, " (hint: ", 8);
+    if (hint != NULL) { /* `why` is the reason without its hint */
+        *hint = '\n';
+        error.len = (size_t)(hint + 1 - error.ptr);
+    }
     cr_expect(bytes_equal(buf_bytes(&error), buf_bytes(&expected)), "%.*s", (int)error.len, error.ptr);
     buf_deinit(&expected);
     config_deinit(&fresh);
@@ -148,7 +153,8 @@ Test(config_file, an_error_in_an_include_is_reported_once_with_its_own_line) {
     snprintf(
         expected, sizeof expected,
         "\n*** FATAL CONFIG FILE ERROR (Basalt) ***\nReading the configuration file, at line 2 of %s/b1.inc\n"
-        ">>> 'hz x'\nargument couldn't be parsed into an integer\n",
+        ">>> 'hz x'\nargument couldn't be parsed into an integer (hint: use a whole number without a unit; "
+        "the default is 10)\n",
         directory);
     cr_expect(bytes_equal(buf_bytes(&error), bytes_cstr(expected)), "%.*s", (int)error.len, error.ptr);
 }

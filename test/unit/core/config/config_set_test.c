@@ -15,7 +15,7 @@ static void teardown(void) {
 
 TestSuite(config_set, .init = setup, .fini = teardown);
 
-/* Calls config_set with "name", "value", ...; `expected` is the error, or NULL for success. */
+/* Calls config_set with "name", "value", ...; `expected` is the error without its hint, or NULL for success. */
 static struct config_ids set(const struct config_apply *apply, const char *const *words, size_t count,
                              const char *expected) {
     struct config_pair pairs[8];
@@ -28,6 +28,9 @@ static struct config_ids set(const struct config_apply *apply, const char *const
     struct bytes wanted = expected ? bytes_cstr(expected) : BYTES_NONE;
     cr_expect_eq(is_done, expected == NULL, "%s %s: %.*s", words[0], words[1], (int)error.len,
                  error.ptr ? error.ptr : "");
+    const char *hint = error.len ? memmem(error.ptr, error.len, " (hint: ", 8) : NULL;
+    if (hint != NULL)
+        error.len = (size_t)(hint - error.ptr);
     cr_expect(bytes_equal(buf_bytes(&error), wanted), "%s %s says: %.*s", words[0], words[1], (int)error.len,
               error.ptr ? error.ptr : "");
     buf_deinit(&error);
@@ -107,6 +110,25 @@ Test(config_set, errors_match_redis) {
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
         cr_expect(config__is_default(&cfg, (enum config_id)id), "%s was changed",
                   config_name((enum config_id)id));
+}
+
+Test(config_set, every_value_in_a_hint_is_valid) {
+    unsigned count = 0;
+    for (enum config_id id = 0; id < CONFIG_COUNT; id++) {
+        static const char prefix[] = " (hint: a valid value is ";
+        struct buf hint = {0}, line = {0}, error = {0};
+        config__put_hint(id, 1, &hint);
+        if (hint.len > sizeof prefix && memcmp(hint.ptr, prefix, sizeof prefix - 1) == 0) {
+            buf_printf(&line, "%s %.*s", config_name(id), (int)(hint.len - sizeof prefix),
+                       hint.ptr + sizeof prefix - 1);
+            cr_expect(config_load_text(&cfg, buf_bytes(&line), &error), "%.*s", (int)line.len, line.ptr);
+            count++;
+        }
+        buf_deinit(&hint);
+        buf_deinit(&line);
+        buf_deinit(&error);
+    }
+    cr_expect_gt(count, 10);
 }
 
 Test(config_set, values_are_shown_in_their_canonical_form) {
