@@ -271,7 +271,8 @@ void gossip_failover_make_way(struct gossip *g) {
                        << (1 + gossip_clamp(r->attempt_count, 0, RESIGN_DOUBLINGS_MAX));
     if (r->attempt_count == 0 || g->now_ms - r->attempt_ms > pause_ms) {
         gossip_log(g, LOGLEVEL_WARNING,
-                   "Unable to serve for longer than cluster-node-timeout: asking the replicas to fail over");
+                   "This node has been unable to serve for longer than cluster-node-timeout: asking the "
+                   "replicas to fail over. See health_status in INFO for the cause");
         r->attempt_ms = g->now_ms;
         r->attempt_count++;
     }

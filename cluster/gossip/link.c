@@ -126,7 +126,8 @@ static void flush_link(struct gossip *g, struct gossip_link *link) {
     uint64_t limit = link->is_inbound ? INBOUND_SEND_BYTES_MAX : g->settings.send_bytes_max;
     link->unsent_bytes = g->env->send(g->ctx, link->socket, buf_bytes(&link->out));
     if (limit != 0 && link->unsent_bytes > link->out.len && link->unsent_bytes - link->out.len > limit) {
-        gossip_log(g, LOGLEVEL_WARNING, "Closing the cluster link with %s: %zu unsent bytes exceed the limit",
+        gossip_log(g, LOGLEVEL_WARNING,
+                   "Closing the cluster link with %s: %zu unsent bytes exceed cluster-link-sendbuf-limit",
                    link->node ? link->node->id : link->peer_ip, link->unsent_bytes);
         g->overflow_count++;
         gossip_link_close(link);

@@ -79,6 +79,11 @@ static inline bool num_mul(int64_t a, int64_t b, int64_t *out) {
     return true;
 }
 
+/* The ending of an English noun after `count`, for messages: "1 key", "2 keys". */
+static inline const char *num_plural(uint64_t count) {
+    return count == 1 ? "" : "s";
+}
+
 /* Moves bit i to bit 63 - i. */
 static inline uint64_t num_reverse_bits(uint64_t x) {
     x = (x & 0x5555555555555555u) << 1 | (x >> 1 & 0x5555555555555555u);

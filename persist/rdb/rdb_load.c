@@ -529,7 +529,8 @@ static void expect_keys(struct rdb_loader *l, uint64_t db, uint64_t keys) {
 static bool read_entry(struct worker *w) {
     struct rdb_file_reader *f = &w->file;
     if (f->db >= (uint64_t)w->options->config->databases) /* also I1 */
-        return fail(w, ERR_CORRUPT, "it has more databases than are configured (databases)");
+        return fail(w, ERR_CORRUPT,
+                    "it has more databases than are configured. Raise the 'databases' directive");
     if (w->options->engines == NULL)
         return rdb_file_skip_value(f) || fail_reader(w);
     const struct engine *own = w->options->engines[w->thread];

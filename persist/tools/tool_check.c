@@ -5,6 +5,7 @@
 #include "persist/tools/tool_check.h"
 
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_dropped.h"
@@ -62,9 +63,10 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
     if (!is_valid)
         printf("%s: damaged: %s\n", path, f.why);
     else
-        printf("%s: RDB version %u, %" PRIu64 " keys, %" PRIu64 " with a TTL, %" PRIu64
-               " already expired; %" PRIu64 " function libraries\n",
-               path, f.version, counts.keys, counts.expiring, counts.expired, counts.functions);
+        printf("%s: RDB version %u, %" PRIu64 " key%s, %" PRIu64 " with a TTL, %" PRIu64
+               " already expired; %" PRIu64 " function %s\n",
+               path, f.version, counts.keys, num_plural(counts.keys), counts.expiring, counts.expired,
+               counts.functions, counts.functions == 1 ? "library" : "libraries");
     if (is_valid && !rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed)) {
         printf("%s: damaged: the checksum is wrong\n", path);
         is_valid = false;
@@ -96,9 +98,10 @@ static struct tool_check check_commands(const char *path, int fd, uint64_t from,
     if (found == REDIS_AOF_FAULT || io_fs_size(io_fs_real(), fd, &size) != ERR_OK)
         printf("%s: cannot be read\n", path);
     else if (found == REDIS_AOF_END)
-        printf("%s: %" PRIu64 " commands\n", path, count);
+        printf("%s: %" PRIu64 " command%s\n", path, count, num_plural(count));
     else
-        printf("%s: %" PRIu64 " commands, and %s after offset %" PRIu64 " of %" PRIu64 "\n", path, count,
+        printf("%s: %" PRIu64 " command%s, and %s after offset %" PRIu64 " of %" PRIu64 "\n", path, count,
+               num_plural(count),
                found == REDIS_AOF_TORN ? "a truncated command or transaction" : "invalid RESP", aof.valid,
                size);
     redis_aof_close(&aof);
@@ -141,8 +144,8 @@ static bool check_segment(const char *path, struct segment_reader *reader, struc
         printf("%s: damaged: %s\n", path, why);
         return false;
     }
-    printf("%s: %" PRIu64 " frames%s\n", path, scan->seq,
-           scan->end < scan->size ? ", and a torn tail, which is truncated at startup" : "");
+    printf("%s: %" PRIu64 " frame%s%s\n", path, scan->seq, num_plural(scan->seq),
+           scan->end < scan->size ? ", and an incomplete last write, which the next start drops" : "");
     return true;
 }
 
@@ -157,11 +160,14 @@ static bool check_cut(struct segment_reader *readers, const struct segment_scan 
     if (e == ERR_TRUNCATED)
         puts("A segment is short, as in a copy of a running server's files. The AOF loads unless "
              "aof-load-truncated is no.");
-    for (unsigned k = 0; ok && k < count; k++)
-        if (tails[k].end < scans[k].size)
-            printf(
-                "Segment %u: loading drops the last %" PRIu64 " bytes, with %" PRIu64 " complete commands\n",
-                k, scans[k].size - tails[k].end, aof_dropped_count(&readers[k], tails[k].end, scans[k].end));
+    for (unsigned k = 0; ok && k < count; k++) {
+        if (tails[k].end >= scans[k].size)
+            continue;
+        uint64_t bytes = scans[k].size - tails[k].end;
+        uint64_t commands = aof_dropped_count(&readers[k], tails[k].end, scans[k].end);
+        printf("Segment %u: loading drops the last %" PRIu64 " byte%s, with %" PRIu64 " complete command%s\n",
+               k, bytes, num_plural(bytes), commands, num_plural(commands));
+    }
     for (unsigned k = 0; k < count; k++)
         aof_cut_tail_deinit(&tails[k]);
     mem_free(tails);

@@ -3,6 +3,7 @@
  * below it. */
 #include "shards/admin/latency_graph.h"
 
+#include "core/base/num.h"
 #include "shards/stats/latency.h"
 
 #include <inttypes.h>
@@ -105,10 +106,11 @@ static void latency_describe(unsigned number, enum latency_event event, const st
     }
     int64_t span_s = series->samples[series->count - 1].unix_s - series->samples[0].unix_s;
     buf_printf(text,
-               "%u. %s: %u latency spikes (mean %" PRIu64 " ms, mean deviation %" PRIu64
+               "%u. %s: %u latency spike%s (mean %" PRIu64 " ms, mean deviation %" PRIu64
                " ms, one every %.2f seconds). The worst took %" PRIu64 " ms. This event covers %s.\n",
-               number, latency_event_name(event), series->count, mean, deviation / series->count,
-               (double)span_s / series->count, series->worst_ms, latency_event_meaning(event));
+               number, latency_event_name(event), series->count, num_plural(series->count), mean,
+               deviation / series->count, (double)span_s / series->count, series->worst_ms,
+               latency_event_meaning(event));
 }
 
 static void latency_advise(const struct latency *latency, const struct config *config, struct buf *text) {

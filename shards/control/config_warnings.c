@@ -1,6 +1,7 @@
 /* config_warnings.c: a table with one check per mistake, and the directives that each check reads. */
 #include "shards/control/config_warnings.h"
 
+#include "core/base/num.h"
 #include "core/os/cgroup.h"
 #include "shards/durability/snapshot_budget.h"
 #include "shards/runtime/server.h"
@@ -23,8 +24,8 @@ static void check_maxmemory(const struct setup *setup, struct buf *text) {
     if (maxmemory != 0 && maxmemory < MAXMEMORY_PLAUSIBLE_MIN)
         buf_printf(text,
                    "maxmemory is only %" PRIu64
-                   " bytes. A number without a unit counts bytes; write, for example, 4gb.",
-                   maxmemory);
+                   " byte%s. A number without a unit counts bytes; write, for example, 4gb.",
+                   maxmemory, num_plural(maxmemory));
     else if (setup->cgroup_bytes != UINT64_MAX && (maxmemory == 0 || maxmemory >= setup->cgroup_bytes))
         buf_printf(text,
                    "The container or cgroup limits memory to %" PRIu64

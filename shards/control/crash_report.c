@@ -5,6 +5,7 @@
  * default action first, so the same fault inside it ends the process immediately. */
 #include "shards/control/crash_report.h"
 
+#include "core/base/num.h"
 #include "core/io/io_map.h"
 #include "shards/control/version.h"
 #include "shards/runtime/server.h"
@@ -111,8 +112,8 @@ static void crash_report(struct server *server, int number, const siginfo_t *inf
     crash_print(fd, "\n=== BASALT CRASH REPORT ===\n");
     crash_print(fd, "Basalt %s crashed by signal: %d (%s), code %d, address %p, pid %d\n", BASALT_VERSION,
                 number, crash_signal_name(number), info->si_code, info->si_addr, (int)getpid());
-    crash_print(fd, "%s %s %s, %u shards, compiled %s\n", name.sysname, name.release, name.machine,
-                server->shard_count,
+    crash_print(fd, "%s %s %s, %u shard%s, compiled %s\n", name.sysname, name.release, name.machine,
+                server->shard_count, num_plural(server->shard_count),
 #ifdef NDEBUG
                 "for release"
 #else

@@ -236,7 +236,8 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
     bool may_wait = !(stop->options & CONFIG_SHUTDOWN_NOW) && server->config->shutdown_timeout != 0;
     if (shutdown_is_unsafe(shard, stop->options)) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "This node owns slots, so SAFE forbids the shutdown. Fail over first.");
+                   "Not shutting down, because SAFE was given and this node owns slots. Run CLUSTER FAILOVER "
+                   "on one of its replicas first.");
         stop_refuse(shard, stop);
     } else if (may_wait && shutdown->draining != NULL && shutdown->draining->has_paused_writes) {
         drain_join(shard->server, stop);
@@ -280,7 +281,8 @@ static void drain_tick(struct shard *shard, bool is_aof_checked) {
     }
     if (!is_drained)
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Lagging replicas did not catch up within shutdown-timeout.");
+                   "Lagging replicas did not catch up within shutdown-timeout. Shutting down anyway, so they "
+                   "may lack the last writes.");
     for (struct stop *stop = server->shutdown->draining; stop != NULL; stop = stop->next) {
         if (!atomic_load(&server->is_stopping))
             stop_begin(shard, stop);

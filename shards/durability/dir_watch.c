@@ -78,8 +78,8 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     }
     if (check->state == WORKDIR_FOREIGN && !watch->is_foreign)
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Not using the new directory at %s: another user has made it or a part of its path. Give "
-                   "that to the server's user, or use CONFIG SET dir.",
+                   "Not using the new directory at %s: another user has created it or a parent. Give "
+                   "those directories to the server's user with chown, or use CONFIG SET dir.",
                    check->dir);
     watch->is_foreign = check->state == WORKDIR_FOREIGN;
     bool is_displaced = check->is_displaced && has_aof(server); /* I1 */

@@ -4,6 +4,7 @@
  * one, whose result would be outdated. */
 #include "shards/durability/rdb_save.h"
 
+#include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
@@ -219,8 +220,9 @@ void rdb_save_tick(struct shard *shard) {
     for (size_t i = 0; i < points->count; i++) {
         if (!point_is_reached(server, &points->points[i], now_ns))
             continue;
-        logger_log(&server->logger, LOGLEVEL_NOTICE, "%d changes in %d seconds. Saving...",
-                   points->points[i].changes, (int)points->points[i].seconds);
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "%d change%s in %d second%s. Saving...",
+                   points->points[i].changes, num_plural((uint64_t)points->points[i].changes),
+                   (int)points->points[i].seconds, num_plural((uint64_t)points->points[i].seconds));
         save->last_try_ns = now_ns;
         rdb_save_request(shard, RDB_SAVE_BACKGROUND, NULL, false);
         return;

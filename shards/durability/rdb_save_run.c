@@ -38,10 +38,10 @@ static void close_and_rename(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
     run->has_left_file = must_leave_file(run);
     if (run->has_left_file) {
-        logger_log(
-            &run->snapshot.server->logger, LOGLEVEL_WARNING,
-            "Not saving: this server has no data and no changes, and %s was put there after it started.",
-            run->names.path);
+        logger_log(&run->snapshot.server->logger, LOGLEVEL_WARNING,
+                   "Not saving: this server has no data and no changes, and %s was put there after it "
+                   "started. The next start loads that file.",
+                   run->names.path);
         (void)io_fs_close(run->fs, run->snapshot.fd);
         (void)!io_fs_unlink(run->fs, run->names.temporary); /* or the next save does */
         return;

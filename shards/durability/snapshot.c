@@ -84,11 +84,11 @@ static void part_throttle(struct snapshot_part *part, bool is_throttling) {
     atomic_fetch_add(&server->rdb_stall->throttle_count, is_throttling ? 1 : -1);
     gate_set(server, GATE_BACKPRESSURE, is_throttling);
     if (is_throttling && !atomic_exchange(&part->snapshot->has_throttled, true))
-        logger_log(
-            &server->logger, LOGLEVEL_WARNING,
-            "Writes wait for the snapshot: keys change faster than it is written, and it may not hold more "
-            "than %lld MiB. Add memory, use a faster disk or set snapshot-buffer-limit.",
-            (long long)atomic_load(&server->snapshot_budget->held_bytes) >> 20);
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Writes wait for the snapshot: keys change faster than the disk takes their old values, "
+                   "which fill "
+                   "%lld MiB. Add memory, use a faster disk or set snapshot-buffer-limit.",
+                   (long long)atomic_load(&server->snapshot_budget->held_bytes) >> 20);
 }
 
 static void part_check_memory(struct snapshot_part *part) {

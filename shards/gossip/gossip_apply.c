@@ -71,7 +71,8 @@ static void check_stall(struct shard *shard, struct gossip_host *host) {
     if (!is_stuck || !view->is_ok)
         return;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "Saving %s is taking longer than cluster-node-timeout; this node is down until it completes",
+               "Saving %s is taking longer than cluster-node-timeout; this node is down until it completes. "
+               "Check the disk",
                shard->engine.config->cluster_config_file);
     struct cluster_view *copy = cluster_view_new(view->node_count);
     memcpy(copy, view, sizeof *view + view->node_count * sizeof view->nodes[0]);

@@ -52,8 +52,7 @@ bool gossip_host_check(const struct config *config, struct buf *error_out) {
     if (config->is_sentinel || (config->port == 0 && config->tls_port == 0))
         error = "cluster-enabled needs a TCP port and cannot be used by a sentinel";
     else if (!config->cluster_port && (config->tls_cluster ? config->tls_port : config->port) == 0)
-        error =
-            "The cluster bus port follows port, or tls-port with tls-cluster yes; set that or cluster-port";
+        error = "The cluster bus has no port: set cluster-port, or else port (tls-port with tls-cluster yes)";
     else if (config->replicaof.count != 0)
         error = "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE";
     else if (config->cluster_databases != 1)

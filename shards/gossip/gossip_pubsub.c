@@ -1,6 +1,7 @@
 /* gossip_pubsub.c: carries published messages between the shards and the bus thread, in order and in batches. Neither
  * side waits for the other: beyond QUEUE_BYTES_MAX in either direction, messages are dropped with a warning. */
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/delivery.h"
@@ -110,7 +111,9 @@ void gossip_pubsub__post(struct gossip_host *host) {
         gossip_host__now_ms(host) - host->warned_ms < WARNING_PERIOD_MS)
         return;
     host->warned_ms = gossip_host__now_ms(host);
+    size_t count = atomic_exchange(&host->dropped_count, 0);
     logger_log(&host->server->logger, LOGLEVEL_WARNING,
-               "Dropped %zu Pub/Sub messages: the queue to or from the cluster bus is full",
-               atomic_exchange(&host->dropped_count, 0));
+               "Dropped %zu Pub/Sub message%s, because the cluster bus cannot keep up. Publish less, or use "
+               "SPUBLISH",
+               count, num_plural(count));
 }

@@ -7,6 +7,7 @@
  * sees that. */
 #include "shards/recovery/loading.h"
 
+#include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "persist/rdb/rdb_load.h"
 #include "shards/runtime/server.h"
@@ -84,7 +85,8 @@ void loading_log_index(struct server *server, const struct rdb_load_result *resu
             "The data is complete; the next save writes a new index.");
     else if (result->block_count != 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
-                   "The RDB file has an index: the shards have read its %zu blocks", result->block_count);
+                   "The RDB file has an index: the shards have read its %zu block%s", result->block_count,
+                   num_plural(result->block_count));
 }
 
 void loading_note_skipped_index(void *shard, struct bytes name, struct bytes why) {

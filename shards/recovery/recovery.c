@@ -24,6 +24,7 @@
 #include "shards/recovery/recovery.h"
 
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/io/io_sim.h"
 #include "core/search/catalog/search_persist.h"
@@ -395,10 +396,11 @@ static void recovery_add_generation(struct recovery *r) {
         m->end_frames = r->segments[k].tail.seq;
     }
     logger_log(&r->server->logger, LOGLEVEL_NOTICE,
-               "The AOF was written by %u shards, now there are %u: starting a new generation (placement %s, "
+               "The AOF was written by %u shard%s, and this server has %u: new writes go to new segments "
+               "(key placement %s, "
                "was %s)",
-               r->segment_count, r->threads, placement_name(r->server->placement.kind),
-               placement_name(r->generation->placement.kind));
+               r->segment_count, num_plural(r->segment_count), r->threads,
+               placement_name(r->server->placement.kind), placement_name(r->generation->placement.kind));
     if (strcmp(r->server->placement.prefixes, r->generation->placement.prefixes) != 0)
         logger_log(&r->server->logger, LOGLEVEL_NOTICE,
                    "Keys are now placed by the prefixes '%s' instead of '%s'", r->server->placement.prefixes,
@@ -484,8 +486,9 @@ static void recovery_finish(struct recovery *r) {
     buf_deinit(&r->server->loading->repl_tail);
     gate_open(server, GATE_LOADING);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
-               "DB loaded from %s: %.3f seconds (%" PRIu64 " keys, %" PRIu64 " effects, %.1f MB)",
-               r->is_aof ? "append only file" : "disk", seconds, keys, r->effects, (double)r->bytes / 1e6);
+               "DB loaded from %s: %.3f seconds (%" PRIu64 " key%s, %" PRIu64 " AOF command%s, %.1f MB)",
+               r->is_aof ? "append only file" : "disk", seconds, keys, num_plural(keys), r->effects,
+               num_plural(r->effects), (double)r->bytes / 1e6);
 }
 
 static void recovery_abort(struct recovery *r, struct shard *shard) {

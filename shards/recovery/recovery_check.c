@@ -4,6 +4,7 @@
  *   I3  No segment is truncated until the dropped bytes of all are durable in other files. Only bytes that no segment
  *       shows to have been durable may be dropped without that, so that a full disk does not prevent a restart. */
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"
 #include "shards/recovery/loading.h"
@@ -113,10 +114,11 @@ static bool recovery_accept_cut(struct recovery *r, enum err e, unsigned k, cons
     r->is_short = e == ERR_TRUNCATED && r->config->aof_load_truncated;
     snprintf(longer, sizeof longer, "%s%s", why, e == ERR_TRUNCATED ? ", and aof-load-truncated is no" : "");
     if (r->is_short)
-        logger_log(&r->server->logger, LOGLEVEL_WARNING,
-                   "%s: %s. That is normal in a copy of a running server's files; otherwise data was lost. "
-                   "Loading up to the last consistent cut, because aof-load-truncated is yes",
-                   path, why);
+        logger_log(
+            &r->server->logger, LOGLEVEL_WARNING,
+            "%s: %s. That is normal in a copy of a running server's files; otherwise data was lost. "
+            "Loading up to the last point at which all segments agree, because aof-load-truncated is yes",
+            path, why);
     else if (e == ERR_TRUNCATED || e == ERR_CORRUPT)
         recovery_fail_repairable(r, k, longer);
     else if (e != ERR_OK)
@@ -162,7 +164,8 @@ static bool recovery_allows_tails(struct recovery *r) {
         const struct segment_scan *scan = &r->segments[k].scan;
         if (scan->end == scan->size)
             continue;
-        snprintf(why, sizeof why, "torn tail after offset %" PRIu64 ", and aof-load-truncated is no",
+        snprintf(why, sizeof why,
+                 "the last write is incomplete after offset %" PRIu64 ", and aof-load-truncated is no",
                  scan->end);
         recovery_fail_repairable(r, k, why);
         return false;
@@ -206,7 +209,8 @@ static bool recovery_save_dropped(struct recovery *r, unsigned k, const char *pa
              e == ERR_OK ? kept : err_explain(e));
     if (e == ERR_OK || (!r->is_short && e != ERR_CANCELED)) /* I3 */
         return true;
-    snprintf(why, sizeof why, "the %" PRIu64 " bytes after the last consistent cut cannot be kept aside: %s",
+    snprintf(why, sizeof why,
+             "the %" PRIu64 " bytes that must be dropped from its end cannot be kept aside: %s",
              s->scan.size - s->tail.end, err_explain(e));
     recovery__fail(r, path, why);
     return false;
@@ -216,8 +220,7 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
     static const char *const reasons[] = {
         [AOF_CUT_CRASH] = "the last write or transaction is incomplete, as after a process crash",
         [AOF_CUT_COPY] = "the segments end at different times, as in a copy of a running server's files",
-        [AOF_CUT_POWER_LOSS] =
-            "torn tail or frames that were not durable on all shards, as after a power loss",
+        [AOF_CUT_POWER_LOSS] = "the last writes did not reach the disk on all shards, as after a power loss",
     };
     struct recovery_segment *s = &r->segments[k];
     char path[MANIFEST_PATH_MAX], where[MANIFEST_PATH_MAX + 32] = "the file is left unchanged";
@@ -235,11 +238,13 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
     if (s->tail.end == s->scan.size ||
         (!r->is_read_only && !recovery_save_dropped(r, k, path, where, sizeof where)))
         return;
+    uint64_t bytes = s->scan.size - s->tail.end,
+             commands = aof_dropped_count(&s->reader, s->tail.end, s->scan.end);
     logger_log(&r->server->logger, LOGLEVEL_WARNING,
                "%s: truncated at offset %" PRIu64 " (frame %" PRIu64 "): %s. Dropped %" PRIu64
-               " bytes with %" PRIu64 " complete commands; %s",
-               path, s->tail.end, s->tail.seq, reasons[r->cause], s->scan.size - s->tail.end,
-               aof_dropped_count(&s->reader, s->tail.end, s->scan.end), where);
+               " byte%s with %" PRIu64 " complete command%s; %s",
+               path, s->tail.end, s->tail.seq, reasons[r->cause], bytes, num_plural(bytes), commands,
+               num_plural(commands), where);
 }
 
 /* Rewrites the data not known to be durable, and fsyncs the file (I2). After a failed fsync the kernel marks the pages

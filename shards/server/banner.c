@@ -2,7 +2,9 @@
 #include "shards/server/banner.h"
 
 #include "core/base/heap.h"
+#include "core/base/num.h"
 #include "core/os/address_space.h"
+#include "shards/admin/info.h"
 #include "shards/control/config_warnings.h"
 #include "shards/control/version.h"
 #include "shards/runtime/server.h"
@@ -18,10 +20,101 @@ static bool banner_is_wanted(const struct server *server) {
            (config->always_show_logo || (!has_file && isatty(STDOUT_FILENO)));
 }
 
+/* Logs a line that has been built in `text`, and frees its memory. */
+static void banner_log_text(const struct server *server, struct buf *text) {
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "%.*s", (int)text->len, text->ptr);
+    buf_deinit(text);
+    buf_init(text);
+}
+
+static const char *banner_action_at_limit(enum maxmemory_policy policy) {
+    switch (policy) {
+    case MAXMEMORY_NOEVICTION: return "writes are refused";
+    case MAXMEMORY_VOLATILE_LRU:
+    case MAXMEMORY_VOLATILE_LFU:
+    case MAXMEMORY_VOLATILE_LRM:
+    case MAXMEMORY_VOLATILE_RANDOM:
+    case MAXMEMORY_VOLATILE_TTL: return "only keys with a TTL are evicted";
+    case MAXMEMORY_ALLKEYS_LRU:
+    case MAXMEMORY_ALLKEYS_LFU:
+    case MAXMEMORY_ALLKEYS_LRM:
+    case MAXMEMORY_ALLKEYS_RANDOM:
+    case MAXMEMORY_ALLKEYS_AUTO: break;
+    }
+    return "any key can be evicted";
+}
+
+static void banner_log_memory(const struct server *server) {
+    const struct config *config = server->config;
+    struct buf text = {0};
+    if (config->maxmemory == 0) {
+        BUF_PUT_LIT(&text, "Memory is not limited (maxmemory 0), so the eviction policy does not apply");
+    } else {
+        BUF_PUT_LIT(&text, "Memory is limited to ");
+        info_put_human(&text, config->maxmemory);
+        buf_printf(&text, " (maxmemory). At the limit, %s", banner_action_at_limit(config->maxmemory_policy));
+    }
+    BUF_PUT_LIT(&text, " (maxmemory-policy ");
+    config_print(config, CONFIG_maxmemory_policy, &text);
+    buf_put_char(&text, ')');
+    if (config->maxmemory != 0 && config->replicaof.count != 0 && config->replica_ignore_maxmemory)
+        BUF_PUT_LIT(&text, ". While this server is a replica, it ignores the limit");
+    banner_log_text(server, &text);
+}
+
+/* Appends, for example, "after 3600 seconds with 1 change, or after 60 seconds with 10000 changes". */
+static void banner_put_save_points(const struct config_save *save, struct buf *text) {
+    for (size_t i = 0; i < save->count; i++) {
+        const struct config_save_point *point = &save->points[i];
+        buf_printf(text, "%safter %" PRId64 " second%s with %d change%s", i ? ", or " : "", point->seconds,
+                   num_plural((uint64_t)point->seconds), point->changes,
+                   num_plural((uint64_t)point->changes));
+    }
+}
+
+static void banner_log_persistence(const struct server *server) {
+    const struct config *config = server->config;
+    bool has_points = config->save.count != 0;
+    bool saves_on_sigterm = (config->shutdown_on_sigterm & CONFIG_SHUTDOWN_SAVE) ||
+                            (has_points && !(config->shutdown_on_sigterm & CONFIG_SHUTDOWN_NOSAVE));
+    struct buf text = {0};
+    if (has_points) {
+        buf_printf(&text, "A snapshot is saved to %s %s", config->dbfilename,
+                   saves_on_sigterm ? "at shutdown, and " : "");
+        banner_put_save_points(&config->save, &text);
+        BUF_PUT_LIT(&text, " (save)");
+    } else if (saves_on_sigterm) {
+        buf_printf(
+            &text,
+            "A snapshot is saved to %s on SIGTERM (shutdown-on-sigterm), but not periodically (save \"\")",
+            config->dbfilename);
+    } else {
+        BUF_PUT_LIT(&text, "No snapshot is saved automatically (save \"\")");
+    }
+    banner_log_text(server, &text);
+    if (config->appendonly) {
+        buf_printf(&text, "Every write is appended to the AOF in %s (appendonly yes, appendfsync ",
+                   config->appenddirname);
+        config_print(config, CONFIG_appendfsync, &text);
+        buf_put_char(&text, ')');
+    } else {
+        buf_printf(&text, "The AOF is off (appendonly no), so %s",
+                   saves_on_sigterm || has_points ? "a crash loses the writes since the last snapshot"
+                                                  : "a restart loses the writes");
+    }
+    banner_log_text(server, &text);
+}
+
 void banner_log_start(const struct server *server) {
     const struct config *config = server->config;
-    logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt %s starting, %u shards, port=%d, pid=%d",
-               BASALT_VERSION, server->shard_count, config_main_port(config), (int)getpid());
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt %s starting, %u shard%s, port=%d, pid=%d",
+               BASALT_VERSION, server->shard_count, num_plural(server->shard_count), config_main_port(config),
+               (int)getpid());
+    if (!config->is_sentinel) {
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "The data directory is %s (dir)", config->dir);
+        banner_log_memory(server);
+        banner_log_persistence(server);
+    }
     char warning[256];
     if (cpu_plan_is_overcommitted(&server->cpus, warning, sizeof warning))
         logger_log(&server->logger, LOGLEVEL_WARNING, "WARNING %s", warning);
@@ -40,13 +133,14 @@ static void banner_draw(const struct server *server) {
                        "\n"
                        "      __    __\n"
                        "   __/  \\__/  \\     Basalt %s, %d bit\n"
-                       "  /  \\__/  \\__/|    %u shards, %s\n"
+                       "  /  \\__/  \\__/|    %u shard%s, %s\n"
                        "  \\__/  \\__/ | |\n"
                        "  |  |__|  |_|_|    Port: %d\n"
                        "  |__|  |__|        PID: %d\n"
                        "\n",
                        BASALT_VERSION, (int)sizeof(void *) * 8, server->shard_count,
-                       config_mode_name(config, false), config_main_port(config), (int)getpid());
+                       num_plural(server->shard_count), config_mode_name(config, false),
+                       config_main_port(config), (int)getpid());
     logger_put(&server->logger, bytes_of(text, (size_t)len));
 }
 

@@ -6,6 +6,7 @@
  *   rdb_write_end     shard 0, which then renames the file */
 #include "shards/server/export.h"
 
+#include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "shards/recovery/rdb_write.h"
@@ -119,8 +120,9 @@ static int export_report(struct export *x, bool is_loaded) {
     if (e != ERR_OK && x->path != NULL)
         logger_log(logger, LOGLEVEL_WARNING, "%s could not be written: %s", x->path, err_explain(e));
     else if (is_loaded && x->path != NULL)
-        logger_log(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " keys exported to %s, RDB version %u",
-                   atomic_load(&x->file.keys), x->path, (unsigned)atomic_load(&x->file.version));
+        logger_log(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " key%s exported to %s, RDB version %u",
+                   atomic_load(&x->file.keys), num_plural(atomic_load(&x->file.keys)), x->path,
+                   (unsigned)atomic_load(&x->file.version));
     return e == ERR_OK && is_loaded ? 0 : 1;
 }
 

@@ -106,7 +106,8 @@ static int main_serve(struct server *server) {
         process_stop_for_upstart();
     banner_log_start(server);
     if (!config_main_port(config) && !(config->unixsocket && config->unixsocket[0])) {
-        logger_log(&server->logger, LOGLEVEL_WARNING, "Configured to not listen anywhere, exiting.");
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Configured to not listen anywhere, exiting. Set port, tls-port or unixsocket.");
         return 1;
     }
     if (supervisor == SUPERVISED_SYSTEMD)

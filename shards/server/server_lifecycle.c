@@ -10,6 +10,7 @@
 
 #include "core/base/heap.h"
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/command/command_names.h"
 #include "core/io/io_worker.h"
@@ -506,8 +507,9 @@ int server_run(struct server *server, int parent_fd) {
     unsigned thread_count = server_create_threads(server);
     bool ok = server_wait_started(server) && server_start_metrics(server);
     if (ok)
-        logger_log(&server->logger, LOGLEVEL_NOTICE, "%u shards, multiplexing by %s", server->shard_count,
-                   io_backend_name(server->shards[0]->io));
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
+                   "Running %u shard%s (one thread each), with %s for network I/O", server->shard_count,
+                   num_plural(server->shard_count), io_backend_name(server->shards[0]->io));
     else
         atomic_store(&server->is_stopping, true);
     pthread_mutex_lock(&server->start_mutex);

@@ -29,11 +29,11 @@ void start_check_persistence(const struct config *config, struct buf *errors) {
                    dir, config->dbfilename, strerror(EACCES));
     enum err e = config->save.count > 0 ? workdir_check_replaceable(config->dbfilename) : ERR_OK;
     if (e != ERR_OK)
-        buf_printf(
-            errors,
-            "dir: the snapshot %s/%s cannot be saved: %s. "
-            "The server will refuse to stop, and later to write; if it needs no snapshots, set save \"\"\n",
-            dir, config->dbfilename, err_explain(e));
+        buf_printf(errors,
+                   "dir: the snapshot %s/%s cannot be saved: %s. "
+                   "Until that is corrected, a shutdown fails, and writes are refused after the first failed "
+                   "save. If you need no snapshots, set save \"\"\n",
+                   dir, config->dbfilename, err_explain(e));
     e = config->appendonly ? workdir_check_writable(config->appenddirname) : ERR_OK;
     if (e == ERR_NOTFOUND)
         e = workdir_check_writable(".");

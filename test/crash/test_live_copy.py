@@ -28,7 +28,7 @@ SHARD_COUNTS = [1, 4, 16]
 AOF = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
 ACCOUNTS = [f"account{i}" for i in range(48)]
 TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) redis.call('INCRBY', KEYS[2], ARGV[1]) return redis.call('INCR', KEYS[3])"
-DROPPED = re.compile(r"(\S+\.seg): truncated at offset (\d+) .* Dropped (\d+) bytes with (\d+) complete commands; they are kept in (\S+)")
+DROPPED = re.compile(r"(\S+\.seg): truncated at offset (\d+) .* Dropped (\d+) bytes? with (\d+) complete commands?; they are kept in (\S+)")
 
 
 class Writer(threading.Thread):

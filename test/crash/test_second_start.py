@@ -81,7 +81,7 @@ def test_an_unwritable_dir_is_reported_before_the_first_save(new_server, tmp_pat
     with mounted("--bind", "-o", "ro", tmp_path, tmp_path):
         assert problem in tool("--check-config", path, code=1)
         server = new_server(shards=shard_count, args={"dir": tmp_path, "save": [3600, 1]})
-        assert problem in server.log() and 'if it needs no snapshots, set save ""' in server.log()
+        assert problem in server.log() and 'If you need no snapshots, set save ""' in server.log()
         assert server.client()("SET", "a", 1) == "OK"
         server.process.terminate()
         wait_until(lambda: "give up the unsaved data with SHUTDOWN NOSAVE" in server.log())

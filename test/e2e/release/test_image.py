@@ -210,7 +210,7 @@ def test_io_uring_is_used_only_where_the_seccomp_profile_allows_it(start, tmp_pa
 def test_the_shard_count_follows_the_cpu_limit(start, options, shards):
     container = start(options)
     container.client()
-    assert f"starting, {shards} shards" in container.log()
+    assert f"starting, {shards} shard" in container.log()
 
 
 @pytest.mark.parametrize("maxmemory, warning", [("0", "not set"), ("1gb", "not below that"), ("300mb", None)])

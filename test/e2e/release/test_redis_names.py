@@ -53,7 +53,7 @@ def test_check_rdb(run, new_server):
     server = new_server()
     assert server.client()("SET", "a", 1) == server.client()("SAVE") == "OK"
     path = server.data_dir / "dump.rdb"
-    assert "1 keys" in run(f"redis-check-rdb {path}")
+    assert " 1 key," in run(f"redis-check-rdb {path}")
     path.write_bytes(path.read_bytes()[:-12])
     assert "damaged" in run(f"redis-check-rdb {path}", code=1)
 

@@ -146,7 +146,7 @@ def test_the_quota_of_a_parent_cgroup_sets_the_shard_count(new_server):
     (parent / "child").mkdir(parents=True)
     try:
         (parent / "cpu.cfs_quota_us").write_text("50000")
-        assert " 1 shards" in server.start().log()
+        assert " 1 shard," in server.start().log()
     finally:
         server.stop()
         (parent / "child").rmdir()

@@ -19,6 +19,28 @@ def test_the_log_shows_port_pid_and_readiness(new_server):
     assert log.index("PID: ") < log.index("Server initialized") < log.index("Ready to accept connections")
 
 
+@pytest.mark.parametrize("args, lines", [
+    ({}, ["Memory is not limited (maxmemory 0), so the eviction policy does not apply (maxmemory-policy noeviction)",
+          'No snapshot is saved automatically (save "")', "The AOF is off (appendonly no), so a restart loses the writes"]),
+    ({"maxmemory": "64mb", "save": [3600, 1, 1, 100]},
+     ["Memory is limited to 64.00M (maxmemory). At the limit, writes are refused (maxmemory-policy noeviction)",
+      "A snapshot is saved to dump.rdb at shutdown, and after 3600 seconds with 1 change, or after 1 second with 100 changes (save)",
+      "The AOF is off (appendonly no), so a crash loses the writes since the last snapshot"]),
+    ({"maxmemory": "64mb", "maxmemory-policy": "allkeys-auto", "appendonly": "yes", "shutdown-on-sigterm": "save"},
+     ["Memory is limited to 64.00M (maxmemory). At the limit, any key can be evicted (maxmemory-policy allkeys-auto)",
+      'A snapshot is saved to dump.rdb on SIGTERM (shutdown-on-sigterm), but not periodically (save "")',
+      "Every write is appended to the AOF in appendonlydir (appendonly yes, appendfsync everysec)"]),
+    ({"maxmemory": "64mb", "maxmemory-policy": "volatile-ttl", "replicaof": ["127.0.0.1", 1], "save": [60, 5], "shutdown-on-sigterm": "nosave"},
+     ["only keys with a TTL are evicted (maxmemory-policy volatile-ttl). While this server is a replica, it ignores the limit",
+      "A snapshot is saved to dump.rdb after 60 seconds with 5 changes (save)"]),
+], ids=["nothing", "snapshots", "aof", "replica"])
+def test_the_log_says_where_the_files_are_what_is_evicted_and_what_is_saved(new_server, args, lines):
+    server = new_server(shards=1, args=args)
+    log = server.log_since_start()
+    for line in [f"The data directory is {server.data_dir.resolve()} (dir)", "Running 1 shard (one thread each)", *lines]:
+        assert line in log
+
+
 def test_a_port_conflict_is_logged_without_the_logo(new_server):
     first = new_server(shards=1)
     second = new_server(shards=2, args={"always-show-logo": "yes"})
@@ -36,7 +58,7 @@ def test_the_port_is_opened_before_the_shards_start(new_server):
     second.args["port"] = new_server(shards=1).port
     second.start(wait=False)
     assert second.wait_for_exit() == 1
-    assert "Failed listening" in second.log() and "multiplexing by" not in second.log()
+    assert "Failed listening" in second.log() and "one thread each" not in second.log()
 
 
 def test_a_killed_server_can_rebind_its_port_immediately(new_server):
@@ -57,7 +79,7 @@ def test_a_killed_server_can_rebind_its_port_immediately(new_server):
 
 def test_no_logo_without_a_terminal(new_server):
     log = new_server(shards=1).log_since_start()
-    assert "PID: " not in log and re.search(r"starting, 1 shards, port=\d+, pid=\d+", log)
+    assert "PID: " not in log and re.search(r"starting, 1 shard, port=\d+, pid=\d+", log)
 
 
 def test_a_rotated_log_file_is_recreated(new_server):
