@@ -7,6 +7,7 @@
 #include "shards/acl/acl_log.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "net/conn_describe.h"
 #include "shards/acl/acl_enforce.h"
@@ -137,9 +138,10 @@ static int acl_log_compare(const struct acl_log_entry *a, const struct acl_log_e
 /* Returns the recent entry that `new` duplicates, or NULL. */
 static struct acl_log_entry *acl_log_find(const struct acl_log *log, const struct acl_log_entry *new,
                                           int64_t now_ms) {
-    struct link *node = log->entries.next;
-    for (int i = 0; i < ACL_LOG_LOOK_BACK && node != &log->entries; i++, node = node->next) {
-        struct acl_log_entry *e = CONTAINER_OF(node, struct acl_log_entry, link);
+    int compared = 0;
+    LINK_FOR_EACH (struct acl_log_entry, e, &log->entries, link) {
+        if (compared++ == ACL_LOG_LOOK_BACK)
+            break;
         if (now_ms - e->updated_ms <= ACL_LOG_GROUPING_MS && acl_log_compare(e, new) == 0)
             return e;
     }
@@ -189,8 +191,7 @@ void acl_log_record(struct shard *shard, const struct conn *conn, const struct a
 
 struct acl_log_copy acl_log_copy(const struct acl_log *log) {
     struct acl_log_copy copy = {mem_alloc((log->count + 1) * sizeof *copy.entries), 0};
-    for (struct link *node = log->entries.next; node != &log->entries; node = node->next) {
-        const struct acl_log_entry *e = CONTAINER_OF(node, struct acl_log_entry, link);
+    LINK_FOR_EACH (const struct acl_log_entry, e, &log->entries, link) {
         struct acl_log_entry *to = &copy.entries[copy.count++];
         *to = *e;
         buf_init(&to->text);
@@ -231,8 +232,8 @@ static size_t acl_log_merge(struct acl_log_entry **entries, size_t count) {
             continue;
         }
         last->count += e->count;
-        last->id = e->id < last->id ? e->id : last->id;
-        last->created_ms = e->created_ms < last->created_ms ? e->created_ms : last->created_ms;
+        last->id = MIN_OF(e->id, last->id);
+        last->created_ms = MIN_OF(e->created_ms, last->created_ms);
     }
     return kept;
 }
@@ -255,7 +256,7 @@ static void acl_log_reply_entry(const struct acl_log_entry *e, int64_t now_ms, s
     resp_bulk_cstr(out, "username");
     resp_bulk(out, acl_log_user(e));
     resp_bulk_cstr(out, "age-seconds");
-    resp_double(out, (double)(now_ms > e->updated_ms ? now_ms - e->updated_ms : 0) / MS_PER_S);
+    resp_double(out, (double)MAX_OF(now_ms - e->updated_ms, 0) / MS_PER_S);
     resp_bulk_cstr(out, "client-info");
     resp_bulk(out, acl_log_client(e));
     resp_bulk_cstr(out, "entry-id");
@@ -279,7 +280,7 @@ void acl_log_reply(struct acl_log_copy *copies, unsigned copy_count, size_t coun
     qsort(entries, count, sizeof(struct acl_log_entry *), acl_log_by_subject);
     count = acl_log_merge(entries, count);
     qsort(entries, count, sizeof(struct acl_log_entry *), acl_log_by_order);
-    count = count < count_max ? count : count_max;
+    count = MIN_OF(count, count_max);
     resp_array(out, count);
     for (size_t i = 0; i < count; i++)
         acl_log_reply_entry(entries[i], now_ms, out);

@@ -5,6 +5,7 @@
 #include "core/acl/acl_check.h"
 #include "core/acl/acl_describe.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "net/conn.h"
@@ -125,7 +126,7 @@ void cmd_acl_cat(struct exec *x) {
     }
     enum command_category category = command_category_find(x->argv[2]);
     if (category == CATEGORY_COUNT) {
-        int len = x->argv[2].len < 128 ? (int)x->argv[2].len : 128;
+        int len = (int)MIN_OF(x->argv[2].len, 128);
         resp_errorf(x->out, "ERR Unknown category '%.*s'", len, x->argv[2].ptr);
         return;
     }

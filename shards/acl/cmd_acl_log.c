@@ -1,5 +1,6 @@
 /* cmd_acl_log.c: ACL LOG over all shards. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "shards/acl/acl_log.h"
 #include "shards/request/scatter_gather.h"
@@ -22,7 +23,7 @@ static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, s
             longest = UINT64_MAX; /* a lowered limit applies only from the next entry on */
     }
     uint64_t wanted = *(const uint64_t *)scatter_gather_input(gather);
-    acl_log_reply(copies, count, wanted < longest ? wanted : longest, shard->engine.now_ms, out);
+    acl_log_reply(copies, count, MIN_OF(wanted, longest), shard->engine.now_ms, out);
     for (unsigned i = 0; i < count; i++)
         acl_log_copy_free(&copies[i]);
     mem_free(copies);
@@ -64,6 +65,6 @@ void cmd_acl_log(struct exec *x) {
     if (x->argc == 3 && !cmd_arg_int(x, 2, &count))
         return;
     uint64_t *wanted = mem_alloc(sizeof *wanted);
-    *wanted = count < 0 ? 0 : (uint64_t)count;
+    *wanted = (uint64_t)MAX_OF(count, 0);
     scatter_gather_start(x, &acl_log_ops, wanted);
 }

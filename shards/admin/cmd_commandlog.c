@@ -3,6 +3,7 @@
  * Every shard keeps up to the maximum number of entries for its own connections. Replies merge them by id and apply
  * the same limit to the result. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
@@ -28,8 +29,7 @@ static void commandlog_start(struct exec *x, const struct scatter_gather_ops *op
     }
     uint64_t longest = commandlog_max_len(x->engine->config, (enum commandlog_kind)kind);
     struct commandlog_query *query = mem_alloc(sizeof *query);
-    *query = (struct commandlog_query){(enum commandlog_kind)kind,
-                                       (uint64_t)wanted > longest ? longest : (uint64_t)wanted};
+    *query = (struct commandlog_query){(enum commandlog_kind)kind, MIN_OF((uint64_t)wanted, longest)};
     scatter_gather_start(x, ops, query);
 }
 
@@ -51,7 +51,7 @@ static void commandlog_get_collect(struct shard *shard, const void *input, void 
     struct commandlog_result *a = result;
     const struct commandlog_query *query = input;
     const struct commandlog_list *list = commandlog_queried(shard, query);
-    uint64_t max = query->count_max < list->count ? query->count_max : list->count;
+    uint64_t max = MIN_OF(query->count_max, list->count);
     buf_init(&a->text);
     a->shown = mem_alloc((max + 1) * sizeof *a->shown);
     a->count = commandlog_serialize(list, (unsigned)max, &a->text, a->shown);
@@ -121,7 +121,7 @@ static void commandlog_len_finish(struct shard *shard, struct scatter_gather *ga
     uint64_t longest = ((const struct commandlog_query *)scatter_gather_input(gather))->count_max;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
         sum += *(const uint64_t *)scatter_gather_result(gather, s);
-    resp_int(out, (int64_t)(sum > longest ? longest : sum));
+    resp_int(out, (int64_t)MIN_OF(sum, longest));
 }
 
 static const struct scatter_gather_ops commandlog_len = {.result_bytes = sizeof(uint64_t),

@@ -4,6 +4,7 @@
  * subcommand and a wrong argument count give the same error. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
@@ -28,7 +29,7 @@ enum { DEBUG_TEXT_MAX = 64, DEBUG_SCAN_KEYS = 1000 };
 
 /* Returns a NUL-terminated copy, truncated to DEBUG_TEXT_MAX. */
 static const char *debug_text(struct bytes word, char text[DEBUG_TEXT_MAX]) {
-    size_t len = word.len < DEBUG_TEXT_MAX - 1 ? word.len : DEBUG_TEXT_MAX - 1;
+    size_t len = MIN_OF(word.len, DEBUG_TEXT_MAX - 1);
     if (len)
         memcpy(text, word.ptr, len);
     text[len] = '\0';

@@ -1,6 +1,7 @@
 /* cmd_debug_failpoint.c: DEBUG FAILPOINT, which injects I/O errors in test builds (core/io/failpoint.h).
  *
  * Without arguments it lists the failpoints with their hit counts, so that a test can verify that one was reached. */
+#include "core/base/min_max.h"
 #include "shards/admin/cmd_debug_state.h"
 
 #include "core/handlers/cmd.h"
@@ -24,7 +25,7 @@ static bool failpoint_number(struct exec *x, int at, uint64_t *number_out) {
     int64_t number = 0;
     if (x->argc > at && (!cmd_arg_int(x, at, &number)))
         return false;
-    *number_out = number > 0 ? (uint64_t)number : 0;
+    *number_out = (uint64_t)MAX_OF(number, 0);
     return true;
 }
 

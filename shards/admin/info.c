@@ -3,9 +3,9 @@
  * Each shard copies its own counters and shard 0 sums the copies. No counter is read while it changes, and a shard
  * only pays for copying some tens of kilobytes. */
 #include "shards/admin/info.h"
-#include "shards/gossip/gossip_host.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/os/os_memory.h"
 #include "core/script/script_vm.h"
@@ -14,6 +14,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/pubsub/pubsub.h"
@@ -46,7 +47,7 @@ static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, u
                              struct info_db *db) {
     /* Rare keys take long to find, and very few of them need fewer samples. */
     uint64_t count = db->expires < 4 ? db->expires * db->expires : INFO_TTL_SAMPLES;
-    count = count < count_max ? count : count_max;
+    count = MIN_OF(count, count_max);
     for (uint64_t i = 0; i < count; i++) {
         double weight = (double)db->expires / (double)count;
         const struct entry *e = keyspace_random_expiring(ks, &engine->rng);
@@ -220,27 +221,19 @@ static void info_add_global_stops(struct info_shard *sum, const struct info_shar
 
 static void info_add_indexes(struct info_shard *sum, const struct info_shard *a) {
     sum->index_bytes += a->index_bytes;
-    sum->index_count = a->index_count > sum->index_count ? a->index_count : sum->index_count;
-    if (a->scanning_indexes > sum->scanning_indexes)
-        sum->scanning_indexes = a->scanning_indexes;
+    sum->index_count = MAX_OF(a->index_count, sum->index_count);
+    sum->scanning_indexes = MAX_OF(sum->scanning_indexes, a->scanning_indexes);
 }
 
 /* The fields for which the server's value is the largest of any shard. */
 static void info_keep_largest(struct info_shard *sum, const struct info_shard *a) {
-    if (a->cpu_times.user_us > sum->cpu_times.user_us)
-        sum->cpu_times.user_us = a->cpu_times.user_us;
-    if (a->cpu_times.system_us > sum->cpu_times.system_us)
-        sum->cpu_times.system_us = a->cpu_times.system_us;
-    if (a->input_max_bytes > sum->input_max_bytes)
-        sum->input_max_bytes = a->input_max_bytes;
-    if (a->output_max_bytes > sum->output_max_bytes)
-        sum->output_max_bytes = a->output_max_bytes;
-    if (a->defrag_percent > sum->defrag_percent)
-        sum->defrag_percent = a->defrag_percent;
-    if (a->defrag_running_ms > sum->defrag_running_ms)
-        sum->defrag_running_ms = a->defrag_running_ms;
-    if (a->shard.slow_max_us > sum->shard.slow_max_us)
-        sum->shard.slow_max_us = a->shard.slow_max_us;
+    sum->cpu_times.user_us = MAX_OF(sum->cpu_times.user_us, a->cpu_times.user_us);
+    sum->cpu_times.system_us = MAX_OF(sum->cpu_times.system_us, a->cpu_times.system_us);
+    sum->input_max_bytes = MAX_OF(sum->input_max_bytes, a->input_max_bytes);
+    sum->output_max_bytes = MAX_OF(sum->output_max_bytes, a->output_max_bytes);
+    sum->defrag_percent = MAX_OF(sum->defrag_percent, a->defrag_percent);
+    sum->defrag_running_ms = MAX_OF(sum->defrag_running_ms, a->defrag_running_ms);
+    sum->shard.slow_max_us = MAX_OF(sum->shard.slow_max_us, a->shard.slow_max_us);
 }
 
 static void info_add_counters(struct info_shard *sum, const struct info_shard *a) {

@@ -1,5 +1,6 @@
 /* info_text.c: formats INFO. Each row of stats.def generates a getter and an entry in the field table. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num_fixed.h"
 #include "core/base/time_units.h"
 #include "core/os/process.h"
@@ -91,7 +92,7 @@ static const char *info_cert_serial(struct info *i, enum tls_cert_kind kind) {
 
 static int64_t info_cert_left_s(const struct info *i, enum tls_cert_kind kind) {
     int64_t left_s = tls_context_cert(i->server->tls, i->config, kind).end_s - i->now_us / US_PER_S;
-    return left_s > 0 ? left_s : 0;
+    return MAX_OF(left_s, 0);
 }
 
 static double info_stale_percent(const struct info *i) {

@@ -3,6 +3,7 @@
  * below it. */
 #include "shards/admin/latency_graph.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "shards/stats/latency.h"
 
@@ -20,8 +21,8 @@ static struct range latency_range(const struct latency_series *series) {
     struct range range = {UINT64_MAX, 0};
     for (unsigned i = 0; i < series->count; i++) {
         uint64_t ms = series->samples[i].ms;
-        range.low = ms < range.low ? ms : range.low;
-        range.high = ms > range.high ? ms : range.high;
+        range.low = MIN_OF(ms, range.low);
+        range.high = MAX_OF(ms, range.high);
     }
     return range;
 }
@@ -62,7 +63,7 @@ static void latency_put_ages(const struct latency_series *series, int64_t now_s,
         for (unsigned i = 0; i < series->count; i++) {
             char age[GRAPH_AGE_MAX];
             int64_t age_s = now_s - series->samples[i].unix_s;
-            latency_age(age_s > 0 ? age_s : 0, age);
+            latency_age(MAX_OF(age_s, 0), age);
             bool is_here = row < strlen(age);
             buf_put_char(text, is_here ? age[row] : ' ');
             has_more = has_more || is_here;

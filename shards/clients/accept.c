@@ -5,6 +5,7 @@
 #include "shards/clients/accept.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "net/conn_user.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
@@ -90,9 +91,7 @@ static void accept_on_handoff(struct shard *shard, struct message *message) {
 }
 
 void accept_open_pending(struct shard *shard) {
-    struct link *node;
-    while ((node = link_pop_front(&shard->accepted_sockets)) != NULL) {
-        struct pending_conn *pending_conn = CONTAINER_OF(node, struct pending_conn, link);
+    LINK_POP_EACH (struct pending_conn, pending_conn, &shard->accepted_sockets, link) {
         if (atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) {
             close(pending_conn->socket.fd);
             atomic_fetch_sub(&shard->server->conn_count, 1);
@@ -114,7 +113,7 @@ static struct shard *accept_choose(struct server *server) {
         if (UNLIKELY(atomic_load_explicit(&loads->is_stuck[index], memory_order_relaxed)))
             continue;
         best = count < fewest ? index : best;
-        fewest = count < fewest ? count : fewest;
+        fewest = MIN_OF(count, fewest);
     }
     if (server->shard_count > CANDIDATES_MAX)
         loads->first_candidate = best + 1;

@@ -39,11 +39,10 @@ static void kill_collect(struct shard *shard, const void *input, void *result) {
         atomic_store(&shard->server->is_link_up, false);
         a->count++;
     }
-    for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
-        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
-        next = node->next;
-        if (next != &shard->conns)
-            prefetch_line(CONTAINER_OF(next, struct conn, all_link)->addr);
+    LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
+        const struct conn *next = LINK_NEXT(struct conn, conn, &shard->conns, all_link);
+        if (next != NULL)
+            prefetch_line(next->addr);
         if (!kill_matches(f, conn))
             continue;
         a->count++;

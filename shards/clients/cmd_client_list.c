@@ -2,6 +2,7 @@
  *
  * Every shard describes its connections, on its own thread because that reads socket state. The lines are then
  * sorted by client id, which is the order of arrival. */
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_describe.h"
@@ -19,9 +20,11 @@ struct list_line {
     const struct buf *text;
 };
 
+struct list_line_array DYNARRAY(struct list_line);
+
 struct list_result {
     struct buf text;
-    struct buf lines; /* struct list_line */
+    struct list_line_array lines;
 };
 
 static void list_add(const struct client_filter *filter, const struct conn *conn, struct list_result *a) {
@@ -31,7 +34,7 @@ static void list_add(const struct client_filter *filter, const struct conn *conn
     conn_describe(conn, &a->text);
     buf_put_char(&a->text, '\n');
     line.len = a->text.len - line.at;
-    buf_put(&a->lines, &line, sizeof line);
+    DYNARRAY_PUSH(&a->lines, line);
 }
 
 static void list_collect(struct shard *shard, const void *input, void *result) {
@@ -42,8 +45,10 @@ static void list_collect(struct shard *shard, const void *input, void *result) {
         if (conn)
             list_add(input, conn, result);
     }
-    for (struct link *node = shard->conns.next; id_count == 0 && node != &shard->conns; node = node->next)
-        list_add(input, CONTAINER_OF(node, struct conn, all_link), result);
+    if (id_count == 0) {
+        LINK_FOR_EACH (const struct conn, conn, &shard->conns, all_link)
+            list_add(input, conn, result);
+    }
     if (shard->primary_conn != NULL)
         list_add(input, shard->primary_conn, result);
 }
@@ -55,25 +60,24 @@ static int list_compare(const void *left, const void *right) {
 }
 
 static void list_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    struct buf all;
+    struct list_line_array all = {0};
     struct buf text;
     size_t total_bytes = 0;
     (void)shard;
-    buf_init(&all);
     buf_init(&text);
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
         struct list_result *a = scatter_gather_result(gather, i);
-        struct list_line *lines = (struct list_line *)(void *)a->lines.ptr;
-        for (size_t k = 0; k < a->lines.len / sizeof *lines; k++)
-            lines[k].text = &a->text;
-        if (port_request_covers(scatter_gather_request(gather), i))
-            buf_put_bytes(&all, buf_bytes(&a->lines));
-        buf_deinit(&a->lines);
+        bool is_shown = port_request_covers(scatter_gather_request(gather), i);
+        for (size_t k = 0; is_shown && k < a->lines.count; k++) {
+            a->lines.items[k].text = &a->text;
+            DYNARRAY_PUSH(&all, a->lines.items[k]);
+        }
+        DYNARRAY_DEINIT(&a->lines);
         total_bytes += a->text.len;
     }
     buf_reserve(&text, total_bytes);
-    struct list_line *lines = (struct list_line *)(void *)all.ptr;
-    size_t count = all.len / sizeof *lines;
+    struct list_line *lines = all.items;
+    size_t count = all.count;
     if (count)
         qsort(lines, count, sizeof *lines, list_compare);
     for (size_t k = 0; k < count; k++)
@@ -82,7 +86,7 @@ static void list_finish(struct shard *shard, struct scatter_gather *gather, stru
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
         buf_deinit(&((struct list_result *)scatter_gather_result(gather, i))->text);
     buf_deinit(&text);
-    buf_deinit(&all);
+    DYNARRAY_DEINIT(&all);
 }
 
 static const struct scatter_gather_ops list_ops = {

@@ -139,9 +139,9 @@ static void resume_after_inbox(struct shard *shard, struct conn *conn) {
 }
 
 static void start_arrivals(struct shard *shard) {
-    for (struct link *node; (node = link_pop_front(&shard->conn_move->arrivals)) != NULL;) {
-        struct conn *conn = CONTAINER_OF(node, struct moved_conn, link)->conn; /* I2 */
-        mem_free(CONTAINER_OF(node, struct moved_conn, link));
+    LINK_POP_EACH (struct moved_conn, moved, &shard->conn_move->arrivals, link) {
+        struct conn *conn = moved->conn; /* I2 */
+        mem_free(moved);
         if (INJECTED(MOVE_LISTED_LATE))
             accept_add_conn(shard, conn);
         if (conn_attach(conn))

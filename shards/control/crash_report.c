@@ -5,6 +5,7 @@
  * default action first, so the same fault inside it ends the process immediately. */
 #include "shards/control/crash_report.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/io/io_map.h"
 #include "shards/control/version.h"
@@ -32,7 +33,7 @@ ATTR_PRINTF(2, 3) static void crash_print(int fd, const char *format, ...) {
     va_end(args);
     if (len < 0)
         return;
-    ssize_t written = write(fd, line, len < CRASH_LINE_MAX ? (size_t)len : sizeof line - 1);
+    ssize_t written = write(fd, line, MIN_OF((size_t)len, sizeof line - 1));
     (void)written;
 }
 

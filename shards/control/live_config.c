@@ -5,6 +5,7 @@
 #include "shards/control/live_config.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "net/conn_user.h"
 #include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
@@ -89,7 +90,7 @@ static bool apply_maxclients(struct server *server, const struct config *config,
     rlim_t wanted = (rlim_t)config->maxclients + LIVE_CONFIG_SPARE_FDS;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= wanted)
         return true;
-    struct rlimit raised = {wanted, limit.rlim_max > wanted ? limit.rlim_max : wanted};
+    struct rlimit raised = {wanted, MAX_OF(limit.rlim_max, wanted)};
     if (setrlimit(RLIMIT_NOFILE, &raised) == 0)
         return true;
     raised = (struct rlimit){limit.rlim_max, limit.rlim_max};

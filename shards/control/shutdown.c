@@ -11,6 +11,7 @@
 #include "shards/control/shutdown.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/clients/listeners.h"
 #include "shards/durability/aof_rewrite.h"
@@ -303,7 +304,7 @@ void shutdown_describe(const struct server *server, struct buf *text) {
     if (server->shutdown->draining == NULL)
         return;
     int64_t left_ms = (server->shutdown->drain_deadline_ns - io_fresh_ns(server->shards[0]->io)) / NS_PER_MS;
-    buf_printf(text, "shutdown_in_milliseconds:%" PRId64 "\r\n", left_ms < 0 ? 0 : left_ms);
+    buf_printf(text, "shutdown_in_milliseconds:%" PRId64 "\r\n", MAX_OF(left_ms, 0));
 }
 
 const char *shutdown_cancel(struct shard *shard) {
@@ -368,9 +369,7 @@ void shutdown_tick(struct shard *shard) {
     if (server->shutdown->draining != NULL && !is_busy)
         drain_tick(shard, false);
     bool is_requested = server->shutdown->draining != NULL;
-    for (struct link *node = server->shutdown->stops.next; node != &server->shutdown->stops;
-         node = node->next) {
-        struct stop *stop = CONTAINER_OF(node, struct stop, link);
+    LINK_FOR_EACH (struct stop, stop, &server->shutdown->stops, link) {
         is_requested |= stop->number != 0;
         if (is_busy && stop->caller)
             stop_handle_busy(shard, stop);

@@ -6,6 +6,7 @@
 
 #include "core/acl/acl_check.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/io/io_tls_direct.h"
 #include "core/resp/resp_parse.h"
 #include "net/conn_user.h"
@@ -151,7 +152,7 @@ static bool client_read(struct stand_in_client *client) {
     } else {
         ssize_t got = recv(client->stream.fd, to, room, MSG_DONTWAIT);
         is_open = got > 0 || (got < 0 && (errno == EAGAIN || errno == EINTR));
-        count = got > 0 ? (size_t)got : 0;
+        count = (size_t)MAX_OF(got, 0);
     }
     buf_commit(&client->input, count);
     return is_open;

@@ -8,6 +8,7 @@
  *       the server when a shard gets stuck later. */
 #include "shards/control/watchdog.h"
 
+#include "core/base/min_max.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/runtime/server.h"
@@ -30,7 +31,7 @@ static int64_t count_silence(struct watchdog *watchdog) {
             heartbeat == watchdog->heartbeats[i] && atomic_load(&busy->is_watched) && !awaits_disk;
         watchdog->heartbeats[i] = heartbeat;
         watchdog->silent_samples[i] = is_silent ? watchdog->silent_samples[i] + 1 : 0;
-        most = watchdog->silent_samples[i] > most ? watchdog->silent_samples[i] : most;
+        most = MAX_OF(watchdog->silent_samples[i], most);
     }
     return most;
 }

@@ -57,14 +57,15 @@ void cmd_cluster__release(struct shard *shard, uint64_t version) {
     link_init_head(&due);
     gossip_host__lock(host);
     host->applied_version = version;
-    while (!link_is_empty(&host->waiting) &&
-           CONTAINER_OF(host->waiting.next, struct gossip_call, link)->version <= version)
-        link_push_back(&due, link_pop_front(&host->waiting));
-    gossip_host__unlock(host);
-    for (struct link *at; (at = link_pop_front(&due));) {
-        struct gossip_call *call = CONTAINER_OF(at, struct gossip_call, link);
-        shard_send(shard, call->deferred->owner, &call->message);
+    LINK_FOR_EACH_SAFE (struct gossip_call, call, &host->waiting, link) {
+        if (call->version > version)
+            break;
+        link_remove(&call->link);
+        link_push_back(&due, &call->link);
     }
+    gossip_host__unlock(host);
+    LINK_POP_EACH (struct gossip_call, call, &due, link)
+        shard_send(shard, call->deferred->owner, &call->message);
 }
 
 /* ---- queries ---- */

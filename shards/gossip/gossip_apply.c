@@ -81,14 +81,14 @@ static void check_stall(struct shard *shard, struct gossip_host *host) {
 }
 
 static void resolve_names(struct gossip_host *host) {
-    struct gossip_name *names = (void *)host->names.ptr;
+    struct gossip_name *names = host->names.items;
     size_t kept = 0;
-    for (size_t i = 0; i < host->names.len / sizeof *names; i++) {
+    for (size_t i = 0; i < host->names.count; i++) {
         resolver_find_cached(&host->resolver, names[i].host, names[i].ip);
         if (gossip_host__now_ms(host) - names[i].wanted_ms < NAME_KEEP_MS)
             names[kept++] = names[i];
     }
-    host->names.len = kept * sizeof *names;
+    host->names.count = kept;
 }
 
 /* I4. Shard 0 also runs its loop while a global transaction yields; server->actor is set until that has ended. */

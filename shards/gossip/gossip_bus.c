@@ -4,6 +4,7 @@
  * Output is written to the sockets' buffers under the mutex, but sent only after nodes.conf is durable: a buffer is
  * sent by outbound_flush or in io_dispatch, and the save precedes both. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/os/whole_file.h"
 #include "shards/gate/gate.h"
@@ -19,17 +20,17 @@ enum { KEEPALIVE_S = 30 };
 
 /* Returns the last known address of a hostname, which may be empty, and asks shard 0 to refresh it. */
 static const char *find_ip(struct gossip_host *host, const char *name) {
-    struct gossip_name *names = (void *)host->names.ptr, added = {.wanted_ms = gossip_host__now_ms(host)};
+    struct gossip_name *names = host->names.items, added = {.wanted_ms = gossip_host__now_ms(host)};
     if (strchr(name, ':') || name[strspn(name, "0123456789.")] == '\0')
         return name;
-    for (size_t i = 0; i < host->names.len / sizeof added; i++) {
+    for (size_t i = 0; i < host->names.count; i++) {
         if (strcmp(names[i].host, name) == 0) {
             names[i].wanted_ms = added.wanted_ms;
             return names[i].ip;
         }
     }
     memcpy(added.host, name, strlen(name));
-    buf_put(&host->names, &added, sizeof added);
+    DYNARRAY_PUSH(&host->names, added);
     return "";
 }
 
@@ -187,7 +188,7 @@ static void run_loop(struct gossip_host *host) {
     int64_t ticked_ms = 0, period_ms = 0;
     for (bool is_last = false; !is_last;) {
         int64_t wait_ms = ticked_ms + period_ms - gossip_host__now_ms(host);
-        io_poll(host->sockets.io, wait_ms > 0 ? wait_ms * NS_PER_MS : 0);
+        io_poll(host->sockets.io, MAX_OF(wait_ms, 0) * NS_PER_MS);
         struct gossip *g = gossip_host__lock(host);
         wait_for_transaction(host);
         int64_t now_ms = gossip_host__now_ms(host);

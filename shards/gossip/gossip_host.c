@@ -128,7 +128,7 @@ void gossip_host_close(struct gossip_host *host) {
     gossip_free(host->gossip);
     mem_free(host->saved.view);
     gossip_file_deinit(&host->file);
-    buf_deinit(&host->names);
+    DYNARRAY_DEINIT(&host->names);
     buf_deinit(&host->published);
     buf_deinit(&host->forwarding);
     pthread_mutex_destroy(&host->mutex);

@@ -10,6 +10,7 @@
 #pragma once
 
 #include "cluster/gossip/gossip.h"
+#include "core/base/dynarray.h"
 #include "net/listener.h"
 #include "net/outbound.h"
 #include "shards/gossip/gossip_file.h"
@@ -48,9 +49,9 @@ struct gossip_host {
     struct gossip *gossip;
     enum gossip_bus_state state;
     uint64_t saved_version, applied_version;
-    struct gossip_update saved; /* not yet taken by shard 0 */
-    struct link waiting;        /* struct gossip_call, by version */
-    struct buf names;           /* array of struct gossip_name */
+    struct gossip_update saved;                /* not yet taken by shard 0 */
+    struct link waiting;                       /* struct gossip_call, by version */
+    struct DYNARRAY(struct gossip_name) names; /* the hostnames that the bus thread has asked for */
     char source_ip[BUS_IP_SIZE];
     bool is_tls; /* tls-cluster */
     char dir[PATH_MAX];

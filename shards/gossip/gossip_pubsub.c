@@ -93,7 +93,7 @@ void gossip_pubsub__deliver(void *ctx, const struct gossip_message *message) {
     pubsub_find_shards(host->server->shards[0],
                        command_get(message->is_sharded ? COMMAND_SPUBLISH : COMMAND_PUBLISH),
                        message->channel, &to);
-    for (unsigned i = shard_set_next(&to, 0); i < SHARDS_MAX; i = shard_set_next(&to, i + 1))
+    SHARD_SET_FOR_EACH (i, &to)
         put_record(&host->deliveries[i], message);
 }
 

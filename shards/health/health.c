@@ -3,6 +3,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/buf.h"
+#include "core/base/min_max.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
@@ -68,7 +69,7 @@ struct health health_check(const struct server *server) {
     for (; reasons != 0; reasons &= reasons - 1)
         health.effects |= rows[__builtin_ctz(reasons)].effects;
     if (health.effects & HEALTH_HANGS)
-        health.stuck_ms = disk_ms > script_ms ? disk_ms : script_ms;
+        health.stuck_ms = MAX_OF(disk_ms, script_ms);
     return health;
 }
 

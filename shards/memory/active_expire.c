@@ -1,10 +1,10 @@
 /* active_expire.c: deletes expired keys and hash fields in the background, skipping locked keys. */
 #include "shards/memory/active_expire.h"
-#include "core/base/time_units.h"
-#include "core/exec/hidden_slots.h"
 
+#include "core/base/time_units.h"
 #include "core/exec/exec.h"
 #include "core/exec/field_expiry.h"
+#include "core/exec/hidden_slots.h"
 #include "core/io/io.h"
 #include "core/keyspace/expire.h"
 #include "core/keyspace/expire_schedule.h"

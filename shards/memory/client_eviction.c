@@ -8,6 +8,7 @@
 #include "shards/memory/client_eviction.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "net/conn_describe.h"
 #include "shards/memory/output_limit.h"
 #include "shards/runtime/server.h"
@@ -25,7 +26,7 @@ static size_t client_eviction_bytes(const struct config *config) {
     size_t bytes = config->maxmemory_clients >= 0
                        ? (size_t)config->maxmemory_clients
                        : (size_t)((uint64_t)-config->maxmemory_clients * (uint64_t)config->maxmemory / 100);
-    return bytes > 0 && bytes < CLIENT_EVICTION_MIN_BYTES ? CLIENT_EVICTION_MIN_BYTES : bytes;
+    return bytes == 0 ? 0 : MAX_OF(bytes, CLIENT_EVICTION_MIN_BYTES);
 }
 
 static bool client_eviction_is_over(const struct shard *shard) {
@@ -85,8 +86,7 @@ void client_eviction_configure(struct shard *shard) {
         shard->client_eviction->limit_bytes / CLIENT_EVICTION_SLACK_DIVISOR / shard->server->shard_count;
     bool is_on = shard->client_eviction->limit_bytes != 0;
     shard->host.on_memory_change = is_on ? client_eviction_update_usage : NULL;
-    for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
-        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
+    LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
         client_eviction_set(conn, is_on && !conn->close_asap ? conn_memory(conn) : 0);
     }
     client_eviction_publish(shard);
@@ -97,8 +97,7 @@ void client_eviction_configure(struct shard *shard) {
 /* Returns the shard's largest evictable client, or NULL, and makes largest_bytes exact. */
 static struct conn *client_eviction_find(struct shard *shard) {
     struct conn *largest = NULL;
-    for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
-        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
+    LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
         if (client_eviction_may_close(conn) && conn->eviction_bytes &&
             (!largest || conn->eviction_bytes > largest->eviction_bytes))
             largest = conn;

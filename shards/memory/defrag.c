@@ -9,6 +9,7 @@
  * next one, unless fragmentation grows again. */
 #include "shards/memory/defrag.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
@@ -75,9 +76,7 @@ static void defrag_step(struct shard *shard) {
     struct defrag *d = shard->defrag;
     int64_t blocks = shard->engine.config->active_defrag_max_scan_fields;
     struct mem_defrag step = {
-        .mode = d->mode,
-        .budget = BUDGET_FIXED((blocks < DEFRAG_STEP_BLOCKS_MAX ? blocks : DEFRAG_STEP_BLOCKS_MAX) *
-                               BUDGET_BLOCK_WORK)};
+        .mode = d->mode, .budget = BUDGET_FIXED(MIN_OF(blocks, DEFRAG_STEP_BLOCKS_MAX) * BUDGET_BLOCK_WORK)};
     const struct engine_indexes *indexes = &shard->engine.indexes;
     if (d->db < shard->engine.db_end) {
         struct keyspace *ks = engine_find_db(&shard->engine, d->db);
@@ -134,8 +133,7 @@ void defrag_tick(struct shard *shard) {
     defrag_publish(shard);
     int percent = defrag_wanted_percent(shard);
     size_t bytes = atomic_load_explicit(&shard->server->defrag->reclaimable, memory_order_relaxed);
-    if (bytes < d->reclaimable_min)
-        d->reclaimable_min = bytes;
+    d->reclaimable_min = MIN_OF(d->reclaimable_min, bytes);
     bool has_grown = bytes > d->reclaimable_min + d->reclaimable_min / DEFRAG_GROWTH_DIVISOR;
     if (percent == 0 || (io_now_ns(shard->io) < d->next_pass_ns && !has_grown))
         return;

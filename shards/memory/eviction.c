@@ -16,6 +16,7 @@
 #include "shards/memory/eviction.h"
 
 #include "core/base/heap.h"
+#include "core/base/min_max.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction_model.h"
 #include "shards/memory/eviction_victim.h"
@@ -39,7 +40,7 @@ int64_t eviction_used_bytes(const struct shard *shard) {
 /* A total can be negative for a moment: one shard publishes that it has freed a block before another publishes that it
  * has allocated it. */
 static uint64_t at_least_zero(int64_t total) {
-    return total > 0 ? (uint64_t)total : 0;
+    return (uint64_t)MAX_OF(total, 0);
 }
 
 uint64_t eviction_published_bytes(const struct server *server) {
@@ -132,7 +133,7 @@ void eviction_configure(struct shard *shard) {
     uint64_t slack = limit / EVICTION_SLACK_DIVISOR / shard->server->shard_count;
     if (limit == 0 || slack > EVICTION_SLACK_BYTES_MAX)
         slack = EVICTION_SLACK_BYTES_MAX;
-    eviction->slack_bytes = slack > EVICTION_SLACK_BYTES_MIN ? slack : EVICTION_SLACK_BYTES_MIN;
+    eviction->slack_bytes = MAX_OF(slack, EVICTION_SLACK_BYTES_MIN);
     eviction_model_configure(shard);
     eviction_publish(shard);
     if (limit != eviction->limit_bytes)
@@ -162,7 +163,7 @@ bool eviction_fits(struct shard *shard, uint64_t bytes) {
 /* The limit, or the inherited total if that is higher. */
 static uint64_t eviction_accepted_bytes(const struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory, inherited = shard->eviction->inherited_bytes;
-    return limit > inherited ? limit : inherited;
+    return MAX_OF(limit, inherited);
 }
 
 /* Publishes nothing: the total may include a value that is about to be refused, and no shard must evict for that. */
@@ -180,7 +181,7 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
 
 static uint64_t eviction_margin_bytes(const struct shard *shard) {
     uint64_t margin = shard->engine.config->maxmemory / EVICTION_MARGIN_DIVISOR;
-    return margin > EVICTION_MARGIN_BYTES_MIN ? margin : EVICTION_MARGIN_BYTES_MIN;
+    return MAX_OF(margin, EVICTION_MARGIN_BYTES_MIN);
 }
 
 /* The bytes above both the limit and the inherited total. */
@@ -222,8 +223,7 @@ static void eviction_limit_growth(struct shard *shard) {
     struct eviction_growth *growth = &shard->eviction->growth;
     int64_t used = eviction_used_bytes(shard);
     uint64_t margin = eviction_margin_bytes(shard);
-    if (used > growth->last_bytes + growth->largest_step_bytes)
-        growth->largest_step_bytes = used - growth->last_bytes;
+    growth->largest_step_bytes = MAX_OF(growth->largest_step_bytes, used - growth->last_bytes);
     uint64_t step = (uint64_t)growth->largest_step_bytes;
     while (used > growth->start_bytes + growth->largest_step_bytes &&
            eviction_excess_bytes(shard) > 2 * margin + step &&

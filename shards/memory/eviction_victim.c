@@ -3,9 +3,10 @@
  * The highest offer wins. Ties are common: LRU counts seconds, and all keys tie under the random policies. Among tied
  * shards the choice is random, weighted by their keys, so that each key has the same chance. */
 #include "shards/memory/eviction_victim.h"
-#include "core/exec/hidden_slots.h"
 
 #include "cluster/replication/repl_log.h"
+#include "core/base/min_max.h"
+#include "core/exec/hidden_slots.h"
 #include "core/exec/key_view.h"
 #include "core/value/hash_names.h"
 #include "shards/memory/eviction.h"
@@ -98,8 +99,7 @@ static void victim_rank(struct shard *shard, unsigned other, struct victim_ranki
         *ranking = (struct victim_ranking){other, score, ranking->best, 1, keys};
         return;
     }
-    if (score > ranking->second)
-        ranking->second = score;
+    ranking->second = MAX_OF(ranking->second, score);
     if (score == 0 || score < ranking->best)
         return;
     ranking->tied_shards++;

@@ -10,6 +10,7 @@
  * notifications, which precede the returning run in the same inbox. */
 #include "shards/memory/memory_reclaim.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
@@ -50,14 +51,14 @@ static int64_t reclaim_next_budget(struct shard *shard) {
     if (keys == INT64_MAX)
         return keys;
     uint64_t writes_max = (RECLAIM_BUDGETS_MAX - 1) * (uint64_t)keys;
-    return keys + (int64_t)(writes < writes_max ? writes : writes_max);
+    return keys + (int64_t)MIN_OF(writes, writes_max);
 }
 
 static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run *run) {
     uint64_t room = shard->engine.config->maxmemory / RECLAIM_ROOM_DIVISOR;
     uint64_t room_max = (uint64_t)RECLAIM_ROOM_BYTES_PER_SHARD * shard->server->shard_count;
     return run->budget_keys <= 0 || !eviction_is_allowed(shard) ||
-           eviction_fits(shard, room < room_max ? room : room_max); /* I2 */
+           eviction_fits(shard, MIN_OF(room, room_max)); /* I2 */
 }
 
 /* Evicts on the chosen shard. */

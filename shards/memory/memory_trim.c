@@ -9,6 +9,7 @@
 #include "shards/memory/memory_trim.h"
 
 #include "core/base/heap.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/value/hash_names.h"
 #include "shards/gate/gate.h"
@@ -39,19 +40,19 @@ static uint64_t trim_process_budget(const struct shard *shard) {
     uint64_t used = eviction_published_bytes(shard->server);
     uint64_t bytes =
         RETAINED_PROCESS_BYTES_MIN + (used < limit ? (limit - used) / RETAINED_HEADROOM_DIVISOR : 0);
-    return limit == 0 || bytes > RETAINED_PROCESS_BYTES_MAX ? RETAINED_PROCESS_BYTES_MAX : bytes;
+    return limit == 0 ? RETAINED_PROCESS_BYTES_MAX : MIN_OF(bytes, RETAINED_PROCESS_BYTES_MAX);
 }
 
 /* `bytes`, or a fraction of maxmemory if that is less. */
 static size_t trim_scale(const struct shard *shard, size_t bytes, unsigned divisor) {
     uint64_t limit = shard->engine.config->maxmemory;
-    return limit != 0 && limit / divisor < bytes ? limit / divisor : bytes;
+    return limit == 0 ? bytes : MIN_OF(limit / divisor, bytes);
 }
 
 size_t memory_trim_receive_bytes(const struct shard *shard) {
     size_t bytes = trim_scale(shard, RECEIVE_PROCESS_BYTES, RECEIVE_MAXMEMORY_DIVISOR);
     uint64_t bytes_max = heap_address_limit_bytes() / RECEIVE_ADDRESS_SPACE_DIVISOR;
-    return server_budget_share(shard->server, bytes < bytes_max ? bytes : bytes_max, RECEIVE_BYTES_MIN);
+    return server_budget_share(shard->server, MIN_OF(bytes, bytes_max), RECEIVE_BYTES_MIN);
 }
 
 static void trim_buffers(struct shard *shard) {

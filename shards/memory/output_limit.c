@@ -3,6 +3,7 @@
  * iteration. */
 #include "shards/memory/output_limit.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "net/conn_describe.h"
 #include "shards/memory/client_eviction.h"
@@ -28,10 +29,10 @@ size_t output_limit_check_bytes(const struct config *config, bool requires_auth)
         least = OUTPUT_LIMIT_UNAUTH_BYTES;
     for (int i = 0; i < CONFIG_CLASS_COUNT; i++) {
         const struct config_output_limit *limit = &config->client_output_buffer_limit.of[i];
-        if (limit->hard_bytes && limit->hard_bytes - 1 < least)
-            least = limit->hard_bytes - 1;
-        if (limit->soft_bytes && limit->soft_bytes - 1 < least)
-            least = limit->soft_bytes - 1;
+        if (limit->hard_bytes)
+            least = MIN_OF(least, limit->hard_bytes - 1);
+        if (limit->soft_bytes)
+            least = MIN_OF(least, limit->soft_bytes - 1);
     }
     return (size_t)least;
 }
@@ -70,7 +71,7 @@ size_t output_limit_of_all_clients(const struct shard *shard, const struct conn 
 static size_t output_limit_lower(const struct shard *shard, enum config_client_class client_class,
                                  size_t clients_bytes) {
     uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[client_class].hard_bytes;
-    return hard_bytes != 0 && hard_bytes < clients_bytes ? (size_t)hard_bytes : clients_bytes;
+    return hard_bytes == 0 ? clients_bytes : MIN_OF(hard_bytes, clients_bytes);
 }
 
 size_t output_limit_of_normal_clients(const struct shard *shard) {

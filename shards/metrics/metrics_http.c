@@ -10,6 +10,7 @@
 #include "shards/metrics/metrics_http.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "net/listener.h"
@@ -120,8 +121,7 @@ static void respond_with_report(struct metrics_http *http, struct peer *peer,
 static void respond_to_all(struct metrics_http *http, struct link *waiting,
                            const struct metrics_report *report) {
     struct buf metrics = {0};
-    while (!link_is_empty(waiting)) {
-        struct peer *peer = CONTAINER_OF(waiting->next, struct peer, waiting);
+    LINK_POP_EACH (struct peer, peer, waiting, waiting) {
         if (report && report->is_full && peer->wants_metrics && metrics.len == 0)
             metrics_text_put(report, &metrics);
         respond_with_report(http, peer, report, buf_bytes(&metrics));
@@ -199,13 +199,12 @@ static void drop(struct metrics_http *http, struct peer *peer) {
 static struct peer *choose_victim(const struct metrics_http *http) {
     struct peer *victim = NULL;
     unsigned most = 0;
-    for (struct link *node = http->peers.next; node != &http->peers; node = node->next) {
-        struct peer *peer = CONTAINER_OF(node, struct peer, link);
+    LINK_FOR_EACH (struct peer, peer, &http->peers, link) {
         unsigned count = 0;
-        for (struct link *later = node; later != &http->peers; later = later->next)
-            count += strcmp(peer->address, CONTAINER_OF(later, struct peer, link)->address) == 0;
+        LINK_FOR_EACH (const struct peer, other, &http->peers, link)
+            count += strcmp(peer->address, other->address) == 0;
         victim = count > most ? peer : victim;
-        most = count > most ? count : most;
+        most = MAX_OF(count, most);
     }
     return victim;
 }
@@ -238,8 +237,7 @@ static void on_connection(void *context, struct MHD_Connection *connection, void
 
 /* I2. Returns the time of the next deadline, or INT64_MAX. */
 static int64_t drop_expired(struct metrics_http *http, int64_t now_ms) {
-    while (!link_is_empty(&http->peers)) {
-        struct peer *oldest = CONTAINER_OF(http->peers.next, struct peer, link);
+    for (struct peer *oldest; (oldest = LINK_FIRST(struct peer, &http->peers, link)) != NULL;) {
         if (oldest->deadline_ms > now_ms)
             return oldest->deadline_ms;
         drop(http, oldest);
@@ -262,8 +260,8 @@ static int64_t serve_reports(struct metrics_http *http, int64_t now_ms) {
     if (!http->is_asking && (is_full || !link_is_empty(&http->queued))) {
         if (now_ms < http->asked_ms + REPORT_INTERVAL_MS)
             return http->asked_ms + REPORT_INTERVAL_MS;
-        for (struct link *node = http->queued.next; node != &http->queued; node = node->next)
-            is_full |= CONTAINER_OF(node, struct peer, waiting)->wants_metrics;
+        LINK_FOR_EACH (const struct peer, peer, &http->queued, waiting)
+            is_full |= peer->wants_metrics;
         link_move_all(&http->asked, &http->queued);
         http->is_asking = true;
         http->asked_ms = now_ms;
@@ -289,8 +287,8 @@ static void *serve(void *context) {
         int64_t round_ms = status_history_tick(http->history, now_ms) - now_ms;
         int64_t report_ms = serve_reports(http, now_ms) - now_ms;
         MHD_UNSIGNED_LONG_LONG library_ms;
-        wait_ms = round_ms < wait_ms ? round_ms : wait_ms;
-        wait_ms = report_ms < wait_ms ? report_ms : wait_ms;
+        wait_ms = MIN_OF(round_ms, wait_ms);
+        wait_ms = MIN_OF(report_ms, wait_ms);
         if (MHD_get_timeout(http->daemon, &library_ms) == MHD_YES && library_ms < (uint64_t)wait_ms)
             wait_ms = (int64_t)library_ms;
         if (poll(fds, COUNT_OF(fds), (int)wait_ms) > 0 && fds[0].revents)

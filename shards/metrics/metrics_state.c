@@ -1,6 +1,7 @@
 /* metrics_state.c: writes the lines that metrics.def turns into series about directives, logs and certificates. */
 #include "shards/metrics/metrics_state.h"
 
+#include "core/base/min_max.h"
 #include "net/tls_context.h"
 #include "shards/runtime/server.h"
 #include "shards/sentinel/sentinel_host.h"
@@ -38,7 +39,7 @@ static void put_logs(const struct info *info, struct buf *lines) {
         for (unsigned s = 0; s < info->server->shard_count; s++)
             length += state_of(info, s)->log_lengths[kind];
         buf_printf(lines, "log_%s:length=%" PRIu64 ",max_len=%" PRIu64 ",threshold=%" PRId64 "\r\n",
-                   names[kind], length < max_len ? length : max_len, max_len, thresholds[kind]);
+                   names[kind], MIN_OF(length, max_len), max_len, thresholds[kind]);
     }
     struct commandlog_brief last = {0};
     for (unsigned s = 0; s < info->server->shard_count; s++)

@@ -109,14 +109,12 @@ void migration_conn_gone(struct conn *conn) {
 
 void cmd_migrate__run(struct shard *shard) {
     struct link *jobs = &shard->migration->jobs;
-    for (struct link *node = jobs->next, *next; node != jobs; node = next) {
-        struct migrate_job *job = CONTAINER_OF(node, struct migrate_job, home_link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct migrate_job, job, jobs, home_link) {
         if (job->conn != NULL)
             migration_forget_finished(job->conn);
         if (job->conn != NULL || !job->is_sent)
             continue;
-        link_remove(node);
+        link_remove(&job->home_link);
         job->message.run = migrate_queue__end;
         shard_send(shard, 0, &job->message);
     }

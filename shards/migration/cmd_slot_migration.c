@@ -55,8 +55,8 @@ static bool is_selected(const struct exec *x, const struct slot_task *task) {
 }
 
 static void reply_status(struct exec *x, const struct slot_tasks *tasks) {
-    const struct slot_task *archive = (const void *)tasks->archive.ptr;
-    size_t archived = tasks->archive.len / sizeof *archive, mark = resp_defer(x->out), count = 0;
+    const struct slot_task *archive = tasks->archive.items;
+    size_t archived = tasks->archive.count, mark = resp_defer(x->out), count = 0;
     for (size_t i = 0; i <= archived; i++) {
         const struct slot_task *task = i == 0 ? tasks->current : &archive[archived - i];
         if (is_selected(x, task)) {

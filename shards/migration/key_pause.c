@@ -12,15 +12,10 @@
 #include "shards/runtime/server.h"
 #include "shards/suspend/conn_suspend.h"
 
-static struct key_pause **pauses_of(const struct shard *shard, size_t *count_out) {
-    *count_out = shard->migration->pauses.len / sizeof(struct key_pause *);
-    return (void *)shard->migration->pauses.ptr;
-}
-
 static bool is_key_paused(const struct shard *shard, struct bytes key) {
     uint64_t hash = keyhash_hash(key, shard->engine.hash_seed);
-    size_t count;
-    struct key_pause **pauses = pauses_of(shard, &count);
+    size_t count = shard->migration->pauses.count;
+    struct key_pause **pauses = shard->migration->pauses.items;
     for (size_t i = 0; i < count; i++)
         if (pauses[i]->has_key(pauses[i], key, hash))
             return true;
@@ -28,23 +23,23 @@ static bool is_key_paused(const struct shard *shard, struct bytes key) {
 }
 
 static void apply_pause(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
-    const struct key_pause *pause = input;
+    struct key_pause *pause = (struct key_pause *)input; /* on_changed may change it */
     struct migration *local = shard->migration;
-    size_t count;
-    struct key_pause **pauses = pauses_of(shard, &count);
+    size_t count = shard->migration->pauses.count;
+    struct key_pause **pauses = shard->migration->pauses.items;
     for (size_t i = 0; i < count; i++)
         if (pauses[i] == pause)
             pauses[i] = pauses[--count];
-    local->pauses.len = count * sizeof(struct key_pause *);
+    local->pauses.count = count;
     if (pause->is_on) {
-        buf_put(&local->pauses, &pause, sizeof(struct key_pause *));
+        DYNARRAY_PUSH(&local->pauses, pause);
     } else if (conn_suspend_has_any(shard, SUSPEND_MIGRATION)) {
         conn_suspend_end(shard, SUSPEND_MIGRATION);
         migration__wake(shard);
     }
-    gate_pause_keys(shard, local->pauses.len != 0 ? is_key_paused : NULL);
+    gate_pause_keys(shard, local->pauses.count != 0 ? is_key_paused : NULL);
     client_pause_recheck_retries(shard);
-    shard_observe_changes(shard, &local->is_observing, local->pauses.len != 0);
+    shard_observe_changes(shard, &local->is_observing, local->pauses.count != 0);
 }
 
 static void on_pause_applied(struct shard *shard, struct scatter_gather *gather,
@@ -63,8 +58,8 @@ void key_pause_set(struct shard *shard, struct key_pause *pause, bool is_on) {
 }
 
 void migration_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash) {
-    size_t count;
-    struct key_pause **pauses = pauses_of(shard, &count);
+    size_t count = shard->migration->pauses.count;
+    struct key_pause **pauses = shard->migration->pauses.items;
     for (size_t i = 0; i < count; i++)
         if (pauses[i]->on_changed != NULL)
             pauses[i]->on_changed(pauses[i], shard, db, key, hash);

@@ -2,7 +2,9 @@
  *
  * The keys are locked meanwhile, so their entries are neither lent nor changed. No lock is held during network I/O. */
 #include "core/base/digest/crc64.h"
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/migration/migrate_internal.h"
 
 #include <endian.h>
@@ -14,8 +16,8 @@ struct dump {
     struct lock_waiter waiter;
     struct task task;
     struct migrate_job *job;
-    struct buf keys;   /* array of struct transfer_key *; the last is in progress */
-    struct buf hashes; /* array of uint64_t */
+    struct DYNARRAY(struct transfer_key *) keys; /* yet to be serialized; the last is in progress */
+    struct DYNARRAY(uint64_t) hashes;            /* of all keys, for the key locks */
     struct rdb_saver saver;
     uint64_t crc;
 };
@@ -23,8 +25,8 @@ struct dump {
 static void on_dumped(struct shard *shard, struct message *message) {
     struct dump *dump = CONTAINER_OF(message, struct dump, message);
     dump->job->pending_dumps--;
-    buf_deinit(&dump->keys);
-    buf_deinit(&dump->hashes);
+    DYNARRAY_DEINIT(&dump->keys);
+    DYNARRAY_DEINIT(&dump->hashes);
     mem_free(dump);
     migration__wake(shard);
 }
@@ -48,7 +50,7 @@ static bool begin_key(struct shard *shard, struct dump *dump, struct transfer_ke
 
 static uint16_t version_of(enum rdb_type type) {
     unsigned needed = type == RDB_HASH_VALKEY ? RDB_VERSION_VALKEY : rdb_version_of(type);
-    return (uint16_t)(needed > RDB_VERSION_COMMON ? needed : RDB_VERSION_COMMON);
+    return (uint16_t)MAX_OF(needed, RDB_VERSION_COMMON);
 }
 
 /* Returns true when the payload (rdb_dump.h) is complete. */
@@ -69,12 +71,9 @@ static bool step_key(struct shard *shard, struct dump *dump, struct transfer_key
 
 static bool step(struct shard *shard, struct task *task, struct budget *budget) {
     struct dump *dump = CONTAINER_OF(task, struct dump, task);
-    while (dump->keys.len != 0) {
-        struct transfer_key *key;
-        size_t size = sizeof(struct transfer_key *);
-        memcpy(&key, dump->keys.ptr + dump->keys.len - size, size);
-        if (step_key(shard, dump, key))
-            dump->keys.len -= size;
+    while (dump->keys.count != 0) {
+        if (step_key(shard, dump, DYNARRAY_LAST(&dump->keys)))
+            dump->keys.count--;
         if (!budget_spend(budget, BUDGET_ALLOWANCE))
             return true;
     }
@@ -92,8 +91,8 @@ static void on_locked(struct shard *shard, struct lock_waiter *waiter) {
 
 static void on_arrival(struct shard *shard, struct message *message) {
     struct dump *dump = CONTAINER_OF(message, struct dump, message);
-    key_locks_enter(&shard->locks, &dump->waiter, (const void *)dump->hashes.ptr,
-                    (unsigned)(dump->hashes.len / sizeof(uint64_t)), shard->engine.now_ms);
+    key_locks_enter(&shard->locks, &dump->waiter, dump->hashes.items, (unsigned)dump->hashes.count,
+                    shard->engine.now_ms);
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -110,8 +109,8 @@ void migrate_dump__start(struct shard *shard, struct migrate_job *job) {
                 .message.run = on_arrival, .waiter.on_ready = on_locked, .task.step = step, .job = job};
             job->pending_dumps++;
         }
-        buf_put(&(*dump)->keys, &key, sizeof(struct transfer_key *));
-        buf_put(&(*dump)->hashes, &key->node.hash, sizeof key->node.hash);
+        DYNARRAY_PUSH(&(*dump)->keys, key);
+        DYNARRAY_PUSH(&(*dump)->hashes, key->node.hash);
     }
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         if (dumps[i] != NULL)

@@ -43,9 +43,7 @@ static void close_socket(struct migrate_queue *queue, struct migrate_socket *soc
 }
 
 static void close_idle_sockets(struct shard *shard, struct migrate_queue *queue) {
-    for (struct link *node = queue->idle.next, *next; node != &queue->idle; node = next) {
-        struct migrate_socket *socket = CONTAINER_OF(node, struct migrate_socket, link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct migrate_socket, socket, &queue->idle, link) {
         if (socket->is_broken || queue->idle_count > IDLE_SOCKETS_MAX ||
             atomic_load(&shard->server->is_stopping) ||
             migration__now_ms(shard) - socket->idle_since_ms > IDLE_MS_MAX)
@@ -283,10 +281,8 @@ void migrate_queue__run(struct shard *shard) {
     queue->sockets.source_ip = shard->server->config->bind_source_addr;
     outbound_flush(&queue->sockets);
     close_idle_sockets(shard, queue);
-    for (struct link *node = queue->jobs.next, *next; node != &queue->jobs; node = next) {
-        next = node->next;
-        run_job(shard, CONTAINER_OF(node, struct migrate_job, link));
-    }
+    LINK_FOR_EACH_SAFE (struct migrate_job, job, &queue->jobs, link)
+        run_job(shard, job);
 }
 
 struct migrate_queue *migrate_queue__new(struct shard *shard) {

@@ -22,7 +22,7 @@ void migration_deinit(struct shard *shard) {
         migrate_queue__free(shard->migration->queue);
     if (shard->migration->tasks != NULL)
         slot_tasks__free(shard->migration->tasks);
-    buf_deinit(&shard->migration->pauses);
+    DYNARRAY_DEINIT(&shard->migration->pauses);
     mem_free(shard->migration);
 }
 

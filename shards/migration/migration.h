@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "shards/runtime/task.h"
 
 struct conn;
@@ -12,9 +13,9 @@ struct slot_set;
 
 /* Per shard; owned by the holder of its baton. */
 struct migration {
-    struct buf pauses;   /* array of struct key_pause * */
-    bool is_observing;   /* see shard_observe_changes */
-    struct link jobs;    /* struct migrate_job of this shard's clients */
+    struct DYNARRAY(struct key_pause *) pauses; /* the pauses that are on; borrowed */
+    bool is_observing;                          /* see shard_observe_changes */
+    struct link jobs;                           /* struct migrate_job of this shard's clients */
     struct link outputs; /* for the destination of a slot migration (slot_exporter.c) */
     struct task trim;
     struct migrate_queue *queue; /* shard 0 only */

@@ -9,6 +9,7 @@
 #include "cluster/migration/slot_import.h"
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "net/outbound.h"
 #include "shards/durability/aof.h"
@@ -92,7 +93,7 @@ static void note_count(const struct shard *shard, struct slot_importer *importer
 static void presize(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
     const struct slot_importer *importer = input;
     uint64_t keys = importer->expected_keys[shard->index], limit_bytes = shard->engine.config->maxmemory;
-    keys = keys < PRESIZE_KEYS_MAX ? keys : PRESIZE_KEYS_MAX;
+    keys = MIN_OF(keys, PRESIZE_KEYS_MAX);
     if (keys != 0 &&
         (limit_bytes == 0 || keys * PRESIZE_KEY_BYTES <= limit_bytes / shard->server->shard_count))
         keyspace_reserve(engine_get_db(&shard->engine, 0), keys, NULL);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "cluster/migration/slot_task.h"
+#include "core/base/dynarray.h"
 #include "shards/migration/key_pause.h"
 #include "shards/migration/migration.h"
 #include "shards/runtime/server.h"
@@ -14,7 +15,7 @@ struct slot_tasks {
     struct slot_importer *importer;
     struct slot_exporter *exporter;
     int64_t retry_at_ms; /* of an import between attempts; 0: it ends with this attempt */
-    struct buf archive;  /* array of struct slot_task, oldest first */
+    struct DYNARRAY(struct slot_task) archive; /* the tasks that have ended, oldest first */
     bool has_new_view;
     bool expects_slots;      /* an import is receiving them, or its claim is not yet in the view */
     struct link replies;     /* struct deferred, held until the attempt has been cleaned up */

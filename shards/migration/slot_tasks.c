@@ -37,12 +37,10 @@ struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *t
     tasks->has_current = true;
     added->create_ms = added->start_ms = shard->engine.now_ms;
     added->end_ms = -1;
-    const struct slot_task *last =
-        tasks->archive.len == 0 ? NULL
-                                : (const void *)(tasks->archive.ptr + tasks->archive.len - sizeof *last);
+    const struct slot_task *last = tasks->archive.count == 0 ? NULL : &DYNARRAY_LAST(&tasks->archive);
     if (last != NULL && strcmp(last->id, task->id) == 0) {
         added->retries = last->retries + 1;
-        tasks->archive.len -= sizeof *last;
+        tasks->archive.count--;
     }
     tasks->retry_at_ms = task->is_import ? 1 : 0; /* at once */
     if (!task->is_import)
@@ -52,12 +50,14 @@ struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *t
 }
 
 static void archive(struct shard *shard, struct slot_tasks *tasks) {
-    size_t bytes_max =
-        (size_t)shard->engine.config->cluster_slot_migration_max_archived_tasks * sizeof *tasks->current;
+    size_t count_max = (size_t)shard->engine.config->cluster_slot_migration_max_archived_tasks;
     tasks->current->end_ms = shard->engine.now_ms;
-    buf_put(&tasks->archive, tasks->current, sizeof *tasks->current);
-    if (tasks->archive.len > bytes_max)
-        buf_consume(&tasks->archive, tasks->archive.len - bytes_max);
+    DYNARRAY_PUSH(&tasks->archive, *tasks->current);
+    if (tasks->archive.count > count_max) {
+        struct slot_task *archived = tasks->archive.items;
+        memmove(archived, archived + (tasks->archive.count - count_max), count_max * sizeof *archived);
+        tasks->archive.count = count_max;
+    }
     mem_free(tasks->current);
     tasks->current = NULL;
     tasks->has_current = false;
@@ -191,8 +191,8 @@ static void run_task(struct shard *shard, struct slot_tasks *tasks) {
         tasks->importer = NULL;
         tasks->exporter = NULL;
         report(shard, tasks->current);
-        for (struct link *node; (node = link_pop_front(&tasks->replies)) != NULL;)
-            deferred_reply(shard, CONTAINER_OF(node, struct deferred, link));
+        LINK_POP_EACH (struct deferred, deferred, &tasks->replies, link)
+            deferred_reply(shard, deferred);
         if (tasks->retry_at_ms != 0)
             tasks->retry_at_ms = now_ms + RETRY_MS;
         else
@@ -229,7 +229,7 @@ void migration_stop_tasks(struct shard *shard) {
 }
 
 void slot_tasks__free(struct slot_tasks *tasks) {
-    buf_deinit(&tasks->archive);
+    DYNARRAY_DEINIT(&tasks->archive);
     buf_deinit(&tasks->announcements);
     mem_free(tasks->primary_task);
     mem_free(tasks);

@@ -2,6 +2,7 @@
  *
  * Two options need a scatter-gather: REDIRECT to find the target connection, and BCAST to make all shards report
  * changes. The command takes effect when all shards have answered, and the connection's later commands wait for it. */
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/subscriber_index.h"
@@ -108,7 +109,7 @@ static bool check_modes(const struct conn *conn, const struct tracking_options *
 }
 
 static bool overlap(struct bytes a, struct bytes b) {
-    size_t len = a.len < b.len ? a.len : b.len;
+    size_t len = MIN_OF(a.len, b.len);
     return len == 0 || memcmp(a.ptr, b.ptr, len) == 0;
 }
 
@@ -172,7 +173,7 @@ static void tracking_change(struct shard *shard, const struct request *r, int fo
         shard->tracking->clients += conn->tracking == 0;
         conn->tracking = w.mode;
         conn->redirect = (uint64_t)w.redirect;
-        conn->redirect_shard = (uint16_t)(found >= 0 ? found : 0);
+        conn->redirect_shard = (uint16_t)MAX_OF(found, 0);
         conn->can_receive_pushes = true;
         int at = 3;
         for (const struct bytes *p; is_broadcast && (p = next_prefix(r->argc, r->argv, &at)) != NULL;)

@@ -2,6 +2,7 @@
  *
  * The SUBSCRIBE family runs on the connection's shard, which stores its subscriptions. PUBLISH runs on each shard
  * that may have subscribers, and the receiver counts are summed (shards/route/route.c). PUBSUB queries all shards. */
+#include "core/base/dynarray.h"
 #include "core/base/keyhash.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
@@ -83,8 +84,8 @@ static void subscribe_announced(struct shard *shard, struct deferred *deferred) 
 static void announce(struct shard *shard);
 
 static void subscribe_all_announced(struct shard *shard) {
-    for (struct link *node; (node = link_pop_front(&shard->pubsub->announcing)) != NULL;)
-        subscribe_announced(shard, CONTAINER_OF(node, struct deferred, link));
+    LINK_POP_EACH (struct deferred, deferred, &shard->pubsub->announcing, link)
+        subscribe_announced(shard, deferred);
     announce(shard);
 }
 
@@ -247,8 +248,7 @@ static size_t report_topics(struct shard *shard, const struct request *r, enum c
     const struct link *all = port_request_is(r) ? &pubsub->of[kind].all : &pubsub->home[kind].all;
     size_t count = 0;
     pthread_mutex_lock(&pubsub->home_mutex);
-    for (const struct link *node = all->next; node != all; node = node->next) {
-        const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
+    LINK_FOR_EACH (const struct topic, topic, all, link) {
         if ((port_request_is(r) && topic->count == 0) ||
             (pattern != NULL && !glob_match(*pattern, topic_name(topic), GLOB_CASE)))
             continue;
@@ -303,7 +303,7 @@ void cmd_pubsub_shardchannels(struct exec *x) {
 }
 
 struct numsub_result {
-    struct buf counts; /* uint32_t for each channel that was named */
+    struct DYNARRAY(uint32_t) counts; /* the shard's subscribers of each channel in the command */
 };
 
 static void numsub_collect(struct shard *shard, const void *input, void *result) {
@@ -314,7 +314,7 @@ static void numsub_collect(struct shard *shard, const void *input, void *result)
         const struct topic *topic =
             topics_find(topics, r->argv[i], keyhash_hash(r->argv[i], shard->engine.hash_seed));
         uint32_t count = topic && port_request_covers(r, shard->index) ? topic->count : 0;
-        buf_put(&a->counts, &count, sizeof count);
+        DYNARRAY_PUSH(&a->counts, count);
     }
 }
 
@@ -326,15 +326,15 @@ static void numsub_finish(struct shard *shard, struct scatter_gather *gather, st
         int64_t sum = 0;
         for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
             const struct numsub_result *a = scatter_gather_result(gather, s);
-            uint32_t count;
-            memcpy(&count, a->counts.ptr + (size_t)(i - 2) * sizeof count, sizeof count);
-            sum += count;
+            sum += a->counts.items[i - 2];
         }
         resp_bulk(out, r->argv[i]);
         resp_int(out, sum);
     }
-    for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        buf_deinit(&((struct numsub_result *)scatter_gather_result(gather, s))->counts);
+    for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
+        struct numsub_result *a = scatter_gather_result(gather, s);
+        DYNARRAY_DEINIT(&a->counts);
+    }
 }
 
 static const struct scatter_gather_ops numsub_ops = {

@@ -165,7 +165,7 @@ static void notify_send_collected(struct shard *shard) {
     struct shard_set set = pubsub->collected_for;
     shard->outbox.send_collected = NULL;
     pubsub->collected_for = (struct shard_set){{0}};
-    for (unsigned to = shard_set_next(&set, 0); to < SHARDS_MAX; to = shard_set_next(&set, to + 1)) {
+    SHARD_SET_FOR_EACH (to, &set) {
         shard_send(shard, to, &pubsub->collected[to]->message);
         pubsub->collected[to] = NULL; /* I2 */
     }
@@ -232,8 +232,7 @@ static void notify_publish(struct shard *shard, const struct key_event *event) {
     notify_pace_note_sent(&shard->pubsub->pace, &subscribed);
     struct notify_event header = {.name = event->name, .db = event->db};
     bool must_send = !shard->pubsub->is_collecting;
-    for (unsigned to = shard_set_next(&subscribed, 0); to < SHARDS_MAX;
-         to = shard_set_next(&subscribed, to + 1)) {
+    SHARD_SET_FOR_EACH (to, &subscribed) {
         if (to == shard->index)
             continue;
         if (shard_is_held_with(shard, to) && !INJECTED(GLOBAL_EVENTS_QUEUE))

@@ -4,6 +4,7 @@
  * events, and so finds out when the subscriber has caught up or left. */
 #include "shards/pubsub/notify_pace.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/server.h"
@@ -17,8 +18,7 @@ enum {
 /* ---- the subscribers' shard ---- */
 
 static uint64_t lower_to_limit(uint64_t bytes, uint64_t limit_bytes) {
-    return limit_bytes != 0 && limit_bytes / LAG_LIMIT_DIVISOR < bytes ? limit_bytes / LAG_LIMIT_DIVISOR
-                                                                       : bytes;
+    return limit_bytes == 0 ? bytes : MIN_OF(limit_bytes / LAG_LIMIT_DIVISOR, bytes);
 }
 
 void notify_pace_note_delivered(struct shard *shard, const struct conn *subscriber, const char *event) {

@@ -82,8 +82,7 @@ static void on_lock_requested(struct shard *shard, struct callback *callback) {
 
 bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publish_txn_runner runner) {
     txn->runner = runner;
-    for (unsigned to = shard_set_next(&txn->shards, 0); to < SHARDS_MAX;
-         to = shard_set_next(&txn->shards, to + 1)) {
+    SHARD_SET_FOR_EACH (to, &txn->shards) {
         if (to == runner.shard && runner.owns_keys)
             continue;
         struct publish_part *part = &txn->parts[txn->part_count++];
@@ -111,8 +110,7 @@ uint64_t publish_txn_count(const struct exec *x, const struct command *command, 
     struct shard_set subscribed;
     uint64_t count = 0;
     (void)pubsub_find_shards(shard, command, channel, &subscribed);
-    for (unsigned i = shard_set_next(&subscribed, 0); i < SHARDS_MAX;
-         i = shard_set_next(&subscribed, i + 1)) {
+    SHARD_SET_FOR_EACH (i, &subscribed) {
         if (can_reach(x, i))
             count += pubsub_count(shard->server->shards[i], pubsub_kind(command), channel);
         else
@@ -129,8 +127,7 @@ void publish_txn_send(const struct exec *x, const struct command *command, struc
     if (txn != NULL || x->engines != NULL)
         (void)pubsub_find_shards(shard, command, channel, &subscribed);
     shard_set_remove(&subscribed, shard->index);
-    for (unsigned i = shard_set_next(&subscribed, 0); i < SHARDS_MAX;
-         i = shard_set_next(&subscribed, i + 1)) {
+    SHARD_SET_FOR_EACH (i, &subscribed) {
         if (!can_reach(x, i))
             continue;
         if (x->engines != NULL)
@@ -156,8 +153,8 @@ static void on_delivered(struct shard *shard, struct message *message) {
     struct publish_part *part = CONTAINER_OF(message, struct publish_part, message);
     struct pubsub *pubsub = shard->pubsub;
     pubsub->is_counted = false;
-    for (struct link *node; (node = link_pop_front(&pubsub->waiting_changes)) != NULL;)
-        CONTAINER_OF(node, struct pubsub_change, link)->run(shard);
+    LINK_POP_EACH (struct pubsub_change, change, &pubsub->waiting_changes, link)
+        change->run(shard);
     if (!conn_suspend_has_any(shard, SUSPEND_SUBSCRIBERS)) {
         unlock(shard, part);
         return;

@@ -182,9 +182,7 @@ static void pubsub_drop_last_subscriber(struct shard *shard, const struct topic 
 
 void pubsub_drop_foreign_channels(struct shard *shard) {
     const struct link *all = &shard->pubsub->of[CONN_SHARD_CHANNELS].all;
-    for (const struct link *node = all->next, *next; node != all; node = next) {
-        const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (const struct topic, topic, all, link) {
         unsigned slot = keyhash_slot(topic_name(topic));
         if (cluster_view_holds(slots_view(shard), slot) && !slot_set_has(&shard->slots->reassigned, slot))
             continue;

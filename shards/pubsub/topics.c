@@ -22,10 +22,8 @@ void topics_init(struct topics *topics, enum conn_topic_kind kind) {
 }
 
 void topics_deinit(struct topics *topics) {
-    struct link *node;
     must(topics->subscribers == 0);
-    while ((node = link_pop_front(&topics->all)) != NULL) {
-        struct topic *topic = CONTAINER_OF(node, struct topic, link);
+    LINK_POP_EACH (struct topic, topic, &topics->all, link) {
         mem_free(topic->subscribers);
         mem_free(topic);
     }
@@ -193,8 +191,7 @@ void topics_free_subscriptions(struct conn *conn) {
 void topics_check(const struct topics *topics) {
     uint32_t subscribers = 0;
     hashtable_check(&topics->names);
-    for (const struct link *node = topics->all.next; node != &topics->all; node = node->next) {
-        const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
+    LINK_FOR_EACH (const struct topic, topic, &topics->all, link) {
         must(topic->count != 0 || topic->pins != 0 || topic->shards != 0);
         must(topics_find(topics, topic_name(topic), topic->node.hash) == topic);
         subscribers += topic->count;

@@ -65,9 +65,8 @@ static void tracking_free_dropped(struct tracking_dropped *d) {
 
 void tracking_deinit(struct tracking *tracking) {
     must(tracking->changed.count == 0);
-    struct link *node;
-    while ((node = link_pop_front(&tracking->dropped)) != NULL)
-        tracking_free_dropped(CONTAINER_OF(node, struct tracking_dropped, link));
+    LINK_POP_EACH (struct tracking_dropped, dropped, &tracking->dropped, link)
+        tracking_free_dropped(dropped);
     tracking_table_deinit(&tracking->table);
     hashtable_deinit(&tracking->changed);
 }
@@ -207,7 +206,7 @@ static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key
     struct shard_set shards = {{0}};
     for (uint32_t i = 0; i < key->count; i++)
         shard_set_add(&shards, tracking_table_reader_shard(key->readers[i]));
-    for (unsigned to = shard_set_next(&shards, 0); to < SHARDS_MAX; to = shard_set_next(&shards, to + 1)) {
+    SHARD_SET_FOR_EACH (to, &shards) {
         struct tracking_change *c = tracking_change_new(key, cause, to);
         if (to == shard->index || shard_is_held_with(shard, to))
             tracking_change_arrive(shard->server->shards[to], &c->message);
@@ -385,8 +384,7 @@ void tracking_note_flush(struct shard *shard) {
     }
     if (t->clients == 0)
         return;
-    for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
-        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
+    LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
         if (conn->tracking)
             tracking_send_invalidation(shard, conn, BYTES_NONE);
     }

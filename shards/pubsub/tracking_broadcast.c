@@ -4,6 +4,7 @@
  * the iteration. Prefixes are stored as topics (topics.h), so clients with the same prefix share one encoded
  * message. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/topics.h"
@@ -44,7 +45,7 @@ bool tracking_broadcast(struct shard *shard, struct bytes name, uint64_t hash, u
     struct shard_set shards;
     if (subscriber_index_find(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, &shards) == 0)
         return false;
-    for (unsigned to = shard_set_next(&shards, 0); to < SHARDS_MAX; to = shard_set_next(&shards, to + 1)) {
+    SHARD_SET_FOR_EACH (to, &shards) {
         struct changed_key *key = mem_alloc(sizeof *key + name.len);
         *key = (struct changed_key){.message.run = broadcast_arrive,
                                     .node.hash = hash,
@@ -63,7 +64,7 @@ bool tracking_broadcast(struct shard *shard, struct bytes name, uint64_t hash, u
 static int changed_compare(const void *left, const void *right) {
     const struct changed_key *a = *(struct changed_key *const *)left;
     const struct changed_key *b = *(struct changed_key *const *)right;
-    int order = memcmp(a->name, b->name, a->name_len < b->name_len ? a->name_len : b->name_len);
+    int order = memcmp(a->name, b->name, MIN_OF(a->name_len, b->name_len));
     return order ? order : a->name_len < b->name_len ? -1 : a->name_len > b->name_len;
 }
 

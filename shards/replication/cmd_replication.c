@@ -1,5 +1,6 @@
 /* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
@@ -152,7 +153,7 @@ static void role_finish(struct shard *shard, ATTR_UNUSED struct scatter_gather *
         resp_array(out, 3);
         resp_bulk_cstr(out, replica->peer.host);
         resp_bulk_int(out, replica->peer.port);
-        resp_bulk_int(out, replica->ack.applied < 0 ? 0 : replica->ack.applied);
+        resp_bulk_int(out, MAX_OF(replica->ack.applied, 0));
         count++;
     }
     resp_defer_array(out, list, count);

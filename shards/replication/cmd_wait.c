@@ -4,6 +4,7 @@
  * connection, so they wait for all writes so far: for a replication round (repl_wait.c), and for an AOF epoch marker
  * that is durable in every segment (aof_epoch.h). Inside EXEC or a script they cannot block; they make it a global
  * transaction and count the replicas that are up to date. */
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
@@ -19,7 +20,7 @@ static int64_t int_arg(const struct blocked_client *w, int i) {
 }
 
 static int64_t known_count(int64_t count) {
-    return count < 0 ? 0 : count;
+    return MAX_OF(count, 0);
 }
 
 /* True if a request for so many replicas can be answered with 0 at once. */

@@ -12,6 +12,7 @@
  *       so none of them runs unchecked. */
 #include "shards/replication/repl_commit.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "shards/durability/commit.h"
 #include "shards/replication/repl_witness.h"
@@ -33,10 +34,12 @@ struct mark {
     int64_t since_ns; /* of the shard's first record in it, or of its merge */
 };
 
-/* Per shard. The lists are arrays of struct mark, oldest first, of the rounds that have yet to reach a goal. */
+struct mark_array DYNARRAY(struct mark);
+
+/* Per shard. The arrays hold, oldest first, the rounds that have yet to reach a goal. */
 struct repl_commit {
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t awaited[GOAL_COUNT]; /* a round; 0: none (I1) */
-    _Alignas(CACHE_LINE_BYTES) struct buf cuts[GOAL_COUNT];
+    _Alignas(CACHE_LINE_BYTES) struct mark_array cuts[GOAL_COUNT];
     const struct repl_goals *goals; /* a copy of the pointer, away from what shard 0 writes */
     uint64_t sealed_cut;
     int64_t open_since_ns; /* of the first record after the last marker; 0: there is none */
@@ -47,34 +50,29 @@ struct repl_commit {
 struct repl_goals {
     /* For GOAL_SENT, UINT64_MAX while no replica reads the merged stream. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reached[GOAL_COUNT];
-    _Alignas(CACHE_LINE_BYTES) struct buf ends[GOAL_COUNT]; /* I2 */
+    _Alignas(CACHE_LINE_BYTES) struct mark_array ends[GOAL_COUNT]; /* I2 */
     bool is_leading;
 };
 
-static struct mark *marks_of(const struct buf *list) {
-    return (struct mark *)(void *)list->ptr;
-}
-
-static size_t count_marks(const struct buf *list) {
-    return list->len / sizeof(struct mark);
-}
-
-static void add_mark(struct buf *list, struct mark mark) {
-    if (count_marks(list) == MARKS_MAX) { /* I3 */
-        mark.since_ns = marks_of(list)[MARKS_MAX - 1].since_ns;
-        list->len -= sizeof mark;
+static void add_mark(struct mark_array *list, struct mark mark) {
+    if (list->count == MARKS_MAX) { /* I3 */
+        mark.since_ns = list->items[MARKS_MAX - 1].since_ns;
+        list->count--;
     }
-    buf_put(list, &mark, sizeof mark);
+    DYNARRAY_PUSH(list, mark);
 }
 
 /* Removes the marks up to both bounds, and returns the last of them; all zero if there is none. */
-static struct mark take_marks(struct buf *list, uint64_t round, uint64_t end) {
-    const struct mark *marks = marks_of(list);
+static struct mark take_marks(struct mark_array *list, uint64_t round, uint64_t end) {
+    const struct mark *marks = list->items;
     size_t count = 0;
-    while (count < count_marks(list) && marks[count].round <= round && marks[count].end <= end)
+    while (count < list->count && marks[count].round <= round && marks[count].end <= end)
         count++;
-    struct mark last = count != 0 ? marks[count - 1] : (struct mark){0};
-    buf_consume(list, count * sizeof last);
+    if (count == 0)
+        return (struct mark){0};
+    struct mark last = marks[count - 1];
+    list->count -= count;
+    memmove(list->items, list->items + count, list->count * sizeof last);
     return last;
 }
 
@@ -94,9 +92,9 @@ struct repl_goals *repl_commit__new_goals(const struct shard *shard) {
 
 void repl_commit__deinit(struct shard *shard) {
     for (unsigned goal = 0; goal < GOAL_COUNT; goal++) {
-        buf_deinit(&shard->replication->commit->cuts[goal]);
+        DYNARRAY_DEINIT(&shard->replication->commit->cuts[goal]);
         if (shard->index == 0)
-            buf_deinit(&shard->server->primary->goals->ends[goal]);
+            DYNARRAY_DEINIT(&shard->server->primary->goals->ends[goal]);
     }
     mem_free(shard->replication->commit);
     if (shard->index == 0)
@@ -118,10 +116,10 @@ static bool is_stopping(const struct shard *shard) {
 static void catch_up(struct shard *shard, enum goal goal, enum commit_condition condition) {
     struct repl_commit *local = shard->replication->commit;
     const atomic_uint_fast64_t *reached = &local->goals->reached[goal];
-    struct buf *cuts = &local->cuts[goal];
+    struct mark_array *cuts = &local->cuts[goal];
     uint64_t lsn = 0;
-    while (cuts->len != 0) {
-        uint64_t next = marks_of(cuts)->round;
+    while (cuts->count != 0) {
+        uint64_t next = cuts->items[0].round;
         if (is_holding(shard, condition) && atomic_load(&local->awaited[goal]) != next)
             atomic_store(&local->awaited[goal], next); /* I1 */
         YIELD_POINT();
@@ -138,8 +136,8 @@ static void catch_up(struct shard *shard, enum goal goal, enum commit_condition 
 /* The time from which writes must wait for the merged stream, or INT64_MAX. */
 static int64_t merged_deadline_ns(const struct shard *shard) {
     const struct repl_commit *local = shard->replication->commit;
-    const struct buf *cuts = &local->cuts[GOAL_SENT];
-    int64_t since_ns = cuts->len != 0 ? marks_of(cuts)->since_ns : local->open_since_ns;
+    const struct mark_array *cuts = &local->cuts[GOAL_SENT];
+    int64_t since_ns = cuts->count != 0 ? cuts->items[0].since_ns : local->open_since_ns;
     bool applies = since_ns != 0 && shard->repl_log->is_on && !is_stopping(shard) &&
                    atomic_load(&local->goals->reached[GOAL_SENT]) != UINT64_MAX;
     return applies ? since_ns + MERGED_LAG_NS : INT64_MAX;
@@ -219,7 +217,7 @@ static void switch_acks(struct shard *shard, bool is_inherited) {
     }
     catch_up(shard, GOAL_ACKED, COMMIT_REPLICAS);
     commit_abandon(shard); /* I4 */
-    buf_deinit(&local->cuts[GOAL_ACKED]);
+    DYNARRAY_DEINIT(&local->cuts[GOAL_ACKED]);
 }
 
 void repl_commit_configure(struct shard *shard) {
@@ -305,7 +303,7 @@ static bool reads_merged_stream(const struct repl_session *session) {
 
 static void advance_sent(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
-    struct buf *ends = &primary->goals->ends[GOAL_SENT];
+    struct mark_array *ends = &primary->goals->ends[GOAL_SENT];
     int64_t offset = INT64_MAX;
     bool is_needed = false;
     REPL_EACH_SESSION(session, primary) {
@@ -317,7 +315,7 @@ static void advance_sent(struct shard *shard) {
             offset = replica->sent_offset;
     }
     (void)take_marks(ends, UINT64_MAX, (uint64_t)offset);
-    uint64_t round = ends->len != 0 ? marks_of(ends)->round - 1 : primary->merged_round;
+    uint64_t round = ends->count != 0 ? ends->items[0].round - 1 : primary->merged_round;
     publish(shard, GOAL_SENT, is_needed ? round : UINT64_MAX);
 }
 
@@ -328,7 +326,7 @@ static bool counts(const struct server *server, const struct repl_session *sessi
         replica->peer.port == 0 || !repl_witness__counts(server, session))
         return false;
     for (const struct repl_session *later = session;
-         (later = repl_session_at(server->primary, later->link.next)) != NULL;)
+         (later = LINK_NEXT(const struct repl_session, later, &server->primary->sessions, link)) != NULL;)
         if (later->replica.peer.port == replica->peer.port && !later->replica.peer.is_rdb_only &&
             strcmp(later->replica.peer.host, replica->peer.host) == 0)
             return false;
@@ -346,35 +344,35 @@ static int count_acking_replicas(const struct server *server, int64_t offset) {
 static void advance_acked(struct shard *shard) {
     struct server *server = shard->server;
     const struct config *config = shard->engine.config;
-    struct buf *ends = &server->primary->goals->ends[GOAL_ACKED];
+    struct mark_array *ends = &server->primary->goals->ends[GOAL_ACKED];
     int needed = config->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
     uint64_t round = 0;
-    while (ends->len != 0 && count_acking_replicas(server, (int64_t)marks_of(ends)->end) >= needed)
-        round = take_marks(ends, UINT64_MAX, marks_of(ends)->end).round;
+    while (ends->count != 0 && count_acking_replicas(server, (int64_t)ends->items[0].end) >= needed)
+        round = take_marks(ends, UINT64_MAX, ends->items[0].end).round;
     if (round != 0)
         publish(shard, GOAL_ACKED, round);
-    if (ends->len != 0)
+    if (ends->count != 0)
         repl_wait__need_acks(server->primary);
 }
 
 /* Further writes would only add to those with an unknown outcome. */
 static bool is_overdue(const struct shard *shard) {
     const struct config *config = shard->engine.config;
-    const struct buf *ends = &shard->server->primary->goals->ends[GOAL_ACKED];
-    return config->min_replicas_to_ack != 0 && ends->len != 0 &&
-           io_now_ns(shard->io) - marks_of(ends)->since_ns >
+    const struct mark_array *ends = &shard->server->primary->goals->ends[GOAL_ACKED];
+    return config->min_replicas_to_ack != 0 && ends->count != 0 &&
+           io_now_ns(shard->io) - ends->items[0].since_ns >
                (int64_t)config->min_replicas_ack_timeout * NS_PER_MS;
 }
 
 void repl_commit__note_round(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
-    struct buf *ends = primary->goals->ends;
+    struct mark_array *ends = primary->goals->ends;
     if (!primary->is_active || primary->is_following || primary->merged_round < primary->first_round)
         return;
     struct mark mark = {primary->merged_round, (uint64_t)primary->backlog.write_end, io_fresh_ns(shard->io)};
     add_mark(&ends[GOAL_SENT], mark);
     if (shard->engine.config->min_replicas_to_ack == 0)
-        ends[GOAL_ACKED].len = 0; /* another shard may have the setting already, and wait for this round */
+        ends[GOAL_ACKED].count = 0; /* another shard may have the setting already, and wait for this round */
     else
         repl_wait__need_acks(primary);
     add_mark(&ends[GOAL_ACKED], mark);
@@ -386,12 +384,12 @@ void repl_commit__run(struct shard *shard) {
     struct repl_goals *goals = primary->goals;
     if (shard->engine.config->min_replicas_to_ack != 0)
         advance_acked(shard);
-    else if (goals->ends[GOAL_ACKED].len != 0) /* not overdue when the setting is turned on */
-        marks_of(&goals->ends[GOAL_ACKED])->since_ns = io_now_ns(shard->io);
+    else if (goals->ends[GOAL_ACKED].count != 0) /* not overdue when the setting is turned on */
+        goals->ends[GOAL_ACKED].items[0].since_ns = io_now_ns(shard->io);
     if (primary->is_following && !server->replica->is_changing && atomic_load(&server->is_replica))
         set_leading(shard, false); /* I4 */
     if (!goals->is_leading || !primary->is_active)
-        goals->ends[GOAL_SENT].len = goals->ends[GOAL_ACKED].len = 0; /* I2 */
+        goals->ends[GOAL_SENT].count = goals->ends[GOAL_ACKED].count = 0; /* I2 */
     advance_sent(shard);
     if (!goals->is_leading)
         set_acking_replicas(server, INT_MAX); /* keeps a replica's reads on the fast path */

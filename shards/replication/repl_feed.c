@@ -7,6 +7,7 @@
  *   I4  a feed that has a sender counts towards maxclients. */
 #include "cluster/replication/repl_handshake.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
 #include "shards/gate/gate.h"
@@ -213,7 +214,7 @@ void repl_feed__send_some(struct shard *shard, struct repl_feed *feed) {
     if (io_sender_send(feed->sender, rest, &sent) != ERR_OK) {
         repl_feed__fail(shard, feed, "the connection of one of its shard streams was lost");
     } else if (sent == rest.len) {
-        buf_clear(&feed->out, FEED_KEEP_BYTES > 2 * rest.len ? FEED_KEEP_BYTES : 2 * rest.len);
+        buf_clear(&feed->out, MAX_OF(FEED_KEEP_BYTES, 2 * rest.len));
         feed->sent_bytes = 0;
     } else if ((feed->sent_bytes += sent) > feed->out.len / 2) { /* more often would take quadratic time */
         buf_consume(&feed->out, feed->sent_bytes);
@@ -238,8 +239,7 @@ static void put_large(struct shard *shard, struct repl_feed *feed, struct bytes 
 
 void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records) {
     struct link *feeds = &shard->replication->feeds;
-    for (struct link *node = feeds->next; node != feeds; node = node->next) {
-        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+    LINK_FOR_EACH (struct repl_feed, feed, feeds, link) {
         if (feed->sender == NULL || number <= feed->set->first_round)
             continue;
         if (feed->phase == FEED_RECORDS && records.len >= LARGE_BYTES)
@@ -252,8 +252,7 @@ void repl_feed__put(struct shard *shard, uint64_t number, struct bytes records) 
 bool repl_feed__send(struct shard *shard) {
     struct link *feeds = &shard->replication->feeds;
     bool is_all_sent = link_is_empty(&shard->replication->blocks);
-    for (struct link *node = feeds->next; node != feeds; node = node->next) {
-        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
+    LINK_FOR_EACH (struct repl_feed, feed, feeds, link) {
         if (!is_sent(feed))
             repl_feed__send_some(shard, feed);
         is_all_sent &= is_sent(feed) && feed->phase != FEED_ENDING;
@@ -279,9 +278,7 @@ static void on_close(struct shard *shard, struct message *message) {
 
 void repl_feed__run(struct shard *shard) {
     struct link *feeds = &shard->replication->feeds;
-    for (struct link *node = feeds->next, *next; node != feeds; node = next) {
-        struct repl_feed *feed = CONTAINER_OF(node, struct repl_feed, link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct repl_feed, feed, feeds, link) {
         if (UNLIKELY(feed->phase != FEED_RECORDS || feed->has_loan))
             repl_prelude__run(shard, feed);
         if (LIKELY(!feed->is_closed) || feed->has_loan)

@@ -56,7 +56,7 @@ struct repl_feeds {
     unsigned count;
     unsigned open_count; /* connected; after the start: not closed */
     enum repl_streams_use use;
-    uint64_t first_round; /* they carry the later ones; 0: not started */
+    uint64_t first_round; /* the feeds carry the rounds after this one; 0: not started */
     int64_t first_offset; /* where that round has ended; -1: not known yet */
 
     enum feed_phase first_phase;

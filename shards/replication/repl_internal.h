@@ -6,6 +6,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "cluster/replication/repl_version.h"
+#include "core/base/dynarray.h"
 #include "core/base/time_units.h"
 #include "shards/replication/repl_feed.h"
 #include "shards/replication/replica_route.h"
@@ -13,17 +14,19 @@
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 
+struct repl_ack_array DYNARRAY(struct repl_ack);
+
 /* Per shard. */
 struct replication {
     struct repl_log log;
-    uint64_t sealed_round;  /* the last marker seen */
-    uint64_t taken_round;   /* the last one whose segment has gone to shard 0 */
-    uint64_t written_round; /* no command that ran here has effects in a later round */
-    bool is_reported;       /* shard 0 knows that the log has records */
-    bool is_full;           /* the log is so long that writes are paused */
-    struct link links;      /* struct repl_link, after SYNC or PSYNC */
-    bool is_subscribed;     /* to acknowledgements, for WAIT */
-    struct buf acks;        /* array of struct repl_ack, one per online replica, while subscribed */
+    uint64_t sealed_round;               /* the last marker seen */
+    uint64_t taken_round;                /* the last one whose segment has gone to shard 0 */
+    uint64_t written_round;              /* no command that ran here has effects in a later round */
+    bool is_reported;                    /* shard 0 knows that the log has records */
+    bool is_full;                        /* the log is so long that writes are paused */
+    struct link links;                   /* struct repl_link, after SYNC or PSYNC */
+    bool is_subscribed;                  /* to acknowledgements, for WAIT */
+    struct repl_ack_array acks;          /* one per online replica, while subscribed */
     struct replica_load_part *load_part; /* waits for replication_load; may be NULL */
     struct repl_commit *commit;
 
@@ -36,7 +39,7 @@ struct replication {
 
     /* Shard streams, as a replica. */
     struct link streams;       /* struct replica_stream */
-    unsigned stopping_streams; /* of those */
+    unsigned stopping_streams; /* how many of `streams` are stopping */
     struct replica_router router;
     struct replica_task *task; /* this shard's share of the rounds being applied, while it has to act */
     struct replica_rounds *coordinated; /* or NULL */
@@ -72,7 +75,7 @@ struct repl_session {
     bool is_sending; /* see struct repl_link */
     bool
         is_dropped; /* no longer listed; freed when its read completes and its feeds have returned their loan */
-    bool has_lent; /* its feeds may read replica.gap or the file of `sync` (repl_prelude.h) */
+    bool has_lent; /* the session's feeds may read replica.gap or the file of `sync` (repl_prelude.h) */
     int64_t soft_limit_since_ms;
 
     struct repl_sync *sync; /* the full sync that it takes part in, or NULL */
@@ -122,7 +125,7 @@ struct repl_primary {
     bool may_save_state;            /* the backlog and the logs describe the AOF */
 
     struct shard_set subscribers; /* shards with clients in WAIT */
-    bool has_news;                /* for them */
+    bool has_news;                /* `subscribers` need an update */
     bool is_pacing;               /* writes wait for a replica's feeds */
     struct repl_goals *goals;     /* repl_commit.c */
     int64_t getack_end;           /* offset after the last GETACK */
@@ -130,20 +133,14 @@ struct repl_primary {
 
 /* Iterates over the sessions; the body may drop the current one. */
 #define REPL_EACH_SESSION(session, primary)                                                                  \
-    for (struct repl_session *session = repl_session_at(primary, (primary)->sessions.next), *following;      \
-         session != NULL && (following = repl_session_at(primary, session->link.next), true);                \
-         session = following)
-
-static inline struct repl_session *repl_session_at(const struct repl_primary *primary, struct link *node) {
-    return node == &primary->sessions ? NULL : CONTAINER_OF(node, struct repl_session, link);
-}
+    LINK_FOR_EACH_SAFE (struct repl_session, session, &(primary)->sessions, link)
 
 /* Makes the shard's own thread call replication_run soon. */
 static inline void repl_wake(struct shard *shard) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* The same for shard `to`. */
+/* Like repl_wake, for shard `to`. */
 void replication__wake(struct shard *shard, unsigned to);
 
 /* Monotonic. */
@@ -246,7 +243,7 @@ void repl_wait__publish(struct shard *shard);
 /* Appends GETACK to the stream. */
 void repl_wait__request_acks(struct repl_primary *primary);
 
-/* The same, unless one follows the last write already or the stream is another server's. */
+/* Appends GETACK to the stream, unless one follows the last write already or the stream is another server's. */
 void repl_wait__need_acks(struct repl_primary *primary);
 
 /* On a client's shard: makes `client` wait for all writes that have been answered so far. */
@@ -255,7 +252,7 @@ void repl_wait__begin(struct shard *shard, struct blocked_client *client);
 /* The number of replicas that have applied, or fsynced, those writes; -1 while their offset is unknown. */
 int64_t repl_wait__count(const struct shard *shard, const struct blocked_client *client, bool needs_fsync);
 
-/* The same for all writes so far, without waiting. The caller holds every baton. */
+/* Like repl_wait__count, for all writes so far and without waiting. The caller holds every baton. */
 int64_t repl_wait__count_now(const struct server *server, bool needs_fsync);
 
 /* Ends the shard's subscription if no client waits. */

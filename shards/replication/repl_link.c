@@ -90,9 +90,9 @@ static void on_progress(struct shard *shard, struct message *message) {
             apply_progress(shard, session, progress);
     }
     struct link *parked = &shard->server->replica->parked;
-    for (struct link *node = parked->next, *next; progress->is_closed && node != parked; node = next) {
-        struct repl_session *session = CONTAINER_OF(node, struct repl_session, link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct repl_session, session, parked, link) {
+        if (!progress->is_closed)
+            break;
         if (session->conn_id == progress->conn_id)
             apply_progress(shard, session, progress);
     }
@@ -127,9 +127,7 @@ static void report_link_progress(struct repl_link *link) {
 
 void repl_link__run(struct shard *shard) {
     struct link *links = &shard->replication->links;
-    for (struct link *node = links->next, *next; node != links; node = next) {
-        struct repl_link *link = CONTAINER_OF(node, struct repl_link, link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct repl_link, link, links, link) {
         if (link->must_close)
             conn_close(link->conn, CONN_CLOSED_BY_KILL);
         else
@@ -140,7 +138,7 @@ void repl_link__run(struct shard *shard) {
 unsigned replication_count_links(const struct shard *shard) {
     const struct link *links = &shard->replication->links;
     unsigned count = 0;
-    for (const struct link *node = links->next; node != links; node = node->next)
+    LINK_FOR_EACH (const struct repl_link, link, links, link)
         count++;
     return count;
 }

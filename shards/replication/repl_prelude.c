@@ -8,6 +8,7 @@
 #include "shards/replication/repl_prelude.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/durability/snapshot.h"
 #include "shards/replication/repl_feed_internal.h"
 #include "shards/replication/repl_internal.h"
@@ -17,14 +18,6 @@ enum {
     PIECE_BYTES = 4 * REPL_BLOCK_BYTES_MAX,
     ROUND_COST_BYTES = 512, /* looking at a round takes as long as copying this much */
 };
-
-#define EACH_FEED(feed, shard)                                                                               \
-    for (struct repl_feed *feed = feed_at(shard, (shard)->replication->feeds.next); feed != NULL;            \
-         feed = feed_at(shard, feed->link.next))
-
-static struct repl_feed *feed_at(const struct shard *shard, struct link *node) {
-    return node == &shard->replication->feeds ? NULL : CONTAINER_OF(node, struct repl_feed, link);
-}
 
 /* ---- the running snapshot ---- */
 
@@ -49,7 +42,7 @@ void repl_prelude__add_block(struct shard *shard, struct snapshot *snapshot, str
 
 void repl_prelude__end_blocks(struct shard *shard) {
     shard->replication->block_offset = 0;
-    EACH_FEED(feed, shard) {
+    LINK_FOR_EACH (struct repl_feed, feed, &shard->replication->feeds, link) {
         if (feed->phase == FEED_BLOCKS)
             feed->phase = FEED_ENDING;
     }
@@ -59,12 +52,11 @@ void repl_prelude__end_blocks(struct shard *shard) {
 /* I2. NULL if the next write has not been made yet, or a feed has no room for it. */
 static struct block_write *find_write(struct shard *shard, bool has_failed) {
     struct replication *local = shard->replication;
-    EACH_FEED(feed, shard) {
+    LINK_FOR_EACH (struct repl_feed, feed, &shard->replication->feeds, link) {
         if (feed->phase == FEED_BLOCKS && feed->out.len != 0 && !has_failed)
             return NULL;
     }
-    for (struct link *node = local->blocks.next; node != &local->blocks; node = node->next) {
-        struct block_write *write = CONTAINER_OF(node, struct block_write, link);
+    LINK_FOR_EACH (struct block_write, write, &local->blocks, link) {
         if (has_failed || local->block_offset == 0 || local->block_offset == write->op->offset)
             return write;
     }
@@ -74,8 +66,8 @@ static struct block_write *find_write(struct shard *shard, bool has_failed) {
 /* Removes a piece from the start of the write, so that a large element is not copied whole to each feed. */
 static void put_write(struct shard *shard, const struct block_write *write) {
     struct io_file_op *op = write->op;
-    struct bytes piece = bytes_of(op->data.ptr, op->data.len < PIECE_BYTES ? op->data.len : PIECE_BYTES);
-    EACH_FEED(feed, shard) {
+    struct bytes piece = bytes_of(op->data.ptr, MIN_OF(op->data.len, PIECE_BYTES));
+    LINK_FOR_EACH (struct repl_feed, feed, &shard->replication->feeds, link) {
         if (feed->phase != FEED_BLOCKS)
             continue;
         repl_frames_put_blocks(&feed->frames, op->offset, write->block_end, piece, &feed->out);
@@ -171,8 +163,7 @@ static void put_file(struct shard *shard, struct repl_feed *feed) {
         feed->offset = index->blocks[feed->next].offset;
         feed->block_end = index->blocks[feed->next].end;
     }
-    size_t bytes =
-        feed->block_end - feed->offset < PIECE_BYTES ? feed->block_end - feed->offset : PIECE_BYTES;
+    size_t bytes = MIN_OF(feed->block_end - feed->offset, PIECE_BYTES);
     if (bytes == 0) {
         feed->phase = FEED_ENDING;
         return;

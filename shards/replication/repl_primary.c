@@ -6,6 +6,7 @@
  *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on.
  *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond versions.newer_from. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/output_limit.h"
@@ -133,8 +134,8 @@ static bool is_over_limit(const struct shard *shard, struct repl_session *sessio
         limit.hard_bytes = config->repl_backlog_size + 1;
     int64_t lag_bytes = repl_replica_lag_bytes(&session->replica, &shard->server->primary->backlog, now_ms);
     size_t unsent_bytes = repl_feed__unsent_bytes(session);
-    return output_limit_is_over(&limit, unsent_bytes > (size_t)lag_bytes ? unsent_bytes : (size_t)lag_bytes,
-                                now_ms, &session->soft_limit_since_ms);
+    return output_limit_is_over(&limit, MAX_OF(unsent_bytes, (size_t)lag_bytes), now_ms,
+                                &session->soft_limit_since_ms);
 }
 
 /* Any other level is raised only for the data: after a command that it lacks, a full sync at the same level will do.
@@ -175,8 +176,8 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
     if (session->is_sending) /* I2 */
         return;
     int64_t end = repl_restart__stream_limit(shard->server);
-    repl_replica_poll(&session->replica, &primary->backlog,
-                      end < primary->backlog.end ? end : primary->backlog.end, now_ms, &session->out);
+    repl_replica_poll(&session->replica, &primary->backlog, MIN_OF(end, primary->backlog.end), now_ms,
+                      &session->out);
     primary->counters.output_bytes += session->out.len;
     if (session->out.len != 0)
         repl_link__send(shard, session);
@@ -195,8 +196,7 @@ static void trim_backlog(struct repl_primary *primary, const struct config *conf
     }
     if (primary->has_tap && primary->tap_offset < keep_from)
         keep_from = primary->tap_offset;
-    if (repl_witness__kept_offset(primary->witness) < keep_from)
-        keep_from = repl_witness__kept_offset(primary->witness);
+    keep_from = MIN_OF(keep_from, repl_witness__kept_offset(primary->witness));
     repl_backlog_trim(&primary->backlog, keep_from);
 }
 

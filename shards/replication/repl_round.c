@@ -5,7 +5,9 @@
  *   I3  between the broadcast and its return a part belongs to its shard; the fields before `pending` are constant.
  *   I4  the logs are turned on and off only at a marker, so all participants of a group log it, or none. */
 #include "cluster/replication/repl_rewrite.h"
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/commit.h"
@@ -39,7 +41,7 @@ struct repl_round {
     bool is_logging;               /* after the marker */
     enum repl_level oldest_reader; /* this and the next are for struct repl_log */
     bool has_only_basalt_replicas;
-    struct buf new_feeds; /* array of pointers to those that start after the marker */
+    struct DYNARRAY(struct repl_feeds *) new_feeds; /* the feeds that start after the marker */
     unsigned pending;
     void (*on_merged)(struct shard *shard); /* may be NULL */
     struct round_part parts[];
@@ -105,15 +107,14 @@ static void merge_round(struct shard *shard, struct repl_round *round) {
     if (round->on_merged != NULL)
         round->on_merged(shard);
     repl_feed__announce(shard, round->number);
-    buf_deinit(&round->new_feeds);
+    DYNARRAY_DEINIT(&round->new_feeds);
     repl_wake(shard);
 }
 
 static void on_segment(struct shard *shard, struct message *message) {
     struct link *rounds = &shard->server->primary->rounds;
     CONTAINER_OF(message, struct round_part, message)->round->pending--;
-    while (!link_is_empty(rounds)) {
-        struct repl_round *oldest = CONTAINER_OF(rounds->next, struct repl_round, link);
+    for (struct repl_round *oldest; (oldest = LINK_FIRST(struct repl_round, rounds, link)) != NULL;) {
         if (oldest->pending != 0) /* I2 */
             return;
         link_remove(&oldest->link);
@@ -218,9 +219,9 @@ void repl_round__seal(struct shard *shard, struct repl_round *round) {
     shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
     commit_set_replicated(shard, round->is_logging);
     repl_commit__seal(shard, round->number);
-    for (size_t i = 0; i < round->new_feeds.len / sizeof(struct repl_feeds *); i++)
-        repl_feed__adopt(shard, ((struct repl_feeds **)(void *)round->new_feeds.ptr)[i]);
-    if (round->is_logging && round->new_feeds.len != 0 &&
+    for (size_t i = 0; i < round->new_feeds.count; i++)
+        repl_feed__adopt(shard, round->new_feeds.items[i]);
+    if (round->is_logging && round->new_feeds.count != 0 &&
         commit_get_limit(shard->commit, COMMIT_STREAMS) == UINT64_MAX)
         commit_set_limit(shard, COMMIT_STREAMS, commit_cut(shard));
     repl_log_seal(&local->log, &round->parts[shard->index]);
@@ -282,7 +283,7 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
     enum repl_level level =
         repl_backlog_oldest_reader(&primary->backlog, primary->has_tap ? tap_level : REPL_LEVEL_REDIS_7);
     round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
-    round->oldest_reader = level < tap_level ? level : tap_level;
+    round->oldest_reader = MIN_OF(level, tap_level);
     round->pending = server->shard_count;
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)
@@ -303,7 +304,7 @@ void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct
     if (!repl_feed__is_waiting(session))
         return;
     repl_feed__start(shard, session, round->number);
-    buf_put(&round->new_feeds, &session->feeds, sizeof(struct repl_feeds *));
+    DYNARRAY_PUSH(&round->new_feeds, session->feeds);
 }
 
 void repl_round__start(struct shard *shard) {
@@ -336,7 +337,7 @@ int64_t repl_round__next_ns(const struct shard *shard) {
     int64_t at_ns = is_urgent ? 0 : primary->next_round_ns;
     REPL_EACH_SESSION(session, primary) {
         int64_t paced_ns = repl_replica_next_round_ms(&session->replica) * NS_PER_MS;
-        at_ns = paced_ns > at_ns ? paced_ns : at_ns;
+        at_ns = MAX_OF(paced_ns, at_ns);
     }
     return at_ns;
 }

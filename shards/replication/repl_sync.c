@@ -38,10 +38,10 @@ struct repl_sync {
     bool may_stream, is_streaming;
     bool uses_feeds;                 /* for the blocks; the link then gets only the `rest` */
     struct buf rest;                 /* the header and the trailer */
-    struct repl_prelude_file blocks; /* their range; the other fields only for a file */
+    struct repl_prelude_file blocks; /* the range of the blocks; its other fields only for a file */
     int db_count;
     char mark[RUN_ID_CHARS + 1]; /* ends the stream */
-    bool has_offset;             /* its round has been merged */
+    bool has_offset;             /* the round at which the sync begins has been merged */
     unsigned session_count;
 };
 

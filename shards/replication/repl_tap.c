@@ -2,6 +2,7 @@
 #include "shards/replication/repl_tap.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_pipe.h"
@@ -119,8 +120,7 @@ bool repl_tap_read_stream(struct shard *shard, struct buf *out) {
 void repl_tap_collect(struct shard *shard, struct repl_tap *tap) {
     struct repl_primary *primary = shard->server->primary;
     tap->collected_round = primary->started_round + 1;
-    if (primary->urgent_round < tap->collected_round)
-        primary->urgent_round = tap->collected_round;
+    primary->urgent_round = MAX_OF(primary->urgent_round, tap->collected_round);
 }
 
 bool repl_tap_is_collected(const struct shard *shard, const struct repl_tap *tap) {

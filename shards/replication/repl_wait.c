@@ -6,6 +6,7 @@
  *   I1  every write that a shard has answered is in a round up to sealed_round + 1: a marker that preceded the write on
  *       its owner reached this shard before the reply did. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
 #include "shards/replication/repl_internal.h"
@@ -20,20 +21,19 @@ struct update {
     struct message message;
     uint64_t merged_round;
     int64_t write_end;
-    struct buf acks; /* array of struct repl_ack */
+    struct repl_ack_array acks;
 };
 
 static void on_update(struct shard *shard, struct message *message) {
     struct update *update = CONTAINER_OF(message, struct update, message);
     struct link *clients = &shard->blocking->ack_waits;
-    for (struct link *node = clients->next; node != clients; node = node->next) {
-        struct blocked_client *client = CONTAINER_OF(node, struct blocked_client, link);
+    LINK_FOR_EACH (struct blocked_client, client, clients, link) {
         if (client->repl_round != 0 && client->repl_round <= update->merged_round) {
             client->repl_round = 0;
             client->repl_offset = update->write_end;
         }
     }
-    buf_deinit(&shard->replication->acks);
+    DYNARRAY_DEINIT(&shard->replication->acks);
     shard->replication->acks = update->acks;
     mem_free(update);
     blocking_check_acks(shard);
@@ -48,8 +48,7 @@ static void on_subscription(struct shard *shard, struct message *message) {
         shard_set_remove(&primary->subscribers, subscription->shard);
     } else {
         shard_set_add(&primary->subscribers, subscription->shard);
-        if (subscription->round > primary->urgent_round)
-            primary->urgent_round = subscription->round;
+        primary->urgent_round = MAX_OF(primary->urgent_round, subscription->round);
         primary->has_news = true;
         repl_wake(shard);
     }
@@ -64,7 +63,7 @@ static void send_update(struct shard *shard, unsigned to) {
                               .write_end = primary->backlog.write_end};
     REPL_EACH_SESSION(session, primary) {
         if (session->replica.state == REPL_STATE_ONLINE)
-            buf_put(&update->acks, &session->replica.ack, sizeof session->replica.ack);
+            DYNARRAY_PUSH(&update->acks, session->replica.ack);
     }
     shard_send(shard, to, &update->message);
 }
@@ -117,10 +116,9 @@ void repl_wait__run(struct shard *shard) {
 int64_t repl_wait__count(const struct shard *shard, const struct blocked_client *client, bool needs_fsync) {
     if (client->repl_round != 0)
         return shard->repl_log->is_on ? -1 : 0;
-    const struct buf *array = &shard->replication->acks;
-    const struct repl_ack *acks = (const struct repl_ack *)(const void *)array->ptr;
+    const struct repl_ack *acks = shard->replication->acks.items;
     int64_t count = 0;
-    for (size_t i = 0; i < array->len / sizeof *acks; i++)
+    for (size_t i = 0; i < shard->replication->acks.count; i++)
         count += (needs_fsync ? acks[i].fsynced : acks[i].applied) >= client->repl_offset;
     return count;
 }

@@ -8,6 +8,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_enforce.h"
@@ -216,8 +217,7 @@ void repl_witness__stop(struct shard *shard) {
     struct buf position = {0};
     if (witness_publish(w).term == 0)
         return;
-    if (record.offset > server->primary->final_offset)
-        record.offset = server->primary->final_offset;
+    record.offset = MIN_OF(record.offset, server->primary->final_offset);
     format_position(server->repl_id, atomic_load(&server->is_replica), &position);
     int error = write_witness_file(host->path, &record, &position);
     if (error != 0)
@@ -273,8 +273,7 @@ static void make_reconnect(struct shard *shard, struct repl_witness *host, struc
         host->kept.replica_count = count_replicas(shard->server);
         host->kept.offset = INT64_MAX;
     }
-    if (session->replica.ack.applied < host->kept.offset)
-        host->kept.offset = session->replica.ack.applied;
+    host->kept.offset = MIN_OF(host->kept.offset, session->replica.ack.applied);
     host->kept.until_ms = repl_now_ms(shard) + (int64_t)shard->engine.config->repl_timeout * MS_PER_S;
     repl_primary__drop(shard, session, NULL);
 }

@@ -6,6 +6,7 @@
 #include "shards/replication/replica_blocks.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/replication/replica_file.h"
 
@@ -50,9 +51,10 @@ static void free_block(struct block *block) {
 
 void replica_blocks__deinit_queue(struct replica_block_queue *queue) {
     must(queue->writing_count == 0);
-    for (struct link *node;
-         (node = link_pop_front(&queue->waiting)) != NULL || (node = link_pop_front(&queue->kept)) != NULL;)
-        free_block(CONTAINER_OF(node, struct block, link));
+    LINK_POP_EACH (struct block, block, &queue->waiting, link)
+        free_block(block);
+    LINK_POP_EACH (struct block, block, &queue->kept, link)
+        free_block(block);
 }
 
 static void count_block(struct replica_blocks *blocks, const struct block *block) {
@@ -146,7 +148,7 @@ bool replica_blocks__peek(const struct replica_block_queue *queue, uint64_t *off
 size_t replica_blocks__take(struct replica_block_queue *queue, void *to, size_t len) {
     struct block *block = CONTAINER_OF(queue->kept.next, struct block, link);
     struct bytes *rest = &block->op.data;
-    size_t count = len < rest->len ? len : rest->len;
+    size_t count = MIN_OF(len, rest->len);
     memcpy(to, rest->ptr, count);
     *rest = bytes_of(rest->ptr + count, rest->len - count);
     block->op.offset += count;

@@ -37,7 +37,7 @@ struct replica_block_queue {
     struct replica_blocks *blocks;
     struct shard *host;
     struct link waiting, kept;
-    size_t bytes; /* in those, or being written */
+    size_t bytes; /* of the blocks that are waiting, kept or being written */
 };
 
 /* ---- shard 0 ---- */

@@ -15,7 +15,7 @@ enum { REPLICA_FILE_SYNC_BYTES = 32 << 20 }; /* a file that is kept is flushed a
 
 struct replica_file {
     int fd;                         /* -1: not open */
-    uint64_t bytes;                 /* its size */
+    uint64_t bytes;                 /* the size of the file */
     bool is_kept;                   /* it is to become dbfilename; after close: it has */
     const char *what;               /* has failed; NULL: nothing */
     char why[RDB_FILE_WHY_MAX];     /* with the remedy */

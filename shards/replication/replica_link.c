@@ -5,6 +5,7 @@
  *   I3  after a failed command the data matches no offset, since later commands may have run. The history is
  *       dropped.
  *   I4  failures that can repeat delay the next link, so that the primary does not take snapshots in a loop. */
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
@@ -56,10 +57,8 @@ static uint64_t buffer_limit(const struct server *server) {
         return server->config->replica_full_sync_buffer_limit;
     uint64_t hard = server->config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
     uint64_t large = hard != 0 ? hard : UINT64_MAX, file_bytes = (uint64_t)replica->handshake.read_bytes;
-    uint64_t small =
-        (file_bytes > replica->old_data_bytes ? file_bytes : replica->old_data_bytes) / BUFFER_DATA_DIVISOR;
-    if (small < TRANSFER_READ_AHEAD_BYTES)
-        small = TRANSFER_READ_AHEAD_BYTES;
+    uint64_t small = MAX_OF(file_bytes, replica->old_data_bytes) / BUFFER_DATA_DIVISOR;
+    small = MAX_OF(small, TRANSFER_READ_AHEAD_BYTES);
     return replica->needs_large_buffer || large < small ? large : small;
 }
 
@@ -73,8 +72,7 @@ static bool is_input_full(const struct server *server) {
 
 static void note_buffered(struct replica *replica) {
     size_t bytes = replica_link__buffered_bytes(replica);
-    if (bytes > replica->buffered_peak_bytes)
-        replica->buffered_peak_bytes = bytes;
+    replica->buffered_peak_bytes = MAX_OF(replica->buffered_peak_bytes, bytes);
 }
 
 static void on_data(void *ctx, struct bytes data) {
@@ -146,7 +144,7 @@ static struct repl_handshake_options credentials(const struct config *config) {
 static enum repl_streams_use choose_streams(const struct server *server) {
     if (!server->config->repl_shard_streams)
         return REPL_STREAMS_UNUSED;
-    if (server->sim != NULL) /* its file operations cannot reach the received file, which is a real one */
+    if (server->sim != NULL) /* simulated file operations cannot reach the received file, a real one */
         return REPL_STREAMS_RECORDS;
     return server->config->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED ? REPL_STREAMS_STORE_BLOCKS
                                                                              : REPL_STREAMS_DECODE_BLOCKS;
@@ -199,8 +197,7 @@ static void open_link(struct shard *shard) {
 }
 
 static int64_t backoff_ms_max(const struct replica *replica) {
-    return replica->sync_ms * BACKOFF_SYNCS > BACKOFF_MS_MAX ? replica->sync_ms * BACKOFF_SYNCS
-                                                             : BACKOFF_MS_MAX;
+    return MAX_OF(replica->sync_ms * BACKOFF_SYNCS, BACKOFF_MS_MAX);
 }
 
 /* Notes how long the state has lasted. */
@@ -251,8 +248,7 @@ static void back_off(struct shard *shard) {
     int64_t delay_ms = RETRY_MS;
     for (unsigned i = 0; i < replica->failures && delay_ms < backoff_ms_max(replica); i++)
         delay_ms *= 2;
-    if (delay_ms > backoff_ms_max(replica))
-        delay_ms = backoff_ms_max(replica);
+    delay_ms = MIN_OF(delay_ms, backoff_ms_max(replica));
     replica->failures++;
     replica->connect_at_ms = repl_now_ms(shard) + delay_ms;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,

@@ -16,6 +16,7 @@
  *   I5  if the load fails after the flush, the files keep the old data. */
 #include "core/base/heap.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_writer.h"
@@ -184,7 +185,7 @@ static enum err read_input(void *ctx, void *to, size_t len, uint64_t offset, siz
         return io_fs_read(io_fs_real(), load->file.fd, to, len, offset, read_out);
     for (*read_out = 0; *read_out < len;) {
         size_t left = load->writing.len - load->taken_bytes;
-        size_t count = left < len - *read_out ? left : len - *read_out;
+        size_t count = MIN_OF(left, len - *read_out);
         if (count != 0)
             memcpy((char *)to + *read_out, load->writing.ptr + load->taken_bytes, count);
         else if (load->received.len != 0)
@@ -253,7 +254,7 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "repl-stream-db")) {
         is_valid =
             num_parse_int(f->value.bytes, &load->stream_db) && load->stream_db < load->config->databases;
-        load->stream_db = load->stream_db < 0 ? 0 : load->stream_db;
+        load->stream_db = MAX_OF(load->stream_db, 0);
         BUF_PUT_LIT(&error, "the primary uses more databases than are configured (databases)");
     } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "cluster-asm-task")) {
         load->slot_task.len = 0;

@@ -35,17 +35,15 @@ static void hold_writes(struct shard *shard) {
 
 static void release_writes(struct shard *shard) {
     struct replica *replica = shard->server->replica;
-    struct link *node;
     replica->is_holding_writes = false;
     gate_open(shard->server, GATE_PROMOTION);
     gate_open(shard->server, GATE_STREAM_PAUSED);
-    while ((node = link_pop_front(&replica->callers)) != NULL) {
-        struct deferred *caller = CONTAINER_OF(node, struct deferred, link);
+    LINK_POP_EACH (struct deferred, caller, &replica->callers, link) {
         BUF_PUT_LIT(&caller->reply, "+OK\r\n");
         deferred_reply(shard, caller);
     }
-    while ((node = link_pop_front(&replica->parked)) != NULL)
-        repl_primary__attach(shard, &CONTAINER_OF(node, struct repl_session, link)->message);
+    LINK_POP_EACH (struct repl_session, session, &replica->parked, link)
+        repl_primary__attach(shard, &session->message);
     repl_wake(shard);
 }
 
@@ -115,9 +113,7 @@ static bool redirect_blocked(struct shard *shard, struct conn *conn) {
 
 static void demote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
     shard->engine.is_replica = true;
-    for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
-        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
         if (conn->blocked_client == NULL || redirect_blocked(shard, conn))
             continue;
         conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);

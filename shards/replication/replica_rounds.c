@@ -9,7 +9,9 @@
  *       and one commit group. */
 #include "shards/replication/replica_rounds.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/commit.h"
 #include "shards/replication/repl_feed.h"
@@ -57,10 +59,10 @@ struct part {
 struct replica_task {
     _Alignas(CACHE_LINE_BYTES) struct message message;
     struct replica_rounds *rounds;
-    struct buf parts; /* array of indexes, ascending; empty: the shard is no host */
-    size_t checked;   /* of those */
+    struct DYNARRAY(unsigned) parts; /* indexes into rounds->parts, ascending; empty: the shard is no host */
+    size_t checked;                  /* how many of `parts` have been checked */
     enum replica_check check;
-    struct buf batches; /* array of struct replica_batch, by destination */
+    struct replica_batch_array batches; /* sorted by destination */
     struct shard_set destinations;
     struct replica_outcome outcome;
     uint64_t busy_ticks;                 /* on a host: the longer of routing and applying (cycles.h) */
@@ -71,11 +73,12 @@ struct replica_rounds {
     struct message message;
     enum rounds_step step;
     bool is_started, has_returned; /* shard 0 only */
-    const struct conn *like;       /* its ID and address are constant */
+    const struct conn *like;       /* the primary's connection; its ID and address are constant */
     int64_t offset, bytes;
     uint64_t number;      /* for the feeds of this server's own replicas */
     bool may_run_at_once; /* there is one shard and one stream */
-    struct buf rounds, parts;
+    struct DYNARRAY(struct round) rounds;
+    struct DYNARRAY(struct part) parts;
     size_t stream_bytes[SHARDS_MAX];
     struct shard_set hosts;
     struct shard_set destinations; /* of all batches */
@@ -87,11 +90,8 @@ struct replica_rounds {
     struct replica_task tasks[];
 };
 
-#define ITEMS(type, array)      ((type *)(void *)(array).ptr)
-#define ITEM_COUNT(type, array) ((unsigned)((array).len / sizeof(type)))
-
 static struct part *part_of(const struct replica_task *task, size_t at) {
-    return &ITEMS(struct part, task->rounds->parts)[ITEMS(unsigned, task->parts)[at]];
+    return &task->rounds->parts.items[task->parts.items[at]];
 }
 
 /* ---- the hosts ---- */
@@ -112,7 +112,7 @@ static void return_task(struct shard *shard, struct replica_task *task) {
 
 /* Returns false while it waits for records. */
 static bool check_parts(struct shard *shard, struct replica_task *task) {
-    for (; task->checked < ITEM_COUNT(unsigned, task->parts); task->checked++) {
+    for (; task->checked < task->parts.count; task->checked++) {
         struct part *part = part_of(task, task->checked);
         struct bytes records = repl_frames_records(&part->stream->frames);
         part->stream->wanted_bytes = part->end;
@@ -123,7 +123,7 @@ static bool check_parts(struct shard *shard, struct replica_task *task) {
                 ? REPLICA_CHECK_INCOMPLETE
                 : replica_route__check(shard, bytes_of(records.ptr + part->end - part->bytes, part->bytes),
                                        &part->summary);
-        task->check = check > task->check ? check : task->check;
+        task->check = MAX_OF(check, task->check);
         if (check == REPLICA_CHECK_MALFORMED)
             replica_streams__fail(part->stream, "a record is malformed");
         if (check > REPLICA_CHECK_SERIAL)
@@ -140,16 +140,16 @@ static int compare_destinations(const void *a, const void *b) {
 static void route_parts(struct shard *shard, struct replica_task *task) {
     const struct replica_rounds *rounds = task->rounds;
     uint64_t begun = cycles_now();
-    for (unsigned at = 0; at < ITEM_COUNT(unsigned, task->parts); at++) {
+    for (unsigned at = 0; at < task->parts.count; at++) {
         struct part *part = part_of(task, at);
-        struct replica_place place = {.round = part->round, .part = ITEMS(unsigned, task->parts)[at]};
+        struct replica_place place = {.round = part->round, .part = task->parts.items[at]};
         part->records = replica_streams__take(part->stream, part->bytes); /* I2 */
         if (rounds->check == REPLICA_CHECK_PARALLEL)
             replica_route__run(shard, rounds->like, buf_bytes(&part->records), place,
                                rounds->may_run_at_once ? NULL : &task->batches, &task->outcome);
     }
-    struct replica_batch *batches = ITEMS(struct replica_batch, task->batches);
-    unsigned count = ITEM_COUNT(struct replica_batch, task->batches);
+    struct replica_batch *batches = task->batches.items;
+    unsigned count = (unsigned)task->batches.count;
     if (count > 1)
         qsort(batches, count, sizeof *batches, compare_destinations);
     for (unsigned i = 0; i < count; i++)
@@ -158,9 +158,9 @@ static void route_parts(struct shard *shard, struct replica_task *task) {
 }
 
 /* Appends the batches that `from` has for shard `to`. Those for others may be in use or freed. */
-static void add_batches(struct buf *out, const struct replica_task *from, unsigned to) {
-    const struct replica_batch *batches = ITEMS(const struct replica_batch, from->batches);
-    unsigned low = 0, count = ITEM_COUNT(struct replica_batch, from->batches);
+static void add_batches(struct replica_batch_array *out, const struct replica_task *from, unsigned to) {
+    const struct replica_batch *batches = from->batches.items;
+    unsigned low = 0, count = (unsigned)from->batches.count;
     for (unsigned high = count; low < high;) {
         unsigned middle = low + (high - low) / 2;
         if (batches[middle].to < to)
@@ -169,7 +169,7 @@ static void add_batches(struct buf *out, const struct replica_task *from, unsign
             high = middle;
     }
     for (; low < count && batches[low].to == to; low++)
-        buf_put(out, &batches[low], sizeof *batches);
+        DYNARRAY_PUSH(out, batches[low]);
 }
 
 static void on_task(struct shard *shard, struct message *message) {
@@ -199,18 +199,18 @@ static void run_batches(struct shard *shard, const struct replica_task *task,
 static void on_apply(struct shard *shard, struct message *message) {
     struct replica_task *task = CONTAINER_OF(message, struct replica_task, message);
     const struct replica_rounds *rounds = task->rounds;
-    struct buf list = {0};
+    struct replica_batch_array list = {0};
     SHARD_SET_FOR_EACH (host, &rounds->hosts) {
         if (shard_set_has(&rounds->tasks[host].destinations, shard->index))
             add_batches(&list, &rounds->tasks[host], shard->index);
     }
-    for (unsigned at = 0; at < ITEM_COUNT(unsigned, task->parts); at++)
+    for (unsigned at = 0; at < task->parts.count; at++)
         repl_feed__put(shard, rounds->number, buf_bytes(&part_of(task, at)->records));
-    bool is_host = task->parts.len != 0;
+    bool is_host = task->parts.count != 0;
     if (is_host)
         on_task(shard, message);
-    struct replica_batch *batches = ITEMS(struct replica_batch, list);
-    unsigned count = ITEM_COUNT(struct replica_batch, list);
+    struct replica_batch *batches = list.items;
+    unsigned count = (unsigned)list.count;
     if (count > 1 && !INJECTED(UNSORTED_BATCHES))
         qsort(batches, count, sizeof *batches, replica_route__compare); /* I3 */
     uint64_t begun = cycles_now();
@@ -218,7 +218,7 @@ static void on_apply(struct shard *shard, struct message *message) {
     uint64_t ticks = cycles_now() - begun;
     if (is_host && ticks > task->busy_ticks) /* only a host may still use its task (I4) */
         task->busy_ticks = ticks;
-    buf_deinit(&list);
+    DYNARRAY_DEINIT(&list);
 }
 
 /* Returns true if the task has ended its step. */
@@ -293,12 +293,12 @@ static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
  * would have no SELECT. Parallel rounds adopt the announced databases, which therefore must exist. */
 static bool check_round(const struct replica_rounds *rounds, struct round *round, int db_count) {
     struct repl_summary sum = {0};
-    int last_db = round == ITEMS(struct round, rounds->rounds) ? REPL_DB_UNKNOWN : round[-1].extent.db_after;
+    int last_db = round == rounds->rounds.items ? REPL_DB_UNKNOWN : round[-1].extent.db_after;
     if ((round->extent.db_before >= db_count && round->extent.db_before != last_db) ||
         (round->extent.db_after >= db_count && rounds->check == REPLICA_CHECK_PARALLEL))
         return false;
     for (unsigned i = 0; i < round->part_count; i++)
-        repl_summary_add(&sum, &ITEMS(struct part, rounds->parts)[round->first_part + i].summary);
+        repl_summary_add(&sum, &rounds->parts.items[round->first_part + i].summary);
     round->levels = sum.levels;
     return round->extent.bytes >= (int64_t)sum.command_bytes &&
            round->extent.bytes <= repl_merge_estimate(&sum, round->extent.db_before).bytes;
@@ -306,20 +306,19 @@ static bool check_round(const struct replica_rounds *rounds, struct round *round
 
 static void combine_checks(struct replica_rounds *rounds, int db_count) {
     SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        rounds->check = rounds->tasks[host].check > rounds->check ? rounds->tasks[host].check : rounds->check;
+        rounds->check = MAX_OF(rounds->tasks[host].check, rounds->check);
     }
-    for (unsigned i = 0; i < ITEM_COUNT(struct round, rounds->rounds); i++)
-        if (rounds->check <= REPLICA_CHECK_SERIAL &&
-            !check_round(rounds, &ITEMS(struct round, rounds->rounds)[i], db_count))
+    for (unsigned i = 0; i < rounds->rounds.count; i++)
+        if (rounds->check <= REPLICA_CHECK_SERIAL && !check_round(rounds, &rounds->rounds.items[i], db_count))
             rounds->check = REPLICA_CHECK_MALFORMED;
 }
 
 static void merge_rounds(struct replica_rounds *rounds) {
     struct bytes records[SHARDS_MAX];
-    for (unsigned r = 0; r < ITEM_COUNT(struct round, rounds->rounds); r++) {
-        const struct round *round = &ITEMS(struct round, rounds->rounds)[r];
+    for (unsigned r = 0; r < rounds->rounds.count; r++) {
+        const struct round *round = &rounds->rounds.items[r];
         for (unsigned i = 0; i < round->part_count; i++)
-            records[i] = buf_bytes(&ITEMS(struct part, rounds->parts)[round->first_part + i].records);
+            records[i] = buf_bytes(&rounds->parts.items[round->first_part + i].records);
         if (!repl_merge_into(repl_sink_of_buf(&rounds->merged), records, round->part_count, &round->extent))
             rounds->check = REPLICA_CHECK_MALFORMED;
     }
@@ -372,13 +371,11 @@ bool replica_rounds__add(struct shard *shard, const struct repl_reference *refer
     if (rounds == NULL)
         rounds = replica->rounds =
             mem_zalloc_aligned(sizeof *rounds + shard_count * sizeof rounds->tasks[0], CACHE_LINE_BYTES);
-    unsigned number = ITEM_COUNT(struct round, rounds->rounds),
-             first = ITEM_COUNT(struct part, rounds->parts);
+    unsigned number = (unsigned)rounds->rounds.count, first = (unsigned)rounds->parts.count;
     if (number == ROUNDS_MAX || rounds->bytes >= (int64_t)shard_count * SHARD_BYTES_MAX ||
         (number != 0 && rounds->bytes + reference->extent.bytes > replica->rounds_bytes_max))
         return false;
-    buf_put(&rounds->rounds, &(struct round){reference->extent, first, reference->count, 0},
-            sizeof(struct round));
+    DYNARRAY_PUSH(&rounds->rounds, (struct round){reference->extent, first, reference->count, 0});
     rounds->bytes += reference->extent.bytes;
     for (unsigned i = 0; i < reference->count; i++) {
         const struct repl_reference_part *from = &reference->parts[i];
@@ -387,8 +384,8 @@ bool replica_rounds__add(struct shard *shard, const struct repl_reference *refer
                             .host = from->stream % shard_count,
                             .bytes = from->bytes,
                             .end = rounds->stream_bytes[from->stream] += from->bytes};
-        buf_put(&rounds->parts, &part, sizeof part);
-        buf_put(&rounds->tasks[part.host].parts, &(unsigned){first + i}, sizeof(unsigned));
+        DYNARRAY_PUSH(&rounds->parts, part);
+        DYNARRAY_PUSH(&rounds->tasks[part.host].parts, first + i);
         rounds->tasks[part.host].rounds = rounds;
         shard_set_add(&rounds->hosts, part.host);
     }
@@ -418,9 +415,8 @@ void replica_rounds__start(struct shard *shard) {
     rounds->like = replica->conn;
     rounds->offset = server->primary->backlog.end;
     rounds->number = server->primary->started_round + 1;
-    rounds->may_run_at_once =
-        server->shard_count == 1 && replica_streams__count(replica->streams) == 1 &&
-        rounds->parts.len / sizeof(struct part) == rounds->rounds.len / sizeof(struct round);
+    rounds->may_run_at_once = server->shard_count == 1 && replica_streams__count(replica->streams) == 1 &&
+                              rounds->parts.count == rounds->rounds.count;
     rounds->coordinator = shard_set_next(&rounds->hosts, replica->last_coordinator + 1);
     if (rounds->coordinator >= SHARDS_MAX)
         rounds->coordinator = shard_set_next(&rounds->hosts, 0);
@@ -440,7 +436,7 @@ static void keep_round(struct shard *shard, const struct replica_rounds *rounds,
     reference.extent = round->extent;
     reference.count = round->part_count;
     for (unsigned i = 0; i < round->part_count; i++) {
-        struct part *part = &ITEMS(struct part, rounds->parts)[round->first_part + i];
+        struct part *part = &rounds->parts.items[round->first_part + i];
         reference.parts[i] = (struct repl_reference_part){part->host, part->bytes};
         records[i] = part->records;
         buf_init(&part->records);
@@ -464,8 +460,8 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
     }
     if (replica->stream.error[0] != '\0')
         return;
-    for (unsigned i = 0; i < ITEM_COUNT(struct round, rounds->rounds); i++)
-        keep_round(shard, rounds, &ITEMS(struct round, rounds->rounds)[i]);
+    for (unsigned i = 0; i < rounds->rounds.count; i++)
+        keep_round(shard, rounds, &rounds->rounds.items[i]);
     if (all.needs_basalt)
         primary->backlog.level_end[REPL_LEVEL_BASALT] = primary->backlog.end;
     if (all.has_store)
@@ -475,13 +471,13 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
 
 static void free_rounds(struct replica_rounds *rounds) {
     SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        buf_deinit(&rounds->tasks[host].parts);
-        buf_deinit(&rounds->tasks[host].batches);
+        DYNARRAY_DEINIT(&rounds->tasks[host].parts);
+        DYNARRAY_DEINIT(&rounds->tasks[host].batches);
     }
-    for (unsigned i = 0; i < ITEM_COUNT(struct part, rounds->parts); i++)
-        buf_deinit(&ITEMS(struct part, rounds->parts)[i].records);
-    buf_deinit(&rounds->parts);
-    buf_deinit(&rounds->rounds);
+    for (unsigned i = 0; i < rounds->parts.count; i++)
+        buf_deinit(&rounds->parts.items[i].records);
+    DYNARRAY_DEINIT(&rounds->parts);
+    DYNARRAY_DEINIT(&rounds->rounds);
     buf_deinit(&rounds->merged);
     mem_free(rounds);
 }
@@ -490,7 +486,7 @@ static void free_rounds(struct replica_rounds *rounds) {
 static void note_duration(struct shard *shard, const struct replica_rounds *rounds) {
     uint64_t ticks = 0;
     SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        ticks = rounds->tasks[host].busy_ticks > ticks ? rounds->tasks[host].busy_ticks : ticks;
+        ticks = MAX_OF(rounds->tasks[host].busy_ticks, ticks);
     }
     shard->server->replica->rounds_bytes_max =
         APPLY_SLICES * turn_fit_into_slice(shard, rounds->bytes, ticks);
@@ -513,7 +509,7 @@ void replica_rounds__collect(struct shard *shard) {
         replica->has_failed_sync |= rounds->check == REPLICA_CHECK_MALFORMED;
         replica->has_stream_start &= rounds->check == REPLICA_CHECK_INCOMPLETE;
     }
-    for (unsigned i = 0; i < ITEM_COUNT(struct part, rounds->parts); i++)
-        shard->server->primary->counters.input_bytes += ITEMS(struct part, rounds->parts)[i].bytes;
+    for (unsigned i = 0; i < rounds->parts.count; i++)
+        shard->server->primary->counters.input_bytes += rounds->parts.items[i].bytes;
     free_rounds(rounds);
 }

@@ -36,7 +36,7 @@ struct pass {
     struct shard *shard;
     struct replica_router *router;
     struct replica_place place;
-    struct buf *batches;
+    struct replica_batch_array *batches;
     struct replica_outcome *outcome;
     struct route_step steps[CONN_WINDOW]; /* of the commands in the window */
     int queued_db;                        /* inside a transaction */
@@ -46,7 +46,7 @@ void replica_route__deinit(struct replica_router *router) {
     if (router->conn != NULL)
         conn_free(router->conn);
     resp_parser_deinit(&router->parser);
-    buf_deinit(&router->commands);
+    DYNARRAY_DEINIT(&router->commands);
 }
 
 /* ---- checking ---- */
@@ -85,8 +85,7 @@ enum replica_check replica_route__check(struct shard *shard, struct bytes record
 
 static void keep_batch(void *ctx, struct batch *batch) {
     const struct pass *pass = ctx;
-    buf_put(pass->batches, &(struct replica_batch){pass->place, batch, batch->to},
-            sizeof(struct replica_batch));
+    DYNARRAY_PUSH(pass->batches, (struct replica_batch){pass->place, batch, batch->to});
 }
 
 static void end_slice(struct pass *pass) {
@@ -96,7 +95,7 @@ static void end_slice(struct pass *pass) {
 }
 
 static void route(const struct pass *pass, const struct conn_request *request) {
-    buf_put(&pass->router->commands, &request->command, sizeof(struct command *));
+    DYNARRAY_PUSH(&pass->router->commands, request->command);
     pass->shard->server->hooks->route_streamed(pass->router->conn, request);
 }
 
@@ -220,7 +219,8 @@ static struct conn *get_conn(struct shard *shard, const struct conn *like) {
 }
 
 void replica_route__run(struct shard *shard, const struct conn *like, struct bytes records,
-                        struct replica_place place, struct buf *batches, struct replica_outcome *outcome) {
+                        struct replica_place place, struct replica_batch_array *batches,
+                        struct replica_outcome *outcome) {
     struct pass pass = {.shard = shard,
                         .router = &shard->replication->router,
                         .place = place,
@@ -275,7 +275,7 @@ int replica_route__compare(const void *a, const void *b) {
 /* Returns the number of the next command. */
 static size_t check_replies(struct shard *shard, struct bytes replies, size_t at, int64_t offset,
                             struct replica_outcome *outcome) {
-    const struct command *const *commands = (const void *)shard->replication->router.commands.ptr;
+    const struct command *const *commands = shard->replication->router.commands.items;
     char text[REPL_ERROR_SIZE];
     for (; replies.len != 0; at++) {
         struct bytes error = repl_stream_take_error(&replies, commands[at]->scope == SCOPE_MULTI);
@@ -303,9 +303,11 @@ bool replica_route__finish(struct shard *shard, int64_t offset, struct replica_o
         buf_deinit(&block);
     }
     at = check_replies(shard, buf_bytes(&conn->out), at, offset, outcome);
-    must(at * sizeof(struct command *) == router->commands.len);
+    must(at == router->commands.count);
     buf_clear(&conn->out, KEEP_BYTES);
-    buf_clear(&router->commands, KEEP_BYTES);
+    router->commands.count = 0;
+    if (router->commands.capacity * sizeof(struct command *) > KEEP_BYTES)
+        DYNARRAY_DEINIT(&router->commands);
     resp_parser_trim(&router->parser);
     if (conn->order.cap > KEEP_REPLIES)
         reply_order_trim(&conn->order);

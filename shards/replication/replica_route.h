@@ -6,6 +6,7 @@
 
 #include "cluster/replication/repl_handshake.h"
 #include "cluster/replication/repl_record.h"
+#include "core/base/dynarray.h"
 #include "core/resp/resp_parse.h"
 #include "net/conn.h"
 
@@ -17,7 +18,7 @@ struct replica_router {
     struct conn *conn; /* NULL until the first use */
     struct conn_host conn_host;
     struct resp_parser parser;
-    struct buf commands; /* array of the commands that have been routed, by their replies */
+    struct DYNARRAY(const struct command *) commands; /* the routed commands, in the order of their replies */
 };
 
 /* Batches compare by these fields, from the top. */
@@ -31,8 +32,10 @@ struct replica_place {
 struct replica_batch {
     struct replica_place place;
     struct batch *batch;
-    unsigned to; /* its destination */
+    unsigned to; /* the shard that runs the batch */
 };
+
+struct replica_batch_array DYNARRAY(struct replica_batch);
 
 /* What applying some records has shown. Initially all zero. */
 struct replica_outcome {
@@ -44,7 +47,7 @@ struct replica_outcome {
 enum replica_check {
     REPLICA_CHECK_PARALLEL,
     REPLICA_CHECK_SERIAL,     /* some command must be applied by replica_apply.c */
-    REPLICA_CHECK_INCOMPLETE, /* their stream has ended before them */
+    REPLICA_CHECK_INCOMPLETE, /* the stream has ended before all records arrived */
     REPLICA_CHECK_MALFORMED,
 };
 
@@ -58,7 +61,8 @@ enum replica_check replica_route__check(struct shard *shard, struct bytes record
  * replica_batch to `batches`. `place` has their round and part. If `batches` is NULL, which needs a server with one
  * shard, the commands run at once. */
 void replica_route__run(struct shard *shard, const struct conn *like, struct bytes records,
-                        struct replica_place place, struct buf *batches, struct replica_outcome *outcome);
+                        struct replica_place place, struct replica_batch_array *batches,
+                        struct replica_outcome *outcome);
 
 /* Returns false while routed commands are unanswered. `offset` is for messages. */
 bool replica_route__finish(struct shard *shard, int64_t offset, struct replica_outcome *outcome);

@@ -175,10 +175,8 @@ static void run_stream(struct shard *shard, struct replica_stream *stream) {
 
 void replica_streams__run(struct shard *shard) {
     struct link *streams = &shard->replication->streams;
-    for (struct link *node = streams->next, *next; node != streams; node = next) {
-        next = node->next;
-        run_stream(shard, CONTAINER_OF(node, struct replica_stream, link));
-    }
+    LINK_FOR_EACH_SAFE (struct replica_stream, stream, streams, link)
+        run_stream(shard, stream);
 }
 
 static void on_open(struct shard *shard, struct message *message) {

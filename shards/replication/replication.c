@@ -2,6 +2,7 @@
 #include "shards/replication/replication.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/gate/gate.h"
@@ -84,7 +85,7 @@ void replication_deinit(struct shard *shard) {
     repl_commit__deinit(shard);
     repl_log_deinit(shard->repl_log);
     replica_route__deinit(&shard->replication->router);
-    buf_deinit(&shard->replication->acks);
+    DYNARRAY_DEINIT(&shard->replication->acks);
     mem_free(shard->replication);
     if (shard->index != 0)
         return;
@@ -213,8 +214,7 @@ void replication_describe(const struct server *server, struct buf *text) {
         int64_t lag_s =
             r->state == REPL_STATE_ONLINE ? (repl_now_ms(server->shards[0]) - r->alive_ms) / MS_PER_S : 0;
         buf_printf(text, "slave%u:ip=%s,port=%d,state=%s,offset=%" PRId64 ",lag=%" PRId64 "\r\n", index++,
-                   r->peer.host, r->peer.port, states[r->state], r->ack.applied < 0 ? 0 : r->ack.applied,
-                   lag_s);
+                   r->peer.host, r->peer.port, states[r->state], MAX_OF(r->ack.applied, 0), lag_s);
     }
     describe_links(server, text);
 }

@@ -108,7 +108,7 @@ struct replication_counters {
 struct replication_info {
     struct replication_counters counters;
     unsigned replica_count;
-    int acking_count; /* of them, for min-replicas-to-ack */
+    int acking_count; /* the replicas that count for min-replicas-to-ack */
     bool has_backlog;
     bool is_syncing; /* a full sync from the primary is being received or loaded */
     bool is_async_loading;

@@ -39,20 +39,10 @@ static void library_hold(struct function_library *library) {
     atomic_fetch_add_explicit(&library->refs, 1, memory_order_relaxed);
 }
 
-/* Takes the reference. */
-static void list_add(struct function_list *list, struct function_library *library) {
-    bool is_full = (list->count & (list->count - 1)) == 0; /* at 0, 1, 2, 4 ... */
-    if (is_full)
-        list->items =
-            mem_realloc(list->items, (list->count ? 2 * list->count : 1) * sizeof(struct function_library *));
-    list->items[list->count++] = library;
-}
-
 void function_list_deinit(struct function_list *list) {
-    for (unsigned i = 0; i < list->count; i++)
+    for (size_t i = 0; i < list->count; i++)
         function_library_release(list->items[i]);
-    mem_free(list->items);
-    *list = (struct function_list){0};
+    DYNARRAY_DEINIT(list);
 }
 
 /* ---- validation ---- */
@@ -178,14 +168,14 @@ static void store_count(struct function_store *store, const struct function_libr
 /* Commits a change that the index already reflects: drops `removed` and takes a new reference to each of `added`. */
 static void store_commit(struct function_store *store, struct function_list *removed,
                          struct function_list *added) {
-    for (unsigned i = 0; i < removed->count; i++) {
+    for (size_t i = 0; i < removed->count; i++) {
         struct function_library *library = removed->items[i];
         link_remove(&library->link);
         store_count(store, library, false);
         atomic_store_explicit(&library->is_dropped, true, memory_order_release);
     }
     atomic_fetch_add_explicit(&store->drops, removed->count, memory_order_release);
-    for (unsigned i = 0; i < added->count; i++) {
+    for (size_t i = 0; i < added->count; i++) {
         library_hold(added->items[i]);
         link_push_back(&store->libraries, &added->items[i]->link);
         store_count(store, added->items[i], true);
@@ -195,8 +185,8 @@ static void store_commit(struct function_store *store, struct function_list *rem
 
 /* Removes all libraries from the index and lists them in `removed`. */
 static void store_unindex_all(struct function_store *store, struct function_list *removed) {
-    for (struct link *at = store->libraries.next; at != &store->libraries; at = at->next)
-        list_add(removed, CONTAINER_OF(at, struct function_library, link));
+    LINK_FOR_EACH (struct function_library, library, &store->libraries, link)
+        DYNARRAY_PUSH(removed, library);
     function_index_deinit(&store->index);
 }
 
@@ -204,7 +194,7 @@ static void store_unindex_all(struct function_store *store, struct function_list
 static bool store_unindex_replaced(struct function_store *store, const struct function_list *added,
                                    enum function_restore how, struct function_list *removed,
                                    struct buf *error) {
-    for (unsigned i = 0; i < added->count; i++) {
+    for (size_t i = 0; i < added->count; i++) {
         struct function_library *old = find_library(store, added->items[i]->name);
         if (old && how != FUNCTION_RESTORE_REPLACE &&
             !(how == FUNCTION_RESTORE_REPEAT && bytes_equal(old->text, added->items[i]->text))) {
@@ -213,7 +203,7 @@ static bool store_unindex_replaced(struct function_store *store, const struct fu
         }
         if (old) {
             store_unindex(store, old);
-            list_add(removed, old);
+            DYNARRAY_PUSH(removed, old);
         }
     }
     return true;
@@ -229,16 +219,16 @@ static bool store_change(struct function_store *store, struct function_list *add
         store_unindex_all(store, &removed);
     else
         ok = store_unindex_replaced(store, added, how, &removed, error);
-    for (unsigned i = 0; i < added->count && ok; i++)
+    for (size_t i = 0; i < added->count && ok; i++)
         ok = store_index(store, added->items[i], error);
     if (ok) {
         store_commit(store, &removed, added);
     } else {
-        for (unsigned i = 0; i < added->count; i++)
+        for (size_t i = 0; i < added->count; i++)
             store_unindex(store, added->items[i]);
-        for (unsigned i = 0; i < removed.count; i++)
+        for (size_t i = 0; i < removed.count; i++)
             must(store_index(store, removed.items[i], error));
-        mem_free(removed.items);
+        DYNARRAY_DEINIT(&removed);
     }
     pthread_mutex_unlock(&store->mutex);
     return ok;
@@ -271,10 +261,9 @@ struct function_library *function_store_find(struct function_store *store, struc
 struct function_list function_store_list(struct function_store *store) {
     struct function_list list = {0};
     pthread_mutex_lock(&store->mutex);
-    for (struct link *at = store->libraries.next; at != &store->libraries; at = at->next) {
-        struct function_library *library = CONTAINER_OF(at, struct function_library, link);
+    LINK_FOR_EACH (struct function_library, library, &store->libraries, link) {
         library_hold(library);
-        list_add(&list, library);
+        DYNARRAY_PUSH(&list, library);
     }
     pthread_mutex_unlock(&store->mutex);
     return list;
@@ -305,7 +294,7 @@ bool function_store_load(struct function_store *store, struct bytes text, struct
     if (!library)
         return false;
     struct function_list added = {0};
-    list_add(&added, library);
+    DYNARRAY_PUSH(&added, library);
     buf_put_bytes(name, library->name);
     enum function_restore policy = how.is_repeat ? FUNCTION_RESTORE_REPEAT : FUNCTION_RESTORE_APPEND;
     bool ok = store_change(store, &added, how.is_replacing ? FUNCTION_RESTORE_REPLACE : policy, error);
@@ -319,7 +308,7 @@ bool function_store_delete(struct function_store *store, struct bytes name) {
     struct function_library *library = find_library(store, name);
     if (library) {
         store_unindex(store, library);
-        list_add(&removed, library);
+        DYNARRAY_PUSH(&removed, library);
         store_commit(store, &removed, &(struct function_list){0});
     }
     pthread_mutex_unlock(&store->mutex);
@@ -334,7 +323,7 @@ void function_store_flush(struct function_store *store) {
 
 void function_store_save(struct function_store *store, struct rdb_writer *w) {
     struct function_list list = function_store_list(store);
-    for (unsigned i = 0; i < list.count; i++) {
+    for (size_t i = 0; i < list.count; i++) {
         rdb_writer_byte(w, STORE_RDB_LIBRARY);
         rdb_writer_string(w, list.items[i]->text);
     }
@@ -363,7 +352,7 @@ static bool store_read(const struct function_store *store, struct rdb_reader *r,
         rdb_string_deinit(&text);
         if (!library)
             return false;
-        list_add(list, library);
+        DYNARRAY_PUSH(list, library);
     }
     return true;
 }

@@ -7,6 +7,7 @@
  * One store per server; any thread. Changes are effects of commands on shard 0, whose AOF orders them. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/base/link.h"
 #include "core/script/script_library.h"
 #include "shards/script_store/function_index.h"
@@ -48,10 +49,7 @@ struct function_library *function_store_find(struct function_store *store, struc
 void function_library_release(struct function_library *library);
 
 /* Libraries, a reference each. */
-struct function_list {
-    struct function_library **items;
-    unsigned count;
-};
+struct function_list DYNARRAY(struct function_library *);
 
 /* Gives references to all libraries, in load order. */
 struct function_list function_store_list(struct function_store *store);

@@ -204,7 +204,7 @@ void cmd_function_list(struct exec *x) {
     struct function_list list = function_store_list(function_store_of(x));
     size_t mark = resp_defer(x->out);
     size_t count = 0;
-    for (unsigned i = 0; i < list.count; i++) {
+    for (size_t i = 0; i < list.count; i++) {
         if (pattern && !glob_match(*pattern, list.items[i]->name, GLOB_NOCASE))
             continue;
         function_reply_library(x->out, list.items[i], has_code);

@@ -39,10 +39,7 @@ static void functions_evict(struct functions *f, struct cached_library *cached) 
 }
 
 static void functions_evict_all(struct functions *f, bool only_dropped) {
-    struct link *next;
-    for (struct link *at = f->cached.next; at != &f->cached; at = next) {
-        struct cached_library *cached = CONTAINER_OF(at, struct cached_library, link);
-        next = at->next;
+    LINK_FOR_EACH_SAFE (struct cached_library, cached, &f->cached, link) {
         if (!only_dropped || cached_is_dropped(cached))
             functions_evict(f, cached);
     }

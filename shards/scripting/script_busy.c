@@ -18,6 +18,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/gate/gate.h"
@@ -163,7 +164,7 @@ static bool yield_is_over(const void *ctx) {
 bool script_busy_is_due(struct shard *shard) {
     struct script_busy *busy = &shard->scripting->busy;
     uint64_t now = cycles_now();
-    uint64_t since = busy->polled_ticks > shard->ticks ? busy->polled_ticks : shard->ticks;
+    uint64_t since = MAX_OF(busy->polled_ticks, shard->ticks);
     if (LIKELY(now - since < (uint64_t)(shard->server->ticks_per_us * BUSY_CHECK_US)))
         return false;
     busy->polled_ticks = now;

@@ -5,6 +5,7 @@
 #include "shards/scripting/scripting.h"
 
 #include "core/base/keyhash.h"
+#include "core/base/min_max.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
@@ -66,7 +67,7 @@ size_t scripting_reply_limit(const struct resp_client *client) {
     const struct script_run *run = shard->scripting->busy.script;
     bool may_fail = run != NULL && !run->has_written && !command_may_write(shard->current->command);
     size_t bytes = may_fail ? output_limit_of_all_clients(shard, shard->current->to.conn) : SIZE_MAX;
-    return bytes < SCRIPTING_MEMORY_MAX ? bytes : SCRIPTING_MEMORY_MAX;
+    return MIN_OF(bytes, SCRIPTING_MEMORY_MAX);
 }
 
 /* The script gets an error instead of a reply that has been dropped. */

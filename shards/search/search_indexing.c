@@ -8,6 +8,7 @@
 #include "shards/search/search_indexing.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/search/catalog/search_definitions.h"
 #include "core/search/schema/search_args.h"
@@ -89,10 +90,10 @@ static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_co
         return GROWTH_BYTES_MIN / index_count + document_bytes;
     uint64_t room = eviction_room_bytes(shard, 0), proportional = document_bytes * GROWTH_FACTOR;
     uint64_t choices[] = {limit / OVERDRAFT_DIVISOR + (limit > total ? limit - total : 0),
-                          proportional < room ? proportional : room, GROWTH_BYTES_MIN * index_count};
+                          MIN_OF(proportional, room), GROWTH_BYTES_MIN * index_count};
     uint64_t most = 0;
     for (size_t i = 0; i < COUNT_OF(choices); i++)
-        most = choices[i] > most ? choices[i] : most;
+        most = MAX_OF(choices[i], most);
     return most / index_count + document_bytes;
 }
 
@@ -282,8 +283,8 @@ static void drop_expired(struct shard *shard) {
     unsigned count = 0;
     if (!sees_queries) /* on a replica or an importing node, the idle time starts when it takes over */
         indexing->blind_at_ms = now_ms;
-    for (unsigned left = shard->engine.indexes.count < CHECKS_MAX ? shard->engine.indexes.count : CHECKS_MAX;
-         left > 0 && count < DROPS_MAX; left--) {
+    for (unsigned left = MIN_OF(shard->engine.indexes.count, CHECKS_MAX); left > 0 && count < DROPS_MAX;
+         left--) {
         struct search_definition *d = search_definitions_take_turn(&shard->engine);
         bool has_expired = search_definitions_has_expired(d, now_ms, indexing->blind_at_ms);
         if ((is_stale || has_expired) && is_idle && may_drop(shard, is_stale) && count++ < DROPS_MAX)

@@ -15,6 +15,7 @@
 #include "shards/search/search_run.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/request/deferred.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/barrier.h"
@@ -236,7 +237,7 @@ static void run_take_rows(const struct shard *shard, struct search_run *run) {
         else
             search_rows_add(run->result.rows, owner->rows);
         owner->rows = NULL;
-        run->longest_ns = owner->spent_ns > run->longest_ns ? owner->spent_ns : run->longest_ns;
+        run->longest_ns = MAX_OF(owner->spent_ns, run->longest_ns);
         search_owner_reset(shard, owner);
     }
     struct search_cursor_options cursor = search_rows_cursor_options(run->result.rows);
@@ -403,8 +404,7 @@ static void run_leave_handler(struct exec *x, struct search_run *run, bool has_e
 static void run_start(struct exec *x, struct search_run *run) {
     struct shard *shard = x->host;
     int64_t wait_ms = shard->engine.config->search_indexing_wait;
-    run->input.wait_ns =
-        (x->is_nested && wait_ms > NESTED_WAIT_MS_MAX ? NESTED_WAIT_MS_MAX : wait_ms) * NS_PER_MS;
+    run->input.wait_ns = (x->is_nested ? MIN_OF(wait_ms, NESTED_WAIT_MS_MAX) : wait_ms) * NS_PER_MS;
     run_leave_handler(x, run, !run_begin(shard, run) || (round_start(shard, run) && run_proceed(shard, run)));
 }
 

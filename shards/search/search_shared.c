@@ -7,6 +7,7 @@
  *   I2  cursor_bytes is the size of the cursors in the array. */
 #include "shards/search/search_shared.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
@@ -24,19 +25,10 @@ enum { MAXMEMORY_DIVISOR = 16, FULL_GAP_DIVISOR = 256 };
 /* JavaScript and Lua hold integers of this size exactly. */
 enum { CURSOR_ID_BITS = 53 };
 
-static struct search_cursor *cursors_of(const struct search_shared *shared) {
-    return (void *)shared->cursors.ptr;
-}
-
-static size_t cursor_count(const struct search_shared *shared) {
-    return shared->cursors.len / sizeof(struct search_cursor);
-}
-
-static void free_cursors(struct buf *array) {
-    const struct search_cursor *cursors = (void *)array->ptr;
-    for (size_t i = 0; i < array->len / sizeof *cursors; i++)
-        search_rows_free(cursors[i].rows);
-    buf_deinit(array);
+static void free_cursors(struct search_cursor_array *cursors) {
+    for (size_t i = 0; i < cursors->count; i++)
+        search_rows_free(cursors->items[i].rows);
+    DYNARRAY_DEINIT(cursors);
 }
 
 void search_shared_init(struct search_shared *shared) {
@@ -69,8 +61,8 @@ uint64_t search_shared_query_bytes_max(const struct shard *shard) {
         return config->search_max_query_memory;
     uint64_t total = eviction_peek_total_bytes(shard), share = config->maxmemory / MAXMEMORY_DIVISOR;
     uint64_t free_bytes = config->maxmemory > total ? config->maxmemory - total : 0;
-    uint64_t room = (free_bytes > share ? free_bytes : share) + 2 * COUNTED_UNIT_BYTES;
-    return room < config->search_max_query_memory ? room : config->search_max_query_memory;
+    uint64_t room = MAX_OF(free_bytes, share) + 2 * COUNTED_UNIT_BYTES;
+    return MIN_OF(room, config->search_max_query_memory);
 }
 
 static bool is_within_limit(const struct shard *shard, size_t total_bytes) {
@@ -92,8 +84,8 @@ bool search_shared_count(const struct shard *shard, size_t *counted, size_t byte
 
 static size_t count_of_index(const struct search_shared *shared, uint64_t index_id) {
     size_t count = 0;
-    for (size_t i = 0; i < cursor_count(shared); i++)
-        count += cursors_of(shared)[i].index_id == index_id;
+    for (size_t i = 0; i < shared->cursors.count; i++)
+        count += shared->cursors.items[i].index_id == index_id;
     return count;
 }
 
@@ -101,7 +93,7 @@ struct search_cursor_counts search_cursor_count(void *ctx, uint64_t index_id) {
     const struct shard *shard = ctx;
     struct search_shared *shared = shard->server->search;
     pthread_mutex_lock(&shared->mutex);
-    struct search_cursor_counts counts = {count_of_index(shared, index_id), cursor_count(shared)};
+    struct search_cursor_counts counts = {count_of_index(shared, index_id), shared->cursors.count};
     pthread_mutex_unlock(&shared->mutex);
     return counts;
 }
@@ -112,7 +104,7 @@ static bool has_room(const struct shard *shard, const struct search_cursor *curs
     if ((int64_t)count_of_index(shared, cursor->index_id) >= limit)
         buf_printf(why, "SEARCH_LIMIT_OVER INDEX_CURSOR_LIMIT of %" PRId64 " has been reached for an index",
                    limit);
-    else if (cursor_count(shared) >= SEARCH_CURSORS_MAX)
+    else if (shared->cursors.count >= SEARCH_CURSORS_MAX)
         buf_printf(why, "SEARCH_LIMIT_OVER The server has %d open cursors", SEARCH_CURSORS_MAX);
     else if (!is_within_limit(shard, atomic_load(&shared->cursor_bytes) + cursor->bytes) ||
              !fits_maxmemory(shard, cursor->bytes))
@@ -126,7 +118,7 @@ static bool has_room(const struct shard *shard, const struct search_cursor *curs
 static int64_t idle_ms_max(const struct shard *shard, const struct search_rows *rows) {
     int64_t asked_ms = search_rows_cursor_options(rows).idle_ms_max;
     int64_t limit_ms = shard->engine.config->search_cursor_max_idle;
-    return asked_ms != 0 && asked_ms < limit_ms ? asked_ms : limit_ms;
+    return asked_ms == 0 ? limit_ms : MIN_OF(asked_ms, limit_ms);
 }
 
 static bool is_expired(const struct search_cursor *cursor, int64_t now_ns) {
@@ -144,7 +136,7 @@ bool search_cursor_put(const struct shard *shard, struct search_cursor *cursor, 
     pthread_mutex_lock(&shared->mutex);
     bool is_kept = !is_new || has_room(shard, cursor, why);
     if (is_kept) {
-        buf_put(&shared->cursors, cursor, sizeof *cursor);
+        DYNARRAY_PUSH(&shared->cursors, *cursor);
         atomic_fetch_add(&shared->cursor_bytes, cursor->bytes); /* I2 */
         cursor->rows = NULL;                                    /* I1 */
     }
@@ -154,9 +146,9 @@ bool search_cursor_put(const struct shard *shard, struct search_cursor *cursor, 
 
 /* The last cursor takes its place. */
 static struct search_cursor take_at(struct search_shared *shared, size_t i) {
-    struct search_cursor cursor = cursors_of(shared)[i];
-    cursors_of(shared)[i] = cursors_of(shared)[cursor_count(shared) - 1];
-    buf_truncate(&shared->cursors, shared->cursors.len - sizeof cursor);
+    struct search_cursor cursor = shared->cursors.items[i];
+    shared->cursors.items[i] = DYNARRAY_LAST(&shared->cursors);
+    shared->cursors.count--;
     atomic_fetch_sub(&shared->cursor_bytes, cursor.bytes); /* I2 */
     return cursor;
 }
@@ -166,8 +158,8 @@ bool search_cursor_take(const struct shard *shard, struct search_cursor *cursor)
     int64_t now_ns = io_fresh_ns(shard->io);
     bool is_found = false;
     pthread_mutex_lock(&shared->mutex);
-    for (size_t i = 0; i < cursor_count(shared) && !is_found; i++) {
-        const struct search_cursor *idle = &cursors_of(shared)[i];
+    for (size_t i = 0; i < shared->cursors.count && !is_found; i++) {
+        const struct search_cursor *idle = &shared->cursors.items[i];
         is_found = idle->id == cursor->id && idle->index_id == cursor->index_id &&
                    acl_version_is_same(idle->user, cursor->user) && !is_expired(idle, now_ns);
         if (is_found)
@@ -182,14 +174,13 @@ void search_shared_tick(struct shard *shard) {
     struct search_shared *shared = shard->server->search;
     if (shard->index != 0 || atomic_load(&shared->cursor_bytes) == 0 || gate_is_loading(shard->server))
         return;
-    struct buf ended = {0};
+    struct search_cursor_array ended = {0};
     pthread_mutex_lock(&shared->mutex);
-    for (size_t i = cursor_count(shared); i-- > 0;) {
-        const struct search_cursor *idle = &cursors_of(shared)[i];
+    for (size_t i = shared->cursors.count; i-- > 0;) {
+        const struct search_cursor *idle = &shared->cursors.items[i];
         if (!is_expired(idle, io_now_ns(shard->io)) && search_catalog_has_id(&shard->engine, idle->index_id))
             continue;
-        struct search_cursor cursor = take_at(shared, i);
-        buf_put(&ended, &cursor, sizeof cursor);
+        DYNARRAY_PUSH(&ended, take_at(shared, i));
     }
     pthread_mutex_unlock(&shared->mutex);
     free_cursors(&ended); /* I1 */

@@ -3,6 +3,7 @@
  * A small query without a cursor uses none of it. Any thread; the caller holds the baton of the given shard. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/search/catalog/search_catalog.h"
 #include "core/search/results/search_rows.h"
 #include "shards/acl/acl_enforce.h"
@@ -14,25 +15,6 @@ enum {
     /* All running queries together may use this many times search-max-query-memory. So may all idle cursors. */
     SEARCH_SHARED_QUERIES = 4,
 };
-
-/* server->search. Fields are private. */
-struct search_shared {
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t query_bytes;
-    atomic_size_t cursor_bytes; /* changed under the mutex */
-    pthread_mutex_t mutex;
-    struct buf cursors; /* array of struct search_cursor */
-};
-
-void search_shared_init(struct search_shared *shared);
-void search_shared_deinit(struct search_shared *shared);
-
-/* The most that one query could take now. search_shared_count is asked only between its steps, so a step must keep to
- * this. */
-uint64_t search_shared_query_bytes_max(const struct shard *shard);
-
-/* Accounts for a job that now has `bytes`. *counted is the job's record of that; it starts at 0, and must end at
- * 0. False if the job has grown and all together are over their limit or maxmemory. */
-bool search_shared_count(const struct shard *shard, size_t *counted, size_t bytes);
 
 /* The rest of a result. */
 struct search_cursor {
@@ -47,6 +29,27 @@ struct search_cursor {
     int64_t used_ns;
     int64_t idle_ms_max;
 };
+
+struct search_cursor_array DYNARRAY(struct search_cursor);
+
+/* server->search. Fields are private. */
+struct search_shared {
+    _Alignas(CACHE_LINE_BYTES) atomic_size_t query_bytes;
+    atomic_size_t cursor_bytes; /* changed under the mutex */
+    pthread_mutex_t mutex;
+    struct search_cursor_array cursors; /* the idle cursors, in no order */
+};
+
+void search_shared_init(struct search_shared *shared);
+void search_shared_deinit(struct search_shared *shared);
+
+/* The most that one query could take now. search_shared_count is asked only between its steps, so a step must keep to
+ * this. */
+uint64_t search_shared_query_bytes_max(const struct shard *shard);
+
+/* Accounts for a job that now has `bytes`. *counted is the job's record of that; it starts at 0, and must end at
+ * 0. False if the job has grown and all together are over their limit or maxmemory. */
+bool search_shared_count(const struct shard *shard, size_t *counted, size_t bytes);
 
 /* Keeps a copy of the cursor until its idle time is over, and takes its rows. One without an ID gets one, or fails
  * with false if a limit has been reached. */
