@@ -3,6 +3,7 @@
  * A keyspace is allocated on its first write, so unused databases cost no memory on any shard. FLUSHDB only detaches
  * the keyspace; its entries are freed incrementally by the event loop. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/exec/engine_snapshot.h"
 #include "core/keyspace/expire_schedule.h"
@@ -47,9 +48,9 @@ void engine_deinit(struct engine *e) {
         keyspace_free(e->dbs[db]);
     mem_free(e->dbs);
     expire_schedule_free(e->expire_schedule);
-    for (size_t i = 0; i < e->dropped_count; i++)
-        keyspace_free(e->dropped[i]);
-    mem_free(e->dropped);
+    for (size_t i = 0; i < e->dropped.count; i++)
+        keyspace_free(e->dropped.items[i]);
+    DYNARRAY_DEINIT(&e->dropped);
     lazyfree_deinit(&e->lazyfree);
     hash_names_pool_free(e->hash_names);
     buf_deinit(&e->effects);
@@ -62,8 +63,7 @@ static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
     expire_schedule_attach(e->expire_schedule, db, ks);
     if (ks != NULL)
         keyspace_set_totals(ks, &e->totals);
-    if (db >= e->db_end)
-        e->db_end = db + 1;
+    e->db_end = MAX_OF(e->db_end, db + 1);
 }
 
 struct keyspace *engine_get_db(struct engine *e, int db) {
@@ -93,8 +93,7 @@ static size_t db_bytes(const struct keyspace *ks) {
 }
 
 void engine_discard(struct engine *e, struct keyspace *ks) {
-    e->dropped = mem_realloc(e->dropped, (e->dropped_count + 1) * sizeof *e->dropped);
-    e->dropped[e->dropped_count++] = ks;
+    DYNARRAY_PUSH(&e->dropped, ks);
     e->dropped_bytes += db_bytes(ks);
 }
 
@@ -136,7 +135,7 @@ void engine_swap_dbs(struct engine *e, int a, int b) {
 }
 
 static void free_dropped_step(struct engine *e, struct budget *budget) {
-    struct keyspace *last = e->dropped[e->dropped_count - 1];
+    struct keyspace *last = DYNARRAY_LAST(&e->dropped);
     size_t keys = keyspace_unfreed_count(last);
     e->dropped_bytes -= db_bytes(last);
     bool is_clear = keyspace_clear_step(last, budget);
@@ -145,17 +144,17 @@ static void free_dropped_step(struct engine *e, struct budget *budget) {
     if (is_clear) {
         budget_charge(budget, 4 * BUDGET_BLOCK_WORK);
         keyspace_free(last);
-        e->dropped_count--;
+        e->dropped.count--;
     }
 }
 
 bool engine_free_step(struct engine *e, struct budget *budget) {
-    size_t waiting = e->lazyfree.count;
+    size_t waiting = e->lazyfree.queued.count;
     (void)lazyfree_step(&e->lazyfree, budget);
-    e->stats.lazyfreed += waiting - e->lazyfree.count;
+    e->stats.lazyfreed += waiting - e->lazyfree.queued.count;
     while (e->indexes.has_garbage && budget_has_left(budget))
         e->indexes.ops->free_step(e->indexes.catalog, budget);
-    while (e->dropped_count != 0 && budget_has_left(budget))
+    while (e->dropped.count != 0 && budget_has_left(budget))
         free_dropped_step(e, budget);
     return !engine_has_garbage(e);
 }

@@ -3,6 +3,7 @@
  * Verifying that the handler wrote exactly one reply requires parsing it, so only debug builds do that. */
 #include "core/exec/exec.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/resp/resp_read.h"
 
@@ -12,7 +13,7 @@ void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t
         return;
     expiring.expire_ms = entry_expire_ms(e);
     if (expiring.expire_ms > now_ms)
-        buf_put(&part->expiring, (const char *)&expiring, sizeof expiring);
+        DYNARRAY_PUSH(&part->expiring, expiring);
 }
 
 void exec_block(struct exec *x, const struct exec_block *how) {
@@ -129,5 +130,5 @@ void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps)
 
 uint64_t exec_string_bytes_max(const struct exec *x) {
     uint64_t max = x->engine->config->proto_max_bulk_len;
-    return exec_is_replay(x) && max < UINT32_MAX ? UINT32_MAX : max;
+    return exec_is_replay(x) ? MAX_OF(max, UINT32_MAX) : max;
 }

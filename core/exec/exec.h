@@ -12,6 +12,7 @@
 
 #include "core/base/budget.h"
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/base/placement.h"
 #include "core/base/rng.h"
 #include "core/command/command_names.h"
@@ -57,7 +58,7 @@ struct exec_expiring_key {
 
 struct exec_part {
     int64_t seen;
-    struct buf expiring; /* array of struct exec_expiring_key */
+    struct DYNARRAY(struct exec_expiring_key) expiring;
 };
 
 /* Counts a key and records it if it is live and has a TTL. `e` is its entry, or NULL if the key is missing. */
@@ -205,21 +206,20 @@ struct engine_work {
 struct engine {
     struct keyspace **dbs; /* db_count pointers; each NULL until its first key */
     int db_count;
-    int db_end;                              /* dbs[db_end..] are all NULL */
-    struct expire_schedule *expire_schedule; /* has every keyspace of `dbs` */
-    struct keyspace_totals totals;           /* of dbs */
-    struct keyspace **dropped;               /* flushed keyspaces awaiting lazy free */
-    size_t dropped_bytes;                    /* memory that they still hold */
-    size_t dropped_count;
-    struct heap *heap;                  /* its shard's heap, borrowed; may be NULL */
-    struct lazyfree lazyfree;           /* large values awaiting lazy free */
-    struct engine_snapshot *snapshot;   /* the snapshot in progress, or NULL */
-    struct hash_names_pool *hash_names; /* the field names that its small hashes share */
-    struct hidden_slots *hidden_slots;  /* hidden_slots.h; usually NULL */
-    uint64_t hash_seed;                 /* the same in every shard of a server */
-    const struct config *config;        /* borrowed, read-only; CONFIG SET replaces the pointer */
-    int64_t now_ms;                     /* Unix time, constant during a command or transaction */
-    int64_t now_us;                     /* the same in microseconds */
+    int db_end;                                 /* dbs[db_end..] are all NULL */
+    struct expire_schedule *expire_schedule;    /* has every keyspace of `dbs` */
+    struct keyspace_totals totals;              /* of dbs */
+    struct DYNARRAY(struct keyspace *) dropped; /* flushed keyspaces awaiting lazy free */
+    size_t dropped_bytes;                       /* the memory that `dropped` still holds */
+    struct heap *heap;                          /* its shard's heap, borrowed; may be NULL */
+    struct lazyfree lazyfree;                   /* large values awaiting lazy free */
+    struct engine_snapshot *snapshot;           /* the snapshot in progress, or NULL */
+    struct hash_names_pool *hash_names;         /* the field names that its small hashes share */
+    struct hidden_slots *hidden_slots;          /* hidden_slots.h; usually NULL */
+    uint64_t hash_seed;                         /* the same in every shard of a server */
+    const struct config *config;                /* borrowed, read-only; CONFIG SET replaces the pointer */
+    int64_t now_ms;                             /* Unix time, constant during a command or transaction */
+    int64_t now_us;                             /* the same in microseconds */
     struct rng rng;
     struct engine_stats stats;
     struct engine_ops ops;
@@ -280,7 +280,7 @@ void engine_swap_dbs(struct engine *e, int a, int b);
 
 /* True if lazy free work is pending. */
 static inline bool engine_has_garbage(const struct engine *e) {
-    return e->dropped_count != 0 || e->lazyfree.count != 0 || e->indexes.has_garbage;
+    return e->dropped.count != 0 || e->lazyfree.queued.count != 0 || e->indexes.has_garbage;
 }
 
 /* Does lazy free work until the budget ends. Returns true when none is left. */

@@ -4,6 +4,7 @@
  * taken in the middle of the trim, and it can be sent as a DEL to replicas that are not Basalt. */
 #include "core/exec/hidden_slots.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
 #include "core/keyspace/keyspace_slots.h"
@@ -84,26 +85,28 @@ void hidden_slots_finish_trim(struct engine *engine, unsigned slot) {
             slot_set_remove(&engine->hidden_slots->trimming, slot);
 }
 
+struct entry_array DYNARRAY(struct entry *);
+
 static void collect_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
-    buf_put(ctx, &e, sizeof(struct entry *));
+    struct entry_array *found = ctx;
+    DYNARRAY_PUSH(found, e);
 }
 
 static void trim_by_scan(struct exec *x, const struct slot_set *slots) {
     struct keyspace *ks = engine_find_db(x->engine, x->db);
-    struct buf found = {0};
-    for (uint64_t position = 0; ks != NULL && position < KEYSPACE_POSITION_END; found.len = 0) {
+    struct entry_array found = {0};
+    for (uint64_t position = 0; ks != NULL && position < KEYSPACE_POSITION_END; found.count = 0) {
         position =
             keyspace_scan(ks, position, TRIM_STEP_KEYS, (struct keyspace_visitor){collect_entry, &found});
-        struct entry **entries = (void *)found.ptr;
-        for (size_t i = 0; i < found.len / sizeof *entries; i++) {
-            struct bytes key = entry_key(entries[i]);
+        for (size_t i = 0; i < found.count; i++) {
+            struct bytes key = entry_key(found.items[i]);
             if (!slot_set_has(slots, keyhash_slot(key)))
                 continue;
-            propagate_deletion(x, entries[i], keyspace_hash(ks, key));
+            propagate_deletion(x, found.items[i], keyspace_hash(ks, key));
             keyspace_delete(ks, key, keyspace_hash(ks, key));
         }
     }
-    buf_deinit(&found);
+    DYNARRAY_DEINIT(&found);
 }
 
 void hidden_slots_trim_now(struct engine *engine, const struct slot_set *slots) {

@@ -16,6 +16,7 @@
 #include "core/keyspace/directory.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 enum { DIRECTORY_MERGE_MAX = 200 }; /* siblings merge if they total at most this many entries */
 
@@ -245,7 +246,7 @@ static void directory_join_tables(struct directory *d, uint32_t root) {
     struct directory_root b = d->roots[low + span];
     if (a.depth != b.depth || a.bits != 0 || b.bits != 0)
         return;
-    int64_t visit_ms = a.table->visit_ms < b.table->visit_ms ? a.table->visit_ms : b.table->visit_ms;
+    int64_t visit_ms = MIN_OF(a.table->visit_ms, b.table->visit_ms);
     struct directory_table *both = table_new(d, 1, visit_ms);
     for (uint32_t side = 0; side < 2; side++) {
         struct directory_table *from = side ? b.table : a.table;
@@ -297,8 +298,7 @@ void directory_refresh_table(struct directory *d, uint64_t hash) {
     int64_t visit_ms = INT64_MAX;
     for (uint32_t i = 0; i < 1u << r->bits;) {
         const struct segment_info *info = &table_infos(r->table, r->bits)[i];
-        if (info->visit_ms < visit_ms)
-            visit_ms = info->visit_ms;
+        visit_ms = MIN_OF(visit_ms, info->visit_ms);
         i += 1u << (r->depth + r->bits - segment_ref_depth(r->table->refs[i])); /* I1 */
     }
     r->table->visit_ms = visit_ms; /* I4 */
@@ -307,8 +307,7 @@ void directory_refresh_table(struct directory *d, uint64_t hash) {
 void directory_refresh(struct directory *d) {
     int64_t visit_ms = INT64_MAX;
     for (uint32_t i = 0; i < 1u << d->root_bits; i += 1u << (d->root_bits - d->roots[i].depth))
-        if (d->roots[i].table->visit_ms < visit_ms)
-            visit_ms = d->roots[i].table->visit_ms;
+        visit_ms = MIN_OF(visit_ms, d->roots[i].table->visit_ms);
     d->visit_ms = visit_ms; /* I4 */
 }
 

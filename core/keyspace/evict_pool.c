@@ -28,12 +28,6 @@ enum {
     POOL_DRIFT_DIVISOR = 8,     /* I3 */
 };
 
-/* If the eligible keys of all databases are numbered in order, those of `db` end before `end`. */
-struct share {
-    uint64_t end;
-    int db;
-};
-
 struct sample {
     struct entry *entry;
     int db;
@@ -53,7 +47,7 @@ size_t evict_pool_eligible(const struct evict_source *source) {
 }
 
 void evict_pool_deinit(struct evict_pool *pool) {
-    buf_deinit(&pool->shares);
+    DYNARRAY_DEINIT(&pool->shares);
 }
 
 /* Samples between `least` and `most` eligible keys of a database that has some. */
@@ -81,26 +75,26 @@ static unsigned sample_db(const struct evict_source *source, int db, unsigned le
 
 /* Fills pool->shares (I3). There must be an eligible key. */
 static void count_shares(struct evict_pool *pool, const struct evict_source *source) {
-    pool->shares.len = 0;
+    pool->shares.count = 0;
     pool->shares_samples_left = source->db_count;
-    for (struct share share = {0}; share.db < source->db_count; share.db++) {
+    for (struct evict_share share = {0}; share.db < source->db_count; share.db++) {
         size_t keys = eligible_in(source, share.db);
         share.end += keys;
         if (keys != 0)
-            buf_put(&pool->shares, &share, sizeof share);
+            DYNARRAY_PUSH(&pool->shares, share);
     }
-    must(pool->shares.len != 0);
+    must(pool->shares.count != 0);
 }
 
-static const struct share *last_share(const struct evict_pool *pool) {
-    return (const struct share *)(const void *)(pool->shares.ptr + pool->shares.len) - 1;
+static const struct evict_share *last_share(const struct evict_pool *pool) {
+    return &DYNARRAY_LAST(&pool->shares);
 }
 
 /* The share that contains the key with this number. */
-static const struct share *find_share(const struct evict_pool *pool, uint64_t number) {
-    const struct share *low = (const void *)pool->shares.ptr, *high = last_share(pool);
+static const struct evict_share *find_share(const struct evict_pool *pool, uint64_t number) {
+    const struct evict_share *low = pool->shares.items, *high = last_share(pool);
     while (low < high) {
-        const struct share *middle = low + (high - low) / 2;
+        const struct evict_share *middle = low + (high - low) / 2;
         if (middle->end <= number)
             low = middle + 1;
         else
@@ -115,7 +109,7 @@ static unsigned sample_shares(const struct evict_pool *pool, const struct evict_
     uint64_t total = last_share(pool)->end, offset = rng_below(source->rng, total);
     unsigned count = 0;
     for (unsigned i = 0, next; i < POOL_BATCH; i = next) {
-        const struct share *share = find_share(pool, (offset + i * total) / POOL_BATCH);
+        const struct evict_share *share = find_share(pool, (offset + i * total) / POOL_BATCH);
         next = (unsigned)((share->end * POOL_BATCH - offset + total - 1) / total);
         if (eligible_in(source, share->db) != 0)
             count += sample_db(source, share->db, next - i, next - i, samples_out + count);

@@ -4,7 +4,7 @@
  * may move or disappear between calls. Thread: the owning shard. */
 #pragma once
 
-#include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/keyspace/evict.h"
 #include "core/keyspace/keyspace.h"
 
@@ -28,14 +28,21 @@ struct evict_candidate {
     int db;
 };
 
+/* One database's part of the eligible keys. If these keys are numbered from 0 through all databases in order, the
+ * numbers of the keys in `db` end before `end`. */
+struct evict_share {
+    uint64_t end;
+    int db;
+};
+
 /* A zeroed pool is empty. */
 struct evict_pool {
     struct evict_candidate best[EVICT_POOL_MAX]; /* ascending by score */
     uint32_t count;
-    uint64_t sampled;            /* keys already sampled for upcoming evictions */
-    enum evict_policy policy;    /* policy used for the scores */
-    struct buf shares;           /* array: the databases with eligible keys, as last counted (evict_pool.c) */
-    int64_t shares_samples_left; /* until they are counted again */
+    uint64_t sampled;                           /* keys already sampled for upcoming evictions */
+    enum evict_policy policy;                   /* policy used for the scores */
+    struct DYNARRAY(struct evict_share) shares; /* the databases with eligible keys, as last counted */
+    int64_t shares_samples_left;                /* until they are counted again */
 };
 
 struct evict_victim {

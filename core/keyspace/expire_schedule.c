@@ -14,6 +14,7 @@
 #include "core/keyspace/expire_schedule.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/keyspace/keyspace_internal.h"
 
 struct expire_schedule {
@@ -24,7 +25,7 @@ struct expire_schedule {
 
 static void refresh_node(struct expire_schedule *schedule, size_t node) {
     int64_t *times_ms = schedule->times_ms;
-    times_ms[node] = times_ms[2 * node + (times_ms[2 * node + 1] < times_ms[2 * node])]; /* I2 */
+    times_ms[node] = MIN_OF(times_ms[2 * node], times_ms[2 * node + 1]); /* I2 */
 }
 
 static void grow(struct expire_schedule *schedule, size_t leaf_count) {

@@ -10,6 +10,7 @@
 #include "core/keyspace/hit_model.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <string.h>
 
@@ -41,15 +42,15 @@ uint32_t hit_model_age(uint32_t state, uint32_t clock) {
 
 uint32_t hit_model_state(unsigned uses, uint64_t age, uint32_t clock) {
     const uint32_t age_max = 1u << (HIT_MODEL_CLOCK_BITS - 1); /* leaves it room to grow before it wraps */
-    return (uses < HIT_MODEL_USES ? uses : HIT_MODEL_USES - 1) << HIT_MODEL_CLOCK_BITS |
-           hit_model_initial(clock - (age < age_max ? (uint32_t)age : age_max));
+    return MIN_OF(uses, HIT_MODEL_USES - 1) << HIT_MODEL_CLOCK_BITS |
+           hit_model_initial(clock - (uint32_t)MIN_OF(age, age_max));
 }
 
 static unsigned range_of(uint32_t age) {
     uint32_t units = age / AGE_UNIT + 2;
     unsigned shift = 30 - (unsigned)__builtin_clz(units);
     unsigned range = 2 * shift + (units >> shift & 1);
-    return range < HIT_MODEL_AGES ? range : HIT_MODEL_AGES - 1;
+    return MIN_OF(range, HIT_MODEL_AGES - 1);
 }
 
 /* The lowest age of a range. */
@@ -119,10 +120,7 @@ void hit_model_expose_ghosts(struct hit_model *model, uint32_t clock, uint32_t t
 
 void hit_model_size_ghosts(struct hit_model *model, size_t keys, size_t bytes) {
     size_t count = bytes / GHOST_MEMORY_DIVISOR / sizeof *model->ghosts;
-    if (count > keys * GHOSTS_PER_KEY)
-        count = keys * GHOSTS_PER_KEY;
-    if (count > UINT32_MAX)
-        count = UINT32_MAX;
+    count = MIN_OF(MIN_OF(count, keys * GHOSTS_PER_KEY), UINT32_MAX);
     if (count * 2 >= model->ghost_count && count / 2 <= model->ghost_count)
         return;
     mem_free(model->ghosts);
@@ -176,7 +174,7 @@ static void estimate_rates(const struct hit_counts *total, unsigned uses, double
         double prior = (1 + 2 * uses) / (10 * range_begin(at + 1));
         double rate =
             (total->hits[uses][at] + PRIOR_HITS) / (total->exposure[uses][at] + PRIOR_HITS / (prior * scale));
-        rates_out[at] = rate > prior / PRIOR_FLOOR_DIVISOR ? rate : prior / PRIOR_FLOOR_DIVISOR;
+        rates_out[at] = MAX_OF(rate, prior / PRIOR_FLOOR_DIVISOR);
         scale = rates_out[at] < prior ? rates_out[at] / prior : 1;
     }
 }

@@ -17,6 +17,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/keyspace/expire.h"
 #include "core/keyspace/term_index.h"
 #include "core/value/lazyfree.h"
@@ -99,9 +100,8 @@ struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_
 void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *handle, int64_t due_ms) {
     if (due_ms == ENTRY_NO_EXPIRE)
         return;
-    int64_t lateness_ms = (int64_t)handle->segment.info->used * KEYSPACE_LATENESS_PER_ENTRY_MS;
-    if (lateness_ms > EXPIRE_LATENESS_MS)
-        lateness_ms = EXPIRE_LATENESS_MS;
+    int64_t lateness_ms =
+        MIN_OF((int64_t)handle->segment.info->used * KEYSPACE_LATENESS_PER_ENTRY_MS, EXPIRE_LATENESS_MS);
     int64_t visit_ms = due_ms < INT64_MAX - 1 - lateness_ms ? due_ms + lateness_ms : INT64_MAX - 1;
     bool is_earliest = visit_ms < ks->directory.visit_ms;
     directory_schedule_expiry(&ks->directory, handle, visit_ms); /* I2 */

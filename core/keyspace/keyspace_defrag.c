@@ -22,7 +22,7 @@ static void defrag_segment(struct keyspace *ks, struct keyspace_defrag *pass, st
             continue;
         uint64_t hash = keyspace_hash(ks, entry_key(before));
         if (entry_payload(before) == ENTRY_BIG || entry_payload(before) == ENTRY_OBJECT) {
-            buf_put(&pass->hashes, &hash, sizeof hash);
+            DYNARRAY_PUSH(&pass->hashes, hash);
             continue;
         }
         struct entry *e = defrag_is_pinned(pass, hash) ? before : mem_defrag(defrag, before);
@@ -60,12 +60,10 @@ static bool defrag_key(struct keyspace *ks, struct keyspace_defrag *pass, uint64
 
 bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag) {
     while (budget_has_left(defrag->budget)) {
-        if (pass->hashes.len != 0) {
-            uint64_t hash;
-            memcpy(&hash, pass->hashes.ptr + pass->hashes.len - sizeof hash, sizeof hash);
-            if (!defrag_key(ks, pass, hash, defrag))
+        if (pass->hashes.count != 0) {
+            if (!defrag_key(ks, pass, DYNARRAY_LAST(&pass->hashes), defrag))
                 return false;
-            pass->hashes.len -= sizeof hash;
+            pass->hashes.count--;
             pass->key_hits += pass->has_moved;
             pass->key_misses += !pass->has_moved;
             pass->has_moved = false;
@@ -81,7 +79,7 @@ bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, str
 }
 
 void keyspace_defrag_reset(struct keyspace_defrag *pass) {
-    buf_deinit(&pass->hashes);
+    DYNARRAY_DEINIT(&pass->hashes);
     pass->position = pass->index_cursor = 0;
     pass->cursor = (struct value_cursor){0};
     pass->has_moved = false;

@@ -4,7 +4,7 @@
  * it has no effect on LRU data, accounting or WATCH. Thread: the owning shard. */
 #pragma once
 
-#include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/keyspace/keyspace.h"
 
@@ -17,9 +17,9 @@ struct keyspace_defrag {
     uint64_t key_misses; /* the other keys examined */
 
     uint64_t position;
-    struct buf hashes;          /* of the keys scanned and not finished */
-    struct value_cursor cursor; /* in the last of these */
-    bool has_moved;             /* a block of that key */
+    struct DYNARRAY(uint64_t) hashes; /* of the keys scanned and not finished */
+    struct value_cursor cursor;       /* in the last of these */
+    bool has_moved;                   /* a block of that key */
     uint64_t index_cursor;
 };
 

@@ -12,6 +12,8 @@
  * causes a retry. */
 #include "core/keyspace/keyspace_internal.h"
 
+#include "core/base/min_max.h"
+
 enum {
     SCAN_PREFETCH_BUCKETS = 2,         /* after the current one, whose displaced entries are usually there */
     KEYSPACE_ATTEMPTS_MAX = 512,       /* attempts before falling back to a linear search */
@@ -47,8 +49,8 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
         struct directory_handle handle = directory_open(&ks->directory, hash);
         const struct segment *s = &handle.segment;
         uint32_t home = segment_home(segment_subhash(hash, s->depth), s->bucket_count);
-        for (ahead = ahead > home ? ahead : home;
-             ahead <= home + SCAN_PREFETCH_BUCKETS && ahead < s->bucket_count; ahead++)
+        for (ahead = MAX_OF(ahead, home); ahead <= home + SCAN_PREFETCH_BUCKETS && ahead < s->bucket_count;
+             ahead++)
             segment_prefetch_bucket(s, ahead, false);
         ahead = home + 1 < s->bucket_count ? ahead : 0;
         segment_each_at_home(s, home, &ks->env, scan_visit, &scan);

@@ -4,7 +4,8 @@
  * of any slot may share a prefix, so each candidate is verified. */
 #include "core/keyspace/keyspace_slots.h"
 
-#include "core/base/buf.h"
+#include "core/base/dynarray.h"
+#include "core/base/min_max.h"
 #include "core/keyspace/keyspace_internal.h"
 
 enum { SLOT_BATCH_MAX = 32, SLOT_POSITION_SHIFT = KEYSPACE_POSITION_BITS - 32 };
@@ -85,7 +86,7 @@ uint64_t keyspace_slot_scan(const struct keyspace *ks, unsigned slot, uint64_t p
     uint64_t next = position >> SLOT_POSITION_SHIFT;
     while (next <= UINT32_MAX && count > 0) {
         uint32_t from = (uint32_t)next;
-        size_t wanted = count < SLOT_BATCH_MAX ? count : SLOT_BATCH_MAX;
+        size_t wanted = MIN_OF(count, SLOT_BATCH_MAX);
         struct slot_batch batch;
         batch_select(&batch, slot_index_chunk(slot_index_keys(ks->slot_index, slot), from, &next), from,
                      wanted);
@@ -107,9 +108,11 @@ struct slot_found {
     uint64_t hash;
 };
 
+struct slot_found_array DYNARRAY(struct slot_found);
+
 static void drop_collect(void *ctx, struct entry *e, uint64_t hash) {
-    struct slot_found found = {e, hash};
-    buf_put(ctx, (const char *)&found, sizeof found);
+    struct slot_found_array *list = ctx;
+    DYNARRAY_PUSH(list, (struct slot_found){e, hash});
 }
 
 void keyspace_slot_list(struct keyspace *ks, unsigned slot, size_t count, struct keyspace_visitor visitor) {
@@ -121,16 +124,14 @@ void keyspace_slot_list(struct keyspace *ks, unsigned slot, size_t count, struct
 }
 
 bool keyspace_slot_drop(struct keyspace *ks, unsigned slot, size_t count, struct keyspace_visitor visitor) {
-    struct buf list;
-    buf_init(&list);
+    struct slot_found_array list = {0};
     keyspace_slot_list(ks, slot, count, (struct keyspace_visitor){drop_collect, &list});
-    for (size_t at = 0; at < list.len; at += sizeof(struct slot_found)) {
-        struct slot_found found;
-        memcpy(&found, list.ptr + at, sizeof found);
+    for (size_t i = 0; i < list.count; i++) {
+        struct slot_found found = list.items[i];
         if (visitor.visit)
             visitor.visit(visitor.ctx, found.entry, found.hash);
         keyspace_delete(ks, entry_key(found.entry), found.hash);
     }
-    buf_deinit(&list);
+    DYNARRAY_DEINIT(&list);
     return keyspace_slot_count(ks, slot) == 0;
 }

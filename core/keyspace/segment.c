@@ -23,6 +23,7 @@
 #include "core/keyspace/segment.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 const struct bucket segment_empty_bucket = {{0}, 0, {0}};
 
@@ -68,10 +69,7 @@ static uint32_t stash_count(const struct segment *s) {
 
 /* Number of buckets to probe after `home`. */
 static uint32_t probe_count(const struct bucket *home, uint32_t bucket_count) {
-    uint32_t probe_len = bucket_probe_len(home);
-    if (probe_len > BUCKET_PROBE_MAX)
-        probe_len = BUCKET_PROBE_MAX;
-    return probe_len < bucket_count ? probe_len : bucket_count - 1;
+    return MIN_OF(MIN_OF(bucket_probe_len(home), BUCKET_PROBE_MAX), bucket_count - 1);
 }
 
 static uint32_t bucket_after(uint32_t bucket, uint32_t distance, uint32_t bucket_count) {
@@ -382,7 +380,7 @@ void segment_split(const struct segment *s, struct segment *low, struct segment 
 void segment_merge(struct segment *s, const struct segment *from, struct segment_env *env) {
     struct segment_item on_stack[SEGMENT_SLOTS_MAX];
     uint32_t count = s->info->used + from->info->used;
-    int64_t visit_ms = s->info->visit_ms < from->info->visit_ms ? s->info->visit_ms : from->info->visit_ms;
+    int64_t visit_ms = MIN_OF(s->info->visit_ms, from->info->visit_ms);
     must(count <= SEGMENT_SLOTS_MAX);
     segment_collect(s, on_stack, env, true);
     segment_collect(from, on_stack + s->info->used, env, true);

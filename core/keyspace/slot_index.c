@@ -11,6 +11,7 @@
 #include "core/keyspace/slot_index.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <wchar.h>
 
@@ -45,7 +46,7 @@ static void *index_resize(struct slot_index *index, void *block, size_t old_size
     index->bytes += (size ? mem_good_size(size) : 0) - (old_size ? mem_good_size(old_size) : 0);
     void *moved = size ? mem_alloc(size) : NULL;
     if (moved && block)
-        memcpy(moved, block, size < old_size ? size : old_size);
+        memcpy(moved, block, MIN_OF(size, old_size));
     mem_free(block);
     return moved;
 }

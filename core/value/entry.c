@@ -16,6 +16,7 @@
 #include "core/value/entry_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 
 static const uint8_t payload_bytes[4] = {
@@ -68,8 +69,8 @@ static void shape_write(const struct entry_shape *s, struct entry *e, int64_t ex
     bool wide = shape_is_wide(s);
     e->flags = (uint8_t)((unsigned)s->payload | (s->expires ? ENTRY_FLAG_EXPIRES : 0u) |
                          (wide ? ENTRY_FLAG_WIDE : 0u));
-    e->key_len = (uint16_t)(s->key_len < ENTRY_KEY_WIDE ? s->key_len : ENTRY_KEY_WIDE);
-    e->val_len = (uint8_t)(s->inline_len < ENTRY_VALUE_WIDE ? s->inline_len : ENTRY_VALUE_WIDE);
+    e->key_len = (uint16_t)MIN_OF(s->key_len, ENTRY_KEY_WIDE);
+    e->val_len = (uint8_t)MIN_OF(s->inline_len, ENTRY_VALUE_WIDE);
     if (s->expires)
         memcpy(e->parts, &expire_ms, sizeof(expire_ms));
     if (wide) {
@@ -98,7 +99,7 @@ static struct entry *relayout(struct entry *e, enum entry_payload payload, size_
                               payload == ENTRY_INLINE ? inline_len : 0};
     size_t kept = was.key_len; /* I3: the key and the common prefix of an inline value */
     if (keeps_value)
-        kept += was.inline_len < now.inline_len ? was.inline_len : now.inline_len;
+        kept += MIN_OF(was.inline_len, now.inline_len);
 
     struct entry *moved = e;
     if (entry_block_bytes(shape_size(&now)) != entry_block_bytes(shape_size(&was))) /* I1 */

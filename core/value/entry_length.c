@@ -1,6 +1,7 @@
 /* entry_length.c: finds the length of each kind of value. */
 #include "core/value/entry_length.h"
 
+#include "core/base/min_max.h"
 #include "core/value/entry_internal.h"
 #include "core/value/hash.h"
 #include "core/value/list.h"
@@ -16,8 +17,7 @@ static inline unsigned class_of_int(int64_t n) {
 
 static unsigned bin_of(enum value_type type, size_t length) {
     unsigned class = entry_length_class(length);
-    return (unsigned)type * ENTRY_LENGTH_CLASSES +
-           (class < ENTRY_LENGTH_CLASSES ? class : ENTRY_LENGTH_CLASSES - 1);
+    return (unsigned)type * ENTRY_LENGTH_CLASSES + MIN_OF(class, ENTRY_LENGTH_CLASSES - 1);
 }
 
 ATTR_NOINLINE ATTR_FLATTEN static unsigned bin_of_object(const struct entry *e) {

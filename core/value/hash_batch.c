@@ -19,6 +19,7 @@
 #include "core/value/hash_batch.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/value/hash_internal.h"
 
 enum {
@@ -61,9 +62,8 @@ static void reset(struct hash_batch *b) {
         b->unread = (unsigned char *)entry_object(b->entry) + LISTPACK_HEADER_BYTES;
         b->bytes = listpack_bytes(entry_object(b->entry));
     }
-    b->moves_left =
-        b->fields.count < b->count + MOVES_MIN ? b->fields.count + 1 : b->count + MOVES_MIN; /* I3 */
-    if (UNLIKELY(b->count + b->moves_left > b->row_cap)) {                                   /* I2 */
+    b->moves_left = MIN_OF(b->fields.count + 1, b->count + MOVES_MIN); /* I3 */
+    if (UNLIKELY(b->count + b->moves_left > b->row_cap)) {             /* I2 */
         free_rows(b);
         b->row_cap = b->count + b->moves_left;
         b->rows = mem_alloc(b->row_cap * (sizeof *b->rows + sizeof *b->tags));

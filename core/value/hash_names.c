@@ -12,6 +12,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 enum {
     FILTER_WORDS = 1024,
@@ -108,8 +109,8 @@ struct hash_names_pool *hash_names_pool_new(uint64_t seed) {
 void hash_names_pool_free(struct hash_names_pool *pool) {
     if (pool == NULL)
         return;
-    while (!link_is_empty(&pool->lists))
-        name_list_leave_pool(CONTAINER_OF(link_pop_front(&pool->lists), struct hash_names, link));
+    LINK_POP_EACH (struct hash_names, names, &pool->lists, link)
+        name_list_leave_pool(names);
     hashtable_deinit(&pool->table);
     mem_free(pool);
 }
@@ -119,8 +120,8 @@ size_t hash_names_pool_bytes(const struct hash_names_pool *pool) {
 }
 
 void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
-    for (size_t left = count < pool->table.count ? count : pool->table.count; left > 0; left--) {
-        struct hash_names *names = CONTAINER_OF(link_pop_front(&pool->lists), struct hash_names, link);
+    for (size_t left = MIN_OF(count, pool->table.count); left > 0; left--) {
+        struct hash_names *names = LINK_POP(struct hash_names, &pool->lists, link);
         if (blob_is_shared(blob_of(names))) {
             link_push_back(&pool->lists, &names->link);
             continue;

@@ -7,7 +7,7 @@
 void lazyfree_deinit(struct lazyfree *list) {
     while (!lazyfree_step(list, BUDGET_UNLIMITED))
         ;
-    mem_free(list->items);
+    DYNARRAY_DEINIT(&list->queued);
     *list = (struct lazyfree){0};
 }
 
@@ -22,22 +22,18 @@ void lazyfree_put(struct lazyfree *list, struct entry *e) {
         entry_free(e);
         return;
     }
-    if (list->count == list->cap) {
-        list->cap = list->cap == 0 ? 8 : 2 * list->cap;
-        list->items = mem_realloc(list->items, list->cap * sizeof *list->items);
-    }
     size_t bytes = entry_bytes(e);
-    list->items[list->count++] = (struct lazyfree_item){e, bytes};
+    DYNARRAY_PUSH(&list->queued, (struct lazyfree_item){e, bytes});
     list->bytes += bytes;
 }
 
 bool lazyfree_step(struct lazyfree *list, struct budget *budget) {
-    while (list->count > 0 && budget_has_left(budget)) {
-        struct lazyfree_item *last = &list->items[list->count - 1];
+    while (list->queued.count > 0 && budget_has_left(budget)) {
+        struct lazyfree_item *last = &DYNARRAY_LAST(&list->queued);
         if (!entry_free_step(last->entry, budget))
             return false;
         list->bytes -= last->bytes;
-        list->count--;
+        list->queued.count--;
     }
-    return list->count == 0;
+    return list->queued.count == 0;
 }

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "core/base/budget.h"
+#include "core/base/dynarray.h"
 #include "core/value/entry.h"
 
 enum { LAZYFREE_THRESHOLD = 64 }; /* entries with at most this free effort are freed immediately */
@@ -18,9 +19,7 @@ struct lazyfree_item {
 };
 
 struct lazyfree {
-    struct lazyfree_item *items;
-    size_t count;
-    size_t cap;
+    struct DYNARRAY(struct lazyfree_item) queued;
     size_t bytes; /* the sum over the items */
 };
 

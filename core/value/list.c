@@ -13,6 +13,7 @@
 #include "core/value/list.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/value/digest.h"
 
 enum {
@@ -26,15 +27,15 @@ static struct qlist_limits limits_of(const struct list_rules *rules) {
     struct qlist_limits limits = {
         .bytes_max = LIST_BYTES_SAFE,
         .count_max = SIZE_MAX,
-        .depth = rules->compress_depth > 0 ? (size_t)rules->compress_depth : 0,
+        .depth = (size_t)MAX_OF(rules->compress_depth, 0),
     };
     int size = rules->max_listpack_size;
     if (size >= 0)
         limits.count_max = size == 0 ? 1 : (size_t)size;
     else
         limits.bytes_max = levels[size < -LIST_SIZE_LEVELS ? LIST_SIZE_LEVELS - 1 : -1 - size];
-    limits.element_max = rules->element_max > 0 && rules->element_max < limits.bytes_max ? rules->element_max
-                                                                                         : limits.bytes_max;
+    limits.element_max =
+        rules->element_max > 0 ? MIN_OF(rules->element_max, limits.bytes_max) : limits.bytes_max;
     return limits;
 }
 

@@ -10,6 +10,7 @@
 #include "core/value/set.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/ds/intset.h"
 #include "core/value/digest.h"
 
@@ -31,7 +32,7 @@ bool set_member_is_number(const struct set_member *member, int64_t *number_out) 
 /* ---- creating and freeing ---- */
 
 static size_t intset_max(const struct set_rules *rules) {
-    return rules->intset_max < INTSET_COUNT_MAX ? rules->intset_max : INTSET_COUNT_MAX;
+    return MIN_OF(rules->intset_max, INTSET_COUNT_MAX);
 }
 
 static struct set set_empty(enum set_encoding encoding, const struct set_rules *rules) {
@@ -222,7 +223,7 @@ static size_t longest_number(const unsigned char *is) {
         return 0;
     size_t first = num_from_int(scratch, intset_at(is, 0));
     size_t last = num_from_int(scratch, intset_at(is, count - 1));
-    return first > last ? first : last;
+    return MAX_OF(first, last);
 }
 
 static enum set_added add_to_intset(struct set *set, const struct set_member *member,
@@ -238,7 +239,7 @@ static enum set_added add_to_intset(struct set *set, const struct set_member *me
         return convert(set, SET_TABLE, rules) ? add_unchecked(set, member) : SET_NO_MEMORY; /* I1 */
     }
     size_t longest = longest_number(set->object);
-    size_t bytes_max = longest > member->text.len ? longest : member->text.len;
+    size_t bytes_max = MAX_OF(longest, member->text.len);
     bool is_small = members_fit_listpack(count + 1, bytes_max, longest * count + member->text.len, rules);
     if (!convert(set, is_small ? SET_LISTPACK : SET_TABLE, rules))
         return SET_NO_MEMORY;

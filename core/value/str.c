@@ -12,6 +12,7 @@
 #include "core/value/str.h"
 
 #include "core/base/copy.h"
+#include "core/base/min_max.h"
 #include "core/value/entry_internal.h"
 
 #define STR_GROW_AHEAD_MAX  ((size_t)1 << 20)
@@ -110,7 +111,7 @@ ATTR_LINK_INLINE struct entry *str_replace(struct entry *e, struct bytes value) 
 }
 
 static size_t str_grow_ahead(size_t len) {
-    return len + (len < STR_GROW_AHEAD_MAX ? len : STR_GROW_AHEAD_MAX); /* I1 */
+    return len + MIN_OF(len, STR_GROW_AHEAD_MAX); /* I1 */
 }
 
 /* For a block that must be copied to grow. */
@@ -189,7 +190,7 @@ struct entry *str_set_range(struct entry *e, size_t offset, struct bytes patch) 
         return e;
     size_t len = str_len(e);
     size_t end = offset + patch.len;
-    e = str_grow(e, end > len ? end : len);
+    e = str_grow(e, MAX_OF(end, len));
     if (!e)
         return NULL;
     str_prepare_write(e, offset, patch.len);
@@ -200,8 +201,7 @@ struct entry *str_set_range(struct entry *e, size_t offset, struct bytes patch) 
 char *str_extend(struct entry **e, size_t min_len, size_t *len_out) {
     size_t len = str_len(*e);
     *len_out = len;
-    if (min_len > len)
-        len = min_len;
+    len = MAX_OF(len, min_len);
     struct entry *grown = str_grow(*e, len);
     if (!grown)
         return NULL;

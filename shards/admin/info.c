@@ -95,8 +95,8 @@ static void info_read_dbs(struct shard *shard, const struct info_query *q, struc
     }
     if (!q->omits_ttls)
         info_sample_all_ttls(engine, a);
-    for (size_t i = 0; i < engine->dropped_count; i++)
-        a->dropped_keys += keyspace_unfreed_count(engine->dropped[i]);
+    for (size_t i = 0; i < engine->dropped.count; i++)
+        a->dropped_keys += keyspace_unfreed_count(engine->dropped.items[i]);
 }
 
 static void info_read_memory(struct shard *shard, struct info_shard *a) {
@@ -104,7 +104,7 @@ static void info_read_memory(struct shard *shard, struct info_shard *a) {
     if (shard->engine.heap)
         a->heap = heap_stats(shard->engine.heap);
     a->lazyfree_bytes = shard->engine.lazyfree.bytes + shard->engine.dropped_bytes;
-    a->dropped_keys += shard->engine.lazyfree.count;
+    a->dropped_keys += shard->engine.lazyfree.queued.count;
     a->index_bytes = shard->engine.indexes.bytes;
     a->index_count = shard->engine.indexes.count;
     a->scanning_indexes = shard->engine.indexes.scanning_count;

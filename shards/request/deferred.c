@@ -29,7 +29,7 @@ void deferred_resume(struct deferred *p) {
 }
 
 void deferred_free(struct deferred *p) {
-    buf_deinit(&p->part.expiring);
+    DYNARRAY_DEINIT(&p->part.expiring);
     buf_deinit(&p->reply);
     blob_list_deinit(&p->blobs);
     mem_free(p->argv);

@@ -4,10 +4,10 @@
 enum { CLOCK_TRAILER_BYTES = sizeof(uint32_t) + sizeof(int64_t) + sizeof(uint64_t) };
 
 void fanout_clock_append(struct exec_part *part, int64_t now_ms, uint64_t ticks, struct buf *reply) {
-    uint32_t count = (uint32_t)(part->expiring.len / sizeof(struct exec_expiring_key));
-    if (part->expiring.ptr != NULL) {
-        buf_put_bytes(reply, buf_bytes(&part->expiring));
-        buf_deinit(&part->expiring);
+    uint32_t count = (uint32_t)part->expiring.count;
+    if (part->expiring.items != NULL) {
+        buf_put(reply, part->expiring.items, count * sizeof *part->expiring.items);
+        DYNARRAY_DEINIT(&part->expiring);
     }
     char *tail = buf_room(reply, CLOCK_TRAILER_BYTES);
     memcpy(tail, &count, sizeof count);

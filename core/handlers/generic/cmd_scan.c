@@ -183,7 +183,7 @@ static void keys_free(struct exec_task *task) {
     struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
     buf_deinit(&keys->pattern);
     buf_deinit(&keys->keys);
-    buf_deinit(&task->part.expiring);
+    DYNARRAY_DEINIT(&task->part.expiring);
     mem_free(keys);
 }
 

@@ -81,7 +81,7 @@ static void flush(struct exec *x, int first, int last, struct bytes word) {
     engine->stats.dirty = changes;
     if (x->argc == 2 && bytes_is_word(x->argv[1], "async"))
         return;
-    if (engine->dropped_count != 0)
+    if (engine->dropped.count != 0)
         (void)engine_free_step(engine, BUDGET_FIXED(FLUSH_SYNC_WORK));
 }
 

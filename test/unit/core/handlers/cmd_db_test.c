@@ -174,11 +174,11 @@ Test(cmd_db, a_dropped_database_is_freed_in_steps) {
     harness_init(&h);
     static const struct step steps[] = {{"SET a v", "+OK"}, {"FLUSHALL ASYNC", "+OK"}, {"SET a w", "+OK"}};
     harness_steps(&h, steps, COUNT_OF(steps));
-    cr_assert_eq(h.engine.dropped_count, 1);
+    cr_assert_eq(h.engine.dropped.count, 1);
     int rounds = 0;
     while (!engine_free_step(&h.engine, BUDGET_FIXED(BUDGET_BLOCK_WORK)))
         cr_assert(rounds++ < 100);
-    cr_assert_eq(h.engine.dropped_count, 0);
+    cr_assert_eq(h.engine.dropped.count, 0);
     static const struct step after[] = {{"GET a", "$1 w", "", ""}};
     harness_steps(&h, after, COUNT_OF(after));
     harness_deinit(&h);
