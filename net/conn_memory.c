@@ -12,6 +12,7 @@
 #include "net/conn.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 static size_t conn_input_memory(const struct conn *conn) {
     return conn->query.cap + conn_large_arg_bytes(conn);
@@ -49,9 +50,7 @@ void conn_recount(struct conn *conn) {
     bool is_read_ahead = conn->is_blocked && conn->blocked_client == NULL;
     if (!is_read_ahead || conn_input_memory(conn) < counted->query_bytes) /* I3 */
         counted->query_bytes = conn_input_memory(conn);
-    size_t output_bytes = conn_output_memory(conn);
-    if (output_bytes < counted->output_bytes) /* I4 */
-        counted->output_bytes = output_bytes;
+    counted->output_bytes = MIN_OF(conn_output_memory(conn), counted->output_bytes); /* I4 */
     size_t total_bytes = conn_state_memory(conn) + counted->query_bytes + counted->output_bytes;
     size_t held_bytes = conn->multi_bytes + counted->query_bytes + counted->output_bytes;
     if (mem_adjust_count((int64_t)held_bytes - (int64_t)counted->held_bytes))

@@ -15,6 +15,7 @@
  *       input after the last command that ran is parsed again. */
 #include "net/conn_read.h"
 
+#include "core/base/min_max.h"
 #include "core/resp/resp_parse_fast.h"
 
 enum {
@@ -42,8 +43,8 @@ static void conn_close_over_query_limit(struct conn *conn) {
 /* True if the input that has not run yet, including the MULTI queue, exceeds client-query-buffer-limit. */
 static bool conn_is_over_query_limit(const struct conn *conn) {
     size_t limit = conn->host->query_max_bytes;
-    if (!conn->is_authenticated && limit > CONN_UNAUTH_QUERY_MAX_BYTES)
-        limit = CONN_UNAUTH_QUERY_MAX_BYTES;
+    if (!conn->is_authenticated)
+        limit = MIN_OF(limit, CONN_UNAUTH_QUERY_MAX_BYTES);
     return conn->query.len + conn_large_arg_bytes(conn) + conn->multi_bytes > limit;
 }
 
@@ -164,7 +165,7 @@ static void conn_note_request_sizes(struct conn *conn, size_t from) {
     for (int i = 0; i < w->count; from = w->requests[i++].end) {
         size_t bytes = w->requests[i].end - from + (i == 0 ? conn_large_arg_bytes(conn) : 0);
         if (bytes > conn->reply_bytes_estimate)
-            conn->reply_bytes_estimate = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
+            conn->reply_bytes_estimate = (uint32_t)MIN_OF(bytes, UINT32_MAX);
     }
 }
 

@@ -15,7 +15,7 @@ void conn_user_list(struct conn *conn) {
 
 struct conn *conn_user_first(const struct conn_host *host, uint32_t user_id) {
     struct link *head = link_groups_find(&host->conns_by_user, user_id);
-    return head != NULL ? CONTAINER_OF(head->next, struct conn, login.link) : NULL;
+    return head != NULL ? LINK_FIRST(struct conn, head, login.link) : NULL;
 }
 
 static void conn_user_set(struct conn *conn, const struct acl_user *user, bool is_authenticated) {

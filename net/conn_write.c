@@ -209,14 +209,12 @@ void conn_mark_blocked(struct conn *conn, uint64_t position) {
 
 void conn_flush_all(struct conn_host *host, bool may_wait) {
     struct link again;
-    struct link *node;
     host->long_output_bytes = 0;
     link_init_head(&again);
-    while ((node = link_pop_front(&host->with_output)) != NULL)
-        if (conn_flush(CONTAINER_OF(node, struct conn, output_link), may_wait))
-            link_push_back(&again, node);
-    while ((node = link_pop_front(&again)) != NULL)
-        link_push_back(&host->with_output, node);
+    LINK_POP_EACH (struct conn, conn, &host->with_output, output_link)
+        if (conn_flush(conn, may_wait))
+            link_push_back(&again, &conn->output_link);
+    link_move_all(&host->with_output, &again);
 }
 
 static void conn_send_early(struct conn *conn) {
@@ -250,13 +248,9 @@ void conn_note_long_output(struct conn *conn) {
     if (host->long_output_bytes < CONN_SEND_EARLY_BYTES && conn->out.len < CONN_SEND_EARLY_BYTES / 2)
         return;
     host->long_output_bytes = 0;
-    struct link *next;
-    for (struct link *node = host->with_output.next; node != &host->with_output; node = next) {
-        next = node->next;
-        struct conn *other = CONTAINER_OF(node, struct conn, output_link);
+    LINK_FOR_EACH_SAFE (struct conn, other, &host->with_output, output_link)
         if (other->out.len >= CONN_LONG_OUTPUT_BYTES)
             conn_send_early(other);
-    }
 }
 
 void conn_close_after_reply(struct conn *conn, enum conn_close_reason why) {

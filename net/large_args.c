@@ -4,12 +4,13 @@
 #include "net/large_args.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 void large_args_free(struct large_args *args) {
     if (args == NULL)
         return;
     blob_list_deinit(&args->blobs);
-    buf_deinit(&args->places);
+    DYNARRAY_DEINIT(&args->places);
     blob_release(args->partial);
     mem_free(args);
 }
@@ -17,7 +18,7 @@ void large_args_free(struct large_args *args) {
 void large_args_begin(struct large_args **args, struct resp_pending_arg place) {
     if (*args == NULL)
         *args = mem_zalloc(sizeof **args);
-    buf_put(&(*args)->places, &place, sizeof place);
+    DYNARRAY_PUSH(&(*args)->places, place);
     (*args)->partial_bytes = 0;
     (*args)->missing_bytes = place.len + 2;
 }
@@ -42,7 +43,7 @@ static void advance(struct large_args *args, size_t len) {
 }
 
 bool large_args_feed(struct large_args *args, struct bytes *data) {
-    size_t len = data->len < args->missing_bytes ? data->len : args->missing_bytes;
+    size_t len = MIN_OF(data->len, args->missing_bytes);
     if (len == 0)
         return true;
     size_t copy_bytes = args->partial && data->ptr == args->partial->data + args->partial_bytes ? 0 : len;
@@ -64,15 +65,14 @@ char *large_args_room(const struct large_args *args, size_t *bytes_out) {
     if (args->partial == NULL)
         return NULL;
     size_t room = blob_capacity(args->partial) - args->partial_bytes;
-    *bytes_out = room < args->missing_bytes ? room : args->missing_bytes;
+    *bytes_out = MIN_OF(room, args->missing_bytes);
     return args->partial->data + args->partial_bytes;
 }
 
 void large_args_resolve(const struct large_args *args, struct bytes *argv) {
     must(args->missing_bytes == 0);
     for (size_t i = 0; i < args->blobs.count; i++) {
-        struct resp_pending_arg place;
-        memcpy(&place, args->places.ptr + i * sizeof place, sizeof place);
+        struct resp_pending_arg place = args->places.items[i];
         argv[place.index] = bytes_of(args->blobs.items[i]->data, place.len);
     }
 }

@@ -6,18 +6,19 @@
 #pragma once
 
 #include "core/base/blob.h"
-#include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/resp/resp_parse.h"
 
 enum { LARGE_ARGS_MIN_BYTES = 32 << 10, LARGE_ARGS_GROWTH = 32 };
 
 struct large_args {
     struct blob_list blobs; /* of the complete arguments */
-    struct buf places;      /* a struct resp_pending_arg for each argument */
-    size_t bytes;           /* received for all arguments */
-    struct blob *partial;   /* of the argument being received; NULL before its first byte */
-    size_t partial_bytes;   /* received for it */
-    size_t missing_bytes;   /* of it and its CR LF; 0: no argument is being received */
+    /* The index and length of each large argument. */
+    struct DYNARRAY(struct resp_pending_arg) places;
+    size_t bytes;         /* received for all arguments */
+    struct blob *partial; /* of the argument being received; NULL before its first byte */
+    size_t partial_bytes; /* received for it */
+    size_t missing_bytes; /* of it and its CR LF; 0: no argument is being received */
 };
 
 void large_args_free(struct large_args *args);

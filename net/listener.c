@@ -2,6 +2,8 @@
  * system call per connection. */
 #include "net/listener.h"
 
+#include "core/base/min_max.h"
+
 #include <arpa/inet.h>
 #include <errno.h>
 #include <grp.h>
@@ -200,7 +202,7 @@ void listener_close(struct listener *listener) {
 void listener_tune(int fd, int keepalive_s) {
     if (keepalive_s <= 0)
         return;
-    int third = keepalive_s / 3 > 0 ? keepalive_s / 3 : 1;
+    int third = MAX_OF(keepalive_s / 3, 1);
     listener_set(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
     listener_set(fd, IPPROTO_TCP, TCP_KEEPIDLE, keepalive_s);
     listener_set(fd, IPPROTO_TCP, TCP_KEEPINTVL, third);

@@ -2,6 +2,7 @@
 #include "net/out_queue.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 enum { OUT_QUEUE_FIRST = 8 };
 
@@ -52,8 +53,7 @@ static struct bytes next_piece(const struct buf *block, struct out_cursor *at, s
     bool is_in_ref = ref != NULL && ref->at == at->text;
     struct bytes piece = is_in_ref ? bytes_of(ref->data.ptr + at->ref_bytes, ref->data.len - at->ref_bytes)
                                    : bytes_of(block->ptr + at->text, (ref ? ref->at : block->len) - at->text);
-    if (piece.len > bytes_max)
-        piece.len = bytes_max;
+    piece.len = MIN_OF(piece.len, bytes_max);
     if (!is_in_ref)
         at->text += piece.len;
     else if ((at->ref_bytes += piece.len) == ref->data.len)

@@ -164,8 +164,8 @@ void outbound_write(struct outbound *conn, struct bytes data) {
 }
 
 void outbound_flush(struct outbound_set *set) {
-    for (struct link *node = set->all.next; node != &set->all; node = node->next)
-        send_queued(&CONTAINER_OF(node, struct outbound, link)->stream);
+    LINK_FOR_EACH (struct outbound, conn, &set->all, link)
+        send_queued(&conn->stream);
 }
 
 void outbound_close(struct outbound *conn) {

@@ -10,6 +10,7 @@
 #include "net/reply_order.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 enum { REPLY_ORDER_FIRST_CAP = 16, REPLY_ORDER_KEEP_BYTES = 1024 };
 
@@ -226,7 +227,7 @@ bool reply_order_mark_blocked(struct reply_order *ro, uint64_t position, struct 
     if (pushed != NULL) {
         ro->stored_bytes -= reply_entry_move(pushed, &text);
         ro->next--;
-        ro->fence = ro->fence < ro->next ? ro->fence : ro->next;
+        ro->fence = MIN_OF(ro->fence, ro->next);
     }
     bool grew = text.len != 0 && reply_order_push(ro, buf_span_all(&text), true, out);
     buf_deinit(&text);

@@ -23,6 +23,14 @@ static inline bool link_is_linked(const struct link *node) {
     return node->next != NULL;
 }
 
+/* The number of nodes on the list. Takes linear time. */
+static inline size_t link_count(const struct link *head) {
+    size_t count = 0;
+    for (const struct link *node = head->next; node != head; node = node->next)
+        count++;
+    return count;
+}
+
 static inline void link_insert_before(struct link *node, struct link *at) {
     dcheck(!link_is_linked(node));
     node->prev = at->prev;

@@ -14,6 +14,7 @@
 #include "shards/blocking/blocking.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/shard_set.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/wait_queue.h"
@@ -37,15 +38,14 @@ void blocking_init(struct blocking *blocking) {
 /* At shutdown, some parts may not have been returned. */
 void blocking_deinit(struct blocking *blocking) {
     must(blocking->count == 0);
-    struct link *node;
-    while ((node = link_pop_front(&blocking->ended)) != NULL)
-        blocked_client_free(CONTAINER_OF(node, struct blocked_client, link));
+    LINK_POP_EACH (struct blocked_client, w, &blocking->ended, link)
+        blocked_client_free(w);
 }
 
 static void set_timer(struct shard *shard, struct blocked_client *w, int64_t at_ms) {
     struct blocking *blocking = shard->blocking;
     timer_wheel_remove(&blocking->wheel, &w->timer);
-    timer_wheel_add(&blocking->wheel, &w->timer, at_ms > 0 ? (uint64_t)at_ms : 0);
+    timer_wheel_add(&blocking->wheel, &w->timer, (uint64_t)MAX_OF(at_ms, 0));
     /* During a visit, the shard's thread may be sleeping until a later deadline. */
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
@@ -230,35 +230,28 @@ bool blocking_has_postponed_retries(const struct shard *shard) {
 }
 
 void blocking_check_retries(struct shard *shard) {
-    const struct link *head = &shard->blocking->timed_retries;
-    for (struct link *node = head->next; node != head; node = node->next) {
-        struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
+    LINK_FOR_EACH (struct blocked_client, w, &shard->blocking->timed_retries, link) {
         if (w->retry_at_ms <= shard->engine.now_ms)
             schedule_retry(shard, w);
     }
 }
 
 void blocking_check_acks(struct shard *shard) {
-    const struct link *head = &shard->blocking->ack_waits;
-    for (struct link *node = head->next, *next; node != head; node = next) {
-        struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct blocked_client, w, &shard->blocking->ack_waits, link) {
         if (w->ack_ops->is_satisfied(shard, w))
             must(end_wait(shard, w, BLOCKED_CLIENT_END_TIMEOUT) == BLOCKED_CLIENT_RACE_WON);
     }
 }
 
 struct blocked_client *blocking_take_due(struct shard *shard) {
-    struct link *node;
-    while ((node = link_pop_front(&shard->blocking->due)) != NULL) {
-        struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, due);
+    LINK_POP_EACH (struct blocked_client, w, &shard->blocking->due, due) {
         if (blocked_client_is_done(w)) {
             free_if_unused(w);
             continue;
         }
         /* A refusal is left to wait_queue_admit, once the client has been claimed. */
         if (gate_request_check(shard, GATE_FOR_RETRY, &w->request, NULL) == GATE_WAIT) {
-            link_push_back(&shard->blocking->postponed, node);
+            link_push_back(&shard->blocking->postponed, &w->due);
             continue;
         }
         w->is_running = true;
@@ -318,6 +311,5 @@ void blocking_tick(struct shard *shard) {
 }
 
 int64_t blocking_next_ms(const struct blocking *blocking) {
-    uint64_t next = timer_wheel_next(&blocking->wheel);
-    return next > (uint64_t)INT64_MAX ? INT64_MAX : (int64_t)next;
+    return (int64_t)MIN_OF(timer_wheel_next(&blocking->wheel), (uint64_t)INT64_MAX);
 }

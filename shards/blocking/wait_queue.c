@@ -150,16 +150,16 @@ void wait_queue_note_returned(struct shard *shard, int db, struct bytes name, ui
 
 void wait_queue_note_replaced(struct shard *shard, int db) {
     struct link *head = link_groups_find(&shard->wait_queue->keys_by_db, (uint64_t)db);
-    for (struct link *node = head != NULL ? head->next : NULL; node != head; node = node->next)
-        note_event(shard, CONTAINER_OF(node, struct wait_queue_key, in_db));
+    if (head == NULL)
+        return;
+    LINK_FOR_EACH (struct wait_queue_key, key, head, in_db)
+        note_event(shard, key);
 }
 
 /* Only commands that need all their keys have timed retries. The coordinator handles the cross-shard ones
  * (blocking_check_retries). */
 void wait_queue_check_retries(struct shard *shard) {
-    const struct link *head = &shard->wait_queue->timed_retries;
-    for (struct link *node = head->next; node != head; node = node->next) {
-        const struct blocked_client_part *part = CONTAINER_OF(node, struct blocked_client_part, timed);
+    LINK_FOR_EACH (const struct blocked_client_part, part, &shard->wait_queue->timed_retries, timed) {
         for (unsigned i = 0; part->client->retry_at_ms <= shard->engine.now_ms && i < part->entry_count; i++)
             note_event(shard, part->entries[i].key);
     }
@@ -239,8 +239,7 @@ void wait_queue_check(const struct wait_queue *queue) {
         const struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
         unsigned count = 0;
         unsigned nokey = 0;
-        for (const struct link *node = key->entries.next; node != &key->entries; node = node->next) {
-            const struct wait_queue_entry *entry = CONTAINER_OF(node, struct wait_queue_entry, link);
+        LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
             must(entry->key == key);
             must(entry->hash == key->hash);
             count++;

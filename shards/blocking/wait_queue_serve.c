@@ -184,9 +184,7 @@ static void serve_all(struct shard *shard, bool holds_locks) {
     queue->is_serving = true;
     queue->holds_locks = holds_locks;
 
-    struct link *node;
-    while ((node = link_pop_front(&queue->ready)) != NULL) {
-        struct wait_queue_key *key = CONTAINER_OF(node, struct wait_queue_key, ready);
+    LINK_POP_EACH (struct wait_queue_key, key, &queue->ready, ready) {
         key->is_busy = true;
         serve_key(shard, key);
         key->is_busy = false;
@@ -242,9 +240,7 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
 
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {
     struct wait_queue *queue = shard->wait_queue;
-    struct link *node;
-    while ((node = link_pop_front(&queue->served)) != NULL) {
-        struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, served_link);
+    LINK_POP_EACH (struct blocked_client, w, &queue->served, served_link) {
         unsigned to = w->request.to.coordinator;
         w->served_by = shard->index;
         w->lsn = lsn;
@@ -256,8 +252,8 @@ void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {
         else
             shard_send(shard, to, &w->served);
     }
-    while ((node = link_pop_front(&queue->needs_locks)) != NULL)
-        enter_queues(shard, CONTAINER_OF(node, struct blocked_client_part, link));
+    LINK_POP_EACH (struct blocked_client_part, part, &queue->needs_locks, link)
+        enter_queues(shard, part);
 }
 
 static void return_part(struct shard *shard, struct blocked_client_part *part) {
@@ -338,11 +334,11 @@ static void redirect_if_not_served(struct shard *shard, struct blocked_client_pa
 void wait_queue_redirect(struct shard *shard) {
     struct wait_queue *queue = shard->wait_queue;
     for (struct hashtable_node *n = hashtable_first(&queue->keys); n; n = hashtable_next(&queue->keys, n)) {
-        struct link *entries = &CONTAINER_OF(n, struct wait_queue_key, node)->entries;
-        for (struct link *node = entries->next; node != entries; node = node->next)
-            redirect_if_not_served(shard, CONTAINER_OF(node, struct wait_queue_entry, link)->part);
+        struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
+        LINK_FOR_EACH (struct wait_queue_entry, entry, &key->entries, link)
+            redirect_if_not_served(shard, entry->part);
     }
-    for (struct link *node = queue->served.next; node != &queue->served; node = node->next)
-        wait_queue__dequeue(shard, CONTAINER_OF(node, struct blocked_client, served_link)->parts);
+    LINK_FOR_EACH (struct blocked_client, w, &queue->served, served_link)
+        wait_queue__dequeue(shard, w->parts);
     wait_queue_send_replies(shard, 0);
 }

@@ -6,6 +6,7 @@
  *       new pause they return to the list. */
 #include "shards/gate/client_pause.h"
 
+#include "core/base/min_max.h"
 #include "shards/gate/gate_state.h"
 #include "shards/runtime/server.h"
 #include "shards/suspend/busy.h"
@@ -33,8 +34,7 @@ static void set_pause(struct shard *shard, int64_t until_ms, bool is_for_all) {
 }
 
 void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all) {
-    int64_t current_ms = shard->gate->pause_until_ms;
-    set_pause(shard, until_ms > current_ms ? until_ms : current_ms, is_for_all);
+    set_pause(shard, MAX_OF(until_ms, shard->gate->pause_until_ms), is_for_all);
 }
 
 void client_pause_end(struct shard *shard) {

@@ -6,6 +6,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/request/fanout_merge.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/cycles.h"
@@ -22,7 +23,7 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
     size_t args_bytes = (commandlog_args_bytes(&args) + 1) & ~(size_t)1; /* aligns key_part */
     size_t value_count = request->command->merge == MERGE_KEYS ? (size_t)key_count : 0;
     size_t spare_bytes = (size_t)part_max * SPARE_PART_BYTES + value_count * SPARE_KEY_BYTES;
-    spare_bytes = spare_bytes < SPARE_BYTES_MAX ? spare_bytes : SPARE_BYTES_MAX;
+    spare_bytes = MIN_OF(spare_bytes, SPARE_BYTES_MAX);
     struct fanout *f = mem_alloc_uncounted(sizeof *f + part_max * sizeof *f->parts + args_bytes +
                                            (size_t)key_count * sizeof *f->key_part + spare_bytes);
     *f = (struct fanout){
@@ -87,8 +88,7 @@ static void fanout_find_parts(struct shard *shard, struct fanout *f, const struc
 
 /* The arguments of all parts are written side by side, in one pass over the keys. */
 void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *keys) {
-    unsigned shard_count = shard->server->shard_count;
-    unsigned part_max = (unsigned)keys->count < shard_count ? (unsigned)keys->count : shard_count;
+    unsigned part_max = MIN_OF((unsigned)keys->count, shard->server->shard_count);
     struct fanout *f = fanout_new(shard, request, part_max, keys->count);
     int key_counts[SHARDS_MAX];
     fanout_find_parts(shard, f, request, keys, key_counts);

@@ -3,6 +3,7 @@
  * The server produced them, so they are valid RESP. They are split with resp_reply_skip and copied without decoding. */
 #include "shards/request/fanout_merge.h"
 
+#include "core/base/min_max.h"
 #include "core/resp/resp_read.h"
 #include "shards/request/fanout_clock.h"
 
@@ -148,7 +149,7 @@ static int64_t merge_split(struct fanout *f) {
     for (unsigned i = 0; i < f->part_count; i++) {
         struct fanout_part *part = &f->parts[i];
         part->text = fanout_clock_split(part->text, &part->clock);
-        now_ms = part->clock.now_ms > now_ms ? part->clock.now_ms : now_ms;
+        now_ms = MAX_OF(part->clock.now_ms, now_ms);
     }
     return now_ms;
 }

@@ -14,6 +14,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 enum { MARK_BITS = 2, MARKS_PER_WORD = 64 / MARK_BITS, WORDS = 1 << 14, SCAN_KEYS_PER_TICK = 2048 };
 
@@ -271,7 +272,7 @@ enum linked linked_keys__find(const struct shard *shard, const struct command *c
     for (int at = spec->first; at <= (spec->last < 0 ? argc + spec->last : spec->last); at += spec->step) {
         uint64_t mark = may_lack_marks ? MARK_LINKED | MARK_REMOTE : find_mark(server, table, argv[at]);
         enum linked linked = find_key(config, command, argv[at], mark);
-        most = linked > most ? linked : most;
+        most = (enum linked)MAX_OF(linked, most);
     }
     return most;
 }

@@ -6,6 +6,7 @@
 #include "shards/request/pending_replies.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
@@ -108,13 +109,11 @@ static void release(struct shard *shard, struct pending_source *source, unsigned
 void pending_replies_commit(struct shard *shard, unsigned from, const struct pending_progress *progress,
                             bool is_lost) {
     struct pending_source *source = &shard->pending_replies->from[from];
-    if (progress->abandoned > source->progress.abandoned)
-        source->progress.abandoned = progress->abandoned;
+    source->progress.abandoned = MAX_OF(progress->abandoned, source->progress.abandoned);
     for (unsigned level = 0; level < 2; level++) {
         const struct pending_reply_queue *q = &source->queues[level];
         uint64_t *committed = &source->progress.committed[level];
-        if (progress->committed[level] > *committed)
-            *committed = progress->committed[level];
+        *committed = MAX_OF(progress->committed[level], *committed);
         uint64_t end = q->head;
         while (end != q->tail && entry_at(q, end)->lsn <= *committed) /* I1 */
             end++;

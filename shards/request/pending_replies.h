@@ -9,6 +9,7 @@
 
 #include "core/base/attr.h"
 #include "core/base/bytes.h"
+#include "core/base/min_max.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -22,7 +23,7 @@ enum { LSN_IS_REPLICATED = 1 };
 
 /* The LSN to wait for in place of both. */
 static inline uint64_t lsn_later(uint64_t a, uint64_t b) {
-    return (a > b ? a : b) | ((a | b) & LSN_IS_REPLICATED);
+    return MAX_OF(a, b) | ((a | b) & LSN_IS_REPLICATED);
 }
 
 /* What a shard reports. No field ever decreases. */

@@ -7,6 +7,7 @@
  * each smaller one lowers it by an eighth. */
 #include "shards/request/reply.h"
 
+#include "core/base/min_max.h"
 #include "shards/request/fanout.h"
 #include "shards/request/pending_replies.h"
 #include "shards/runtime/shard.h"
@@ -15,7 +16,7 @@
 /* Updates the estimate with the largest of `count` replies. A group of eight or more replaces it. */
 static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
     uint32_t guess = count < 8 ? conn->reply_bytes_estimate - conn->reply_bytes_estimate / 8 * count : 0;
-    conn->reply_bytes_estimate = bytes <= guess ? guess : bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
+    conn->reply_bytes_estimate = (uint32_t)CLAMP(bytes, guess, UINT32_MAX);
 }
 
 static inline bool reply_has_passed_barrier(const struct conn *conn) {
@@ -66,8 +67,7 @@ void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t p
     reply_hold(shard, conn, position, reply.len, source);
     reply_order_fill(&conn->order, position, buf_span_plain(reply), 1, &conn->out);
     group->count++;
-    if (reply.len > group->largest)
-        group->largest = reply.len;
+    group->largest = MAX_OF(reply.len, group->largest);
 }
 
 void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t position, struct buf_span reply,

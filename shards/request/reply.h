@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/base/bytes.h"
+#include "core/base/min_max.h"
 #include "net/conn.h"
 #include "shards/runtime/request.h"
 
@@ -28,8 +29,7 @@ struct reply_group {
 static inline void reply_group_put(struct reply_group *group, uint64_t position, struct bytes reply) {
     reply_order_fill_batched(&group->conn->order, position, reply, &group->conn->out);
     group->count++;
-    if (reply.len > group->largest)
-        group->largest = reply.len;
+    group->largest = MAX_OF(reply.len, group->largest);
     if (UNLIKELY(group->conn->out.len >= CONN_OUTPUT_BLOCK_BYTES))
         conn_schedule_flush(group->conn);
 }

@@ -120,9 +120,8 @@ static void scatter_gather_collect(struct shard *shard, struct scatter_gather_pa
 }
 
 void scatter_gather_run_waiting(struct shard *shard) {
-    struct link *node;
-    while ((node = link_pop_front(&shard->gather_parts)) != NULL)
-        scatter_gather_collect(shard, CONTAINER_OF(node, struct scatter_gather_part, link));
+    LINK_POP_EACH (struct scatter_gather_part, part, &shard->gather_parts, link)
+        scatter_gather_collect(shard, part);
 }
 
 static bool scatter_gather_may_visit(const struct shard *shard, const struct scatter_gather_part *part) {
@@ -166,10 +165,9 @@ static void scatter_gather_collect_all(const struct server *server, struct scatt
 /* I4. The caller holds all batons. */
 static void scatter_gather_collect_older(const struct server *server, const struct scatter_gather_ops *ops) {
     for (unsigned i = 0; i < server->shard_count; i++) {
-        struct link *head = &server->shards[i]->gathers;
-        for (struct link *node = head->next; node != head; node = node->next)
-            if (CONTAINER_OF(node, struct scatter_gather, link)->ops == ops)
-                scatter_gather_collect_all(server, CONTAINER_OF(node, struct scatter_gather, link));
+        LINK_FOR_EACH (struct scatter_gather, older, &server->shards[i]->gathers, link)
+            if (older->ops == ops)
+                scatter_gather_collect_all(server, older);
     }
 }
 

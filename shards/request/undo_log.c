@@ -194,7 +194,7 @@ void undo_shift_effects(struct undo *undo, size_t bytes) {
 /* Rolls back the statistics, because the retry counts the commands again. */
 static void undo_counts(const struct undo *undo) {
     struct engine_stats *stats = &undo->x->engine->stats;
-    stats_rollback(undo->x->host, buf_bytes(&undo->stats_journal));
+    stats_rollback(undo->x->host, &undo->stats_journal);
     stats->errors = undo->before.errors;
     stats->hits = undo->before.hits;
     stats->misses = undo->before.misses;
@@ -249,7 +249,7 @@ void undo_end(struct undo *undo) {
         undo_shard(undo->x, i)->undo = NULL;
     shard->stats->journal = NULL;
     commandlog_add_held(shard);
-    buf_deinit(&undo->stats_journal);
+    DYNARRAY_DEINIT(&undo->stats_journal);
     buf_deinit(&undo->messages);
     undo_write_log_lines(undo);
     buf_deinit(&undo->log_lines);

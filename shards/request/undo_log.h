@@ -12,6 +12,7 @@
 #include "core/log/logger.h"
 #include "shards/request/key_list.h"
 #include "shards/runtime/shard.h"
+#include "shards/stats/stats.h"
 
 enum {
     UNDO_JOURNAL_BYTES_MIN = 4096,      /* smaller values are copied */
@@ -34,10 +35,10 @@ struct undo {
     struct shard_set missed_subscribers; /* shards whose subscribers a message could not reach */
     /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the end. */
     struct buf messages;
-    struct shard_set owners;         /* the shards on whose engines it works; none with lent keys */
-    struct undo_position *positions; /* per owner: the end of its effects at the start */
-    struct buf stats_journal;        /* journal of command statistics (stats.h) */
-    struct buf log_lines;            /* held by undo_hold_log_line */
+    struct shard_set owners;            /* the shards on whose engines it works; none with lent keys */
+    struct undo_position *positions;    /* per owner: the end of its effects at the start */
+    struct stats_journal stats_journal; /* journal of command statistics (stats.h) */
+    struct buf log_lines;               /* held by undo_hold_log_line */
     struct engine_stats before;
     struct shard_random random; /* at the start */
     size_t repl_savepoint;

@@ -3,6 +3,7 @@
 #include "shards/route/admission.h"
 #include "cluster/migration/slot_task.h"
 
+#include "core/base/min_max.h"
 #include "core/command/command_absent.h"
 #include "core/command/command_names.h"
 #include "shards/acl/acl_enforce.h"
@@ -18,8 +19,8 @@ enum { ADMISSION_QUOTE_MAX = 128 };
 
 static void admission_unknown_subcommand(const struct command *container, struct bytes name,
                                          struct buf *error) {
-    buf_printf(error, "ERR unknown subcommand '%.*s'. Try ",
-               (int)(name.len < ADMISSION_QUOTE_MAX ? name.len : ADMISSION_QUOTE_MAX), name.ptr);
+    buf_printf(error, "ERR unknown subcommand '%.*s'. Try ", (int)MIN_OF(name.len, ADMISSION_QUOTE_MAX),
+               name.ptr);
     for (const char *p = container->name; *p != '\0'; p++)
         buf_put_char(error, (char)(*p >= 'a' && *p <= 'z' ? *p - 'a' + 'A' : *p));
     BUF_PUT_LIT(error, " HELP.");
@@ -38,14 +39,14 @@ static void admission_unknown(const struct shard *shard, const struct conn_reque
         buf_printf(error, "SEARCH_UNSUPPORTED %.*s is not supported", (int)argv[0].len, argv[0].ptr);
         return;
     }
-    buf_printf(error, "ERR unknown command '%.*s'",
-               (int)(argv[0].len < ADMISSION_QUOTE_MAX ? argv[0].len : ADMISSION_QUOTE_MAX), argv[0].ptr);
+    buf_printf(error, "ERR unknown command '%.*s'", (int)MIN_OF(argv[0].len, ADMISSION_QUOTE_MAX),
+               argv[0].ptr);
     if (argc > 1)
         BUF_PUT_LIT(error, ", with args beginning with: ");
     size_t from = error->len;
     for (int i = 1; i < argc && error->len - from < ADMISSION_QUOTE_MAX; i++) {
         size_t room = ADMISSION_QUOTE_MAX - (error->len - from);
-        buf_printf(error, "'%.*s' ", (int)(argv[i].len < room ? argv[i].len : room), argv[i].ptr);
+        buf_printf(error, "'%.*s' ", (int)MIN_OF(argv[i].len, room), argv[i].ptr);
     }
 }
 

@@ -2,6 +2,7 @@
 #include "shards/route/route.h"
 
 #include "core/base/keyhash.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/pubsub/publish_txn.h"
@@ -181,7 +182,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
             add_links(shard, p, item->command, item->argc, item->argv);
         struct scripting_plan script = scripting_plan(shard, item->command, item->argc, item->argv);
         r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
-        subject = script.retry_subject > subject ? script.retry_subject : subject;
+        subject = MAX_OF(script.retry_subject, subject);
         /* A rollback does not unload the script of an EVAL, so a retry could find the missing one. */
         needs->all_shards |= has_missing_script && command_has(item->command, TRAIT_SCRIPT_SOURCE);
         has_missing_script |= script.is_missing;

@@ -64,6 +64,6 @@ void background_io_abandon(struct shard *shard, enum background_queue queue) {
     link_init_head(&unfinished);
     if (shard->server->background_workers[queue] != NULL)
         io_worker_abandon(shard->server->background_workers[queue], &unfinished);
-    for (struct link *task; (task = link_pop_front(&unfinished)) != NULL;)
-        background_io_arrive(shard, &CONTAINER_OF(task, struct background_io, link)->message);
+    LINK_POP_EACH (struct background_io, op, &unfinished, link)
+        background_io_arrive(shard, &op->message);
 }

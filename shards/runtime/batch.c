@@ -14,7 +14,7 @@ void batch_free(struct batch *batch) {
     mem_free(batch->results);
     buf_deinit(&batch->args);
     buf_deinit(&batch->replies);
-    buf_deinit(&batch->timings);
+    DYNARRAY_DEINIT(&batch->timings);
     blob_list_deinit(&batch->blobs);
     mem_free(batch);
 }
@@ -25,7 +25,9 @@ void batch_reset(struct batch *batch) {
     batch->commit_member = NULL;
     if (UNLIKELY(batch->estimated_work != 0)) {
         batch->estimated_work = batch->timings_done = 0;
-        buf_clear(&batch->timings, BATCH_KEEP_BYTES);
+        batch->timings.count = 0;
+        if (batch->timings.capacity * sizeof *batch->timings.items > BATCH_KEEP_BYTES)
+            DYNARRAY_DEINIT(&batch->timings);
     }
     buf_clear(&batch->args, BATCH_KEEP_BYTES);
     buf_clear(&batch->replies, BATCH_KEEP_BYTES);

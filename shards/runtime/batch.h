@@ -10,6 +10,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/base/shard_set.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/request.h"
@@ -81,8 +82,8 @@ struct batch {
     bool has_large_replies; /* they count in conn->undelivered_bytes, and may reference blobs */
     struct buf replies;
     int64_t estimated_work; /* the sum over `timings`; 0 exactly if there are none */
-    struct buf timings;     /* array of struct batch_timing */
-    uint32_t timings_done;  /* how many of them the owner has filled in */
+    struct DYNARRAY(struct batch_timing) timings;
+    uint32_t timings_done; /* how many of them the owner has filled in */
 };
 
 struct batch *batch_new(unsigned from);

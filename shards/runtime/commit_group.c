@@ -98,7 +98,7 @@ void commit_group_skip(struct commit_member *member, struct shard_set *notify) {
 /* ---- a shard's queue ---- */
 
 static struct commit_member *first_of(struct link *list) {
-    return link_is_empty(list) ? NULL : CONTAINER_OF(list->next, struct commit_member, link);
+    return LINK_FIRST(struct commit_member, list, link);
 }
 
 static void drop(struct commit_member *member) {

@@ -6,6 +6,7 @@
  * b. The number of a puts it before X. */
 #include "shards/runtime/delivery.h"
 
+#include "core/base/min_max.h"
 #include "core/base/shard_set.h"
 #include "core/io/io.h"
 #include "shards/runtime/injected_bugs.h"
@@ -30,8 +31,7 @@ void delivery_send(struct shard *from, unsigned to, struct message *message) {
 
 void delivery_reply(struct shard *from, unsigned to, struct message *message) {
     shard_send_collected(from);
-    uint64_t seen = from->sequencer.highest;
-    message->number = seen > from->last_stamp ? seen : from->last_stamp;
+    message->number = MAX_OF(from->sequencer.highest, from->last_stamp);
     push(from, to, message);
 }
 

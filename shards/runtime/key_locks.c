@@ -56,10 +56,12 @@ bool key_locks_may_pass(const struct key_locks *locks, enum lock_passing passing
 }
 
 bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct lock_waiter *waiter) {
-    for (const struct lock_entry *own = waiter->entries; own < waiter->entries + waiter->entry_count; own++)
-        for (const struct link *node = own->link.next; node != &own->lock->queue; node = node->next)
-            if (CONTAINER_OF(node, const struct lock_entry, link)->waiter->use != LOCK_USE_UNORDERED)
+    for (const struct lock_entry *own = waiter->entries; own < waiter->entries + waiter->entry_count; own++) {
+        const struct lock_entry *later = own;
+        while ((later = LINK_NEXT(const struct lock_entry, later, &own->lock->queue, link)) != NULL)
+            if (later->waiter->use != LOCK_USE_UNORDERED)
                 return true;
+    }
     return key_locks_has_barrier(locks);
 }
 
@@ -217,9 +219,9 @@ static struct lock_waiter *key_locks_due_barrier(struct key_locks *locks) {
 void key_locks_run_ready(struct shard *shard, struct key_locks *locks) {
     assert_baton(locks);
     for (;;) {
-        struct link *node = link_pop_front(&locks->ready);
-        struct lock_waiter *waiter =
-            node ? CONTAINER_OF(node, struct lock_waiter, link) : key_locks_due_barrier(locks);
+        struct lock_waiter *waiter = LINK_POP(struct lock_waiter, &locks->ready, link);
+        if (!waiter)
+            waiter = key_locks_due_barrier(locks);
         if (!waiter)
             return;
         waiter->waiting = 0;
@@ -228,24 +230,17 @@ void key_locks_run_ready(struct shard *shard, struct key_locks *locks) {
     }
 }
 
-static unsigned key_locks_length(const struct link *head) {
-    unsigned count = 0;
-    for (const struct link *node = head->next; node != head; node = node->next)
-        count++;
-    return count;
-}
-
 void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct buf *text) {
     for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
         const struct key_lock *lock = CONTAINER_OF(n, struct key_lock, node);
         const struct lock_entry *first = CONTAINER_OF(lock->queue.next, const struct lock_entry, link);
         buf_printf(text, "  key %016" PRIx64 ": %u in its queue, the first for %" PRId64 " ms%s\n", n->hash,
-                   key_locks_length(&lock->queue), now_ms - first->waiter->entered_ms,
+                   (unsigned)link_count(&lock->queue), now_ms - first->waiter->entered_ms,
                    first->waiter->waiting ? ", which waits for other keys too" : "");
     }
     if (!link_is_empty(&locks->barrier_queue))
         buf_printf(text, "  a barrier waits, and %u behind it\n",
-                   key_locks_length(&locks->barrier_queue) - 1);
+                   (unsigned)link_count(&locks->barrier_queue) - 1);
 }
 
 void key_locks_check(const struct key_locks *locks) {

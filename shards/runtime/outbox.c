@@ -10,7 +10,7 @@
 
 static size_t outbox_batch_bytes(const struct batch *batch) {
     return sizeof *batch + batch->cap * (sizeof *batch->items + sizeof *batch->results) + batch->args.cap +
-           batch->replies.cap + batch->timings.cap;
+           batch->replies.cap + batch->timings.capacity * sizeof *batch->timings.items;
 }
 
 void outbox_init(struct outbox *outbox, unsigned shard_count,

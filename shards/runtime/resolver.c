@@ -36,8 +36,8 @@ void resolver_init(struct resolver *resolver, struct shard *shard) {
 
 void resolver_deinit(struct resolver *resolver) {
     must(resolver->pending == 0); /* I1 */
-    for (struct link *node; (node = link_pop_front(&resolver->entries));)
-        mem_free(CONTAINER_OF(node, struct lookup, link));
+    LINK_POP_EACH (struct lookup, entry, &resolver->entries, link)
+        mem_free(entry);
 }
 
 /* Prefers IPv4: data nodes with a dual-stack name such as localhost often listen only there. */
@@ -98,14 +98,13 @@ static void lookup_done(struct shard *shard, struct background_io *task) {
 /* Returns the host's entry, new if need be, and removes it from the list. */
 static struct lookup *take_entry(struct resolver *resolver, const char *host) {
     struct lookup *entry, *oldest = NULL;
-    for (struct link *node = resolver->entries.next; node != &resolver->entries; node = node->next) {
-        entry = CONTAINER_OF(node, struct lookup, link);
-        if (strcmp(entry->host, host) == 0) {
-            link_remove(node);
-            return entry;
+    LINK_FOR_EACH (struct lookup, known, &resolver->entries, link) {
+        if (strcmp(known->host, host) == 0) {
+            link_remove(&known->link);
+            return known;
         }
-        if (!oldest && !entry->is_pending) /* I1 */
-            oldest = entry;
+        if (!oldest && !known->is_pending) /* I1 */
+            oldest = known;
     }
     if (oldest && resolver->count == ENTRIES_MAX) {
         entry = oldest;

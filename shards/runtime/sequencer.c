@@ -14,6 +14,7 @@
  *       changes it. */
 #include "shards/runtime/sequencer.h"
 
+#include "core/base/min_max.h"
 #include "shards/runtime/baton.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/stamp.h"
@@ -32,8 +33,7 @@ static void list_append(struct sequencer_list *list, struct message *message) {
 }
 
 static void note_number(struct sequencer *sequencer, uint64_t number) {
-    if (number > sequencer->highest)
-        sequencer->highest = number;
+    sequencer->highest = MAX_OF(number, sequencer->highest);
 }
 
 static void read_inbox(struct sequencer *sequencer) {

@@ -4,6 +4,7 @@
  * so one process can run several servers. */
 #pragma once
 
+#include "core/base/min_max.h"
 #include "core/config/config.h"
 #include "core/io/io.h"
 #include "core/log/logger.h"
@@ -156,8 +157,7 @@ static inline struct shard_set server_all_shards(const struct server *server) {
 /* One shard's equal part of a budget for the whole process, but at least `bytes_min`. */
 static inline size_t server_budget_share(const struct server *server, size_t process_bytes,
                                          size_t bytes_min) {
-    size_t bytes = process_bytes / server->shard_count;
-    return bytes > bytes_min ? bytes : bytes_min;
+    return MAX_OF(process_bytes / server->shard_count, bytes_min);
 }
 
 /* Publishes the role that clients and the log see. An empty `host` makes it that of a primary. On shard 0. */

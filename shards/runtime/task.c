@@ -7,6 +7,7 @@
  *       empty, because the owner of a task may unlink it. */
 #include "shards/runtime/task.h"
 
+#include "core/base/min_max.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
@@ -73,11 +74,10 @@ static void class_run_slice(struct shard *shard, struct task_class_queue *queue)
     const struct task_share *share = share_of(shard, queue);
     int64_t now_ns = io_fresh_ns(shard->io);
     int64_t extension_ns = (now_ns - queue->waiting_since_ns) / WAIT_SHARE_DIVISOR;
-    extension_ns = extension_ns < share->extension_ns_max ? extension_ns : share->extension_ns_max;
+    extension_ns = MIN_OF(extension_ns, share->extension_ns_max);
     struct task_slice slice = task_slice_until(shard, now_ns + share->slice_ns + extension_ns);
     slice.is_cut_at_random = share->is_cut_at_random;
-    while (!link_is_empty(&queue->tasks)) {
-        struct task *task = CONTAINER_OF(link_pop_front(&queue->tasks), struct task, link);
+    LINK_POP_EACH (struct task, task, &queue->tasks, link) {
         if (task->step(shard, task, &slice.budget)) {
             link_push_back(&queue->tasks, &task->link);
             break;
@@ -148,8 +148,7 @@ bool task_try_now(struct shard *shard, struct task *task) {
     if (slice_ns <= 0)
         return false;
     int64_t begun_ns = io_fresh_ns(shard->io);
-    struct task_slice slice =
-        task_slice_until(shard, begun_ns + (slice_ns < share->slice_ns ? slice_ns : share->slice_ns));
+    struct task_slice slice = task_slice_until(shard, begun_ns + MIN_OF(slice_ns, share->slice_ns));
     slice.is_cut_at_random = share->is_cut_at_random;
     bool has_more = task->step(shard, task, &slice.budget);
     shard->tasks.arrivals_ns += io_fresh_ns(shard->io) - begun_ns;
@@ -163,23 +162,17 @@ void task_add_delayed(struct shard *shard, struct task *task, int64_t until_ns) 
 
 int64_t task_next_ns(const struct shard *shard) {
     int64_t next_ns = INT64_MAX;
-    for (const struct link *node = shard->tasks.delayed.next; node != &shard->tasks.delayed;
-         node = node->next) {
-        const struct task *task = CONTAINER_OF(node, const struct task, link);
-        next_ns = task->not_before_ns < next_ns ? task->not_before_ns : next_ns;
-    }
+    LINK_FOR_EACH (const struct task, task, &shard->tasks.delayed, link)
+        next_ns = MIN_OF(task->not_before_ns, next_ns);
     return next_ns;
 }
 
 /* Makes the delayed tasks that are due runnable. There is usually at most one. */
 static void task_promote_delayed(struct shard *shard) {
-    struct link *delayed = &shard->tasks.delayed;
-    for (struct link *node = delayed->next, *next; node != delayed; node = next) {
-        struct task *task = CONTAINER_OF(node, struct task, link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct task, task, &shard->tasks.delayed, link) {
         if (task->not_before_ns > io_now_ns(shard->io))
             continue;
-        link_remove(node);
+        link_remove(&task->link);
         task_add(shard, task);
     }
 }
@@ -192,6 +185,6 @@ void task_run(struct shard *shard) {
         return;
     if (engine_has_garbage(&shard->engine) && !link_is_linked(&queue->lazy_free.link))
         task_add(shard, &queue->lazy_free);
-    class_take_turn(shard, CONTAINER_OF(link_pop_front(&queue->turns), struct task_class_queue, turn));
+    class_take_turn(shard, LINK_POP(struct task_class_queue, &queue->turns, turn));
     outbox_notify(shard); /* the task may have sent messages */
 }

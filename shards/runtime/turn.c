@@ -8,6 +8,7 @@
 #include "shards/runtime/turn.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/cycles.h"
@@ -52,7 +53,7 @@ bool turn_is_slice_over(const struct shard *shard, uint64_t begun_ticks, uint64_
 
 int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t ticks) {
     double fitting = (double)amount * (double)slice_work(shard) / (double)(work_of(&shard->turns, ticks) + 1);
-    return fitting < INT32_MAX ? (int64_t)fitting : INT32_MAX;
+    return (int64_t)MIN_OF(fitting, (double)INT32_MAX);
 }
 
 /* ---- owners ---- */
@@ -90,7 +91,7 @@ static void begin_turn(struct shard *shard, const struct conn *conn, int64_t lea
     int64_t left = slice_work(shard) - work_of(turns, shard->ticks - turns->slice_ticks);
     turns->conn = conn;
     turns->charged_ticks = shard->ticks;
-    turns->budget = budget_fixed(left > least_work ? left : least_work);
+    turns->budget = budget_fixed(MAX_OF(left, least_work));
 }
 
 static inline void enter_turn(struct shard *shard, const struct conn *conn) {
@@ -171,7 +172,7 @@ static struct conn *find_next(const struct shard *shard, bool is_script_busy, un
         if (link_is_empty(&owner->waiting) ||
             (is_full(shard, i) && owner->returned_work < owner->round_trip_end && !is_script_busy))
             continue;
-        struct conn *first = CONTAINER_OF(owner->waiting.next, struct conn, paused_link);
+        struct conn *first = LINK_FIRST(struct conn, &owner->waiting, paused_link);
         if (oldest == NULL || first->turn.ticket < oldest->turn.ticket) {
             oldest = first;
             *owner_out = i;
@@ -243,7 +244,7 @@ static void learn(const struct shard *shard, struct conn *conn, unsigned command
     uint16_t *estimate = estimate_of(conn, command_id);
     int64_t sum = expected_work(shard, *estimate) * (ESTIMATE_WEIGHT - 1) + work_of(&shard->turns, ticks);
     uint64_t units = (uint64_t)sum / ESTIMATE_WEIGHT / ESTIMATE_UNIT_WORK;
-    *estimate = units == 0 ? 1 : units < UINT16_MAX ? (uint16_t)units : UINT16_MAX;
+    *estimate = (uint16_t)CLAMP(units, 1, UINT16_MAX);
 }
 
 void turn_learn(const struct shard *shard, const struct request *request, uint64_t ticks) {
@@ -266,9 +267,8 @@ static int64_t add_estimate(struct shard *shard, struct batch *batch, const stru
         conn->turn.has_filled_owner = true;
         conn->turn.owner = (uint16_t)batch->to;
     }
-    *(struct batch_timing *)(void *)buf_room(&batch->timings, sizeof(struct batch_timing)) =
+    *DYNARRAY_EXTEND(&batch->timings, 1) =
         (struct batch_timing){.conn = conn, .item = batch->count - 1, .estimated_work = (uint32_t)work};
-    buf_commit(&batch->timings, sizeof(struct batch_timing));
     return work;
 }
 
@@ -300,8 +300,8 @@ ATTR_LINK_INLINE void turn_note_pushed(struct shard *shard, const struct batch *
 
 /* An item without a reply has not run, or not completely, so its time says nothing. */
 ATTR_NOINLINE static void read_timings(struct shard *shard, const struct batch *batch) {
-    const struct batch_timing *timing = (const void *)batch->timings.ptr;
-    for (size_t left = batch->timings.len / sizeof *timing; left != 0; left--, timing++) {
+    const struct batch_timing *timing = batch->timings.items;
+    for (size_t left = batch->timings.count; left != 0; left--, timing++) {
         struct conn *conn = timing->conn;
         if (timing->has_run)
             learn(shard, conn, batch->items[timing->item].command, timing->ticks);

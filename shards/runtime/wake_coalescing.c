@@ -4,6 +4,8 @@
  * only 4% while coalescing. The threshold to start is therefore much higher than the one to continue. */
 #include "shards/runtime/wake_coalescing.h"
 
+#include "core/base/min_max.h"
+
 enum {
     BEGIN_PERMILLE = 150,
     CONTINUE_PERMILLE = 15,
@@ -16,10 +18,8 @@ static unsigned events_worth_waiting(const struct wake_coalescing *c,
                                      const struct wake_coalescing_sample *now) {
     uint64_t events =
         (now->reads - c->last.reads) * (WAKE_COALESCING_NS / 2) / (uint64_t)(now->at_ns - c->last.at_ns);
-    if (events > now->senders / 2)
-        events = now->senders / 2;
-    if (events > WAKE_COALESCING_EVENTS_MAX)
-        events = WAKE_COALESCING_EVENTS_MAX;
+    events = MIN_OF(events, now->senders / 2);
+    events = MIN_OF(events, WAKE_COALESCING_EVENTS_MAX);
     return events >= WAKE_COALESCING_EVENTS_MIN ? (unsigned)events : 0;
 }
 
@@ -32,7 +32,7 @@ static int64_t run_delay_permille(const struct wake_coalescing_sample *last,
     if (last->run_delay_ns == 0 || now->run_delay_ns <= last->run_delay_ns)
         return 0;
     int64_t permille = (now->run_delay_ns - last->run_delay_ns) * 1000 / (now->at_ns - last->at_ns);
-    return permille < PERIOD_PERMILLE_MAX ? permille : PERIOD_PERMILLE_MAX;
+    return MIN_OF(permille, PERIOD_PERMILLE_MAX);
 }
 
 void wake_coalescing_plan(struct wake_coalescing *c, const struct wake_coalescing_sample *now) {

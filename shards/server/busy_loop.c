@@ -38,7 +38,7 @@ struct saved_state {
     int (*on_commands)(struct conn *conn, const struct conn_request *requests, int count);
     struct buf scratch;
     uint64_t ticks;
-    struct buf *journal;
+    struct stats_journal *journal;
 };
 
 enum { SERVE_SLEEP_NS = 100 * NS_PER_MS, SERVE_MARKER_NS = 100 * NS_PER_MS };
@@ -180,16 +180,12 @@ static void serve_aof(struct shard *shard) {
 static void hold_output(struct shard *shard) {
     struct busy_loop *loop = shard->busy_loop;
     struct link sendable;
-    struct link *node;
     loop->is_on = true;
     link_init_head(&loop->held);
     link_init_head(&sendable);
-    while ((node = link_pop_front(&shard->host.with_output)) != NULL) {
-        const struct conn *conn = CONTAINER_OF(node, struct conn, output_link);
-        link_push_back(conn->is_reading ? &loop->held : &sendable, node);
-    }
-    while ((node = link_pop_front(&sendable)) != NULL)
-        link_push_back(&shard->host.with_output, node);
+    LINK_POP_EACH (struct conn, conn, &shard->host.with_output, output_link)
+        link_push_back(conn->is_reading ? &loop->held : &sendable, &conn->output_link);
+    link_move_all(&shard->host.with_output, &sendable);
 }
 
 /* Runs one restricted iteration for the calling thread's own shard. */
@@ -300,9 +296,8 @@ void busy_loop_poll(struct shard *host, struct shard *actor) {
 
 static void serve_end(struct shard *shard) {
     struct busy_loop *loop = shard->busy_loop;
-    struct link *node;
-    while (loop->is_on && (node = link_pop_front(&loop->held)) != NULL)
-        link_push_back(&shard->host.with_output, node);
+    if (loop->is_on)
+        link_move_all(&shard->host.with_output, &loop->held);
     if (loop->postponed)
         sequencer_requeue(&shard->sequencer, loop->postponed);
     loop->is_on = loop->has_postponed_ordered = false;

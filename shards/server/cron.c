@@ -8,6 +8,7 @@
  * checked about once a second for its timeout and for unused buffers. */
 #include "shards/server/cron.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "net/tls_context.h"
 #include "shards/clients/conn_move.h"
@@ -71,7 +72,7 @@ void cron_remove_keys(struct shard *shard) {
     notify_end_batch(shard);
     notify_pace_end_cycle(shard, is_behind);
     int64_t pause_ns = is_paced ? notify_pace_pause_ns(shard, cron_count_expired(shard) - expired_before) : 0;
-    int64_t again_ns = io_fresh_ns(shard->io) + (pause_ns > CRON_PAUSE_NS ? pause_ns : CRON_PAUSE_NS);
+    int64_t again_ns = io_fresh_ns(shard->io) + MAX_OF(pause_ns, CRON_PAUSE_NS);
     if (is_behind && again_ns < shard->next_tick_ns)
         shard->next_removal_ns = again_ns;
 }
@@ -111,12 +112,10 @@ static void cron_client(struct shard *shard, struct conn *conn) {
 
 /* Rotates the list: checked clients move to its end. */
 static void cron_clients(struct shard *shard, int hz) {
-    uint64_t count = shard->conn_count / (uint64_t)hz + 1;
-    count = count < CRON_CLIENTS_MIN ? CRON_CLIENTS_MIN : count > CRON_CLIENTS_MAX ? CRON_CLIENTS_MAX : count;
+    uint64_t count = CLAMP(shard->conn_count / (uint64_t)hz + 1, CRON_CLIENTS_MIN, CRON_CLIENTS_MAX);
     for (uint64_t i = 0; i < count && i < shard->conn_count; i++) {
-        struct link *node = link_pop_front(&shard->conns);
-        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
-        link_push_back(&shard->conns, node);
+        struct conn *conn = LINK_POP(struct conn, &shard->conns, all_link);
+        link_push_back(&shard->conns, &conn->all_link);
         cron_client(shard, conn);
         stats_sample_client(shard, conn);
     }

@@ -18,6 +18,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/heap.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
@@ -119,18 +120,15 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
     int64_t now_ns = io_fresh_ns(shard->io);
     int64_t at_ns = shard->next_removal_ns;
     int64_t timer_ms = blocking_next_ms(shard->blocking) - shard->engine.now_ms;
-    if (timer_ms < EVENT_LOOP_TIMER_MAX_MS && io_now_ns(shard->io) + timer_ms * NS_PER_MS < at_ns)
-        at_ns = io_now_ns(shard->io) + timer_ms * NS_PER_MS;
-    if (UNLIKELY(!link_is_empty(&shard->tasks.delayed)) && task_next_ns(shard) < at_ns)
-        at_ns = task_next_ns(shard);
-    if (shard->aof && aof_next_ns(shard) < at_ns)
-        at_ns = aof_next_ns(shard);
-    if ((conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_SCRIPT)) &&
-        now_ns + EVENT_LOOP_STALLED_NS < at_ns)
-        at_ns = now_ns + EVENT_LOOP_STALLED_NS;
-    if (replication_next_ns(shard) < at_ns)
-        at_ns = replication_next_ns(shard);
-    return at_ns - now_ns;
+    if (timer_ms < EVENT_LOOP_TIMER_MAX_MS)
+        at_ns = MIN_OF(io_now_ns(shard->io) + timer_ms * NS_PER_MS, at_ns);
+    if (UNLIKELY(!link_is_empty(&shard->tasks.delayed)))
+        at_ns = MIN_OF(task_next_ns(shard), at_ns);
+    if (shard->aof)
+        at_ns = MIN_OF(aof_next_ns(shard), at_ns);
+    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_SCRIPT))
+        at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
+    return MIN_OF(replication_next_ns(shard), at_ns) - now_ns;
 }
 
 /* Coalescing is off with the AOF: its threads also cause run queue delay, and its completions must not wait. */
@@ -170,7 +168,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
         unsigned events = io_poll_many(shard->io, WAKE_COALESCING_NS, shard->coalesce.events);
         wake_coalescing_note(&shard->coalesce, events, io_now_ns(shard->io));
     } else {
-        io_poll(shard->io, wait_ns > 0 ? wait_ns : 0);
+        io_poll(shard->io, MAX_OF(wait_ns, 0));
     }
     busy_loop_take_baton(shard);
 }
@@ -302,12 +300,8 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
 }
 
 void event_loop_close_conns(struct shard *shard) {
-    struct link *node;
-    for (node = shard->conns.next; node != &shard->conns;) {
-        struct link *next = node->next;
-        conn_close(CONTAINER_OF(node, struct conn, all_link), CONN_CLOSED_BY_SHUTDOWN);
-        node = next;
-    }
+    LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link)
+        conn_close(conn, CONN_CLOSED_BY_SHUTDOWN);
     while (!link_is_empty(&shard->conns))
         event_loop_run_once(shard, true);
 }

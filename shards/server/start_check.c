@@ -3,6 +3,7 @@
 #include "shards/server/start_check.h"
 
 #include "core/base/buf.h"
+#include "core/base/min_max.h"
 #include "core/config/config.h"
 #include "core/log/logger.h"
 #include "core/os/workdir.h"
@@ -77,7 +78,7 @@ void start_check_ports(const struct config *config, unsigned shard_count, struct
     const struct port_ranges ranges = list_ports(config, shard_count);
     for (const struct port_range *a = ranges.items, *end = a + PORT_RANGES; a < end; a++) {
         for (const struct port_range *b = a + 1; is_on_bind_address(config, a) && b < end; b++) {
-            int port = a->first > b->first ? a->first : b->first;
+            int port = MAX_OF(a->first, b->first);
             if (is_on_bind_address(config, b) && port < a->first + a->count && port < b->first + b->count)
                 buf_printf(errors, "%s and %s both use port %d\n", a->name, b->name, port);
         }

@@ -1,5 +1,7 @@
 /* cmd_slot_stats.c: CLUSTER SLOT-STATS. Every shard reports its non-zero rows; shard 0 sums and sorts them. */
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "shards/request/scatter_gather.h"
@@ -35,13 +37,16 @@ struct row {
     uint64_t values[METRIC_COUNT];
 };
 
+struct row_array DYNARRAY(struct row);
+
 static bool is_enabled(const struct query *q, enum metric metric) {
     return (metrics[metric].needs & ~q->enabled) == 0;
 }
 
-/* The result is a struct buf of rows. */
+/* The result is a struct row_array. */
 static void stats_collect(struct shard *shard, const void *input, void *result) {
     const struct query *q = input;
+    struct row_array *rows = result;
     const struct keyspace *ks = engine_find_db(&shard->engine, 0);
     for (unsigned slot = q->first; slot <= q->last; slot++) {
         struct slot_counters c =
@@ -52,7 +57,7 @@ static void stats_collect(struct shard *shard, const void *input, void *result) 
         struct row row = {
             slot,
             {keyspace_slot_count(ks, slot), keyspace_slot_bytes(ks, slot), us, c.in_bytes, c.out_bytes}};
-        buf_put(result, &row, sizeof row);
+        DYNARRAY_PUSH(rows, row);
     }
 }
 
@@ -62,14 +67,13 @@ static struct row *rows_sum(struct scatter_gather *gather, const struct query *q
     for (unsigned slot = q->first; slot <= q->last; slot++)
         rows[slot - q->first].slot = slot;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
-        struct buf *result = scatter_gather_result(gather, i);
-        for (size_t at = 0; at < result->len; at += sizeof *rows) {
-            struct row row;
-            memcpy(&row, result->ptr + at, sizeof row);
+        struct row_array *result = scatter_gather_result(gather, i);
+        for (size_t at = 0; at < result->count; at++) {
+            const struct row *row = &result->items[at];
             for (enum metric m = 0; m < METRIC_COUNT; m++)
-                rows[row.slot - q->first].values[m] += row.values[m];
+                rows[row->slot - q->first].values[m] += row->values[m];
         }
-        buf_deinit(result);
+        DYNARRAY_DEINIT(result);
     }
     return rows;
 }
@@ -107,14 +111,14 @@ static void stats_finish(struct shard *shard, struct scatter_gather *gather, str
             rows[count++] = rows[i];
     if (q->order != METRIC_COUNT)
         qsort_r(rows, count, sizeof *rows, row_compare, q);
-    count = count < (size_t)q->limit ? count : (size_t)q->limit;
+    count = MIN_OF(count, (size_t)q->limit);
     resp_array(out, count);
     for (size_t i = 0; i < count; i++)
         row_reply(&rows[i], q, out);
     mem_free(rows);
 }
 
-static const struct scatter_gather_ops stats_ops = {.result_bytes = sizeof(struct buf),
+static const struct scatter_gather_ops stats_ops = {.result_bytes = sizeof(struct row_array),
                                                     .collect = stats_collect,
                                                     .finish = stats_finish,
                                                     .free_input = mem_free};

@@ -1,4 +1,5 @@
 /* cmd_slots.c: ASKING, READONLY, READWRITE, and the CLUSTER subcommands about keys. */
+#include "core/base/min_max.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/cmd.h"
 #include "core/keyspace/keyspace_slots.h"
@@ -107,7 +108,7 @@ void cmd_cluster_getkeysinslot(struct exec *x) {
     }
     struct keyspace *ks = engine_find_db(x->engine, 0);
     size_t count = count_keys(x, (unsigned)slot);
-    struct key_listing listing = {x->out, count < (uint64_t)wanted ? count : (size_t)wanted};
+    struct key_listing listing = {x->out, MIN_OF(count, (size_t)wanted)};
     resp_array(x->out, listing.left);
     struct keyspace_visitor visitor = {list_key, &listing};
     if (listing.left > 0 && x->engine->config->cluster_enabled)

@@ -8,6 +8,7 @@
 #include "shards/stats/commandlog.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/resp/resp_write.h"
 #include "shards/runtime/server.h"
@@ -56,7 +57,7 @@ static void commandlog_trim_to(struct commandlog_list *log, uint64_t count_max) 
 struct commandlog_brief commandlog_peek(const struct commandlog_list *list) {
     if (list->count == 0)
         return (struct commandlog_brief){0};
-    const struct commandlog_entry *entry = CONTAINER_OF(list->entries.next, struct commandlog_entry, link);
+    const struct commandlog_entry *entry = LINK_FIRST(struct commandlog_entry, &list->entries, link);
     return (struct commandlog_brief){entry->id, entry->value};
 }
 
@@ -94,7 +95,7 @@ bool commandlog_applies(const struct config *config, enum commandlog_kind kind, 
 void commandlog_configure(struct shard *shard) {
     const struct config *config = shard->engine.config;
     uint64_t reply_bytes = commandlog_threshold(config, COMMANDLOG_LARGE_REPLY);
-    shard->large_output_bytes = reply_bytes < CONN_OUTPUT_BLOCK_BYTES ? reply_bytes : CONN_OUTPUT_BLOCK_BYTES;
+    shard->large_output_bytes = MIN_OF(reply_bytes, CONN_OUTPUT_BLOCK_BYTES);
     shard->large_request_bytes = commandlog_threshold(config, COMMANDLOG_LARGE_REQUEST);
     shard->host.window.may_be_large = shard->large_request_bytes < CONN_LARGE_REQUEST_BYTES;
     for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++)
@@ -114,7 +115,7 @@ struct commandlog_args commandlog_args_of(const struct config *config, const str
 }
 
 static size_t commandlog_shown_bytes(const struct commandlog_args *args, int i) {
-    return args->argv[i].len < args->bytes_max ? args->argv[i].len : args->bytes_max;
+    return MIN_OF(args->argv[i].len, args->bytes_max);
 }
 
 size_t commandlog_args_bytes(const struct commandlog_args *args) {
@@ -257,8 +258,9 @@ unsigned commandlog_serialize(const struct commandlog_list *log, unsigned max, s
     struct resp_out out;
     unsigned count = 0;
     resp_out_init(&out, text, 2);
-    for (struct link *node = log->entries.next; node != &log->entries && count < max; node = node->next) {
-        const struct commandlog_entry *entry = CONTAINER_OF(node, struct commandlog_entry, link);
+    LINK_FOR_EACH (const struct commandlog_entry, entry, &log->entries, link) {
+        if (count == max)
+            break;
         struct commandlog_reply_entry *s = &shown[count++];
         s->id = entry->id;
         s->at = text->len;

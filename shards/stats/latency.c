@@ -3,6 +3,7 @@
 #include "shards/stats/latency.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/runtime/shard.h"
 
@@ -12,11 +13,10 @@ void latency_deinit(struct latency *latency) {
 }
 
 void latency_add(struct latency_series *series, struct latency_sample sample) {
-    if (sample.ms > series->worst_ms)
-        series->worst_ms = sample.ms;
+    series->worst_ms = MAX_OF(sample.ms, series->worst_ms);
     struct latency_sample *last = series->count ? &series->samples[series->count - 1] : NULL;
     if (last && last->unix_s == sample.unix_s) {
-        last->ms = sample.ms > last->ms ? sample.ms : last->ms;
+        last->ms = MAX_OF(sample.ms, last->ms);
         return;
     }
     if (series->count == LATENCY_SAMPLES) {
@@ -44,8 +44,7 @@ bool latency_reset(struct latency *latency, enum latency_event event) {
 }
 
 void latency_merge(struct latency_series *into, const struct latency_series *other) {
-    struct latency_series both = {.worst_ms =
-                                      into->worst_ms > other->worst_ms ? into->worst_ms : other->worst_ms};
+    struct latency_series both = {.worst_ms = MAX_OF(into->worst_ms, other->worst_ms)};
     unsigned a = 0;
     unsigned b = 0;
     while (a < into->count || b < other->count) {

@@ -10,6 +10,7 @@
 #include "shards/stats/monitor.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/redact.h"
@@ -74,7 +75,7 @@ void monitor_put_quoted(struct buf *line, struct bytes text) {
 static void monitor_put_origin(struct buf *line, const struct conn *conn) {
     int len = (int)strlen(conn->addr);
     if (conn->is_unix)
-        buf_printf(line, "[%d unix:%.*s]", conn->db, len > 2 ? len - 2 : 0, conn->addr); /* without ":0" */
+        buf_printf(line, "[%d unix:%.*s]", conn->db, MAX_OF(len - 2, 0), conn->addr); /* without ":0" */
     else
         buf_printf(line, "[%d %s]", conn->db, conn->addr);
 }
@@ -117,11 +118,8 @@ void monitor_feed_script_call(struct shard *shard, int db, const struct command 
 /* ---- delivery ---- */
 
 static void monitor_deliver(struct shard *shard, const struct buf *text) {
-    struct link *node;
-    for (node = shard->monitor->clients.next; node != &shard->monitor->clients; node = node->next) {
-        struct conn *conn = CONTAINER_OF(node, struct conn, monitor_link);
+    LINK_FOR_EACH (struct conn, conn, &shard->monitor->clients, monitor_link)
         conn_push_span(conn, buf_span_all(text)); /* I2 */
-    }
 }
 
 static void monitor_on_lines(struct shard *shard, struct message *message) {

@@ -8,6 +8,7 @@
 #include "shards/stats/stats.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/commandlog.h"
@@ -15,7 +16,7 @@
 #include "shards/stats/hotkeys.h"
 #include "shards/stats/latency.h"
 
-enum { STATS_JOURNAL_MAX = 6 * 1024 * 1024 }; /* half a million commands; later ones cannot be rolled back */
+enum { STATS_JOURNAL_ENTRIES_MAX = 1 << 19 }; /* the counts of later commands cannot be rolled back */
 
 void stats_init(struct shard *shard) {
     shard->stats->commands = mem_zalloc(COMMAND_COUNT * sizeof *shard->stats->commands);
@@ -41,8 +42,7 @@ void stats_configure(struct shard *shard) {
         stats->slow_ticks = (uint64_t)((double)config->slowlog_log_slower_than * per_us);
     if (config->latency_monitor_threshold > 0) {
         uint64_t ticks = (uint64_t)((double)config->latency_monitor_threshold * US_PER_MS * per_us);
-        if (ticks < stats->slow_ticks)
-            stats->slow_ticks = ticks;
+        stats->slow_ticks = MIN_OF(ticks, stats->slow_ticks);
     }
     stats->inspect_ticks = hotkeys_is_tracking(stats->hotkeys) ? 0 : stats->slow_ticks;
 }
@@ -74,21 +74,20 @@ ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command
 ATTR_COLD static void stats_journal_append(struct stats *stats, const struct command *command, uint64_t ticks,
                                            struct stats_journal_entry entry) {
     entry.command = command ? command->id : COMMAND_COUNT;
-    entry.ticks = ticks < UINT32_MAX ? (uint32_t)ticks : UINT32_MAX;
-    if (stats->journal->len < STATS_JOURNAL_MAX)
-        buf_put(stats->journal, &entry, sizeof entry);
+    entry.ticks = (uint32_t)MIN_OF(ticks, UINT32_MAX);
+    if (stats->journal->count < STATS_JOURNAL_ENTRIES_MAX)
+        DYNARRAY_PUSH(stats->journal, entry);
 }
 
 static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
     return (uint64_t)((double)ticks / shard->server->ticks_per_us);
 }
 
-void stats_rollback(struct shard *shard, struct bytes journal) {
+void stats_rollback(struct shard *shard, const struct stats_journal *journal) {
     struct stats *stats = shard->stats;
     commandlog_drop_held(shard);
-    for (size_t at = 0; at < journal.len; at += sizeof(struct stats_journal_entry)) {
-        struct stats_journal_entry entry;
-        memcpy(&entry, journal.ptr + at, sizeof entry);
+    for (size_t i = 0; i < journal->count; i++) {
+        struct stats_journal_entry entry = journal->items[i];
         if (entry.error)
             stats->errors[entry.error - 1].count--;
         if (entry.command == COMMAND_COUNT)
@@ -124,7 +123,7 @@ ATTR_COLD static void stats_record_slow(struct shard *shard, const struct reques
     if (commandlog_applies(shard->engine.config, COMMANDLOG_SLOW, r->command, us)) {
         shard->counters.slow_commands++;
         shard->counters.slow_sum_us += us;
-        shard->counters.slow_max_us = us > shard->counters.slow_max_us ? us : shard->counters.slow_max_us;
+        shard->counters.slow_max_us = MAX_OF(us, shard->counters.slow_max_us);
     }
     commandlog_record(shard, COMMANDLOG_SLOW, r, us, args);
 }
@@ -250,8 +249,8 @@ void stats_sample_client(struct shard *shard, struct conn *conn) {
     size_t output = conn_output_bytes(conn);
     conn_recount_all(conn);
     size_t input = conn->query.cap + conn_large_arg_bytes(conn);
-    walk->input_max = input > walk->input_max ? input : walk->input_max;
-    walk->output_max = output > walk->output_max ? output : walk->output_max;
+    walk->input_max = MAX_OF(input, walk->input_max);
+    walk->output_max = MAX_OF(output, walk->output_max);
     walk->clients++;
 }
 
@@ -295,7 +294,7 @@ void stats_tick_server(struct shard *shard, const struct stats_server_sample *no
     sample->repl_in_bytes = now->repl_in_bytes;
     sample->repl_out_bytes = now->repl_out_bytes;
     int64_t used_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
-    stats_update_peak(shard, used_bytes > 0 ? (uint64_t)used_bytes : 0);
+    stats_update_peak(shard, (uint64_t)MAX_OF(used_bytes, 0));
     bool was_over_limit = stats->over_limit_at_ms != 0 && sample->at_ms > stats->over_limit_at_ms;
     uint64_t over_ms = was_over_limit ? (uint64_t)(sample->at_ms - stats->over_limit_at_ms) : 0;
     shard->counters.over_limit_ms += over_ms;

@@ -4,6 +4,7 @@
  * shards/request/scatter_gather. The INFO fields are defined in stats.def. Owner: the holder of the shard's baton. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/base/histogram.h"
 #include "core/exec/exec.h"
 #include "core/os/cpu.h"
@@ -73,16 +74,18 @@ struct stats_journal_entry {
     uint32_t ticks;  /* saturates; longer durations are not fully rolled back */
 };
 
+struct stats_journal DYNARRAY(struct stats_journal_entry);
+
 /* A shard's counters. Only this module updates them. */
 struct stats {
     struct error_stats *errors; /* error_count of them, in order of appearance */
     unsigned error_count;
-    bool is_timing;         /* latency-tracking */
-    uint64_t slow_ticks;    /* the lower of the slow log and latency monitor thresholds */
-    uint64_t inspect_ticks; /* duration from which a command is slow or tracked; 0 during HOTKEYS */
-    uint64_t calls;         /* of all commands */
-    struct buf *journal;    /* if set, receives a struct stats_journal_entry per command */
-    uint64_t net_in_before; /* values of the connection host's counters at the last reset */
+    bool is_timing;                /* latency-tracking */
+    uint64_t slow_ticks;           /* the lower of the slow log and latency monitor thresholds */
+    uint64_t inspect_ticks;        /* duration from which a command is slow or tracked; 0 during HOTKEYS */
+    uint64_t calls;                /* of all commands */
+    struct stats_journal *journal; /* if set, receives an entry per command */
+    uint64_t net_in_before;        /* values of the connection host's counters at the last reset */
     uint64_t net_out_before;
     uint64_t reads_before;
     uint64_t writes_before;
@@ -142,7 +145,7 @@ void stats_record_rejected(struct shard *shard, const struct command *command, s
 
 /* Undoes the calls, errors and durations in `journal`, and drops their log entries. Latency events stay, because the
  * shard was really delayed. */
-void stats_rollback(struct shard *shard, struct bytes journal);
+void stats_rollback(struct shard *shard, const struct stats_journal *journal);
 
 /* Records a call that failed outside a command handler, for example in the router. */
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error);

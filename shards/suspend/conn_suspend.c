@@ -22,8 +22,7 @@ void conn_suspend_end(struct shard *shard, enum suspend_reason reason) {
 
 struct conn *conn_suspend_take(struct shard *shard, enum suspend_reason reason) {
     shard_assert_own_thread(shard);
-    struct link *node = link_pop_front(&shard->suspend->waiting[reason]);
-    return node ? CONTAINER_OF(node, struct conn, paused_link) : NULL;
+    return LINK_POP(struct conn, &shard->suspend->waiting[reason], paused_link);
 }
 
 void conn_resume_soon(struct conn *conn) {
@@ -32,20 +31,12 @@ void conn_resume_soon(struct conn *conn) {
         link_push_back(&shard->resume, &conn->paused_link);
 }
 
-static unsigned count_list(const struct link *head) {
-    unsigned count = 0;
-    for (const struct link *node = head->next; node != head; node = node->next)
-        count++;
-    return count;
-}
-
 /* A connection that returns to the list waits for the next call. Connections leave it one by one: one may start a busy
  * script, whose nested loop must find the others. */
 static void resume_list(struct shard *shard, struct link *list) {
     shard_assert_own_thread(shard);
-    struct link *node;
-    for (unsigned left = count_list(list); left > 0 && (node = link_pop_front(list)) != NULL; left--) {
-        struct conn *conn = CONTAINER_OF(node, struct conn, paused_link);
+    for (size_t left = link_count(list); left > 0 && !link_is_empty(list); left--) {
+        struct conn *conn = LINK_POP(struct conn, list, paused_link);
         if (conn->out.len != 0) /* writer_hold.h delays replies too */
             conn_link_output(conn);
         if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
@@ -62,5 +53,5 @@ void conn_resume_due(struct shard *shard) {
 }
 
 unsigned conn_suspend_count(const struct shard *shard, enum suspend_reason reason) {
-    return count_list(&shard->suspend->waiting[reason]);
+    return (unsigned)link_count(&shard->suspend->waiting[reason]);
 }

@@ -108,15 +108,12 @@ static bool is_between_requests(const struct conn *conn) {
 /* Resuming a connection schedules its output again (conn_suspend.c). So does any further output, such as a Pub/Sub
  * message, which is then sent: nothing piles up unseen by the output limits. */
 void writer_hold__delay_replies(struct shard *shard) {
-    struct link *head = &shard->host.with_output;
-    for (struct link *node = head->next, *next; node != head; node = next) {
-        struct conn *conn = CONTAINER_OF(node, struct conn, output_link);
-        next = node->next;
+    LINK_FOR_EACH_SAFE (struct conn, conn, &shard->host.with_output, output_link) {
         if (conn->out.len == 0 || !is_between_requests(conn) || !writer_hold__has(shard, conn->id) ||
             !writer_hold_suspend(shard, conn))
             continue;
         conn->is_blocked = true;
-        link_remove(node);
+        link_remove(&conn->output_link);
     }
 }
 
@@ -164,8 +161,7 @@ void writer_hold_add(struct shard *shard, struct link *writers) {
 
 /* At shutdown no connection resumes, and the coordinator may no longer read its inbox. */
 void writer_hold_release(struct shard *shard, struct link *writers) {
-    for (struct link *node; (node = link_pop_front(writers)) != NULL;) {
-        struct placed_hold *hold = CONTAINER_OF(node, struct placed_hold, link);
+    LINK_POP_EACH (struct placed_hold, hold, writers, link) {
         if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
             send_change(shard, hold, -1);
         hashtable_remove(&shard->writer_hold->placed, &hold->node);

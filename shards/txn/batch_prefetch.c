@@ -2,6 +2,7 @@
  * batches, the blocks that they point to, and the keys. */
 #include "shards/txn/batch_prefetch.h"
 
+#include "core/base/min_max.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/prefetch_write.h"
 #include "shards/runtime/shard.h"
@@ -13,11 +14,11 @@ enum {
 };
 
 static uint32_t window_count(const struct batch *batch, uint32_t from) {
-    return batch->count - from < BATCH_PREFETCH_ITEMS ? batch->count - from : BATCH_PREFETCH_ITEMS;
+    return MIN_OF(batch->count - from, BATCH_PREFETCH_ITEMS);
 }
 
 static void prefetch_text(const char *text, size_t len) {
-    prefetch_lines(text, len < BATCH_PREFETCH_BYTES ? len : BATCH_PREFETCH_BYTES);
+    prefetch_lines(text, MIN_OF(len, BATCH_PREFETCH_BYTES));
 }
 
 static void prefetch_items(const struct batch *batch, uint32_t from, const char *args) {

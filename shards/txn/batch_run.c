@@ -152,10 +152,8 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
 /* Call before item `at` runs, or with batch->count after the last one. Ends the timing of the previous item and begins
  * that of this one. Returns the `at` of the next call, or BATCH_NO_TIMING. */
 ATTR_NOINLINE static uint32_t batch_time(const struct shard *shard, struct batch *batch, uint32_t at) {
-    struct batch_timing *timings = (void *)batch->timings.ptr;
-    for (size_t count = batch->timings.len / sizeof *timings; batch->timings_done < count;
-         batch->timings_done++) {
-        struct batch_timing *timing = &timings[batch->timings_done];
+    for (; batch->timings_done < batch->timings.count; batch->timings_done++) {
+        struct batch_timing *timing = &batch->timings.items[batch->timings_done];
         if (timing->item > at)
             return timing->item;
         timing->ticks = shard->ticks - timing->ticks; /* from 0 to the beginning, then to the duration */

@@ -4,6 +4,7 @@
  * commands atomically wherever all their keys are accessible (route_plan.c). */
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
+#include "core/base/min_max.h"
 #include "core/exec/key_view.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/gate/gate.h"
@@ -132,7 +133,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
                                    .db = &db,
                                    .proto = x->conn ? x->conn->proto : x->out->proto};
         size_t before = x->out->buf->len;
-        shard->repl_log->record.step = item->position < UINT16_MAX ? (uint16_t)item->position : UINT16_MAX;
+        shard->repl_log->record.step = (uint16_t)MIN_OF(item->position, UINT16_MAX);
         uint32_t user_before = x->conn ? x->conn->acl_user_id : 0;
         is_last_denied =
             exec_skips(x, call.command) || (UNLIKELY(request.user) && !exec_is_allowed(x, &call));

@@ -55,9 +55,7 @@ void lock_wait_refuse_all(struct shard *shard) {
     struct buf error;
     buf_init(&error);
     busy_put_error(shard->server, &error);
-    for (struct link *node = shard->waiting_for_keys.next; node != &shard->waiting_for_keys;
-         node = node->next) {
-        struct deferred *p = CONTAINER_OF(node, struct deferred, link);
+    LINK_FOR_EACH (struct deferred, p, &shard->waiting_for_keys, link) {
         if (p->is_refused || !lock_wait_may_refuse(shard, &p->request))
             continue;
         lock_wait_refuse(shard, &p->request, buf_bytes(&error));

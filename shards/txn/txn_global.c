@@ -22,6 +22,7 @@
 #include "shards/txn/txn_global.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/exec/key_view.h"
 #include "shards/blocking/wait_queue.h"
@@ -347,7 +348,7 @@ void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), con
 static void txn_global_set_clock(struct shard *shard, const struct txn_global *txn) {
     int64_t clock_us = shard->engine.now_us;
     for (unsigned i = 0; i < txn->part_count; i++)
-        clock_us = txn->parts[i].clock_us > clock_us ? txn->parts[i].clock_us : clock_us;
+        clock_us = MAX_OF(txn->parts[i].clock_us, clock_us);
     shard_set_clock(shard, clock_us);
     for (unsigned i = 0; i < txn->part_count; i++)
         shard_set_clock(txn->parts[i].owner, clock_us);
@@ -513,16 +514,15 @@ void txn_global_run_due(struct shard *shard) {
     struct link *ready = &shard->global_txns->ready;
     if (LIKELY(link_is_empty(ready)))
         return;
-    struct link backed_off, *node;
+    struct link backed_off;
     link_init_head(&backed_off);
-    while ((node = link_pop_front(ready)) != NULL) {
-        struct txn_global *txn = CONTAINER_OF(node, struct txn_global, due);
+    LINK_POP_EACH (struct txn_global, txn, ready, due) {
         if (!txn->has_barriers)
             txn_global_send_barriers(shard, txn);
         else if (txn_global_take_batons(shard, txn))
             txn_global_run(shard, txn);
         else
-            link_push_back(&backed_off, node);
+            link_push_back(&backed_off, &txn->due);
     }
     link_move_all(ready, &backed_off);
 }

@@ -12,6 +12,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 #include "core/value/hash.h"
@@ -290,7 +291,7 @@ static void txn_free(struct txn_lend *txn) {
 static void txn_set_clock(struct shard *shard, const struct txn_lend *txn) {
     int64_t clock_ms = shard->engine.now_ms;
     for (unsigned i = 0; i < txn->lend_count; i++)
-        clock_ms = txn->lends[i]->clock_ms > clock_ms ? txn->lends[i]->clock_ms : clock_ms;
+        clock_ms = MAX_OF(txn->lends[i]->clock_ms, clock_ms);
     if (clock_ms > shard->engine.now_ms)
         shard_set_clock(shard, clock_ms * 1000);
 }

@@ -11,6 +11,7 @@
 #include "shards/txn/txn_one_phase.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout.h"
@@ -246,7 +247,7 @@ static bool report(struct shard *shard, struct one_phase_part *part, struct defe
         return false;
     int64_t agreed_us = 0;
     for (unsigned i = 0; i < txn->part_count; i++)
-        agreed_us = txn->parts[i].reported_us > agreed_us ? txn->parts[i].reported_us : agreed_us;
+        agreed_us = MAX_OF(txn->parts[i].reported_us, agreed_us);
     part->batch.clock_us = agreed_us;
     for (struct one_phase_part *other = txn->parts; other < txn->parts + txn->part_count; other++) {
         if (other == part || other->waiting == NULL)

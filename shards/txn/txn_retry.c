@@ -184,13 +184,11 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
         link_move_all(&shard->retries, &shard->postponed_retries);
         blocking_resume_retries(shard);
     }
-    struct link *node;
-    while (UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
-        struct txn_retry *retry = CONTAINER_OF(node, struct txn_retry, link);
+    LINK_POP_EACH (struct txn_retry, retry, &shard->retries, link) {
         struct request *r = &retry->deferred->request;
         struct buf refusal = {0};
         if (gate_request_check(shard, GATE_FOR_RETRY, r, &refusal) == GATE_WAIT) {
-            link_push_back(&shard->postponed_retries, node);
+            link_push_back(&shard->postponed_retries, &retry->link);
             continue;
         }
         bool is_admitted = admit(shard, r, buf_bytes(&refusal));

@@ -119,8 +119,9 @@ void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t 
 
 void watch_note_replaced(struct shard *shard, int db) {
     struct link *head = link_groups_find(&shard->watch->keys_by_db, (uint64_t)db);
-    for (struct link *node = head != NULL ? head->next : NULL; node != head; node = node->next) {
-        struct watched_key *key = CONTAINER_OF(node, struct watched_key, in_db);
+    if (head == NULL)
+        return;
+    LINK_FOR_EACH (struct watched_key, key, head, in_db) {
         bool exists = watch_key_exists(shard, db, bytes_of(key->name, key->len), key->hash);
         for (struct watch_entry *entry = key->watchers; entry; entry = entry->next)
             entry->is_dirty |= entry->existed || exists; /* I3 */
