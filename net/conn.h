@@ -272,10 +272,10 @@ struct conn {
     int routed_first;          /* its destination shard; -1: several */
     struct conn_votes votes;
     struct conn_turn turn;
-    bool is_pinned;   /* another shard knows which shard it is on, so it must not move */
-    uint64_t barrier; /* accept no command until order.head reaches this position */
-    /* If equal to `barrier`, it is enough that the command before that has run: its reply may still be held. */
-    uint64_t run_barrier;
+    bool is_pinned;         /* another shard knows which shard it is on, so it must not move */
+    uint64_t wait_position; /* accept no command until order.head reaches this position */
+    /* If equal to wait_position, it is enough that the command before that has run: its reply may still be held. */
+    uint64_t run_wait_position;
     /* Commands up to this position may emit keyspace events; set only if there are subscribers. */
     uint64_t events_until;
     uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */
@@ -461,8 +461,8 @@ static inline int64_t conn_redirect(const struct conn *conn) {
 }
 
 /* True while later commands must wait for a potentially blocking one. */
-static inline bool conn_is_behind_barrier(const struct conn *conn) {
-    return conn->order.head < conn->barrier;
+static inline bool conn_is_before_wait_position(const struct conn *conn) {
+    return conn->order.head < conn->wait_position;
 }
 
 /* Drops `count` in_flight references. May free the connection. */

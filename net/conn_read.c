@@ -239,7 +239,7 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
                 at < data.len && conn->host->on_more_input != NULL && !conn->host->on_more_input(conn);
             continue;
         }
-        if (!conn_is_behind_barrier(conn)) {
+        if (!conn_is_before_wait_position(conn)) {
             conn_read_protocol_error(conn);
             return data.len;
         }
@@ -333,7 +333,7 @@ static size_t conn_read_ahead_bytes(const struct conn *conn) {
         return conn->host->query_max_bytes;
     if (conn->turn.is_waiting)
         return CONN_TURN_READ_AHEAD_BYTES;
-    return conn->is_postponed || conn_is_behind_barrier(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
+    return conn->is_postponed || conn_is_before_wait_position(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
 }
 
 void conn_apply_backpressure(struct conn *conn) {

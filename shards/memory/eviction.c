@@ -261,7 +261,7 @@ bool eviction_needs_locked_keys(struct shard *shard) {
     if (LIKELY(eviction_fits(shard, 0)) || !eviction_is_allowed(shard) ||
         shard->engine.evict.policy == EVICT_NOEVICTION || !eviction_must_be_local(shard))
         return false;
-    if (!link_is_empty(&shard->locks.barrier_queue) && !eviction_is_behind(shard))
+    if (!link_is_empty(&shard->locks.shard_lock_queue) && !eviction_is_behind(shard))
         return false; /* the barrier hides better victims only briefly */
     eviction_publish(shard);
     return atomic_load_explicit(&shard->eviction->offer.score, memory_order_relaxed) == 0;

@@ -27,7 +27,7 @@ enum {
 static bool victim_is_locked(const void *ctx, uint64_t hash) {
     const struct shard *shard = ctx;
     bool is_reserved = shard_aof_reservation(shard) != NULL;
-    if (shard->holder != NULL && shard->holder->is_barrier)
+    if (shard->holder != NULL && shard->holder->is_shard_lock)
         return !is_reserved && shard->aof != NULL;
     return is_reserved || key_locks_is_locked(&shard->locks, hash);
 }
@@ -160,7 +160,7 @@ unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t
     evict_pool_pop(&shard->eviction->pool, source.rules);
     /* Later requests may have written the key already, unless they wait behind a barrier. */
     struct repl_target outer = shard->repl_log->target;
-    if (shard->holder == NULL || !shard->holder->is_barrier)
+    if (shard->holder == NULL || !shard->holder->is_shard_lock)
         (void)repl_log_enter_tail(shard->repl_log);
     victim_remove(shard, &victim);
     repl_log_leave(shard->repl_log, outer);

@@ -76,7 +76,7 @@ bool migration_is_migrate_exec(const struct conn *conn) {
 
 bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const struct conn_request *request) {
     if (!reply_order_is_idle(&conn->order)) {
-        conn->barrier = conn->order.next;
+        conn->wait_position = conn->order.next;
         return true;
     }
     if (conn->migrate_job == NULL)
@@ -93,13 +93,13 @@ void cmd_migrate__on_sent(struct shard *shard, struct message *message) {
 }
 
 void migration_forget_finished(struct conn *conn) {
-    if (conn->migrate_job != NULL && conn->migrate_job->is_routed && !conn_is_behind_barrier(conn))
+    if (conn->migrate_job != NULL && conn->migrate_job->is_routed && !conn_is_before_wait_position(conn))
         detach(conn);
 }
 
 void migration_note_routed(struct conn *conn) {
     conn->migrate_job->is_routed = true;
-    conn->barrier = conn->order.next; /* I1 */
+    conn->wait_position = conn->order.next; /* I1 */
 }
 
 void migration_conn_gone(struct conn *conn) {

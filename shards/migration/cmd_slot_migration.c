@@ -107,7 +107,7 @@ static const struct request *request_of(const struct exec *x) {
     return ((const struct shard *)x->host)->current;
 }
 
-/* The command is a pipeline barrier, so the connection's shard does not access these fields meanwhile. */
+/* The command sets the wait position, so the connection's shard does not access these fields meanwhile. */
 static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
     for (int i = 3; i + 1 < x->argc; i += 2) {
         if (bytes_is_word(x->argv[i], "capa") && bytes_is_word(x->argv[i + 1], "basalt"))

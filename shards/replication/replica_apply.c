@@ -142,7 +142,7 @@ static bool take_reference(struct shard *shard, const struct conn_request *reque
     struct conn *conn = replica->conn;
     struct repl_reference reference;
     if (!reply_order_is_idle(&conn->order)) {
-        conn->barrier = conn->order.next;
+        conn->wait_position = conn->order.next;
         return false;
     }
     replica_apply__collect(shard);

@@ -259,7 +259,7 @@ enum linked linked_keys__find(const struct shard *shard, const struct command *c
         return LINKED_NONE;
     struct linked_keys *table = get_table(server);
     /* In cluster mode and with one shard nothing drains, so a link may be made while the command waits. */
-    if (config->cluster_enabled || (!has_drains && key_locks_has_barrier(&shard->locks)))
+    if (config->cluster_enabled || (!has_drains && key_locks_has_shard_lock(&shard->locks)))
         return LINKED_LOCAL;
     if (command_has(command, TRAIT_MAKES_LINKS))
         return LINKED_NEW;

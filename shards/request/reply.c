@@ -19,14 +19,15 @@ static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
     conn->reply_bytes_estimate = (uint32_t)CLAMP(bytes, guess, UINT32_MAX);
 }
 
-static inline bool reply_has_passed_barrier(const struct conn *conn) {
-    return LIKELY(!conn_is_behind_barrier(conn)) ||
-           (conn->barrier == conn->run_barrier && reply_order_is_filled(&conn->order, conn->barrier - 1));
+static inline bool reply_has_reached_wait_position(const struct conn *conn) {
+    return LIKELY(!conn_is_before_wait_position(conn)) ||
+           (conn->wait_position == conn->run_wait_position &&
+            reply_order_is_filled(&conn->order, conn->wait_position - 1));
 }
 
 ATTR_LINK_INLINE bool reply_has_capacity(const struct conn *conn) {
     uint64_t outstanding = reply_order_outstanding(&conn->order);
-    return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && reply_has_passed_barrier(conn) &&
+    return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && reply_has_reached_wait_position(conn) &&
                                 outstanding * conn->reply_bytes_estimate < REPLY_IN_FLIGHT_BYTES);
 }
 

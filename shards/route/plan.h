@@ -40,7 +40,7 @@ struct plan_needs {
 
 struct plan {
     enum plan_method method;
-    bool is_barrier; /* later commands of the connection must wait for the reply */
+    bool sets_wait_position; /* later commands of the connection must wait for the reply */
 };
 
 struct plan plan_choose(const struct plan_needs *needs);

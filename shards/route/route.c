@@ -333,7 +333,7 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
 
 /* True if later commands must wait for this one's reply. A command on all shards may finish incrementally. Stream reads
  * block only with BLOCK, wherever it is: a group or consumer may be named STREAMS. */
-static bool route_is_barrier(const struct request *r) {
+static bool route_sets_wait_position(const struct request *r) {
     if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL)
         return true;
     if (LIKELY(!(r->command->flags & CMD_BLOCKING)))
@@ -431,12 +431,12 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     case SCOPE_NODE: route_node(shard, conn, r); break;
     case SCOPE_MULTI: route_multi(shard, conn, r); break;
     }
-    if (route_is_barrier(r))
-        conn->barrier = conn->order.next;
-    else if (lock_wait_is_unordered(r) && !(INJECTED(NO_RESTART_BARRIER) && !request_may_write(r)))
-        conn->barrier = conn->run_barrier = conn->order.next;
-    if (turn_take_txn_limit(shard, conn) && conn->barrier != conn->order.next)
-        conn->barrier = conn->run_barrier = conn->order.next;
+    if (route_sets_wait_position(r))
+        conn->wait_position = conn->order.next;
+    else if (lock_wait_is_unordered(r) && !(INJECTED(NO_RESTART_WAIT) && !request_may_write(r)))
+        conn->wait_position = conn->run_wait_position = conn->order.next;
+    if (turn_take_txn_limit(shard, conn) && conn->wait_position != conn->order.next)
+        conn->wait_position = conn->run_wait_position = conn->order.next;
     if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
         conn->events_until = conn->order.next;
     if (UNLIKELY(conn->acl_user_id != 0) &&
@@ -478,7 +478,7 @@ static bool route_postpones_denial(const struct shard *shard, struct conn *conn,
     if (!parsed->command || !command_arity_ok(parsed->command, parsed->argc) ||
         !acl_enforce_would_deny(shard, conn, &request))
         return false;
-    conn->barrier = conn->order.next;
+    conn->wait_position = conn->order.next;
     return true;
 }
 
@@ -543,7 +543,7 @@ static bool route_postpones(struct shard *shard, struct conn *conn, const struct
     if (UNLIKELY(!gate_is_open(shard)) && route_waits_at_gate(shard, conn, parsed))
         return true;
     if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, parsed, parsed->command)) {
-        conn->barrier = conn->order.next;
+        conn->wait_position = conn->order.next;
         return true;
     }
     return (UNLIKELY(busy_is_any(shard->server)) && busy_is_caller(shard->server, conn)) ||
@@ -706,7 +706,7 @@ bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
         return false;
     if (!parsed->is_simple && !reply_order_is_idle(&conn->order) &&
         route_must_wait(conn->host->ctx, conn, parsed, parsed->command)) {
-        conn->barrier = conn->order.next;
+        conn->wait_position = conn->order.next;
         return false;
     }
     route_from_primary(conn, parsed, turn_is_timed(conn, parsed) ? REQUEST_IS_TIMED : 0);

@@ -31,6 +31,6 @@ void route_multi(struct shard *shard, struct conn *conn, struct request *r) {
     } else {
         multi_watch(shard, conn, r);
         route_planned(shard, conn, r);
-        conn->barrier = conn->order.next; /* I2 of multi.c */
+        conn->wait_position = conn->order.next; /* I2 of multi.c */
     }
 }

@@ -286,10 +286,10 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
         route_open_ordered(shard, conn, r);
         start(shard, &p, plan.method);
         turn_note_txn(shard, r, p.needs.owner);
-        plan.is_barrier |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
+        plan.sets_wait_position |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
     }
-    if (plan.is_barrier && !(INJECTED(NO_RETRY_BARRIER) && r->command->group == GROUP_SCRIPTING))
-        conn->barrier = conn->order.next;
+    if (plan.sets_wait_position && !(INJECTED(NO_RETRY_WAIT) && r->command->group == GROUP_SCRIPTING))
+        conn->wait_position = conn->order.next;
     command_keys_deinit(&p.keys);
 }
 

@@ -35,7 +35,7 @@ enum injected {
     INJECTED_ONE_PHASE_EVENTS,     /* 22: an EXEC that publishes is split although its commands send events */
     INJECTED_GLOBAL_EVENTS_QUEUE,  /* 23: a global transaction sends its events, but delivers its messages */
     INJECTED_NO_ROLLBACK,          /* 24: the writes of a failed attempt stay */
-    INJECTED_NO_RETRY_BARRIER,     /* 25: the next command of a pipeline overtakes a script's retry */
+    INJECTED_NO_RETRY_WAIT,        /* 25: the next command of a pipeline overtakes a script's retry */
     INJECTED_RETRY_IN_PAUSE,       /* 26: a retry starts while writes are paused */
     INJECTED_NO_POP_PROBE,         /* 27: a pop takes a later key although an earlier one has elements */
     INJECTED_MOVE_IN_GATHER,       /* 28: a connection moves during a scatter-gather */
@@ -66,7 +66,7 @@ enum injected {
     INJECTED_IGNORE_SKIPPED,    /* 53: an attempt that has skipped a command succeeds */
     INJECTED_NO_KEPT_LOCK,      /* 54: a long command locks another key than its own */
     INJECTED_UNORDERED_FIRST, /* 55: a write that has waited unordered runs before those that are logged earlier */
-    INJECTED_NO_RESTART_BARRIER, /* 56: the next command of a pipeline overtakes a long read */
+    INJECTED_NO_RESTART_WAIT, /* 56: the next command of a pipeline overtakes a long read */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

@@ -2,7 +2,7 @@
  *
  *   I1  A key_lock exists exactly while its queue is not empty.
  *   I2  waiter->waiting counts its entries that are not first in their queue.
- *   I3  A pending barrier is first in `barrier_queue`. No new waiter joins a key's queue while that list is not
+ *   I3  A pending barrier is first in `shard_lock_queue`. No new waiter joins a key's queue while that list is not
  *       empty, except to continue an older one (key_locks_keep).
  *   I4  The barrier becomes ready when it passes all waiters in the queues of keys. When it leaves, the waiters after
  *       it enter in order. */
@@ -27,7 +27,7 @@ static void assert_baton(const struct key_locks *locks) {
 void key_locks_init(struct key_locks *locks) {
     *locks = (struct key_locks){0};
     link_init_head(&locks->ready);
-    link_init_head(&locks->barrier_queue);
+    link_init_head(&locks->shard_lock_queue);
 }
 
 void key_locks_deinit(struct key_locks *locks) {
@@ -41,7 +41,7 @@ static struct key_lock *key_locks_find(const struct key_locks *locks, uint64_t h
 }
 
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash) {
-    return key_locks_has_barrier(locks) || key_locks_find(locks, hash) != NULL;
+    return key_locks_has_shard_lock(locks) || key_locks_find(locks, hash) != NULL;
 }
 
 static bool key_locks_passes_queues(const struct key_locks *locks, enum lock_passing passing) {
@@ -52,7 +52,7 @@ static bool key_locks_passes_queues(const struct key_locks *locks, enum lock_pas
 }
 
 bool key_locks_may_pass(const struct key_locks *locks, enum lock_passing passing) {
-    return !key_locks_has_barrier(locks) && key_locks_passes_queues(locks, passing);
+    return !key_locks_has_shard_lock(locks) && key_locks_passes_queues(locks, passing);
 }
 
 bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct lock_waiter *waiter) {
@@ -62,7 +62,7 @@ bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct 
             if (later->waiter->use != LOCK_USE_UNORDERED)
                 return true;
     }
-    return key_locks_has_barrier(locks);
+    return key_locks_has_shard_lock(locks);
 }
 
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter) {
@@ -105,11 +105,11 @@ static void key_locks_enter_queues(struct key_locks *locks, struct lock_waiter *
         link_push_back(&locks->ready, &waiter->link);
 }
 
-static void key_locks_enter_barrier(struct key_locks *locks, struct lock_waiter *waiter) {
-    waiter->is_barrier = true;
-    link_push_back(&locks->barrier_queue, &waiter->link); /* I3 */
-    if (key_locks_passes_queues(locks, waiter->passing) && locks->barrier_queue.next == &waiter->link) {
-        /* I4: it stays first in barrier_queue, where key_locks_due_barrier finds it. */
+static void key_locks_enter_shard_lock(struct key_locks *locks, struct lock_waiter *waiter) {
+    waiter->is_shard_lock = true;
+    link_push_back(&locks->shard_lock_queue, &waiter->link); /* I3 */
+    if (key_locks_passes_queues(locks, waiter->passing) && locks->shard_lock_queue.next == &waiter->link) {
+        /* I4: it stays first in shard_lock_queue, where key_locks_due_shard_lock finds it. */
         waiter->waiting = 0;
     } else {
         waiter->waiting = 1;
@@ -123,20 +123,20 @@ void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const 
     waiter->waiting = 0;
     waiter->entries = NULL;
     waiter->hashes = NULL;
-    waiter->is_barrier = false;
+    waiter->is_shard_lock = false;
     waiter->is_running = false;
     waiter->entered_ms = now_ms;
     locks->waiters++;
     if (count == 0) {
-        key_locks_enter_barrier(locks, waiter);
+        key_locks_enter_shard_lock(locks, waiter);
         return;
     }
-    if (!link_is_empty(&locks->barrier_queue)) { /* I3 */
+    if (!link_is_empty(&locks->shard_lock_queue)) { /* I3 */
         waiter->hashes = mem_alloc(count * sizeof *hashes);
         memcpy(waiter->hashes, hashes, count * sizeof *hashes);
         waiter->entry_count = count;
         waiter->waiting = 1;
-        link_push_back(&locks->barrier_queue, &waiter->link);
+        link_push_back(&locks->shard_lock_queue, &waiter->link);
         return;
     }
     key_locks_enter_queues(locks, waiter, hashes, count);
@@ -174,10 +174,10 @@ static void key_locks_dequeue(struct key_locks *locks, struct lock_entry *entry)
 }
 
 /* After a barrier leaves, admits the following waiters up to the next barrier. */
-static void key_locks_admit_after_barrier(struct key_locks *locks) {
-    while (!link_is_empty(&locks->barrier_queue)) {
-        struct lock_waiter *waiter = CONTAINER_OF(locks->barrier_queue.next, struct lock_waiter, link);
-        if (waiter->is_barrier)
+static void key_locks_admit_after_shard_lock(struct key_locks *locks) {
+    while (!link_is_empty(&locks->shard_lock_queue)) {
+        struct lock_waiter *waiter = CONTAINER_OF(locks->shard_lock_queue.next, struct lock_waiter, link);
+        if (waiter->is_shard_lock)
             return;
         link_remove(&waiter->link);
         uint64_t *hashes = waiter->hashes;
@@ -194,9 +194,9 @@ void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
     assert_baton(locks);
     must(waiter->waiting == 0 && locks->waiters > 0);
     locks->waiters--;
-    if (waiter->is_barrier) {
+    if (waiter->is_shard_lock) {
         link_remove(&waiter->link);
-        key_locks_admit_after_barrier(locks);
+        key_locks_admit_after_shard_lock(locks);
         return;
     }
     locks->uses[waiter->use]--;
@@ -207,12 +207,12 @@ void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
 }
 
 /* Returns the barrier that is ready to run, or NULL (I4). */
-static struct lock_waiter *key_locks_due_barrier(struct key_locks *locks) {
-    if (!key_locks_has_barrier(locks) || !link_is_empty(&locks->ready))
+static struct lock_waiter *key_locks_due_shard_lock(struct key_locks *locks) {
+    if (!key_locks_has_shard_lock(locks) || !link_is_empty(&locks->ready))
         return NULL;
-    struct lock_waiter *waiter = CONTAINER_OF(locks->barrier_queue.next, struct lock_waiter, link);
+    struct lock_waiter *waiter = CONTAINER_OF(locks->shard_lock_queue.next, struct lock_waiter, link);
     bool is_due =
-        waiter->is_barrier && !waiter->is_running && key_locks_passes_queues(locks, waiter->passing);
+        waiter->is_shard_lock && !waiter->is_running && key_locks_passes_queues(locks, waiter->passing);
     return is_due ? waiter : NULL;
 }
 
@@ -221,7 +221,7 @@ void key_locks_run_ready(struct shard *shard, struct key_locks *locks) {
     for (;;) {
         struct lock_waiter *waiter = LINK_POP(struct lock_waiter, &locks->ready, link);
         if (!waiter)
-            waiter = key_locks_due_barrier(locks);
+            waiter = key_locks_due_shard_lock(locks);
         if (!waiter)
             return;
         waiter->waiting = 0;
@@ -238,9 +238,9 @@ void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct bu
                    (unsigned)link_count(&lock->queue), now_ms - first->waiter->entered_ms,
                    first->waiter->waiting ? ", which waits for other keys too" : "");
     }
-    if (!link_is_empty(&locks->barrier_queue))
+    if (!link_is_empty(&locks->shard_lock_queue))
         buf_printf(text, "  a barrier waits, and %u behind it\n",
-                   (unsigned)link_count(&locks->barrier_queue) - 1);
+                   (unsigned)link_count(&locks->shard_lock_queue) - 1);
 }
 
 void key_locks_check(const struct key_locks *locks) {

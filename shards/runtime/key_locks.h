@@ -58,7 +58,7 @@ struct lock_waiter {
     struct lock_entry *entries; /* entry_count items, allocated by key_locks_enter */
     unsigned entry_count;
     unsigned waiting; /* entries that are not at the head of their queue */
-    bool is_barrier;
+    bool is_shard_lock;
     bool is_running;  /* on_ready was called */
     struct link link; /* on the ready list, or behind a barrier */
     uint64_t *hashes; /* wanted keys; only while behind a barrier */
@@ -68,7 +68,7 @@ struct lock_waiter {
 struct key_locks {
     unsigned waiters;              /* waiters that have entered and not left */
     struct link ready;             /* waiters whose on_ready is due */
-    struct link barrier_queue;     /* waiters behind the pending barrier, the barrier first */
+    struct link shard_lock_queue;  /* waiters behind the pending barrier, the barrier first */
     struct hashtable keys;         /* struct key_lock: the locked keys */
     const struct baton *baton;     /* of the shard, for assertions; may be NULL */
     unsigned uses[LOCK_USE_COUNT]; /* the waiters in the queues of keys */
@@ -84,8 +84,8 @@ static inline bool key_locks_is_empty(const struct key_locks *locks) {
 /* True when a command on this key must wait. */
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash);
 
-static inline bool key_locks_has_barrier(const struct key_locks *locks) {
-    return !link_is_empty(&locks->barrier_queue);
+static inline bool key_locks_has_shard_lock(const struct key_locks *locks) {
+    return !link_is_empty(&locks->shard_lock_queue);
 }
 
 /* True if such a barrier would be ready at once. */

@@ -57,8 +57,8 @@ struct task_queue {
     struct task_class_queue {
         struct link turn;
         struct link tasks;
-        struct lock_waiter barrier;
-        bool is_at_barrier;
+        struct lock_waiter shard_lock;
+        bool is_waiting_for_lock;
         int64_t waiting_since_ns;
     } classes[TASK_CLASS_COUNT];
 };

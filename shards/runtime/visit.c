@@ -13,7 +13,7 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
-enum { VISIT_ROUNDS_MAX = 4 };
+enum { VISIT_PASSES_MAX = 4 };
 
 void visit_wake_owner(struct shard *shard, struct shard *target) {
     if (!atomic_load_explicit(&target->wants_owner, memory_order_relaxed) ||
@@ -68,7 +68,7 @@ static bool visit_is_near(const struct shard *shard, const struct shard *target)
 }
 
 void visit(struct shard *shard, struct shard *target) {
-    for (unsigned round = 0; round < VISIT_ROUNDS_MAX; round++) {
+    for (unsigned pass = 0; pass < VISIT_PASSES_MAX; pass++) {
         if (!baton_is_free(&target->baton))
             return;
         YIELD_POINT();

@@ -60,7 +60,7 @@
 
 enum {
     EVENT_LOOP_SPINS = 400,            /* inbox checks for outstanding replies: about 20 us */
-    EVENT_LOOP_LOCAL_ROUNDS = 8,       /* maximum rounds of step 4 */
+    EVENT_LOOP_EXCHANGE_PASSES = 8,    /* maximum rounds of step 4 */
     EVENT_LOOP_TIMER_MAX_MS = 1000,    /* a cron tick always precedes later timers */
     EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether suspended commands may continue */
 };
@@ -229,7 +229,7 @@ static void event_loop_run_input(struct shard *shard) {
  * shards may keep arriving too, so this ends after one slice (turn.h). */
 static void event_loop_exchange(struct shard *shard) {
     uint64_t begun = shard->ticks;
-    for (int round = 0; round < EVENT_LOOP_LOCAL_ROUNDS; round++) {
+    for (int pass = 0; pass < EVENT_LOOP_EXCHANGE_PASSES; pass++) {
         outbox_push(shard);
         outbox_notify(shard);
         if (!sequencer_has_work(&shard->sequencer))

@@ -4,7 +4,7 @@
  * loaded while clients get -LOADING (loading.h), and the shards start serving.
  *
  * Shutdown sets is_stopping and wakes every thread. Each closes its connections, waiting for their in-flight
- * commands. Shards keep processing messages until all have reached server_stop_barrier, so none is sent to, visited
+ * commands. Shards keep processing messages until all have reached server_wait_for_all_shards, so none is sent to, visited
  * or woken after its event loop is closed. */
 #include "shards/server/server_lifecycle.h"
 
@@ -310,7 +310,7 @@ static void server_count_start(struct shard *shard, bool is_ok) {
 }
 
 /* Runs the event loop until all shards have reached this barrier. */
-static void server_stop_barrier(struct shard *shard, atomic_uint *arrivals) {
+static void server_wait_for_all_shards(struct shard *shard, atomic_uint *arrivals) {
     atomic_fetch_add_explicit(arrivals, 1, memory_order_acq_rel);
     while (atomic_load_explicit(arrivals, memory_order_acquire) < shard->server->shard_count) {
         event_loop_run_once(shard, false);
@@ -346,11 +346,11 @@ void server_end_shard(struct shard *shard) {
     search_indexing_stop(shard);
     if (server->sentinel)
         sentinel_host_stop(shard);
-    server_stop_barrier(shard, &server->shards_without_clients);
+    server_wait_for_all_shards(shard, &server->shards_without_clients);
     event_loop_run_once(shard, false);
     if (shard->index == 0)
         migration_stop_jobs(shard);
-    server_stop_barrier(shard, &server->shards_without_messages);
+    server_wait_for_all_shards(shard, &server->shards_without_messages);
     bool is_lost = atomic_load(&server->aof->is_lost);
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
         is_lost = true;

@@ -69,7 +69,7 @@ void lock_wait_refuse_all(struct shard *shard) {
 
 void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
                      struct effect_reservation *reservation) {
-    if (waiter->is_barrier || (shard->aof != NULL) != (reservation->aof != NULL) ||
+    if (waiter->is_shard_lock || (shard->aof != NULL) != (reservation->aof != NULL) ||
         !eviction_needs_locked_keys(shard))
         return;
     effect_reservation_enter(shard, reservation, REPL_PHASE_BEFORE);
@@ -80,7 +80,7 @@ void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
 /* Checks maxmemory again. Evictions of other keys follow the requests that have run meanwhile, so they stay out of the
  * reservation, unless all those wait behind it. */
 static bool lock_wait_make_room(struct shard *shard, struct deferred *p) {
-    if (!p->waiter.is_barrier) {
+    if (!p->waiter.is_shard_lock) {
         if (request_may_write(&p->request))
             lock_wait_evict(shard, &p->waiter, &p->reservation);
         return execute_check_maxmemory(shard, &p->request, &p->reply);
@@ -184,8 +184,8 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
         effect_reservation_reserve(shard, &p->reservation, &p->request);
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
-    bool is_barrier = request_has_undeclared_keys(shard, &p->request);
-    unsigned count = is_barrier ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
+    bool is_shard_lock = request_has_undeclared_keys(shard, &p->request);
+    unsigned count = is_shard_lock ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
     if (count > LOCK_WAIT_HASHES) {
         hashes = mem_alloc(count * sizeof *hashes);
         request_key_hashes(shard, &p->request, hashes, count);

@@ -36,7 +36,7 @@ static bool nested_can_access_key(const struct shard *shard, const struct exec *
         return outer->engines[key->owner] != NULL;
     if (key->owner != shard->index)
         return false;
-    if (LIKELY(key_locks_is_empty(&shard->locks)) || (shard->holder != NULL && shard->holder->is_barrier))
+    if (LIKELY(key_locks_is_empty(&shard->locks)) || (shard->holder != NULL && shard->holder->is_shard_lock))
         return true;
     uint64_t hash = keyhash_hash(key->name, shard->engine.hash_seed);
     return !key_locks_is_locked(&shard->locks, hash) ||
@@ -97,7 +97,7 @@ static enum exec_reach nested_reach(struct shard *shard, struct exec *x, struct 
     }
     /* A request that has waited for single keys has an earlier AOF position than the changes to this one. */
     if (is_here &&
-        (x->lent != NULL || x->engines != NULL || shard->holder == NULL || shard->holder->is_barrier))
+        (x->lent != NULL || x->engines != NULL || shard->holder == NULL || shard->holder->is_shard_lock))
         return EXEC_REACH_HERE;
     if (!x->may_retry)
         return EXEC_REACH_NEVER;

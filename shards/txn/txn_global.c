@@ -83,8 +83,8 @@ struct txn_global {
     bool is_flushed;     /* I5 */
     bool holds_clients;
     bool is_linking;
-    bool accesses_keys; /* false for the transaction with which a sentinel changes the role */
-    bool has_barriers;  /* they have been sent */
+    bool accesses_keys;       /* false for the transaction with which a sentinel changes the role */
+    bool has_requested_locks; /* they have been sent */
     struct txn_global_part *parts;
     struct effect_reservation no_frame; /* I8 */
     struct buf reply;
@@ -93,15 +93,15 @@ struct txn_global {
 
 /* ---- start ---- */
 
-static void txn_global_barrier(struct shard *shard, struct callback *arrival);
+static void txn_global_on_arrival(struct shard *shard, struct callback *arrival);
 
 static void txn_global_schedule(struct shard *shard, struct txn_global *txn) {
     link_push_back(&shard->global_txns->ready, &txn->due); /* I2: for our own thread */
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-static void txn_global_send_barriers(struct shard *shard, struct txn_global *txn) {
-    txn->has_barriers = true;
+static void txn_global_request_locks(struct shard *shard, struct txn_global *txn) {
+    txn->has_requested_locks = true;
     for (unsigned i = 0; i < txn->part_count; i++)
         outbox_add_callback(shard, txn->parts[i].owner->index, &txn->parts[i].arrival, i,
                             request_may_write(&txn->request) ? REQUEST_MAY_WRITE : 0);
@@ -132,7 +132,7 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
     txn->stop = (struct shard_stop){*shards, shard->index, txn->part_count != shard->server->shard_count};
     struct txn_global_part *part = txn->parts = mem_alloc(txn->part_count * sizeof *txn->parts);
     SHARD_SET_FOR_EACH (i, shards)
-        *part++ = (struct txn_global_part){.arrival.run = txn_global_barrier,
+        *part++ = (struct txn_global_part){.arrival.run = txn_global_on_arrival,
                                            .txn = txn,
                                            .owner = shard->server->shards[i],
                                            .effects_db = -1};
@@ -155,7 +155,7 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
     if (txn->holds_clients)
         scatter_gather_start_silent(shard, &hold, txn);
     else
-        txn_global_send_barriers(shard, txn);
+        txn_global_request_locks(shard, txn);
 }
 
 /* ---- on each of the shards: the barrier ---- */
@@ -188,17 +188,17 @@ static void txn_global_grant(struct shard *shard, struct message *message) {
     shard_send(shard, part->txn->stop.coordinator, &part->message);
 }
 
-static void txn_global_barrier_ready(struct shard *shard, struct lock_waiter *waiter) {
+static void txn_global_on_locked(struct shard *shard, struct lock_waiter *waiter) {
     txn_global_grant(shard, &CONTAINER_OF(waiter, struct txn_global_part, waiter)->message);
 }
 
-static void txn_global_barrier(struct shard *shard, struct callback *arrival) {
+static void txn_global_on_arrival(struct shard *shard, struct callback *arrival) {
     struct txn_global_part *part = CONTAINER_OF(arrival, struct txn_global_part, arrival);
     const struct txn_global *txn = part->txn;
     effect_reservation_reserve_part(shard, &part->reservation, txn->id,
                                     request_may_write(&txn->request) ? &txn->stop.shards : NULL); /* I4 */
     shard->counters.stops++;
-    part->waiter.on_ready = txn_global_barrier_ready;
+    part->waiter.on_ready = txn_global_on_locked;
     key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
 }
@@ -517,8 +517,8 @@ void txn_global_run_due(struct shard *shard) {
     struct link backed_off;
     link_init_head(&backed_off);
     LINK_POP_EACH (struct txn_global, txn, ready, due) {
-        if (!txn->has_barriers)
-            txn_global_send_barriers(shard, txn);
+        if (!txn->has_requested_locks)
+            txn_global_request_locks(shard, txn);
         else if (txn_global_take_batons(shard, txn))
             txn_global_run(shard, txn);
         else

@@ -2,11 +2,11 @@
  *
  * Each of three shards coordinates one transaction on any set of shards. A lower index stands for an older ticket.
  *
- *   B1  A transaction has the barriers of all its shards, or of none.
+ *   B1  A transaction has the shard locks of all its shards, or of none.
  *   B2  It marks its shards as wanted, and then takes their batons in order, while it keeps its coordinator's.
  *   B3  A wanted shard releases its baton at its safepoint, and takes it again once it is no longer wanted.
  *   B4  While waiting, it backs off if an older transaction wants its coordinator.
- *   B5  It clears the marks before it releases a baton, and so before the next transaction can have those barriers.
+ *   B5  It clears the marks before it releases a baton, and so before the next transaction can have those shard locks.
  *
  * Safety: a transaction runs only with its batons, and no state is stuck before all have run. Every macro tested with
  * #ifdef injects a bug; run.sh checks that each is detected. */
@@ -15,7 +15,7 @@
 #define HAS(set, i) ((set) & (1 << (i)))
 
 byte holder[N], wanted_by[N];
-byte barriers, done;
+byte shard_locks, done;
 
 inline mark(ticket) {
     for (k : 0 .. N - 1) {
@@ -49,7 +49,7 @@ proctype shard(byte me) {
     select (set : 1 .. 7);
     do
     :: wanted_by[me] != NOBODY -> safepoint()
-    :: atomic { !is_granted && !(barriers & set) -> barriers = barriers | set; is_granted = true } /* B1 */
+    :: atomic { !is_granted && !(shard_locks & set) -> shard_locks = shard_locks | set; is_granted = true } /* B1 */
     :: is_granted && !has_run && wanted_by[me] >= me ->
         mark(me); /* B2 */
         i = 0;
@@ -67,7 +67,7 @@ proctype shard(byte me) {
         mark(NOBODY); /* B5 */
 #endif
         atomic {
-            barriers = (has_run -> barriers & ~set : barriers);
+            shard_locks = (has_run -> shard_locks & ~set : shard_locks);
             done = done + has_run;
             release_batons()
         }

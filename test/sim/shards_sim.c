@@ -190,7 +190,7 @@ static uint64_t shards_focus(uint64_t seed) {
         {INJECTED_ACK_LATER_ROUND, 20, 5},    {INJECTED_ACK_TOO_FEW, 20, 5},
         {INJECTED_ACK_INHERITED, 20, 5},      {INJECTED_NO_BACK_OFF, 12, 4},
         {INJECTED_IGNORE_SKIPPED, 12, 4},     {INJECTED_NO_KEPT_LOCK, 20, 10},
-        {INJECTED_UNORDERED_FIRST, 20, 10},   {INJECTED_NO_RESTART_BARRIER, 20, 10},
+        {INJECTED_UNORDERED_FIRST, 20, 10},   {INJECTED_NO_RESTART_WAIT, 20, 10},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
         if (rows[i].bug == injected_bugs_current())

@@ -57,6 +57,6 @@ Test(plan, the_cheapest_method_that_reaches_everything_is_chosen) {
         needs.shard_count = needs.shard_count != 0 ? needs.shard_count : 4;
         struct plan plan = plan_choose(&needs);
         cr_expect_eq(plan.method, rows[i].plan.method, "%s", rows[i].what);
-        cr_expect_eq(plan.is_barrier, rows[i].plan.is_barrier, "%s", rows[i].what);
+        cr_expect_eq(plan.sets_wait_position, rows[i].plan.sets_wait_position, "%s", rows[i].what);
     }
 }
