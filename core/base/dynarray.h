@@ -46,6 +46,11 @@
 #define DYNARRAY_LAST(array) ((array)->items[dynarray__last((array)->count)])
 #define DYNARRAY_POP(array)  ((array)->items[(array)->count = dynarray__last((array)->count)])
 
+/* Removes the first `dropped` items, and moves the others to the front. */
+#define DYNARRAY_DROP_FRONT(array, dropped)                                                                  \
+    ((void)((array)->count =                                                                                 \
+                dynarray__drop_front((array)->items, sizeof *(array)->items, (array)->count, dropped)))
+
 /* Grows the block to exactly `total` items if it is smaller. Use it when the final count is known. */
 #define DYNARRAY_RESERVE(array, total)                                                                       \
     ((void)((array)->items = dynarray__reserve((array)->items, sizeof *(array)->items, total,                \
@@ -58,6 +63,13 @@
 static inline size_t dynarray__last(size_t count) {
     dcheck(count > 0);
     return count - 1;
+}
+
+static inline size_t dynarray__drop_front(void *items, size_t item_bytes, size_t count, size_t dropped) {
+    must(dropped <= count);
+    if (dropped != 0 && dropped != count)
+        memmove(items, (char *)items + dropped * item_bytes, (count - dropped) * item_bytes);
+    return count - dropped;
 }
 
 /* The slow paths of the macros. They return the new block and update `*capacity`. */

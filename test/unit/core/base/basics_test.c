@@ -52,6 +52,18 @@ Test(dynarray, the_pushed_expression_may_grow_the_array) {
     DYNARRAY_DEINIT(&array);
 }
 
+Test(dynarray, dropping_from_the_front_keeps_the_order_of_the_rest) {
+    struct DYNARRAY(int64_t) numbers = {0};
+    DYNARRAY_DROP_FRONT(&numbers, 0);
+    for (int64_t i = 0; i < 5; i++)
+        DYNARRAY_PUSH(&numbers, i);
+    DYNARRAY_DROP_FRONT(&numbers, 2);
+    cr_assert(numbers.count == 3 && numbers.items[0] == 2 && numbers.items[1] == 3 && numbers.items[2] == 4);
+    DYNARRAY_DROP_FRONT(&numbers, 3);
+    cr_assert_eq(numbers.count, 0);
+    DYNARRAY_DEINIT(&numbers);
+}
+
 struct digit {
     int value;
     struct link link;
