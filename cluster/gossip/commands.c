@@ -7,13 +7,14 @@
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/nodes_file.h"
 #include "cluster/gossip/ownership.h"
+#include "core/base/min_max.h"
 
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
 
 /* The arguments of "%.*s". */
-#define SHOWN(text) (int)((text).len < 128 ? (text).len : 128), (text).len ? (text).ptr : ""
+#define SHOWN(text) (int)MIN_OF((text).len, 128), (text).len ? (text).ptr : ""
 
 /* Replies with an error if the condition holds, and returns the condition. */
 #define REFUSES(r, condition, ...) ((condition) && (resp_errorf((r)->out, "ERR " __VA_ARGS__), true))
@@ -103,7 +104,7 @@ static void run_reset(struct gossip *g, const struct gossip_request *r) {
         if (node != me)
             gossip_node_remove(g, node);
     }
-    g->bans.len = 0;
+    g->bans.count = 0;
     g->down_until_ms = 0;
     g->manual = (struct gossip_manual_failover){0};
     if (is_hard) {

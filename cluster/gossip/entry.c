@@ -6,6 +6,7 @@
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 #include <stdio.h>
@@ -44,7 +45,7 @@ void gossip_free(struct gossip *g) {
         gossip_node_free(node);
     }
     hashtable_deinit(&g->by_id);
-    buf_deinit(&g->bans);
+    DYNARRAY_DEINIT(&g->bans);
     mem_free(g->nodes);
     mem_free(g);
 }
@@ -79,7 +80,7 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     struct gossip_settings *s = &g->settings;
     int64_t factor = config->cluster_replica_validity_factor;
     g->version += s->requires_coverage != config->cluster_require_full_coverage;
-    s->timeout_ms = gossip_clamp(config->cluster_node_timeout, 0, INT32_MAX); /* products cannot overflow */
+    s->timeout_ms = CLAMP(config->cluster_node_timeout, 0, INT32_MAX); /* products cannot overflow */
     s->ping_interval_ms = config->cluster_ping_interval ? config->cluster_ping_interval : s->timeout_ms / 2;
     s->manual_timeout_ms = config->cluster_manual_failover_timeout;
     s->ban_s = config->cluster_blacklist_ttl;

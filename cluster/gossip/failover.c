@@ -12,6 +12,7 @@
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/ownership.h"
+#include "core/base/min_max.h"
 
 #include <inttypes.h>
 
@@ -152,7 +153,7 @@ static bool is_candidate(struct gossip *g) {
 
 static void run_election(struct gossip *g) {
     struct gossip_election *e = &g->election;
-    int64_t duration_ms = gossip_clamp(2 * g->settings.timeout_ms, ELECTION_MS_MIN, INT64_MAX);
+    int64_t duration_ms = MAX_OF(2 * g->settings.timeout_ms, ELECTION_MS_MIN);
     if (e->start_ms == 0 || g->now_ms - e->start_ms > 2 * duration_ms)
         schedule_election(g);
     if (e->epoch == 0 && !g->manual.is_ready)
@@ -241,9 +242,8 @@ static bool is_election_likely(const struct gossip *g) {
     GOSSIP_EACH_NODE(node, g) {
         voters += node->slot_count != 0 && !(node->flags & (NODE_MYSELF | NODE_FAILING));
     }
-    int64_t offset_min = gossip_clamp(g->resignation.offsets[0], 1, INT64_MAX);
-    return voters >= gossip_quorum(g) &&
-           has_successor(g, offset_min < g->myself->offset ? offset_min : g->myself->offset);
+    int64_t offset_min = MAX_OF(g->resignation.offsets[0], 1);
+    return voters >= gossip_quorum(g) && has_successor(g, MIN_OF(offset_min, g->myself->offset));
 }
 
 /* This node still answers heartbeats, which clears FAIL after two node timeouts. An attempt therefore repeats the
@@ -267,8 +267,8 @@ void gossip_failover_make_way(struct gossip *g) {
     if ((failing_ms <= timeout_ms && g->fitness.stuck_ms <= timeout_ms) || g->manual.replica ||
         !is_election_likely(g))
         return;
-    int64_t pause_ms = gossip_clamp(2 * timeout_ms, ELECTION_MS_MIN, INT64_MAX)
-                       << (1 + gossip_clamp(r->attempt_count, 0, RESIGN_DOUBLINGS_MAX));
+    int64_t pause_ms = MAX_OF(2 * timeout_ms, ELECTION_MS_MIN)
+                       << (1 + MIN_OF(r->attempt_count, RESIGN_DOUBLINGS_MAX));
     if (r->attempt_count == 0 || g->now_ms - r->attempt_ms > pause_ms) {
         gossip_log(g, LOGLEVEL_WARNING,
                    "This node has been unable to serve for longer than cluster-node-timeout: asking the "

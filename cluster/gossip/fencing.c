@@ -5,6 +5,7 @@
 
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/node.h"
+#include "core/base/min_max.h"
 
 #include <inttypes.h>
 
@@ -16,7 +17,9 @@ static const struct gossip_node *next_in_shard(const struct gossip *g, const str
     const struct gossip_node *primary = gossip_primary_of(g->myself);
     if (!node)
         return primary;
-    return gossip_replica_after(primary, node == primary ? &primary->replicas : &node->sibling);
+    if (node == primary)
+        return LINK_FIRST(struct gossip_node, &primary->replicas, sibling);
+    return LINK_NEXT(struct gossip_node, node, &primary->replicas, sibling);
 }
 
 /* The primary is fenced only when it has paused for a manual failover. */
@@ -68,11 +71,10 @@ bool gossip_fencing_run(struct gossip *g) {
     if (!gossip_fencing_is_needed(g) || (e->term != 0 && witness_proof_holds(&proof)))
         return true;
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
-        if (node->witness.promised != e->term && node->witness.promised > latest)
-            latest = node->witness.promised;
+        if (node->witness.promised != e->term)
+            latest = MAX_OF(latest, node->witness.promised);
     if (e->epoch == 0 && (e->term == 0 || !witness_term_is_allowed(e->term, latest))) {
-        e->term =
-            witness_term_after(latest > g->role.orders.fence ? latest : g->role.orders.fence, 1, &g->rng);
+        e->term = witness_term_after(MAX_OF(latest, g->role.orders.fence), 1, &g->rng);
         gossip_log(g, LOGLEVEL_NOTICE, "Fencing the primary with term %" PRIu64, e->term);
         fence(g, e->term);
     }

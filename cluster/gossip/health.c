@@ -5,6 +5,7 @@
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 enum {
@@ -18,9 +19,9 @@ enum {
 };
 
 unsigned gossip_health_count_reports(const struct gossip *g, const struct gossip_node *node) {
-    const struct gossip_failure_report *reports = (const void *)node->reports.ptr;
+    const struct gossip_failure_report *reports = node->reports.items;
     unsigned count = 0;
-    for (size_t i = 0; i < node->reports.len / sizeof *reports; i++)
+    for (size_t i = 0; i < node->reports.count; i++)
         count += reports[i].reporter->slot_count != 0 &&
                  g->now_ms - reports[i].at_ms <= 2 * g->settings.timeout_ms;
     return count;
@@ -103,7 +104,7 @@ static void monitor(struct gossip *g, struct gossip_node *node) {
     /* The link may be broken although the node is not. If the node is sending, the PING may just be queued behind
      * messages, so it gets longer. */
     int64_t waited_ms = g->now_ms - node->ping_ms;
-    int64_t silent_ms = gossip_clamp(g->now_ms - node->input_ms, 0, waited_ms);
+    int64_t silent_ms = CLAMP(g->now_ms - node->input_ms, 0, waited_ms);
     int64_t age_ms = node->outbound ? g->now_ms - node->outbound->created_ms : 0;
     if ((silent_ms > timeout_ms / 2 && age_ms > timeout_ms) ||
         (waited_ms > 4 * timeout_ms && age_ms > 4 * timeout_ms))
@@ -116,7 +117,7 @@ static void monitor(struct gossip *g, struct gossip_node *node) {
 }
 
 void gossip_health_tick(struct gossip *g) {
-    int64_t handshake_ms = gossip_clamp(g->settings.timeout_ms, HANDSHAKE_MS_MIN, INT64_MAX);
+    int64_t handshake_ms = MAX_OF(g->settings.timeout_ms, HANDSHAKE_MS_MIN);
     unsigned all_flags = 0;
     if (g->is_restarting)
         g->down_until_ms = g->now_ms + RESTART_MS;
@@ -145,7 +146,7 @@ void gossip_health_evaluate(struct gossip *g) {
     }
     bool has_majority = reachable >= gossip_quorum(g);
     if (!has_majority && g->size != 0)
-        g->down_until_ms = g->now_ms + gossip_clamp(g->settings.timeout_ms, REJOIN_MS_MIN, REJOIN_MS_MAX);
+        g->down_until_ms = g->now_ms + CLAMP(g->settings.timeout_ms, REJOIN_MS_MIN, REJOIN_MS_MAX);
     bool is_up = has_majority && !g->is_restarting &&
                  (covered == KEYHASH_SLOT_COUNT || !g->settings.requires_coverage) &&
                  (g->is_up || gossip_is_replica(g->myself) || g->now_ms >= g->down_until_ms);

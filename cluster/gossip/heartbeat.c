@@ -5,6 +5,7 @@
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 enum { ENTRIES_MIN = 3, DRAWS_PER_ENTRY = 3 };
@@ -35,7 +36,7 @@ static void add_entry(struct draft *d, struct gossip_node *node) {
 
 static void add_entries(struct draft *d) {
     struct gossip *g = d->gossip;
-    unsigned wanted = g->node_count / 10 > ENTRIES_MIN ? g->node_count / 10 : ENTRIES_MIN;
+    unsigned wanted = MAX_OF(g->node_count / 10, ENTRIES_MIN);
     g->heartbeat_count++;
     for (unsigned i = 0; i < wanted * DRAWS_PER_ENTRY && d->packet.entry_count < wanted; i++) {
         struct gossip_node *node = g->nodes[rng_below(&g->rng, g->node_count)];
@@ -57,7 +58,7 @@ static void add_extension(struct draft *d, enum bus_extension_type type, struct 
 /* Redis 7.0 knows only the hostname and logs every other type. Valkey would take the secret for our address. */
 static void add_extensions(struct draft *d) {
     const struct gossip *g = d->gossip;
-    const struct gossip_ban *bans = (const void *)g->bans.ptr;
+    const struct gossip_ban *bans = g->bans.items;
     add_extension(d, BUS_EXT_HOSTNAME, buf_bytes(&g->myself->hostname), 0);
     if (!d->to || !d->to->has_extensions)
         return;
@@ -69,7 +70,7 @@ static void add_extensions(struct draft *d) {
     buf_deinit(&witness);
     if (!d->to->is_valkey)
         add_extension(d, BUS_EXT_SECRET, bytes_cstr(g->secret), 0);
-    for (size_t i = 0; i < g->bans.len / sizeof *bans; i++)
+    for (size_t i = 0; i < g->bans.count; i++)
         if (bans[i].until_ms > g->now_ms)
             add_extension(d, BUS_EXT_FORGOTTEN, bytes_cstr(bans[i].id),
                           (uint64_t)(bans[i].until_ms - g->now_ms) / MS_PER_S);

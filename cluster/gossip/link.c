@@ -39,7 +39,7 @@ struct gossip_link *gossip_link_accept(struct gossip *g, void *socket, const cha
     snprintf(link->local_ip, sizeof link->local_ip, "%s", local_ip);
     link_push_back(&g->anonymous_links, &link->anonymous);
     if (g->link_count > 2 * g->node_count + ANONYMOUS_LINKS_MAX)
-        gossip_link_close(CONTAINER_OF(g->anonymous_links.next, struct gossip_link, anonymous));
+        gossip_link_close(LINK_FIRST(struct gossip_link, &g->anonymous_links, anonymous));
     return link;
 }
 
@@ -67,9 +67,9 @@ static size_t link_bytes(const struct gossip_link *link) {
 
 static struct gossip_link_stats anonymous_stats(const struct gossip *g) {
     struct gossip_link_stats stats = {0};
-    for (const struct link *at = g->anonymous_links.next; at != &g->anonymous_links; at = at->next) {
+    LINK_FOR_EACH (const struct gossip_link, link, &g->anonymous_links, anonymous) {
         stats.count++;
-        stats.bytes += link_bytes(CONTAINER_OF(at, struct gossip_link, anonymous));
+        stats.bytes += link_bytes(link);
     }
     return stats;
 }
@@ -77,9 +77,7 @@ static struct gossip_link_stats anonymous_stats(const struct gossip *g) {
 void gossip_link_close_anonymous(struct gossip *g, int64_t before_ms) {
     struct gossip_link_stats all = anonymous_stats(g);
     size_t share_bytes = all.bytes > ANONYMOUS_BYTES_MAX ? ANONYMOUS_BYTES_MAX / all.count : SIZE_MAX;
-    for (struct link *at = g->anonymous_links.next; at != &g->anonymous_links;) {
-        struct gossip_link *link = CONTAINER_OF(at, struct gossip_link, anonymous);
-        at = at->next;
+    LINK_FOR_EACH_SAFE (struct gossip_link, link, &g->anonymous_links, anonymous) {
         if (link->input_ms < before_ms || link_bytes(link) > share_bytes)
             gossip_link_close(link);
     }
@@ -136,9 +134,7 @@ static void flush_link(struct gossip *g, struct gossip_link *link) {
 }
 
 void gossip_link_flush_all(struct gossip *g) {
-    for (struct link *at = g->pending_links.next; at != &g->pending_links;) {
-        struct gossip_link *link = CONTAINER_OF(at, struct gossip_link, pending);
-        at = at->next;
+    LINK_FOR_EACH_SAFE (struct gossip_link, link, &g->pending_links, pending) {
         if (!link->is_closed)
             flush_link(g, link);
         if (link->is_closed || link->unsent_bytes == 0)

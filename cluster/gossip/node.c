@@ -2,6 +2,7 @@
 #include "cluster/gossip/node.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 #include <stdio.h>
@@ -66,7 +67,7 @@ void gossip_node_free(struct gossip_node *node) {
     gossip_link_close(node->inbound);
     buf_deinit(&node->hostname);
     buf_deinit(&node->nodename);
-    buf_deinit(&node->reports);
+    DYNARRAY_DEINIT(&node->reports);
     mem_free(node->slots);
     mem_free(node);
 }
@@ -172,14 +173,14 @@ bool gossip_node_shares_shard(const struct gossip_node *a, const struct gossip_n
 
 void gossip_node_report(struct gossip *g, struct gossip_node *node, const struct gossip_node *reporter,
                         bool is_failing) {
-    struct gossip_failure_report *reports = (void *)node->reports.ptr, added = {reporter, g->now_ms};
+    struct gossip_failure_report *reports = node->reports.items;
     size_t kept = 0;
-    for (size_t i = 0; i < node->reports.len / sizeof added; i++)
+    for (size_t i = 0; i < node->reports.count; i++)
         if (reports[i].reporter != reporter)
             reports[kept++] = reports[i];
-    node->reports.len = kept * sizeof added;
+    node->reports.count = kept;
     if (is_failing)
-        buf_put(&node->reports, &added, sizeof added);
+        DYNARRAY_PUSH(&node->reports, (struct gossip_failure_report){reporter, g->now_ms});
 }
 
 /* ---- slots ---- */
@@ -235,27 +236,26 @@ void gossip_slot_open(struct gossip *g, unsigned slot, struct gossip_node *to, s
 /* ---- forgotten nodes ---- */
 
 void gossip_ban(struct gossip *g, const char *id, uint64_t ttl_s) {
-    struct gossip_ban ban = {.until_ms =
-                                 g->now_ms + (int64_t)(ttl_s < BAN_S_MAX ? ttl_s : BAN_S_MAX) * MS_PER_S};
+    struct gossip_ban ban = {.until_ms = g->now_ms + (int64_t)MIN_OF(ttl_s, BAN_S_MAX) * MS_PER_S};
     memcpy(ban.id, id, BUS_ID_CHARS);
-    if (g->bans.len == GOSSIP_NODES_MAX * sizeof ban)
-        buf_consume(&g->bans, sizeof ban);
-    buf_put(&g->bans, &ban, sizeof ban);
+    if (g->bans.count == GOSSIP_NODES_MAX)
+        DYNARRAY_DROP_FRONT(&g->bans, 1);
+    DYNARRAY_PUSH(&g->bans, ban);
 }
 
 bool gossip_is_banned(const struct gossip *g, struct bytes id) {
-    const struct gossip_ban *bans = (const void *)g->bans.ptr;
-    for (size_t i = 0; i < g->bans.len / sizeof *bans; i++)
+    const struct gossip_ban *bans = g->bans.items;
+    for (size_t i = 0; i < g->bans.count; i++)
         if (bytes_equal(id, bytes_of(bans[i].id, BUS_ID_CHARS)))
             return true;
     return false;
 }
 
 void gossip_expire_bans(struct gossip *g) {
-    struct gossip_ban *bans = (void *)g->bans.ptr;
+    struct gossip_ban *bans = g->bans.items;
     size_t kept = 0;
-    for (size_t i = 0; i < g->bans.len / sizeof *bans; i++)
+    for (size_t i = 0; i < g->bans.count; i++)
         if (bans[i].until_ms > g->now_ms)
             bans[kept++] = bans[i];
-    g->bans.len = kept * sizeof *bans;
+    g->bans.count = kept;
 }

@@ -6,6 +6,7 @@
 #pragma once
 
 #include "cluster/gossip/gossip.h"
+#include "core/base/dynarray.h"
 #include "core/base/keyhash.h"
 #include "core/base/link.h"
 #include "core/base/rng.h"
@@ -57,7 +58,7 @@ struct gossip_node {
     int64_t offset;
     struct witness_record witness; /* only in this node's shard */
 
-    struct buf reports;  /* array of struct gossip_failure_report */
+    struct DYNARRAY(struct gossip_failure_report) reports;
     uint64_t vote_epoch; /* of our last election that it voted in */
     int64_t voted_ms;    /* when we last voted to replace it */
     int64_t orphaned_ms; /* since when it has had no working replica */
@@ -123,7 +124,7 @@ struct gossip {
     struct gossip_node *myself, **nodes;
     unsigned node_count;
     struct hashtable by_id;
-    struct buf bans; /* array of struct gossip_ban */
+    struct DYNARRAY(struct gossip_ban) bans;
     uint64_t current_epoch, last_vote_epoch;
 
     struct link pending_links;   /* closed, or with output */
@@ -158,13 +159,7 @@ struct gossip {
     for (struct gossip_node **node##_at = (g)->nodes + (g)->node_count, *node;                               \
          node##_at != (g)->nodes && (node = *--node##_at, true);)
 
-#define GOSSIP_EACH_REPLICA(node, of)                                                                        \
-    for (struct gossip_node *node = gossip_replica_after(of, &(of)->replicas); node;                         \
-         node = gossip_replica_after(of, &node->sibling))
-
-static inline struct gossip_node *gossip_replica_after(const struct gossip_node *of, const struct link *at) {
-    return at->next == &of->replicas ? NULL : CONTAINER_OF(at->next, struct gossip_node, sibling);
-}
+#define GOSSIP_EACH_REPLICA(node, of) LINK_FOR_EACH (struct gossip_node, node, &(of)->replicas, sibling)
 
 /* The node whose slots and epoch this one advertises. */
 static inline const struct gossip_node *gossip_primary_of(const struct gossip_node *node) {
@@ -190,10 +185,6 @@ static inline unsigned gossip_quorum(const struct gossip *g) {
 
 static inline int64_t gossip_wall_ms(const struct gossip *g, int64_t at_ms) {
     return at_ms ? at_ms + g->wall_offset_ms : 0;
-}
-
-static inline int64_t gossip_clamp(int64_t value, int64_t min, int64_t max) {
-    return value < min ? min : value > max ? max : value;
 }
 
 /* Raises a persistent epoch to at least `value`. */

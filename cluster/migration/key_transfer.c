@@ -6,6 +6,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/resp/resp_write.h"
 
 enum { DEFAULT_TIMEOUT_MS = 1000, PIECE_BYTES = 256 << 10, REPLY_BYTES_MAX = 64 << 10 };
@@ -134,7 +135,7 @@ void key_transfer_poll(struct key_transfer *t, int64_t now_ms, struct buf *out) 
             resp_bulk_int(&resp, ttl_of(key, now_ms));
             buf_printf(out, "$%zu\r\n", key->payload.len);
         }
-        size_t left = key->payload.len - t->sent_bytes, bytes = left < PIECE_BYTES ? left : PIECE_BYTES;
+        size_t left = key->payload.len - t->sent_bytes, bytes = MIN_OF(left, PIECE_BYTES);
         buf_put(out, key->payload.ptr + t->sent_bytes, bytes);
         t->sent_bytes += bytes;
         if (bytes < left)

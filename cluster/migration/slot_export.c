@@ -6,6 +6,7 @@
 #include "cluster/migration/slot_task.h"
 #include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_types.h"
+#include "core/base/min_max.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_file_writer.h"
 #include "core/rdb/rdb_skip.h"
@@ -62,7 +63,7 @@ static void convert_collection(struct rdb_window *w, enum rdb_type type, int64_t
     size_t from = out->buf->len;
     buf_put_char(out->buf, (char)type);
     buf_put(out->buf, body, body_bytes);
-    rdb_dump_put_footer(out->buf, from, version > RDB_VERSION_COMMON ? version : RDB_VERSION_COMMON);
+    rdb_dump_put_footer(out->buf, from, MAX_OF(version, RDB_VERSION_COMMON));
     BUF_PUT_LIT(out->buf, "\r\n$6\r\nABSTTL\r\n");
 }
 

@@ -5,6 +5,7 @@
  * time is counted from `old_ack`: the first one, or one that lies well before that point. */
 #include "cluster/migration/slot_import.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/resp/resp_read.h"
 
@@ -30,7 +31,7 @@ void slot_import_deinit(struct slot_import *import) {
 }
 
 static int quoted_length(struct bytes text) {
-    return text.len < QUOTE_MAX ? (int)text.len : QUOTE_MAX;
+    return (int)MIN_OF(text.len, QUOTE_MAX);
 }
 
 static bool starts_with(struct bytes text, const char *prefix) {

@@ -5,29 +5,17 @@
 #include "cluster/replication/repl_backlog.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/shard_set.h"
 
 /* A held part costs about as much memory as this many bytes of the stream. */
 enum { BLOCK_BYTES = 64 << 10, HELD_PART_BYTES_MIN = 256 };
-
-struct held_round {
-    int64_t start, end;
-    struct repl_held_round *round; /* NULL: merged */
-};
 
 /* Fills the stream from `offset` on. Ignores what falls outside [backlog->start, end). */
 struct writer {
     struct repl_backlog *backlog;
     int64_t offset, end;
 };
-
-static char **blocks_of(const struct repl_backlog *backlog) {
-    return (char **)(void *)backlog->blocks.ptr;
-}
-
-static size_t block_count(const struct repl_backlog *backlog) {
-    return backlog->blocks.len / sizeof(char *);
-}
 
 static size_t block_index(const struct repl_backlog *backlog, int64_t offset) {
     return (size_t)(offset / BLOCK_BYTES - backlog->start / BLOCK_BYTES); /* I1 */
@@ -36,21 +24,20 @@ static size_t block_index(const struct repl_backlog *backlog, int64_t offset) {
 /* How many of `bytes` from `offset` on lie in one block. */
 static size_t span_bytes(int64_t offset, size_t bytes) {
     size_t rest = (size_t)(BLOCK_BYTES - offset % BLOCK_BYTES);
-    return bytes < rest ? bytes : rest;
+    return MIN_OF(bytes, rest);
 }
 
 static void free_blocks(struct repl_backlog *backlog, size_t count) {
     for (size_t i = 0; i < count; i++)
-        mem_free(blocks_of(backlog)[i]);
-    if (count != 0)
-        buf_consume(&backlog->blocks, count * sizeof(char *));
+        mem_free(backlog->blocks.items[i]);
+    DYNARRAY_DROP_FRONT(&backlog->blocks, count);
 }
 
 static char *get_block(struct repl_backlog *backlog, int64_t offset) {
     size_t index = block_index(backlog, offset);
-    while (UNLIKELY(index >= block_count(backlog)))
-        buf_put(&backlog->blocks, &(char *){NULL}, sizeof(char *));
-    char **block = &blocks_of(backlog)[index];
+    while (UNLIKELY(index >= backlog->blocks.count))
+        DYNARRAY_PUSH(&backlog->blocks, NULL);
+    char **block = &backlog->blocks.items[index];
     if (UNLIKELY(*block == NULL))
         *block = mem_alloc_uncounted(BLOCK_BYTES);
     return *block;
@@ -58,9 +45,9 @@ static char *get_block(struct repl_backlog *backlog, int64_t offset) {
 
 static void write_next(void *ctx, struct bytes data) {
     struct writer *w = ctx;
-    int64_t from = w->offset, at = from > w->backlog->start ? from : w->backlog->start;
+    int64_t from = w->offset, at = MAX_OF(from, w->backlog->start);
     w->offset += (int64_t)data.len;
-    for (int64_t end = w->offset < w->end ? w->offset : w->end; at < end;) {
+    for (int64_t end = MIN_OF(w->offset, w->end); at < end;) {
         size_t bytes = span_bytes(at, (size_t)(end - at));
         memcpy(get_block(w->backlog, at) + at % BLOCK_BYTES, data.ptr + (at - from), bytes);
         at += (int64_t)bytes;
@@ -74,20 +61,19 @@ void repl_backlog_append(struct repl_backlog *backlog, struct bytes data) {
 
 /* ---- rounds ---- */
 
-static struct held_round *held_of(const struct repl_backlog *backlog) {
-    return (struct held_round *)(void *)(backlog->held_start ? backlog->held.ptr + backlog->held_start
-                                                             : backlog->held.ptr);
+static struct repl_held_range *held_of(const struct repl_backlog *backlog) {
+    return backlog->held_start ? backlog->held.items + backlog->held_start : backlog->held.items;
 }
 
 static size_t held_count(const struct repl_backlog *backlog) {
-    return (backlog->held.len - backlog->held_start) / sizeof(struct held_round);
+    return backlog->held.count - backlog->held_start;
 }
 
 /* The number of held rounds that end at or before `offset`. */
 static size_t count_held_before(const struct repl_backlog *backlog, int64_t offset) {
     size_t low = 0;
     for (size_t high = held_count(backlog); low < high;) {
-        const struct held_round *middle = &held_of(backlog)[low + (high - low) / 2];
+        const struct repl_held_range *middle = &held_of(backlog)[low + (high - low) / 2];
         if (middle->end <= offset)
             low += (high - low) / 2 + 1;
         else
@@ -126,7 +112,7 @@ static void merge_views(struct repl_backlog *backlog, int64_t start, const struc
         backlog->excluded_end[level] = backlog->end;
 }
 
-static void merge_held(struct repl_backlog *backlog, struct held_round *held) {
+static void merge_held(struct repl_backlog *backlog, struct repl_held_range *held) {
     struct bytes views[SHARDS_MAX];
     if (held->round == NULL)
         return;
@@ -176,7 +162,7 @@ void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records r
     *held = (struct repl_held_round){.start = start, .extent = *extent, .use_count = 1, .count = round.count};
     for (unsigned i = 0; i < round.count; i++)
         held->parts[i] = (struct repl_held_part){reference->parts[i].stream, round.parts[i]};
-    buf_put(&backlog->held, &(struct held_round){start, backlog->end, held}, sizeof(struct held_round));
+    DYNARRAY_PUSH(&backlog->held, (struct repl_held_range){start, backlog->end, held});
 }
 
 struct repl_loan repl_backlog_lend(struct repl_backlog *backlog, int64_t offset) {
@@ -205,14 +191,14 @@ void repl_backlog_return(struct repl_loan *loan) {
 size_t repl_backlog_read(struct repl_backlog *backlog, int64_t offset, size_t bytes_max, struct buf *out) {
     must(offset >= backlog->start);
     must(offset <= backlog->end);
-    size_t total = (size_t)(backlog->end - offset) < bytes_max ? (size_t)(backlog->end - offset) : bytes_max;
+    size_t total = MIN_OF((size_t)(backlog->end - offset), bytes_max);
     for (size_t i = count_held_before(backlog, offset);
          i < held_count(backlog) && held_of(backlog)[i].start < offset + (int64_t)total; i++)
         merge_held(backlog, &held_of(backlog)[i]);
     buf_reserve(out, out->len + total);
     for (size_t left = total; left != 0;) {
         size_t bytes = span_bytes(offset, left);
-        buf_put(out, blocks_of(backlog)[block_index(backlog, offset)] + offset % BLOCK_BYTES, bytes);
+        buf_put(out, backlog->blocks.items[block_index(backlog, offset)] + offset % BLOCK_BYTES, bytes);
         offset += (int64_t)bytes;
         left -= bytes;
     }
@@ -224,12 +210,12 @@ void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset) {
     if (offset <= backlog->start)
         return;
     size_t blocks = block_index(backlog, offset), rounds = count_held_before(backlog, offset); /* I2 */
-    free_blocks(backlog, blocks < block_count(backlog) ? blocks : block_count(backlog));
+    free_blocks(backlog, MIN_OF(blocks, backlog->blocks.count));
     for (size_t i = 0; i < rounds; i++)
         release_round(held_of(backlog)[i].round);
-    backlog->held_start += rounds * sizeof(struct held_round);
-    if (backlog->held_start > backlog->held.len / 2) { /* more often would take quadratic time */
-        buf_consume(&backlog->held, backlog->held_start);
+    backlog->held_start += rounds;
+    if (backlog->held_start > backlog->held.count / 2) { /* more often would take quadratic time */
+        DYNARRAY_DROP_FRONT(&backlog->held, backlog->held_start);
         backlog->held_start = 0;
     }
     backlog->start = offset;
@@ -237,9 +223,9 @@ void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset) {
 
 void repl_backlog_clear(struct repl_backlog *backlog) {
     repl_backlog_trim(backlog, backlog->end);
-    free_blocks(backlog, block_count(backlog));
-    buf_deinit(&backlog->blocks);
-    buf_deinit(&backlog->held);
+    free_blocks(backlog, backlog->blocks.count);
+    DYNARRAY_DEINIT(&backlog->blocks);
+    DYNARRAY_DEINIT(&backlog->held);
     backlog->has_db = false;
 }
 

@@ -6,13 +6,20 @@
 
 #include "cluster/replication/repl_peer.h"
 #include "cluster/replication/repl_reference.h"
+#include "core/base/dynarray.h"
+
+/* The range of the stream that a held round covers. */
+struct repl_held_range {
+    int64_t start, end;
+    struct repl_held_round *round; /* NULL: merged */
+};
 
 /* Initially all zero. */
 struct repl_backlog {
-    struct buf blocks; /* array of pointers to blocks of equal size */
-    struct buf held;   /* array of the held rounds, oldest first */
-    size_t held_start; /* in `held`; the bytes before it are unused */
-    int64_t start;     /* offset of the oldest byte kept */
+    struct DYNARRAY(char *) blocks;               /* all of one size */
+    struct DYNARRAY(struct repl_held_range) held; /* oldest first */
+    size_t held_start;                            /* in `held`; the items before it are unused */
+    int64_t start;                                /* offset of the oldest byte kept */
     int64_t end;
     int64_t write_end;                   /* end of the last transaction; excludes later PINGs and GETACKs */
     int64_t level_end[REPL_LEVEL_COUNT]; /* end of the last command that needs each level */

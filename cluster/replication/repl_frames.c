@@ -2,6 +2,7 @@
 #include "cluster/replication/repl_frames.h"
 
 #include "core/base/digest/crc64.h"
+#include "core/base/min_max.h"
 
 enum { RECORDS_KEEP_BYTES = 256 << 10, TRUSTED_BYTES = 64 << 20 };
 
@@ -26,7 +27,7 @@ void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, u
                                       .seq = ++writer->block_seq,
                                       .txn_id = offset + at,
                                       .participants = {{block_end}}};
-        size_t bytes = data.len - at < REPL_BLOCK_BYTES_MAX ? data.len - at : REPL_BLOCK_BYTES_MAX;
+        size_t bytes = MIN_OF(data.len - at, REPL_BLOCK_BYTES_MAX);
         segment_put_frame(to, writer->id, &frame, bytes_of(data.ptr + at, bytes));
     }
 }
@@ -62,7 +63,7 @@ static bool is_valid_block(const struct repl_frame_reader *reader, const struct 
 static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
     struct segment_frame frame;
     size_t before = reader->line_bytes, room = sizeof reader->line - before, line_bytes;
-    size_t used = data.len < room ? data.len : room;
+    size_t used = MIN_OF(data.len, room);
     memcpy(reader->line + before, data.ptr, used);
     reader->line_bytes += used;
     enum segment_parse_result result =
@@ -91,9 +92,8 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
 /* Growing step by step would copy a large payload several times. The announced length is trusted only so far. */
 static size_t read_frame_payload(struct repl_frame_reader *reader, struct bytes data) {
     if (!reader->is_block && data.len > reader->records.cap - reader->records.len)
-        (void)buf_room(&reader->records,
-                       reader->missing_bytes < TRUSTED_BYTES ? reader->missing_bytes : TRUSTED_BYTES);
-    size_t used = data.len < reader->missing_bytes ? data.len : (size_t)reader->missing_bytes;
+        (void)buf_room(&reader->records, MIN_OF(reader->missing_bytes, TRUSTED_BYTES));
+    size_t used = MIN_OF(data.len, reader->missing_bytes);
     buf_put(reader->is_block ? &reader->block : &reader->records, data.ptr, used);
     reader->missing_bytes -= used;
     return used;
@@ -142,8 +142,7 @@ struct buf repl_frames_take(struct repl_frame_reader *reader, size_t bytes) {
     must(bytes <= reader->verified - reader->taken);
     if (reader->taken == 0 && bytes > reader->records.cap / 2) {
         struct buf rest = {0};
-        buf_reserve(&rest,
-                    reader->records.cap < RECORDS_KEEP_BYTES ? reader->records.cap : RECORDS_KEEP_BYTES);
+        buf_reserve(&rest, MIN_OF(reader->records.cap, RECORDS_KEEP_BYTES));
         buf_put_bytes(&rest, view(reader, bytes, reader->records.len));
         part = reader->records;
         part.len = bytes;

@@ -1,6 +1,7 @@
 /* repl_handshake.c: one handler per state for the primary's reply lines, and the two framings of the RDB file. */
 #include "cluster/replication/repl_handshake.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 #include "core/resp/resp_write.h"
@@ -283,7 +284,7 @@ enum repl_event repl_handshake_read(struct repl_handshake *h, struct bytes *inpu
     };
     must(h->state != REPL_HANDSHAKE_DONE && h->state != REPL_HANDSHAKE_STREAMS);
     while (h->state != REPL_HANDSHAKE_PAYLOAD) {
-        size_t limit = input->len < LINE_BYTES_MAX ? input->len : LINE_BYTES_MAX;
+        size_t limit = MIN_OF(input->len, LINE_BYTES_MAX);
         const char *end = limit ? memchr(input->ptr, '\n', limit) : NULL;
         if (end == NULL)
             return limit < LINE_BYTES_MAX ? REPL_EVENT_MORE

@@ -55,9 +55,8 @@ void repl_log_init(struct repl_log *log) {
 }
 
 void repl_log_deinit(struct repl_log *log) {
-    struct link *node;
-    while ((node = link_pop_front(&log->segments)) != NULL)
-        repl_log_free_segment(CONTAINER_OF(node, struct repl_segment, link));
+    LINK_POP_EACH (struct repl_segment, segment, &log->segments, link)
+        repl_log_free_segment(segment);
 }
 
 void repl_log_begin_group(struct repl_log *log, unsigned writers, uint64_t lsn_before) {
@@ -259,9 +258,7 @@ uint64_t repl_log_taken_lsn(const struct repl_log *log) {
 }
 
 void repl_log_free_segment(struct repl_segment *segment) {
-    struct link *node;
-    while ((node = link_pop_front(&segment->chunks)) != NULL) {
-        struct repl_chunk *chunk = CONTAINER_OF(node, struct repl_chunk, link);
+    LINK_POP_EACH (struct repl_chunk, chunk, &segment->chunks, link) {
         buf_deinit(&chunk->records);
         mem_free(chunk);
     }

@@ -12,6 +12,7 @@
 
 #include "cluster/replication/repl_record.h"
 #include "core/base/link.h"
+#include "core/base/min_max.h"
 
 struct repl_chunk {
     struct link link;
@@ -64,8 +65,8 @@ void repl_log_deinit(struct repl_log *log);
 /* Advances the position to a request that follows multicast `number` and was not sent before `time_ns`. */
 static inline void repl_log_observe(struct repl_log *log, uint64_t number, int64_t time_ns) {
     struct repl_position *position = &log->record.position;
-    position->number = number > position->number ? number : position->number;
-    position->time_ns = time_ns > position->time_ns ? time_ns : position->time_ns;
+    position->number = MAX_OF(number, position->number);
+    position->time_ns = MAX_OF(time_ns, position->time_ns);
 }
 
 /* Separates two requests outside a group. */

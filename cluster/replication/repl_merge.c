@@ -4,6 +4,7 @@
  *   I2  equal places go in shard order. Shard 0 logs SWAPDB, which so precedes the pops that it causes elsewhere. */
 #include "cluster/replication/repl_merge.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 
@@ -41,7 +42,7 @@ static bool advance(struct source *source) {
     if (!repl_cursor_next_command(&source->cursor))
         return false;
     source->order = repl_record_order(&source->cursor.record);
-    prefetch_lines(rest->ptr, rest->len < PREFETCH_BYTES ? rest->len : PREFETCH_BYTES);
+    prefetch_lines(rest->ptr, MIN_OF(rest->len, PREFETCH_BYTES));
     return true;
 }
 
@@ -174,7 +175,7 @@ static void put_ping(struct repl_sink sink, int64_t argument_bytes) {
     sink.put(sink.ctx, bytes_of(text, (size_t)length));
     memset(text, ' ', sizeof text);
     for (size_t left = (size_t)argument_bytes, piece; left != 0; left -= piece) {
-        piece = left < sizeof text ? left : sizeof text;
+        piece = MIN_OF(left, sizeof text);
         sink.put(sink.ctx, bytes_of(text, piece));
     }
     sink.put(sink.ctx, BYTES_LIT("\r\n"));

@@ -1,6 +1,7 @@
 /* repl_peer.c: the table of REPLCONF options. */
 #include "cluster/replication/repl_peer.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/rdb/rdb_format.h"
 
@@ -104,8 +105,8 @@ bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct byt
             buf_put_bytes(error, bytes_cstr(text));
         return text == NULL;
     }
-    buf_printf(error, "ERR Unrecognized REPLCONF option: %.*s",
-               (int)(option.len < QUOTE_MAX ? option.len : QUOTE_MAX), option.ptr);
+    buf_printf(error, "ERR Unrecognized REPLCONF option: %.*s", (int)MIN_OF(option.len, QUOTE_MAX),
+               option.ptr);
     return false;
 }
 

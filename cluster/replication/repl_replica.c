@@ -5,6 +5,7 @@
  *   I3  owed_bytes is at most the unsent stream. */
 #include "cluster/replication/repl_replica.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 #include <inttypes.h>
@@ -156,7 +157,7 @@ static bool put_gap(struct repl_replica *replica, struct repl_backlog *backlog, 
     struct repl_reference reference;
     for (; replica->gap_referred < replica->gap.count; replica->gap_referred++) {
         const struct repl_held_round *round = replica->gap.rounds[replica->gap_referred];
-        put_bytes(replica, backlog, round->start < end ? round->start : end, out);
+        put_bytes(replica, backlog, MIN_OF(round->start, end), out);
         if (replica->offset != round->start || round->start + round->extent.bytes > end ||
             out->len >= GAP_PIECE_BYTES)
             return false;
@@ -178,7 +179,7 @@ static void put_stream(struct repl_replica *replica, struct repl_backlog *backlo
     size_t at = 0;
     for (; at < queue->len; at += sizeof next + next.bytes) {
         memcpy(&next, queue->ptr + at, sizeof next);
-        put_bytes(replica, backlog, next.start < end ? next.start : end, out);
+        put_bytes(replica, backlog, MIN_OF(next.start, end), out);
         if (replica->offset != next.start || next.end > end)
             break;
         buf_put(out, queue->ptr + at + sizeof next, next.bytes);
@@ -197,7 +198,7 @@ void repl_replica_poll(struct repl_replica *replica, struct repl_backlog *backlo
         if (put_gap(replica, backlog, end, out))
             put_stream(replica, backlog, end, out);
         int64_t bytes = replica->offset - from;
-        replica->owed_bytes -= bytes < replica->owed_bytes ? bytes : replica->owed_bytes; /* I3 */
+        replica->owed_bytes -= MIN_OF(bytes, replica->owed_bytes); /* I3 */
     } else if ((replica->state < REPL_STATE_SENDING || replica->awaits_blocks) &&
                now_ms - replica->keepalive_ms >= KEEPALIVE_MS) { /* I1 */
         replica->keepalive_ms = replica->alive_ms = now_ms;
@@ -235,7 +236,7 @@ const char *repl_replica_find_fault(const struct repl_replica *replica, const st
 
 static int64_t credit_at(const struct repl_replica *replica, int64_t now_ms) {
     int64_t credit_ms = replica->credit_ms - (replica->blocked_ms < 0 ? 0 : now_ms - replica->blocked_ms);
-    return credit_ms > -REPL_CREDIT_MS ? credit_ms : -REPL_CREDIT_MS;
+    return MAX_OF(credit_ms, -REPL_CREDIT_MS);
 }
 
 static bool is_keeping_up(const struct repl_replica *replica, int64_t now_ms) {
@@ -276,8 +277,7 @@ void repl_replica_note_sent(struct repl_replica *replica, const struct repl_back
 bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
                              int64_t now_ms) {
     int64_t credit_ms = replica->feeds_due_ms != 0 ? replica->feeds_due_ms - now_ms : REPL_CREDIT_MS;
-    if (credit_ms < -REPL_CREDIT_MS)
-        credit_ms = -REPL_CREDIT_MS;
+    credit_ms = MAX_OF(credit_ms, -REPL_CREDIT_MS);
     uint64_t half_bytes = drained_bytes / 2 - replica->feeds_drained_bytes / 2,
              *allowed = &replica->feeds_allowed_bytes;
     credit_ms +=
@@ -286,14 +286,11 @@ bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes
     if (credit_ms <= 0 || !repl_replica_is_streaming(replica))
         *allowed = unsent_bytes;
     else if (replica->gap.count != 0) /* which is sent first, and is not part of unsent_bytes */
-        *allowed = (*allowed > REPL_OWED_BYTES ? *allowed : REPL_OWED_BYTES) + half_bytes;
+        *allowed = MAX_OF(*allowed, REPL_OWED_BYTES) + half_bytes;
     else
-        *allowed = *allowed <= half_bytes                 ? 0
-                   : *allowed - half_bytes < unsent_bytes ? *allowed - half_bytes
-                                                          : unsent_bytes;
+        *allowed = *allowed <= half_bytes ? 0 : MIN_OF(*allowed - half_bytes, unsent_bytes);
     bool is_behind = unsent_bytes > REPL_OWED_BYTES && repl_replica_is_streaming(replica);
-    replica->feeds_due_ms =
-        is_behind ? now_ms + (credit_ms < REPL_CREDIT_MS ? credit_ms : REPL_CREDIT_MS) : 0;
+    replica->feeds_due_ms = is_behind ? now_ms + MIN_OF(credit_ms, REPL_CREDIT_MS) : 0;
     return is_behind && unsent_bytes > *allowed;
 }
 

@@ -5,6 +5,7 @@
 #include "cluster/replication/repl_reference.h"
 #include "cluster/replication/repl_relay.h"
 #include "cluster/replication/repl_types.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/exec/exec.h"
 #include "core/resp/reply_err.h"
@@ -17,7 +18,7 @@
 
 enum { INPUT_KEEP_BYTES = 1 << 20, NAME_BYTES_MAX = 40, REPLY_BYTES_MAX = 200 };
 
-struct pending_command {
+struct repl_pending_command {
     size_t bytes;
     enum repl_command_kind kind;
     unsigned excluded_levels;
@@ -35,7 +36,7 @@ void repl_stream_init(struct repl_stream *s) {
 
 void repl_stream_deinit(struct repl_stream *s) {
     buf_deinit(&s->input);
-    buf_deinit(&s->pending);
+    DYNARRAY_DEINIT(&s->pending);
     resp_parser_deinit(&s->parser);
 }
 
@@ -220,7 +221,7 @@ bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct
 
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind) {
-    struct pending_command command = {request->end - s->routed, kind, 0, false, false};
+    struct repl_pending_command command = {request->end - s->routed, kind, 0, false, false};
     if (s->engine != NULL && UNLIKELY(s->engine->names != NULL))
         command.needs_basalt = !repl_names_can_relay(s->engine, request);
     if (request->command != NULL && command_arity_ok(request->command, request->argc)) {
@@ -232,7 +233,7 @@ void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *r
             repl_relay_excluded_levels(request->command, request->argc, request->argv) | ((1u << level) - 1);
     }
     command.is_store = command.excluded_levels != 0 && repl_relay_is_store(request->command);
-    buf_put(&s->pending, &command, sizeof command);
+    DYNARRAY_PUSH(&s->pending, command);
     s->routed = request->end;
 }
 
@@ -265,9 +266,8 @@ struct bytes repl_stream_take_error(struct bytes *replies, bool is_exec) {
 void repl_stream_describe(char *text_out, struct bytes name, int64_t offset, struct bytes error) {
     bool lacks_db = bytes_equal(error, reply_err_text(REPLY_ERR_DB_INDEX));
     snprintf(text_out, REPL_ERROR_SIZE, "cannot apply '%.*s' after offset %" PRId64 ": %.*s%s",
-             (int)(name.len < NAME_BYTES_MAX ? name.len : NAME_BYTES_MAX), name.ptr, offset,
-             (int)(error.len < REPLY_BYTES_MAX ? error.len : REPLY_BYTES_MAX), error.ptr,
-             lacks_db ? "; restart this server with as many `databases` as the primary has" : "");
+             (int)MIN_OF(name.len, NAME_BYTES_MAX), name.ptr, offset, (int)MIN_OF(error.len, REPLY_BYTES_MAX),
+             error.ptr, lacks_db ? "; restart this server with as many `databases` as the primary has" : "");
     for (char *c = text_out; *c != '\0'; c++)
         *c = isprint((unsigned char)*c) ? *c : '?';
 }
@@ -285,10 +285,8 @@ static void describe_failure(struct repl_stream *s, struct bytes error, int64_t 
 void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct repl_backlog *backlog) {
     size_t from = s->applied, taken = 0;
     while (replies.len != 0 && s->error[0] == '\0') {
-        struct pending_command command;
-        must(taken < s->pending.len);
-        memcpy(&command, s->pending.ptr + taken, sizeof command);
-        taken += sizeof command;
+        must(taken < s->pending.count);
+        struct repl_pending_command command = s->pending.items[taken++];
         struct bytes error = repl_stream_take_error(&replies, command.kind == REPL_COMMAND_EXEC);
         if (error.ptr != NULL) {
             describe_failure(s, error, backlog->end + (int64_t)(s->applied - from));
@@ -316,7 +314,7 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
     }
     if (taken == 0)
         return;
-    buf_consume(&s->pending, taken);
+    DYNARRAY_DROP_FRONT(&s->pending, taken);
     repl_backlog_append(backlog, bytes_of(s->input.ptr + from, s->applied - from));
     backlog->write_end = backlog->end;
 }

@@ -8,6 +8,7 @@
 
 #include "cluster/replication/repl_backlog.h"
 #include "cluster/replication/repl_handshake.h"
+#include "core/base/dynarray.h"
 #include "net/conn.h"
 
 struct engine;
@@ -33,10 +34,11 @@ struct repl_stream {
     /* Private. */
     struct buf input;
     size_t applied, answered, routed; /* positions in `input`, ascending */
-    struct buf pending;               /* one record per command between `answered` and `routed` */
-    unsigned excluded_levels;         /* of the commands between `applied` and `answered` (repl_relay.h) */
-    bool needs_basalt;                /* stock replicas may lack the name or the module of one of them */
-    bool has_store;                   /* one with excluded levels satisfies repl_relay_is_store */
+    /* One item per command between `answered` and `routed`. The item type is private to repl_stream.c. */
+    struct DYNARRAY(struct repl_pending_command) pending;
+    unsigned excluded_levels; /* of the commands between `applied` and `answered` (repl_relay.h) */
+    bool needs_basalt;        /* stock replicas may lack the name or the module of one of them */
+    bool has_store;           /* one with excluded levels satisfies repl_relay_is_store */
     struct resp_parser parser;
 };
 

@@ -3,6 +3,7 @@
  *   I1  an unidentified replica that holds this server's data gets no file that it may have to reject. */
 #include "cluster/replication/repl_version.h"
 
+#include "core/base/min_max.h"
 #include "core/rdb/rdb_format.h"
 
 static const enum repl_level configured[] = {
@@ -13,10 +14,6 @@ static const enum repl_level configured[] = {
 
 static enum repl_level next_level(enum repl_level level) {
     return level == REPL_LEVEL_REDIS_7 ? REPL_LEVEL_REDIS_7_4 : REPL_LEVEL_REDIS_8;
-}
-
-static enum repl_level higher(enum repl_level a, enum repl_level b) {
-    return a > b ? a : b;
 }
 
 /* Raises an assumed level as far as the data needs. */
@@ -42,14 +39,14 @@ bool repl_version_choose(const struct repl_versions *versions, const struct conf
     enum repl_level oldest = is_redis_8 ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_REDIS_7;
     enum repl_version setting = is_redis_8 ? config->repl_redis8_version : config->repl_unidentified_version;
     if (setting != REPL_VERSION_AUTO) {
-        peer->level = higher(oldest, configured[setting]);
+        peer->level = (enum repl_level)MAX_OF(oldest, configured[setting]);
         return true;
     }
     bool has_old_primary = versions->inherited == REPL_LEVEL_REDIS_7_4;
     /* Only 8.8 is told about slot migrations. */
     if (replica->is_tool || (is_redis_8 && config->cluster_enabled && !has_old_primary))
         return true;
-    peer->level = higher(oldest, versions->inherited);
+    peer->level = (enum repl_level)MAX_OF(oldest, versions->inherited);
     if (is_redis_8 && has_old_primary)
         return true;
     replica->may_raise_level = is_redis_8 || wanted_byte < 0; /* I1 */

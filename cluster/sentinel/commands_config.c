@@ -5,10 +5,11 @@
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/settings.h"
 #include "cluster/sentinel/state_file.h"
+#include "core/base/min_max.h"
 #include "core/ds/glob.h"
 
 /* The arguments for "%.*s". */
-#define TEXT(bytes) (int)sentinel_min((int64_t)(bytes).len, SENTINEL_TEXT_MAX), (bytes).ptr
+#define TEXT(bytes) (int)MIN_OF((bytes).len, SENTINEL_TEXT_MAX), (bytes).ptr
 
 /* Checks the option at argv[at] of SET or DEBUG, and its value. False: an error was written. */
 static bool check_option(const struct sentinel *s, const struct sentinel_request *r,

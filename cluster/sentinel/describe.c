@@ -8,6 +8,7 @@
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/scripts.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 #include <inttypes.h>
@@ -175,7 +176,7 @@ void sentinel_describe_scripts(const struct sentinel *s, struct resp_out *out) {
         if (script->pid)
             put_age(&map, "run-time", script->start_at);
         else
-            put_int(&map, "run-delay", script->start_at > s->now ? script->start_at - s->now : 0);
+            put_int(&map, "run-delay", MAX_OF(script->start_at - s->now, 0));
         put_int(&map, "retry-num", script->attempts);
         resp_defer_map(out, mark, map.count);
     }

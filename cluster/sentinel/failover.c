@@ -12,6 +12,7 @@
 #include "cluster/sentinel/replicas.h"
 #include "cluster/sentinel/scripts.h"
 #include "cluster/sentinel/state_file.h"
+#include "core/base/min_max.h"
 
 #include <stdio.h>
 
@@ -105,7 +106,7 @@ static void await_odown(struct sentinel_group *group) {
 static void await_votes(struct sentinel_group *group) {
     const struct sentinel *s = group->sentinel;
     if (!group->failover.is_forced && !sentinel_election_is_won(group)) {
-        abort_after(group, sentinel_min(s->timing.election_timeout_ms, group->failover_timeout_ms),
+        abort_after(group, MIN_OF(s->timing.election_timeout_ms, group->failover_timeout_ms),
                     "-failover-abort-not-elected");
         return;
     }
@@ -169,9 +170,8 @@ static void fence(struct sentinel_group *group) {
     if (best && (is_complete || phase_age_ms(group) > timing->ping_ms))
         choose(group, best);
     else if (!best)
-        refuse_after(group, is_complete
-                                ? timing->ping_ms
-                                : sentinel_min(timing->election_timeout_ms, group->failover_timeout_ms));
+        refuse_after(group, is_complete ? timing->ping_ms
+                                        : MIN_OF(timing->election_timeout_ms, group->failover_timeout_ms));
 }
 
 static void promote(struct sentinel_group *group) {

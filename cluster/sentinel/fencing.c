@@ -7,6 +7,7 @@
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/replicas.h"
+#include "core/base/min_max.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -91,7 +92,7 @@ uint64_t sentinel_fencing_next_term(const struct sentinel_group *group) {
     uint64_t latest = 0;
     for (size_t i = 0; i <= group->replicas.count; i++) {
         uint64_t promised = sentinel_group_node(group, i)->report.witness.promised;
-        latest = promised > latest ? promised : latest;
+        latest = MAX_OF(promised, latest);
     }
     return witness_term_after(latest, 1, &group->sentinel->rng);
 }

@@ -9,11 +9,6 @@
 
 enum { PENDING_PER_NODE_MAX = 100, REPLY_BYTES_MAX = 1 << 20 };
 
-struct pending {
-    struct sentinel_node *node;
-    sentinel_reply_fn *on_reply;
-};
-
 struct sentinel_link *sentinel_link_new(struct sentinel *s) {
     struct sentinel_link *link = mem_alloc(sizeof *link);
     *link =
@@ -29,20 +24,20 @@ void sentinel_link_close(struct sentinel_link *link) {
     link->socket = NULL;
     link->is_established = false;
     buf_deinit(&link->input);
-    buf_deinit(&link->pending);
+    DYNARRAY_DEINIT(&link->pending);
     if (!link->unanswered_at)
         link->unanswered_at = s->now;
 }
 
 size_t sentinel_link_pending(const struct sentinel_link *link) {
-    return link->pending.len / sizeof(struct pending);
+    return link->pending.count;
 }
 
 static void cancel_replies(struct sentinel_link *link, const struct sentinel_node *node) {
-    struct pending *queue = (void *)link->pending.ptr;
+    struct sentinel_pending *queue = link->pending.items;
     for (size_t i = 0; i < sentinel_link_pending(link); i++)
         if (queue[i].node == node)
-            queue[i] = (struct pending){0};
+            queue[i] = (struct sentinel_pending){0};
 }
 
 void sentinel_link_release(struct sentinel_link *link, const struct sentinel_node *node) {
@@ -68,7 +63,6 @@ static const char *command_name(const struct sentinel_node *node, const char *na
 void sentinel_link_send(struct sentinel_link *link, struct sentinel_node *node, sentinel_reply_fn *on_reply,
                         const char *const *args) {
     const struct sentinel *s = link->sentinel;
-    struct pending pending = {node, on_reply};
     struct buf text = {0};
     struct resp_out out;
     size_t count = 1;
@@ -78,7 +72,7 @@ void sentinel_link_send(struct sentinel_link *link, struct sentinel_node *node, 
     for (; args[count]; count++)
         resp_bulk_cstr(&out, args[count]);
     resp_defer_array(&out, 0, count);
-    buf_put(&link->pending, &pending, sizeof pending);
+    DYNARRAY_PUSH(&link->pending, (struct sentinel_pending){node, on_reply});
     s->env->send(s->ctx, link->socket, buf_bytes(&text));
     buf_deinit(&text);
 }
@@ -115,13 +109,13 @@ bool sentinel_link_open(struct sentinel_link *link, struct sentinel_node *node) 
 }
 
 static bool dispatch_reply(struct sentinel_link *link, struct bytes reply) {
-    struct pending next = {link->subscriber, link->on_message};
+    struct sentinel_pending next = {link->subscriber, link->on_message};
     if (sentinel_parse_prefix(&reply, "-NOAUTH")) /* only a new connection authenticates again */
         return false;
     link->is_established |= !resp_reply_is_error(reply);
-    if (link->pending.len) {
-        memcpy(&next, link->pending.ptr, sizeof next);
-        buf_consume(&link->pending, sizeof next);
+    if (link->pending.count != 0) {
+        next = link->pending.items[0];
+        DYNARRAY_DROP_FRONT(&link->pending, 1);
     } else if (!link->subscriber) {
         return false;
     }

@@ -10,6 +10,7 @@
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/replicas.h"
+#include "core/base/min_max.h"
 
 enum { FAST_INFO_MS = 1000, SILENT_HELLO_PERIODS = 3 };
 
@@ -41,7 +42,7 @@ static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
 }
 
 static int64_t ping_period_ms(const struct sentinel_group *group) {
-    return sentinel_min(group->sentinel->timing.ping_ms, group->down_after_ms);
+    return MIN_OF(group->sentinel->timing.ping_ms, group->down_after_ms);
 }
 
 static int64_t info_period_ms(const struct sentinel_node *node) {
@@ -51,7 +52,7 @@ static int64_t info_period_ms(const struct sentinel_node *node) {
     bool is_steady = node->role == SENTINEL_PRIMARY ? report->is_primary && !report->has_unresolved_replica
                                                     : report->is_link_up && !group->primary->sdown_at &&
                                                           group->failover.phase == FAILOVER_NONE;
-    return is_steady && report->received_at ? period_ms : sentinel_min(period_ms, FAST_INFO_MS);
+    return is_steady && report->received_at ? period_ms : MIN_OF(period_ms, FAST_INFO_MS);
 }
 
 /* Replaces a link that is closed or stalled: TCP alone takes minutes to notice a lost peer. True if it was opened. */

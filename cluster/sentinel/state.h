@@ -6,6 +6,7 @@
 
 #include "cluster/sentinel/sentinel.h"
 #include "cluster/witness/witness_record.h"
+#include "core/base/dynarray.h"
 #include "core/base/rng.h"
 
 #define SENTINEL_DURATION_MAX_MS ((int64_t)1 << 40)
@@ -32,6 +33,12 @@ struct sentinel_node;
 /* Handles one complete RESP value. Must not close or release the link that it came from. */
 typedef void sentinel_reply_fn(struct sentinel_node *node, struct bytes reply);
 
+/* A command that awaits its reply. Both fields are NULL once the node has been freed. */
+struct sentinel_pending {
+    struct sentinel_node *node;
+    sentinel_reply_fn *on_reply; /* NULL: the reply is ignored */
+};
+
 /* An outgoing connection, kept across reconnects. All groups share one link to a given peer. */
 struct sentinel_link {
     struct sentinel *sentinel;
@@ -39,8 +46,8 @@ struct sentinel_link {
     void *socket;        /* NULL: closed */
     bool is_established; /* the socket has delivered a reply that is not an error */
     char local_ip[SENTINEL_IP_SIZE];
-    struct buf input;                 /* an incomplete reply */
-    struct buf pending;               /* handlers of the commands that await a reply, oldest first */
+    struct buf input;                                 /* an incomplete reply */
+    struct DYNARRAY(struct sentinel_pending) pending; /* oldest first */
     struct sentinel_node *subscriber; /* with on_message, receives what answers no command; else NULL */
     sentinel_reply_fn *on_message;
     int64_t opened_at;
@@ -223,7 +230,3 @@ struct sentinel {
     char *peer_user;
     char *peer_pass;
 };
-
-static inline int64_t sentinel_min(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}

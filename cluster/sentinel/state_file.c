@@ -9,6 +9,7 @@
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/settings.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 enum { SAVE_RETRY_MS = 1000, LINE_WORDS_MAX = 5 };
 enum pass { PASS_GLOBAL, PASS_MONITOR, PASS_GROUP, PASS_COUNT };
@@ -30,8 +31,7 @@ static const char *read_id(const struct line *line) {
 static const char *read_epoch(const struct line *line, int64_t *epoch_out) {
     if (!sentinel_parse_range(line->args[0], 0, INT64_MAX, epoch_out))
         return "The epoch must be a non-negative integer";
-    if (*epoch_out > line->sentinel->current_epoch)
-        line->sentinel->current_epoch = *epoch_out;
+    line->sentinel->current_epoch = MAX_OF(line->sentinel->current_epoch, *epoch_out);
     return NULL;
 }
 

@@ -11,6 +11,8 @@
  *   I6  a promise is never withdrawn. After a failed election the primary needs a proof for a later term. */
 #include "cluster/witness/witness.h"
 
+#include "core/base/min_max.h"
+
 enum {
     FENCE_MS = 5000,
     SUPERSEDED_MS = 5000, /* outlasts the pause between a replica's calls */
@@ -154,8 +156,7 @@ static void seize_term(struct witness *w, uint64_t term) {
 static void start_bid(struct witness *w, uint64_t beyond) {
     if (w->facts.now_ms < w->fenced_until_ms || witness_is_superseded(w))
         return;
-    w->self.promised = w->bid =
-        witness_term_after(beyond > w->self.promised ? beyond : w->self.promised, 1, &w->rng);
+    w->self.promised = w->bid = witness_term_after(MAX_OF(beyond, w->self.promised), 1, &w->rng);
     if (w->facts.needed == 0)
         begin_term(w, w->bid);
 }

@@ -6,6 +6,7 @@
  * primary and its replicas may have gone on with writes that were never acknowledged. */
 #include "cluster/witness/witness_record.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 
 #include <inttypes.h>
@@ -65,8 +66,7 @@ int witness_record_find(const struct witness_record *record, uint64_t id) {
 
 uint64_t witness_term_after(uint64_t term, unsigned steps, struct rng *rng) {
     uint64_t elections = (term >> TERM_RANDOM_BITS) + steps;
-    return (elections < UINT32_MAX ? elections : UINT32_MAX) << TERM_RANDOM_BITS |
-           (1 + rng_below(rng, UINT32_MAX));
+    return MIN_OF(elections, UINT32_MAX) << TERM_RANDOM_BITS | (1 + rng_below(rng, UINT32_MAX));
 }
 
 bool witness_term_is_later(uint64_t term, uint64_t than) {

@@ -6,6 +6,7 @@
  * Messages show only the name, the first argument and the first key, so that values stay out of the server log. */
 #include "persist/aof/aof_command.h"
 
+#include "core/base/min_max.h"
 #include "core/rdb/rdb_file_reader.h"
 
 #include <inttypes.h>
@@ -43,7 +44,7 @@ static void report(const struct aof_command *c, const struct command *command, s
     rdb_file_put_name(&text, c->argv[0]);
     if (c->argc > 1) {
         buf_put_char(&text, ' ');
-        rdb_file_put_name(&text, bytes_of(c->argv[1].ptr, c->argv[1].len < 48 ? c->argv[1].len : 48));
+        rdb_file_put_name(&text, bytes_of(c->argv[1].ptr, MIN_OF(c->argv[1].len, 48)));
     }
     buf_put_char(&text, ')');
     if (command != NULL)
@@ -96,7 +97,7 @@ enum aof_action aof_command_classify(const struct aof_command *c, const struct c
     *command_out = command;
     if (command == NULL) { /* Redis's wording, which start scripts match */
         snprintf(unknown, sizeof unknown, "Unknown command '%.*s' reading the append only file",
-                 (int)(c->argv[0].len < 48 ? c->argv[0].len : 48), c->argv[0].ptr);
+                 (int)MIN_OF(c->argv[0].len, 48), c->argv[0].ptr);
         reason = unknown;
     } else if (!command_arity_ok(command, c->argc)) {
         reason = "wrong number of arguments";

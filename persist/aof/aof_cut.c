@@ -8,6 +8,7 @@
 #include "persist/aof/aof_cut.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -31,7 +32,7 @@ uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count, uint64_
 static uint64_t cut_settled(const struct segment_scan *scans, unsigned count) {
     uint64_t settled = 0;
     for (unsigned k = 0; k < count; k++)
-        settled = scans[k].settled > settled ? scans[k].settled : settled;
+        settled = MAX_OF(scans[k].settled, settled);
     return settled;
 }
 

@@ -3,6 +3,7 @@
 #include "persist/aof/aof_dropped.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "persist/aof/aof_command.h"
 
 #include <fcntl.h>
@@ -17,7 +18,7 @@ enum err aof_dropped_copy(const struct aof_dropped_copy *c) {
     for (uint64_t done = 0; e == ERR_OK && done < c->bytes;) {
         size_t got = 0;
         uint64_t left = c->bytes - done;
-        size_t want = left < DROPPED_CHUNK_BYTES ? (size_t)left : DROPPED_CHUNK_BYTES;
+        size_t want = MIN_OF(left, DROPPED_CHUNK_BYTES);
         e = c->on_chunk ? c->on_chunk(c->ctx) : ERR_OK;
         if (e == ERR_OK)
             e = io_fs_read(c->fs, c->from_fd, chunk, want, c->from_offset + done, &got);
@@ -57,7 +58,7 @@ static bool dropped_equals(const struct aof_dropped_copy *c, int fd) {
     char *ours = mem_alloc(2 * DROPPED_CHUNK_BYTES), *theirs = ours + DROPPED_CHUNK_BYTES;
     for (uint64_t done = 0; is_equal && done < c->bytes; done += DROPPED_CHUNK_BYTES) {
         uint64_t left = c->bytes - done;
-        size_t want = left < DROPPED_CHUNK_BYTES ? (size_t)left : DROPPED_CHUNK_BYTES, got;
+        size_t want = MIN_OF(left, DROPPED_CHUNK_BYTES), got;
         is_equal = (!c->on_chunk || c->on_chunk(c->ctx) == ERR_OK) &&
                    io_fs_read(c->fs, c->from_fd, ours, want, c->from_offset + done, &got) == ERR_OK &&
                    got == want && io_fs_read(c->fs, fd, theirs, want, done, &got) == ERR_OK && got == want &&

@@ -6,6 +6,7 @@
 #include "persist/aof/aof_files.h"
 
 #include "core/base/digest/crc64.h"
+#include "core/base/min_max.h"
 #include "core/io/io_fs_at.h"
 #include "persist/aof/segment.h"
 #include "persist/aof/tail_table.h"
@@ -298,8 +299,7 @@ static void files_on_old(void *ctx, const char *name) {
     struct files_old *old = ctx;
     char path[MANIFEST_PATH_MAX];
     uint64_t number = files_generation(old->location, name);
-    if (number > old->highest)
-        old->highest = number;
+    old->highest = MAX_OF(old->highest, number);
     if (number == 0 || number >= old->first)
         return;
     snprintf(path, sizeof path, "%s/%s", old->location->dir, name);

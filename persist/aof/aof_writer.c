@@ -15,6 +15,7 @@
 #include "persist/aof/aof_writer.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 enum {
@@ -165,14 +166,11 @@ static void writer_on_grown(struct io_file_op *op, enum err result, size_t writt
 /* Extends the zero-filled range before it runs out. */
 static void writer_preallocate(struct aof_writer *w) {
     uint64_t end = w->offset + w->flight.len;
-    uint64_t bytes = w->offset / 8;
-    bytes = bytes < PREALLOC_MIN_BYTES   ? PREALLOC_MIN_BYTES
-            : bytes > PREALLOC_MAX_BYTES ? PREALLOC_MAX_BYTES
-                                         : bytes;
+    uint64_t bytes = CLAMP(w->offset / 8, PREALLOC_MIN_BYTES, PREALLOC_MAX_BYTES);
     if (w->is_growing || w->fault != ERR_OK || io_now_ns(w->io) < w->retry_ns ||
         w->flight.len > bytes / PREALLOC_WRITES_MIN || w->prealloc_end > end + bytes / 2)
         return;
-    uint64_t from = w->prealloc_end > end ? w->prealloc_end : end;
+    uint64_t from = MAX_OF(w->prealloc_end, end);
     w->is_growing = true;
     w->grow = (struct io_file_op){
         .kind = IO_FILE_WRITE_FSYNC,

@@ -18,6 +18,8 @@
  * seeded by the id, because a recycled block may hold a frame that was valid in another file. */
 #include "persist/aof/segment.h"
 
+#include "core/base/min_max.h"
+
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
@@ -157,7 +159,7 @@ static bool segment_read_set(struct segment_cursor *c, struct shard_set *set_out
 static enum segment_parse_result segment_open_line(struct bytes data, size_t line_max,
                                                    struct segment_cursor *cursor_out,
                                                    size_t *line_bytes_out) {
-    size_t limit = data.len < line_max ? data.len : line_max;
+    size_t limit = MIN_OF(data.len, line_max);
     const char *newline = limit ? memchr(data.ptr, '\n', limit) : NULL;
     if (!newline)
         return limit < line_max ? SEGMENT_MORE : SEGMENT_BAD;

@@ -7,6 +7,7 @@
 #include "persist/aof/segment_reader.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <fcntl.h>
 
@@ -26,9 +27,8 @@ static enum err reader_fill(struct segment_reader *r, uint64_t offset, size_t wa
         got = 0;
         e = r->on_chunk ? r->on_chunk(r->ctx) : ERR_OK;
         if (e == ERR_OK)
-            e = io_fs_read(r->fs, r->fd, r->window + *got_out,
-                           left < SEGMENT_READER_BYTES ? left : SEGMENT_READER_BYTES, offset + *got_out,
-                           &got);
+            e = io_fs_read(r->fs, r->fd, r->window + *got_out, MIN_OF(left, SEGMENT_READER_BYTES),
+                           offset + *got_out, &got);
         *got_out += got;
     }
     return e;
@@ -39,10 +39,9 @@ static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t le
     *view_out = BYTES_NONE;
     if (offset >= r->limit)
         return ERR_OK;
-    if (len > r->limit - offset)
-        len = (size_t)(r->limit - offset);
+    len = MIN_OF(len, r->limit - offset);
     if (offset < r->window_at || offset + len > r->window_at + r->window_len) {
-        size_t want = len > SEGMENT_READER_BYTES ? len : SEGMENT_READER_BYTES;
+        size_t want = MAX_OF(len, SEGMENT_READER_BYTES);
         if (want > r->window_cap) { /* I2 */
             mem_free(r->window);
             r->window = mem_alloc(want);
@@ -55,8 +54,7 @@ static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t le
             return e;
         r->window_at = offset; /* I1 */
         r->window_len = got;
-        if (got < len)
-            len = got;
+        len = MIN_OF(len, got);
     }
     *view_out = bytes_of(r->window + (offset - r->window_at), len);
     return ERR_OK;
@@ -131,8 +129,7 @@ enum err segment_reader_find_zeros(struct segment_reader *r, uint64_t from, uint
     *end_out = from;
     for (struct bytes view; from < r->limit; from += view.len) {
         uint64_t left = r->limit - from;
-        enum err e =
-            reader_view(r, from, left < SEGMENT_READER_BYTES ? (size_t)left : SEGMENT_READER_BYTES, &view);
+        enum err e = reader_view(r, from, MIN_OF(left, SEGMENT_READER_BYTES), &view);
         if (e != ERR_OK || view.len == 0)
             return e;
         size_t used = view.len;

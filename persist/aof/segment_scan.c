@@ -14,6 +14,7 @@
 #include "persist/aof/segment_scan.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -27,8 +28,7 @@ static bool scan_add_marker(struct segment_scan *s, const struct segment_reader 
     }
     s->markers[s->marker_count++] =
         (struct segment_marker){r->frame.epoch, r->next, r->frame.seq, r->frame.time_ms};
-    if (r->frame.settled > s->settled)
-        s->settled = r->frame.settled;
+    s->settled = MAX_OF(s->settled, r->frame.settled);
     return true;
 }
 
@@ -38,8 +38,8 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
     if (f->seq != s->seq + 1 || f->known >= f->seq) /* I1 */
         return false;
     s->has_always |= f->is_always;
-    if (f->is_always && f->known > s->acknowledged)
-        s->acknowledged = f->known;
+    if (f->is_always)
+        s->acknowledged = MAX_OF(s->acknowledged, f->known);
     switch (f->kind) {
     case SEGMENT_EFFECTS: break;
     case SEGMENT_BEGIN:
@@ -47,8 +47,7 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
         if (!shard_set_has(&f->participants, r->header.shard) ||
             shard_set_next(&f->participants, r->header.shard_count) != SHARDS_MAX)
             return false;
-        if (f->txn_id >> TXN_ID_SHARD_BITS > s->txn_count)
-            s->txn_count = f->txn_id >> TXN_ID_SHARD_BITS;
+        s->txn_count = MAX_OF(s->txn_count, f->txn_id >> TXN_ID_SHARD_BITS);
         break;
     case SEGMENT_MARKER:
         if (!scan_add_marker(s, r))
@@ -66,8 +65,7 @@ static enum err scan_classify_frame(struct segment_reader *r, struct segment_sca
     struct segment_frame frame;
     size_t got = 0, line_bytes = 0;
     uint64_t left = (s->has_always ? s->size : r->size) - s->end;
-    enum err e =
-        io_fs_read(r->fs, r->fd, line, left < sizeof line ? (size_t)left : sizeof line, s->end, &got);
+    enum err e = io_fs_read(r->fs, r->fd, line, MIN_OF(left, sizeof line), s->end, &got);
     *is_zero_out = got > 0 && line[0] == '\0';
     enum segment_parse_result found = segment_parse_frame(bytes_of(line, got), &frame, &line_bytes);
     bool is_short =

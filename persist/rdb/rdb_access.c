@@ -1,6 +1,7 @@
 /* rdb_access.c: converts between the policies' states and the two fields of a record. */
 #include "persist/rdb/rdb_access.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/handlers/generic/cmd_dump.h"
 
@@ -22,7 +23,7 @@ struct rdb_access rdb_access_of(const struct evict_rules *rules, const struct en
 /* An idle time without a frequency is in seconds, which allkeys-auto cannot convert to its ticks. */
 void rdb_access_apply(const struct engine *engine, struct entry *e, struct rdb_access access) {
     const struct evict_rules *rules = &engine->evict;
-    int64_t idle = access.idle > INT64_MAX ? INT64_MAX : (int64_t)access.idle;
+    int64_t idle = (int64_t)MIN_OF(access.idle, INT64_MAX);
     if (rules->policy == EVICT_ALLKEYS_AUTO && access.has_frequency) {
         unsigned uses = access.frequency > EVICT_LFU_START ? access.frequency - (unsigned)EVICT_LFU_START : 0;
         entry_set_lru(e, hit_model_state(uses, access.has_idle ? access.idle : 0, rules->model_clock));

@@ -4,6 +4,7 @@
  * having a fixed place, because a replica appends fields of its own to the file that it has received. */
 #include "persist/rdb/rdb_index.h"
 
+#include "core/base/min_max.h"
 #include "core/rdb/rdb_file_writer.h"
 
 #include <inttypes.h>
@@ -67,7 +68,7 @@ static bool read_field(struct rdb_reader *r, struct bytes name, struct rdb_strin
 /* Returns the offset that the last locator names, or 0. */
 static uint64_t find_index(struct rdb_source source, uint64_t bytes) {
     char tail[SEARCHED_BYTES];
-    size_t len = bytes < sizeof tail ? (size_t)bytes : sizeof tail, got;
+    size_t len = MIN_OF(bytes, sizeof tail), got;
     uint64_t offset = 0;
     bool is_found = false;
     if (source.read(source.ctx, tail, len, bytes - len, &got) != ERR_OK)
@@ -94,8 +95,7 @@ static bool parse_writer(struct parser *p, struct bytes word) {
     if (!num_parse_uint(word, &writer) || writer >= WRITERS_MAX)
         return false;
     p->next = (struct rdb_index_block){.writer = (unsigned)writer};
-    if (writer >= p->index->writer_count)
-        p->index->writer_count = (unsigned)writer + 1;
+    p->index->writer_count = MAX_OF(p->index->writer_count, (unsigned)writer + 1);
     return true;
 }
 

@@ -17,6 +17,7 @@
 
 #include "core/base/link.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "persist/rdb/rdb_index.h"
 #include "persist/rdb/rdb_insert.h"
@@ -123,8 +124,8 @@ struct rdb_loader *rdb_load_new(const struct rdb_load_options *options) {
     struct rdb_loader *l = mem_zalloc(sizeof *l + options->thread_count * sizeof l->mailboxes[0]);
     must(!options->is_stream || !options->skips_unloadable);
     l->options = *options;
-    if (options->engines != NULL && options->engine_count < options->thread_count)
-        l->options.thread_count = options->engine_count;
+    if (options->engines != NULL)
+        l->options.thread_count = MIN_OF(options->thread_count, options->engine_count);
     l->db_keys = mem_zalloc((size_t)options->config->databases * sizeof *l->db_keys);
     l->presize_budget = options->bytes / RECORD_BYTES_MIN;
     l->reading_count = l->options.thread_count;
@@ -142,8 +143,8 @@ void rdb_load_free(struct rdb_loader *l) {
         return;
     rdb_load_free(l->retry);
     for (unsigned i = 0; i < l->options.thread_count; i++) {
-        for (struct link *node; (node = link_pop_front(&l->mailboxes[i].batches)) != NULL;)
-            batch_free(CONTAINER_OF(node, struct batch, link));
+        LINK_POP_EACH (struct batch, batch, &l->mailboxes[i].batches, link)
+            batch_free(batch);
         pthread_cond_destroy(&l->mailboxes[i].changed);
         pthread_mutex_destroy(&l->mailboxes[i].mutex);
     }
@@ -180,7 +181,7 @@ static void unlock_and_notify(struct rdb_loader *l, unsigned thread) {
 
 static void advance(struct rdb_loader *l, unsigned thread, enum stage stage) {
     struct mailbox *box = lock_mailbox(l, thread);
-    box->stage = stage > box->stage ? stage : box->stage;
+    box->stage = (enum stage)MAX_OF(stage, box->stage);
     unlock_and_notify(l, thread);
 }
 
@@ -366,11 +367,10 @@ static bool load_record(struct worker *w, struct batch *batch, const struct reco
 /* Gives the next batch; NULL if there is none or the load has failed. */
 static struct batch *take_batch(struct worker *w) {
     struct mailbox *box = lock_mailbox(w->loader, w->thread);
-    struct link *node = box->stage != STAGE_FAILED ? link_pop_front(&box->batches) : NULL;
+    struct batch *batch = box->stage != STAGE_FAILED ? LINK_POP(struct batch, &box->batches, link) : NULL;
     pthread_mutex_unlock(&box->mutex);
-    if (node == NULL)
+    if (batch == NULL)
         return NULL;
-    struct batch *batch = CONTAINER_OF(node, struct batch, link);
     box = lock_mailbox(w->loader, batch->sender);
     box->sent_bytes -= batch->charged_bytes;
     if (box->sent_bytes <= box->wake_bytes && box->sent_bytes + batch->charged_bytes > box->wake_bytes)
@@ -413,8 +413,7 @@ static bool load_until(struct worker *w, enum stage stage) {
 static void set_batch_sizes(struct worker *w, bool is_shared) {
     unsigned threads = w->options->thread_count;
     uint64_t bytes = w->options->bytes / QUEUED_INPUT_DIVISOR + (uint64_t)threads * QUEUED_THREAD_BYTES;
-    w->sent_bytes_max =
-        (bytes < QUEUED_BYTES_MAX ? (size_t)bytes : QUEUED_BYTES_MAX) / (is_shared ? threads : 1);
+    w->sent_bytes_max = MIN_OF(bytes, QUEUED_BYTES_MAX) / (is_shared ? threads : 1);
     w->batch_bytes = is_shared ? FILLING_BYTES / threads : BATCH_BYTES;
 }
 
@@ -445,7 +444,7 @@ static bool add_to_batch(struct worker *w, unsigned thread, struct record *recor
     size_t bytes = sizeof *record + key.len + value.len;
     struct batch *batch = w->filling[thread];
     if (batch == NULL || batch->cap - batch->len < bytes) {
-        size_t cap = bytes > w->batch_bytes ? bytes : w->batch_bytes;
+        size_t cap = MAX_OF(bytes, w->batch_bytes);
         if (!send_batch(w, thread))
             return false;
         batch = w->filling[thread] = mem_try_alloc_uncounted(sizeof *batch + cap);
@@ -519,7 +518,7 @@ static bool forward(struct worker *w, struct record *record, unsigned thread) {
 static void expect_keys(struct rdb_loader *l, uint64_t db, uint64_t keys) {
     pthread_mutex_lock(&l->mutex);
     if (l->db_keys[db] == 0) {
-        keys = keys < l->presize_budget ? keys : l->presize_budget;
+        keys = MIN_OF(keys, l->presize_budget);
         l->presize_budget -= keys;
         l->db_keys[db] = keys + 1;
     }

@@ -2,6 +2,7 @@
 #include "persist/rdb/snapshot_frame.h"
 
 #include "core/base/digest/crc64.h"
+#include "core/base/min_max.h"
 #include "persist/rdb/rdb_index.h"
 #include "persist/rdb/snapshot_writer.h"
 
@@ -21,8 +22,7 @@ void snapshot_frame_deinit(struct snapshot_frame *frame) {
 
 void snapshot_frame_add_writer(struct snapshot_frame *frame, const struct snapshot_writer *writer) {
     frame->sum ^= writer->sum;
-    if (writer->version > frame->version)
-        frame->version = writer->version;
+    frame->version = MAX_OF(frame->version, writer->version);
     buf_put_bytes(&frame->index, buf_bytes(&writer->index));
 }
 

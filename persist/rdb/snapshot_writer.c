@@ -103,8 +103,8 @@ static void block_free(struct snapshot_block *block) {
 }
 
 static void free_blocks(struct link *list) {
-    for (struct link *node; (node = link_pop_front(list)) != NULL;)
-        block_free(CONTAINER_OF(node, struct snapshot_block, link));
+    LINK_POP_EACH (struct snapshot_block, block, list, link)
+        block_free(block);
 }
 
 void snapshot_writer_deinit(struct snapshot_writer *w) {
@@ -129,11 +129,11 @@ static void fill_sum(const struct snapshot_writer *w, struct snapshot_buffer *fi
 }
 
 static struct snapshot_block *block_new(struct snapshot_writer *w) {
-    struct link *node = link_pop_front(&w->spare);
-    if (node == NULL)
+    struct snapshot_block *block = LINK_POP(struct snapshot_block, &w->spare, link);
+    if (block == NULL)
         return mem_zalloc_uncounted(sizeof(struct snapshot_block));
     w->spare_count--;
-    return CONTAINER_OF(node, struct snapshot_block, link);
+    return block;
 }
 
 /* Queues the block for writing and swaps its buffer with an empty one. */
@@ -290,15 +290,15 @@ static bool stream_step(struct snapshot_stream *stream, struct snapshot_writer *
 }
 
 static void retire_first_frozen(struct snapshot_writer *w) {
-    struct snapshot_frozen *frozen = CONTAINER_OF(link_pop_front(&w->frozen), struct snapshot_frozen, link);
+    struct snapshot_frozen *frozen = LINK_POP(struct snapshot_frozen, &w->frozen, link);
     buf_deinit(&frozen->rdb.tail);
     frozen_entry_finish(&frozen->rdb.value);
     link_push_back(&w->garbage, &frozen->link);
 }
 
 void snapshot_writer_step(struct snapshot_writer *w) {
-    if (!link_is_empty(&w->garbage)) {
-        struct snapshot_frozen *done = CONTAINER_OF(w->garbage.next, struct snapshot_frozen, link);
+    struct snapshot_frozen *done = LINK_FIRST(struct snapshot_frozen, &w->garbage, link);
+    if (done != NULL) {
         if (frozen_entry_free_step(&done->rdb.value, BUDGET_FIXED(BUDGET_ALLOWANCE))) {
             link_remove(&done->link);
             mem_free(done);
@@ -307,7 +307,7 @@ void snapshot_writer_step(struct snapshot_writer *w) {
     }
     struct snapshot_record *record = &w->scan.record;
     if (record->entry == NULL) {
-        const struct snapshot_frozen *next = CONTAINER_OF(w->frozen.next, struct snapshot_frozen, link);
+        const struct snapshot_frozen *next = LINK_FIRST(struct snapshot_frozen, &w->frozen, link);
         open_record(w, record, next->db, next->rdb.value.entry);
         record->frozen = &next->rdb;
         record->stage = RECORD_BUFFERING;
@@ -411,7 +411,7 @@ static void sync_if_due(struct snapshot_writer *w, struct io *io, int fd) {
 
 void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
     while ((w->in_flight < IN_FLIGHT_MAX || w->options.send != NULL) && !link_is_empty(&w->ready)) {
-        struct snapshot_block *block = CONTAINER_OF(link_pop_front(&w->ready), struct snapshot_block, link);
+        struct snapshot_block *block = LINK_POP(struct snapshot_block, &w->ready, link);
         if (block->offset == NO_OFFSET)
             block->offset = reserve(w, block->data.len);
         if (w->options.has_checksum)
@@ -436,8 +436,8 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
 }
 
 void snapshot_writer_drop(struct snapshot_writer *w) {
-    for (struct link *node = w->ready.next; node != &w->ready; node = node->next)
-        w->buffered_bytes -= CONTAINER_OF(node, struct snapshot_block, link)->data.len;
+    LINK_FOR_EACH (const struct snapshot_block, block, &w->ready, link)
+        w->buffered_bytes -= block->data.len;
     free_blocks(&w->ready);
     w->scan.record.entry = NULL;
     while (!link_is_empty(&w->frozen))

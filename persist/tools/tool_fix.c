@@ -10,6 +10,7 @@
  *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut. */
 #include "persist/tools/tool_fix.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "persist/aof/aof_cut.h"
@@ -319,7 +320,7 @@ static struct time_cut find_time_cut(const struct fix *fix, uint64_t until_ms, s
             continue;
         uint64_t epoch = kept != 0 ? scan->markers[kept - 1].epoch : 0;
         cut.is_later = true;
-        cut.epoch = epoch < cut.epoch ? epoch : cut.epoch;
+        cut.epoch = MIN_OF(epoch, cut.epoch);
     }
     if (cut.epoch == 0)
         cut.is_untimed = previous.is_untimed;

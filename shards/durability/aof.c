@@ -55,8 +55,7 @@ static void write_frame(struct aof *aof, struct segment_frame *frame, uint64_t s
 
 /* Returns the number of a new frame. */
 static uint64_t add_frame(struct aof *aof) {
-    uint64_t lsn = commit_cut(aof->shard); /* I2 */
-    buf_put(&aof->frame_cuts, &lsn, sizeof lsn);
+    DYNARRAY_PUSH(&aof->frame_cuts, commit_cut(aof->shard)); /* I2 */
     return ++aof->last_seq;
 }
 
@@ -70,8 +69,7 @@ static struct aof_reservation *queue_frame(struct aof *aof, const struct segment
 
 /* Maintains I1. */
 void aof__drain(struct aof *aof) {
-    while (!link_is_empty(&aof->queue)) {
-        struct aof_reservation *reservation = CONTAINER_OF(aof->queue.next, struct aof_reservation, link);
+    LINK_FOR_EACH_SAFE (struct aof_reservation, reservation, &aof->queue, link) {
         if (!reservation->is_filled)
             return;
         write_frame(aof, &reservation->frame, reservation->seq, buf_bytes(&reservation->payload));

@@ -14,14 +14,14 @@ static uint64_t last_stored(const struct aof *aof) {
 }
 
 static uint64_t end_of_frame(const struct aof *aof, uint64_t seq) {
-    return ((const uint64_t *)(const void *)aof->frame_cuts.ptr)[seq - aof->acked - 1]; /* I1 */
+    return aof->frame_cuts.items[seq - aof->acked - 1]; /* I1 */
 }
 
 uint64_t aof__count_acked(struct aof *aof) {
     uint64_t stored = last_stored(aof), acked = aof->acked;
     while (acked < stored && end_of_frame(aof, acked + 1) <= commit_stored_lsn(aof->shard->commit))
         acked++;
-    buf_consume(&aof->frame_cuts, (acked - aof->acked) * sizeof(uint64_t));
+    DYNARRAY_DROP_FRONT(&aof->frame_cuts, acked - aof->acked);
     return aof->acked = acked;
 }
 

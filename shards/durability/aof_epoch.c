@@ -14,6 +14,7 @@
 #include "shards/durability/aof_epoch.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
@@ -77,7 +78,7 @@ static uint64_t aof_epoch_durable(const struct server *server) {
     for (unsigned i = 0; i < server->shard_count; i++) {
         uint64_t one =
             atomic_load_explicit(&server->shards[i]->aof_status->durable_epoch, memory_order_acquire);
-        all = one < all ? one : all;
+        all = MIN_OF(one, all);
     }
     return all;
 }
@@ -159,7 +160,7 @@ static uint64_t aof_epoch_common(const struct shard *shard) {
     for (unsigned i = 0; i < server->shard_count; i++) {
         uint64_t one =
             atomic_load_explicit(&server->shards[i]->aof_status->appended_epoch, memory_order_acquire);
-        common = one < common ? one : common;
+        common = MIN_OF(one, common);
     }
     atomic_store(&server->aof->common_epoch, common);
     return common;

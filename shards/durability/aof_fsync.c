@@ -254,7 +254,7 @@ void aof__free(struct aof *aof) {
     if (aof->is_full)
         gate_open(shard->server, GATE_BACKPRESSURE);
     aof_writer_close(&aof->writer);
-    buf_deinit(&aof->frame_cuts);
+    DYNARRAY_DEINIT(&aof->frame_cuts);
     mem_free(aof);
     shard->aof = NULL;
     gate_set_has_aof(shard, false);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/base/link.h"
 #include "persist/aof/aof_writer.h"
 #include "shards/durability/aof.h"
@@ -44,8 +45,8 @@ struct aof {
     bool is_disabling; /* the AOF is being disabled: new replies do not wait for it */
     /* Pending replies. */
     struct fsync_delay fsync_delay;
-    uint64_t acked;        /* frames up to here are stored, with all they depend on */
-    struct buf frame_cuts; /* array of uint64_t; see aof_commit.c */
+    uint64_t acked;                       /* frames up to here are stored, with all they depend on */
+    struct DYNARRAY(uint64_t) frame_cuts; /* see aof_commit.c */
     /* The marker that began appendfsync always. Earlier frames are not recorded as acknowledged until it is
      * durable on all shards. */
     uint64_t always_seq;

@@ -30,6 +30,7 @@
 #include "shards/durability/aof_rewrite.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/io/io_fs_at.h"
 #include "core/io/io_sim.h"
@@ -661,10 +662,9 @@ static bool has_grown(const struct shard *shard) {
     if (!aof_rewrite_has_aof(shard))
         return false;
     uint64_t bytes = aof_rewrite_aof_bytes(server);
-    uint64_t base = server->rewrite->base_bytes ? server->rewrite->base_bytes : 1;
+    uint64_t base = MAX_OF(server->rewrite->base_bytes, 1);
     return config->auto_aof_rewrite_percentage > 0 && bytes > (uint64_t)config->auto_aof_rewrite_min_size &&
-           (bytes - (bytes < base ? bytes : base)) * 100 / base >=
-               (uint64_t)config->auto_aof_rewrite_percentage;
+           (bytes - MIN_OF(bytes, base)) * 100 / base >= (uint64_t)config->auto_aof_rewrite_percentage;
 }
 
 bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds) {

@@ -14,6 +14,7 @@
 #include "shards/durability/commit.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_state.h"
 #include "shards/request/request_keys.h"
@@ -21,10 +22,6 @@
 #include "shards/runtime/server.h"
 
 enum { LAST_WRITES = 32768, ANY_KEY = COMMIT_HASHES_MAX + 1 };
-
-static inline uint64_t lower(uint64_t a, uint64_t b) {
-    return a < b ? a : b;
-}
 
 static inline void raise_to(uint64_t *value, uint64_t at_least) {
     if (at_least > *value)
@@ -75,7 +72,7 @@ uint64_t commit_reserve(struct shard *shard, bool is_part) {
     uint64_t lsn = use_lsn(commit);
     (void)commit_cut(shard);
     is_part &= shard->aof != NULL || !INJECTED(NO_STREAM_GROUP);
-    if (is_part && lower(commit->limits[COMMIT_AOF], commit->limits[COMMIT_STREAMS]) != UINT64_MAX)
+    if (is_part && MIN_OF(commit->limits[COMMIT_AOF], commit->limits[COMMIT_STREAMS]) != UINT64_MAX)
         commit_queue_add_part(&commit->groups, lsn);
     return lsn;
 }
@@ -119,7 +116,7 @@ static void on_notice(struct shard *shard, struct message *message) {
 
 static void send_notices(struct shard *shard, const struct shard_set *targets,
                          const struct pending_progress *progress) {
-    for (unsigned to = shard_set_next(targets, 0); to < SHARDS_MAX; to = shard_set_next(targets, to + 1)) {
+    SHARD_SET_FOR_EACH (to, targets) {
         if (to == shard->index)
             continue;
         struct commit_notice *notice = mem_alloc(sizeof *notice);
@@ -150,11 +147,11 @@ static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     struct commit *commit = shard->commit;
     const uint64_t *limits = commit->limits;
     uint64_t stored =
-        commit_queue_limit(&commit->groups, lower(limits[COMMIT_AOF], limits[COMMIT_STREAMS]), notify);
+        commit_queue_limit(&commit->groups, MIN_OF(limits[COMMIT_AOF], limits[COMMIT_STREAMS]), notify);
     advance(shard, 0, stored, notify);
     raise_to(&stored, atomic_load_explicit(&commit->committed[0], memory_order_relaxed));
     commit->stored_limit = stored;
-    advance(shard, LSN_IS_REPLICATED, lower(stored, lower(limits[COMMIT_MERGED], limits[COMMIT_REPLICAS])),
+    advance(shard, LSN_IS_REPLICATED, MIN_OF(stored, MIN_OF(limits[COMMIT_MERGED], limits[COMMIT_REPLICAS])),
             notify);
     if (commit->is_quiet)
         return;
@@ -248,7 +245,7 @@ static inline uint64_t wait_for_seen(const struct shard *shard, uint64_t lsn) {
 static inline uint64_t wait_for_own(const struct shard *shard, uint64_t lsn, bool is_in_aof) {
     const struct commit *commit = shard->commit;
     if ((lsn & LSN_IS_REPLICATED) &&
-        lsn > lower(commit->limits[COMMIT_MERGED], commit->limits[COMMIT_REPLICAS]))
+        lsn > MIN_OF(commit->limits[COMMIT_MERGED], commit->limits[COMMIT_REPLICAS]))
         return lsn;
     bool must_wait = lsn > commit->stored_limit && needs_store(shard, is_in_aof);
     return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;
@@ -266,8 +263,8 @@ void commit_track_write(struct shard *shard, uint64_t hash, uint64_t lsn) {
         ((lsn & LSN_IS_REPLICATED) || commit->limits[COMMIT_REPLICAS] == UINT64_MAX))
         *last = lsn;
     else
-        *last = *last > lower(commit->stored_limit, commit->limits[COMMIT_REPLICAS]) ? lsn_later(*last, lsn)
-                                                                                     : lsn;
+        *last = *last > MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]) ? lsn_later(*last, lsn)
+                                                                                      : lsn;
 }
 
 void commit_track_write_all(struct shard *shard, uint64_t lsn) {
@@ -280,7 +277,7 @@ static inline uint64_t wait_for_both(const struct shard *shard, const uint64_t l
 
 uint64_t commit_read_lsn(const struct shard *shard, uint64_t hash) {
     const struct commit *commit = shard->commit;
-    if (commit->newest[0] <= lower(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
+    if (commit->newest[0] <= MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
         return 0;
     uint64_t last = commit->last_write != NULL ? commit->last_write[hash & (LAST_WRITES - 1)] : 0;
     return lsn_later(wait_for_seen(shard, last), wait_for_both(shard, commit->floor));
@@ -421,7 +418,7 @@ uint64_t commit_end(struct shard *shard, const struct request *r) {
     struct commit *commit = shard->commit;
     bool is_data, has_begun = commit->is_running;
     uint64_t own = end_effects(shard, r, &is_data), lsn = own;
-    if (own == 0 && commit->newest[0] <= lower(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
+    if (own == 0 && commit->newest[0] <= MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
         return 0;
     if (LIKELY(r->command->scope == SCOPE_KEY && r->hash != 0 && r->multi == NULL)) {
         commit->hash_count = 1;

@@ -4,6 +4,7 @@
  * disk. A stall must be seen by two samples in a row: after SIGSTOP or a paused VM every operation looks old once. */
 #include "shards/durability/disk_stall.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/io/io_worker.h"
 #include "shards/durability/aof_state.h"
@@ -18,16 +19,12 @@ enum { SLOW_MS = 2000 }; /* the age at which Redis logs a slow AOF fsync */
 enum { SAMPLE_NS = DISK_STALL_SAMPLE_MS * NS_PER_MS };
 enum { JITTER_MS = 10 }; /* between two computations of the same start time */
 
-static int64_t longer(int64_t a, int64_t b) {
-    return a > b ? a : b;
-}
-
 /* The caller holds start_mutex, which keeps the io of an open shard alive. */
 static int64_t oldest_ns(const struct server *server, enum io_file_queue queue) {
     int64_t ns = 0;
     for (unsigned i = 0; i < server->shard_count; i++)
         if (server->shards[i]->is_open)
-            ns = longer(ns, io_file_busy_ns(server->shards[i]->io, queue));
+            ns = MAX_OF(ns, io_file_busy_ns(server->shards[i]->io, queue));
     return ns;
 }
 
@@ -36,11 +33,11 @@ static int64_t oldest_ns(const struct server *server, enum io_file_queue queue) 
 static int64_t awaited_ns(const struct server *server, int64_t aof_ns, int64_t rewrite_ns) {
     int64_t ns = atomic_load(&server->aof->is_always) ? aof_ns : 0;
     if (atomic_load(&server->rdb_stall->throttle_count) != 0)
-        ns = longer(ns, oldest_ns(server, IO_QUEUE_SNAPSHOT));
+        ns = MAX_OF(ns, oldest_ns(server, IO_QUEUE_SNAPSHOT));
     for (unsigned i = 0; i < server->shard_count; i++) {
         const struct shard *shard = server->shards[i];
         if (shard->is_open)
-            ns = longer(ns, atomic_load(&shard->aof_status->is_held_up) ? longer(aof_ns, rewrite_ns)
+            ns = MAX_OF(ns, atomic_load(&shard->aof_status->is_held_up) ? MAX_OF(aof_ns, rewrite_ns)
                                                                         : io_file_blocked_ns(shard->io));
     }
     return ns;
@@ -126,12 +123,12 @@ void disk_stall_monitor(struct server *server, void (*on_sample)(void *ctx), voi
     pthread_mutex_lock(&server->start_mutex);
     while (wait_for_sample(server)) {
         int64_t aof_ns = oldest_ns(server, IO_QUEUE_AOF);
-        int64_t snapshot_ns = longer(oldest_ns(server, IO_QUEUE_SNAPSHOT),
+        int64_t snapshot_ns = MAX_OF(oldest_ns(server, IO_QUEUE_SNAPSHOT),
                                      io_worker_busy_ns(server->background_workers[BACKGROUND_FILES]));
         int64_t rewrite_ns = aof->owns_snapshot_io ? snapshot_ns : 0;
         publish_awaited(aof, awaited_ns(server, aof_ns, rewrite_ns));
         pthread_mutex_unlock(&server->start_mutex); /* logging can block */
-        update_stall(server, aof, GATE_AOF_STALL, "AOF", longer(aof_ns, rewrite_ns));
+        update_stall(server, aof, GATE_AOF_STALL, "AOF", MAX_OF(aof_ns, rewrite_ns));
         update_stall(server, rdb, GATE_SNAPSHOT_STALL, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
         on_sample(ctx);
         pthread_mutex_lock(&server->start_mutex);

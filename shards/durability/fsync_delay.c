@@ -1,6 +1,8 @@
 /* fsync_delay.c: the fsync delay heuristic described in fsync_delay.h. */
 #include "shards/durability/fsync_delay.h"
 
+#include "core/base/min_max.h"
+
 void fsync_delay_begin(struct fsync_delay *delay) {
     delay->batch_count = delay->waiting;
     delay->waiting = 0;
@@ -10,8 +12,8 @@ void fsync_delay_begin(struct fsync_delay *delay) {
 }
 
 void fsync_delay_end(struct fsync_delay *delay, int64_t now_ns, int64_t duration_ns) {
-    if (delay->sync_ns && duration_ns > 2 * delay->sync_ns)
-        duration_ns = 2 * delay->sync_ns;
+    if (delay->sync_ns)
+        duration_ns = MIN_OF(duration_ns, 2 * delay->sync_ns);
     delay->sync_ns = delay->sync_ns ? (3 * delay->sync_ns + duration_ns) / 4 : duration_ns;
     delay->expected = delay->batch_count + delay->waiting;
     delay->seen = delay->waiting;
@@ -25,9 +27,7 @@ static void extend_delay(struct fsync_delay *delay, int64_t now_ns) {
         return;
     int64_t last_ns = delay->end_ns + delay->sync_ns;
     delay->seen = delay->waiting;
-    delay->until_ns = now_ns + delay->sync_ns / 4;
-    if (delay->until_ns > last_ns)
-        delay->until_ns = last_ns;
+    delay->until_ns = MIN_OF(now_ns + delay->sync_ns / 4, last_ns);
 }
 
 bool fsync_delay_must_wait(struct fsync_delay *delay, int64_t now_ns, bool may_wait) {

@@ -193,9 +193,7 @@ void rdb_save_on_flushed(void *ctx, struct exec *x) {
 }
 
 void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waiters) {
-    struct link *node;
-    while ((node = link_pop_front(flushall_waiters)) != NULL) {
-        struct deferred *deferred = CONTAINER_OF(node, struct deferred, link);
+    LINK_POP_EACH (struct deferred, deferred, flushall_waiters, link) {
         struct resp_out out;
         resp_out_init(&out, &deferred->reply, deferred->request.proto);
         resp_ok(&out);

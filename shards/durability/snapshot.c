@@ -15,6 +15,7 @@
 #include "shards/durability/snapshot.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/slot_set.h"
 #include "core/base/time_units.h"
 #include "core/search/catalog/search_persist.h"
@@ -94,8 +95,7 @@ static void part_throttle(struct snapshot_part *part, bool is_throttling) {
 static void part_check_memory(struct snapshot_part *part) {
     part->retained_bytes = engine_snapshot_retained_bytes(&part->scan);
     size_t bytes = part_held_bytes(part);
-    if (bytes > part->peak_bytes)
-        part->peak_bytes = bytes;
+    part->peak_bytes = MAX_OF(part->peak_bytes, bytes);
     bool is_over = !snapshot_budget_update(part->shard, &part->share, bytes);
     if (part->snapshot->send_block == NULL)
         part_throttle(part, is_over && !has_failed(part->snapshot));
@@ -235,8 +235,7 @@ static int64_t part_next_ns(const struct snapshot_part *part, int64_t now_ns) {
     if (commands == 0 || part_is_urgent(part))
         return now_ns;
     uint64_t commands_max = TASK_SLICE_NS * BUSY_PAUSE_SLICES / COMMAND_PAUSE_NS;
-    return part->slice_end_ns +
-           (int64_t)(commands < commands_max ? commands : commands_max) * COMMAND_PAUSE_NS;
+    return part->slice_end_ns + (int64_t)MIN_OF(commands, commands_max) * COMMAND_PAUSE_NS;
 }
 
 static bool part_step(struct shard *shard, struct task *task, struct budget *budget) {

@@ -8,6 +8,7 @@
 #include "shards/durability/snapshot_budget.h"
 
 #include "core/base/heap.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/os/os_memory.h"
 #include "shards/memory/eviction.h"
@@ -80,15 +81,15 @@ static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, i
     bool is_known = resident_bytes != 0 && budget->resident_bytes != 0;
     int64_t room = (int64_t)free_bytes + (is_known ? resident_bytes - budget->resident_bytes : 0);
     int64_t at_last_quarter = grown_bytes + (int64_t)free_bytes - room / 4;
-    store(&budget->grown_bytes_max, at_last_quarter < room / 2 ? at_last_quarter : room / 2);
+    store(&budget->grown_bytes_max, MIN_OF(at_last_quarter, room / 2));
 }
 
 /* The shares would miss the growth of shards whose part has ended, for which the others evict into the snapshot. */
 static bool is_within_maxmemory(const struct server *server, int64_t held_bytes, int64_t maxmemory) {
-    int64_t margin = maxmemory / 2 > ABOVE_MAXMEMORY_BYTES_MIN ? maxmemory / 2 : ABOVE_MAXMEMORY_BYTES_MIN;
+    int64_t margin = MAX_OF(maxmemory / 2, ABOVE_MAXMEMORY_BYTES_MIN);
     int64_t at_start = server->snapshot_budget->used_bytes;
     int64_t used = (int64_t)eviction_published_bytes(server);
-    return maxmemory == 0 || used + held_bytes - margin <= (at_start > maxmemory ? at_start : maxmemory);
+    return maxmemory == 0 || used + held_bytes - margin <= MAX_OF(at_start, maxmemory);
 }
 
 bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes) {

@@ -29,7 +29,7 @@ static void on_returned(struct shard *shard, struct message *message) {
 }
 
 static void return_first(struct shard *shard, struct snapshot_pipe *pipe) {
-    struct pipe_block *block = block_of(link_pop_front(&pipe->blocks));
+    struct pipe_block *block = LINK_POP(struct pipe_block, &pipe->blocks, link);
     block->message.run = on_returned;
     shard_send(shard, block->origin, &block->message);
 }

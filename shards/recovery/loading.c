@@ -7,6 +7,7 @@
  * sees that. */
 #include "shards/recovery/loading.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "persist/rdb/rdb_load.h"
@@ -50,7 +51,7 @@ static void serve_between_slices(struct shard *shard) {
     int64_t begun_ns = thread_cpu_ns();
     shard_run_loop_once(shard, false);
     int64_t ns = thread_cpu_ns() - begun_ns, now_ns = io_fresh_ns(shard->io);
-    own->earliest_end_ns = now_ns + (ns < SLICE_MAX_NS ? ns : SLICE_MAX_NS);
+    own->earliest_end_ns = now_ns + MIN_OF(ns, SLICE_MAX_NS);
     own->slice_end_ns = count_work(shard) != work || ns > SLICE_NS ? own->earliest_end_ns : now_ns + SLICE_NS;
 }
 

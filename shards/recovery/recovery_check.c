@@ -4,6 +4,7 @@
  *   I3  No segment is truncated until the dropped bytes of all are durable in other files. Only bytes that no segment
  *       shows to have been durable may be dropped without that, so that a full disk does not prevent a restart. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"
@@ -182,10 +183,9 @@ void recovery__cut(struct recovery *r) {
     for (unsigned k = 0; k < r->generation->shard_count; k++) {
         const struct recovery_segment *s = &r->segments[k];
         const struct segment_marker *last = segment_scan_find_marker(&s->scan, UINT64_MAX);
-        if (is_last && last && last->epoch > r->epoch)
-            r->epoch = last->epoch;
-        if (s->scan.txn_count > r->txn_count)
-            r->txn_count = s->scan.txn_count;
+        if (is_last && last)
+            r->epoch = MAX_OF(r->epoch, last->epoch);
+        r->txn_count = MAX_OF(r->txn_count, s->scan.txn_count);
     }
 }
 
@@ -251,7 +251,7 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
  * clean: they stay readable until a power loss, and no later fsync covers them unless they are written again. */
 static enum err recovery_write_again(struct recovery *r, struct recovery_segment *s, int fd) {
     const struct segment_marker *settled =
-        segment_scan_find_marker(&s->scan, s->scan.settled < r->settled ? s->scan.settled : r->settled);
+        segment_scan_find_marker(&s->scan, MIN_OF(s->scan.settled, r->settled));
     uint64_t at = settled ? settled->end : s->scan.first;
     return aof_dropped_copy(&(struct aof_dropped_copy){
         .fs = r->location.fs,

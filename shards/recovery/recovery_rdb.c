@@ -3,6 +3,7 @@
  *       unchanged.
  *   I2  An unreadable file is an error; it is never treated as missing. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/search/catalog/search_persist.h"
 #include "shards/recovery/loading.h"
@@ -81,7 +82,7 @@ static void rdb_log_aux(struct server *server, const struct rdb_file_reader *f) 
                    value.ptr);
     else if (bytes_is_word(name, "ctime") && is_number) {
         int64_t age = (int64_t)time(NULL) - number;
-        logger_log(&server->logger, LOGLEVEL_NOTICE, "RDB age %" PRId64 " second%s", age > 0 ? age : 0,
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "RDB age %" PRId64 " second%s", MAX_OF(age, 0),
                    num_plural((uint64_t)age));
     } else if (bytes_is_word(name, "used-mem") && is_number)
         logger_log(&server->logger, LOGLEVEL_NOTICE, "RDB memory usage when created %.2f Mb",

@@ -11,6 +11,7 @@
  *   I2  The new files get a number unused in the directory, so they never collide with the leftovers of an
  *       interrupted import or overwrite anything. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/redis_replay.h"
@@ -219,8 +220,8 @@ static void redis_on_name(void *ctx, const char *name) {
     uint64_t number;
     bool is_found = strncmp(name, search->name, len) == 0 ? sscanf(name + len, ".%" SCNu64 ".", &number) == 1
                                                           : sscanf(name, "redis.%" SCNu64, &number) == 1;
-    if (is_found && number > search->highest)
-        search->highest = number;
+    if (is_found)
+        search->highest = MAX_OF(search->highest, number);
 }
 
 void recovery__redis_begin(struct recovery *r) {

@@ -103,8 +103,7 @@ static bool reload_is_busy(const struct shard *shard) {
     if (!key_locks_is_empty(&shard->locks) || shard->outbox.outstanding != 0 ||
         !sequencer_is_empty(&shard->sequencer))
         return true;
-    for (const struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
-        const struct conn *conn = CONTAINER_OF(node, const struct conn, all_link);
+    LINK_FOR_EACH (const struct conn, conn, &shard->conns, all_link) {
         unsigned waiting = (conn == caller ? 1u : 0u) + (conn->blocked_client != NULL ? 1u : 0u);
         if (conn->in_flight > waiting)
             return true;

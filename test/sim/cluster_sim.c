@@ -13,6 +13,7 @@
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/ownership.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "test/sim/sync_group.h"
 
 #include <inttypes.h>
@@ -195,8 +196,7 @@ static void transmit(struct host *h) {
         struct end *to = s->to;
         inspect(h, s);
         to->is_losing |= to->host->side != h->side || pick(w, 1000) < w->loss_per_mille;
-        to->arrival_ms = gossip_clamp(w->now_ms + (1 + (int64_t)pick(w, w->delay_steps)) * STEP_MS,
-                                      to->arrival_ms, INT64_MAX);
+        to->arrival_ms = MAX_OF(w->now_ms + (1 + (int64_t)pick(w, w->delay_steps)) * STEP_MS, to->arrival_ms);
         if (to->is_losing)
             free_segment(s);
         else
