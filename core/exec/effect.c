@@ -1,8 +1,11 @@
 /* effect.c: encodes mutations for the AOF and replicas.
  *
  * An effect is a deterministic RESP command: relative times are made absolute and random choices are replaced by
- * their results. Effects accumulate in engine->effects, which the shard drains every event loop iteration. Effects
- * on lent keys are buffered per owner and returned with the keys.
+ * their results. For example, `SET k v EX 60` becomes `SET k v PXAT <time>`, and `SPOP s` becomes `SREM s <member>`.
+ *
+ * Replicas get each effect at once, through engine_ops.on_effect. For the AOF, effects accumulate in engine->effects,
+ * which the shard empties every event loop iteration. Effects on keys lent by other shards (lent.h) are buffered per
+ * owner and returned with the keys, so that they reach the owner's AOF segment.
  *
  * A SELECT is inserted whenever the database changes. Each buffer starts with no database selected, so it is
  * self-contained. The dirty counter is updated even when effects are off. */
@@ -40,7 +43,8 @@ static void effect_write(struct buf *b, struct bytes name, int argc, const struc
         effect_write_bulk(b, argv[i]);
 }
 
-/* Undoes rename-command where an effect reuses the name that the client sent. */
+/* The command name to propagate. If the effect reuses the name that the client sent, and rename-command has changed
+ * that name, returns the original one. */
 static struct bytes effect_name(const struct exec *x, struct bytes name) {
     if (LIKELY(x->engine->names == NULL) || x->argc == 0 || name.ptr != x->argv[0].ptr)
         return name;
@@ -95,7 +99,8 @@ static bool goes_to_aof(const struct exec *x, const struct engine *engine) {
     return engine->effects_on && !(x->omitted_sinks & EFFECT_SINK_AOF);
 }
 
-/* Slow path: the effect may have to be encoded, signalled or charged to another shard. It is replayed in `db`. */
+/* Slow path of effect_put: the effect may have to be encoded, signalled or charged to another shard. `db` is the
+ * database in which it will be replayed. */
 ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc, const struct bytes *argv) {
     effect_put_for_replicas(kv->x, (struct effect){db, argc, argv, kv->key, kv->entry, kv->x->is_implicit});
     if (kv->lent) {
@@ -135,6 +140,7 @@ void effect_put_verbatim(struct key_view *kv) {
     effect_put(kv, kv->x->argc, kv->x->argv);
 }
 
+/* True if one shard owns `dest` and all keys that the running command has read. */
 static bool keys_share_shard(const struct exec *x, struct bytes dest) {
     if (x->has_remote_source)
         return false;
@@ -150,8 +156,9 @@ static bool keys_share_shard(const struct exec *x, struct bytes dest) {
     return is_shared;
 }
 
-/* A segment is always replayed with the placement that wrote it, so the keys need not share a slot. Nothing expires
- * during replay, so a hidden source would reappear there. */
+/* An AOF segment is always replayed with the key placement that wrote it, so the keys need only share a shard, not a
+ * slot. If the command treated an expired source as missing without deleting it (has_hidden_key), the command cannot be
+ * propagated: nothing expires during replay, so the source would reappear. */
 bool effect_try_put(struct key_view *dest, int argc, const struct bytes *argv) {
     struct exec *x = dest->x;
     const struct engine_ops *ops = &x->engine->ops;

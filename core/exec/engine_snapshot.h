@@ -18,6 +18,7 @@ struct engine_snapshot_ops {
     void *ctx;
 };
 
+/* One database that the snapshot scans. */
 struct engine_snapshot_source {
     struct keyspace_snapshot hook;
     struct engine_snapshot *snapshot;
@@ -35,7 +36,7 @@ struct engine_snapshot {
     unsigned at;
     struct keyspace_snapshot_cursor cursor; /* scan position in sources[at] */
     uint64_t key_count;                     /* total keys when the snapshot began */
-    size_t retained_bytes;                  /* the sum over sources[at..] */
+    size_t retained_bytes;                  /* the sum of retained_bytes over sources[at..] */
     bool is_cancelled;
 };
 

@@ -39,7 +39,7 @@ void exec_set_failures(struct exec *x, uint64_t failures) {
 /* ---- long commands ----
  *
  * The budget is not reset between commands, so a short command pays nothing for it. Whichever command uses up an
- * allowance checks in, and only a command that has checked in is looked at again after its handler. */
+ * allowance calls exec_check_in, which sets needs_review. exec_run does extra work only for such a command. */
 
 bool exec_check_in(struct exec *x) {
     const struct engine_ops *ops = &x->engine->ops;
@@ -51,7 +51,9 @@ static bool is_outermost(const struct exec *x) {
     return !x->is_in_exec && !x->is_in_script;
 }
 
-/* A write that loses its reply must still happen, and so must one that others in its transaction may rely on. */
+/* Renews the command's budget, or returns 0 to stop the command. A write goes on if its reply has been dropped, because
+ * the client has still asked for the change. It also goes on inside EXEC or a script, where later commands may rely on
+ * it. */
 static int64_t renew_work(struct budget *budget) {
     struct exec *x = CONTAINER_OF(budget, struct engine_work, budget)->x;
     bool is_killed = !exec_check_in(x);
@@ -75,7 +77,7 @@ int64_t exec_work_max(const struct exec *x) {
     return limit_ms == 0 || exec_is_replay(x) ? EXEC_WORK_UNLIMITED : limit_ms * NS_PER_MS;
 }
 
-/* After a handler that has checked in or lost its reply, which begins at offset `mark`. */
+/* Cleans up after a handler that has checked in or lost its reply. The reply begins at offset `mark` of the buffer. */
 ATTR_NOINLINE static void review(struct exec *x, size_t mark) {
     struct engine *engine = x->engine;
     bool has_reply = !x->is_deferred && !x->needs_retry;
@@ -103,7 +105,7 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     handler(x);
     if (UNLIKELY(x->out->needs_review))
         review(x, before);
-    dcheck((x->is_deferred || x->needs_retry) == (buf->len == before));
+    dcheck((x->is_deferred || x->needs_retry) == (buf->len == before)); /* I1 of exec.h */
 #ifndef NDEBUG
     if (!x->is_deferred && !x->needs_retry && x->argc > 0 && !x->conn && !buf->refs)
         dcheck(resp_reply_skip(bytes_of(buf->ptr + before, buf->len - before)) == buf->len - before);

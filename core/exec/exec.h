@@ -1,8 +1,24 @@
 /* exec.h: the execution context of a command handler, and the per-shard engine behind it.
  *
- * A handler is `void cmd_xyz(struct exec *x)`. It reads x->argv, opens keys (core/exec/key_view.h), writes exactly
- * one reply to x->out, and propagates every mutation as an effect. The same handler serves local keys and keys lent
- * by other shards, RESP2 and RESP3, and calls from clients, scripts and AOF replay.
+ * A command can come from a client, a script, the AOF or a primary. Its keys can be in this shard, or lent by other
+ * shards (lent.h). A handler should not have to know which, so it sees only a struct exec:
+ *
+ *     x->argv --> void cmd_xyz(struct exec *x) --> x->out     the reply, in RESP2 or RESP3
+ *                     |                 |
+ *                     v                 v
+ *                key_view.h         effect_put --> AOF and replicas
+ *                     |
+ *                     v
+ *         the engine's keyspace, or lent keys
+ *
+ * For `SET k v EX 60`, the handler opens `k`, stores the value, propagates the *effect* `SET k v PXAT <time>`,
+ * publishes the keyspace events "set" and "expire", and replies +OK. An effect is a command that repeats the change
+ * exactly, whenever and wherever it is replayed.
+ *
+ *   I1  A handler writes exactly one reply. If x->is_deferred or x->needs_retry is set when it returns, it writes none.
+ *   I2  A handler propagates every change as an effect. The AOF and the replicas learn of changes in no other way.
+ *   I3  A handler takes the time from exec_now_ms only if its command's row says that it uses the clock, so that all
+ *       shards of a transaction can be given the same time.
  *
  * struct engine holds one shard's keyspaces, clock, configuration and statistics. It is not thread-safe: only the
  * thread currently running the shard may use it.
@@ -37,15 +53,15 @@ typedef void exec_handler(struct exec *x);
 /* Per-engine counters. INFO sums them over all shards. */
 struct engine_stats {
     uint64_t commands;
-    uint64_t hits;
+    uint64_t hits; /* key lookups by reads that found the key */
     uint64_t misses;
-    uint64_t expired;
-    uint64_t expired_fields;   /* hash fields */
-    uint64_t restore_payloads; /* validated by RESTORE */
+    uint64_t expired; /* keys */
+    uint64_t expired_fields;   /* expired hash fields */
+    uint64_t restore_payloads; /* payloads that RESTORE has validated */
     uint64_t evicted;
     uint64_t dirty;  /* changes since the last save */
     uint64_t errors; /* error replies */
-    uint64_t lazyfreed;
+    uint64_t lazyfreed; /* values and keys that engine_free_step has freed */
 };
 
 /* Shard clocks differ slightly, but a multi-shard reply must apply one expiry time to all keys. Each shard's part of
@@ -56,29 +72,32 @@ struct exec_expiring_key {
     int64_t nth;
 };
 
+/* What one shard records about its part of a multi-shard command, for the recheck of expiry times. */
 struct exec_part {
-    int64_t seen;
+    int64_t seen; /* keys opened or listed so far */
     struct DYNARRAY(struct exec_expiring_key) expiring;
 };
 
 /* Counts a key and records it if it is live and has a TTL. `e` is its entry, or NULL if the key is missing. */
 void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms);
 
-/* The remaining work of a long command (KEYS on a large database), run incrementally with other commands in between.
- * The task owns copies of the arguments it needs.
+/* The remaining work of a long command, such as KEYS on a large database. A task runs in steps, with other commands in
+ * between. It owns copies of the arguments it needs.
  *
- * With `keeps_key`, the command's only key, argv[1], stays locked until the task ends, so the command is still atomic:
- * the value is not changed by other commands, nor expired, evicted or moved, and the task may point into it. A write
- * must have made its visible change and its effect before. Its task may only rearrange the value, without changing its
- * size, and with the usual calls of core/ds/cow.h.
+ * With `keeps_key`, the command's only key, argv[1], stays locked until the task ends, so the command is still atomic.
+ * The value is not changed by other commands, nor expired, evicted or moved, and the task may point into it. A write
+ * command must make its visible change and emit its effect before it starts the task. The task may then only rearrange
+ * the value, without changing its size, and with the usual calls of core/ds/cow.h.
  *
- * A read that also has `resume`, and TRAIT_WAITS_UNORDERED in its row, lets others use its key between steps. It is
- * freed without a reply if its client leaves, or if it cannot resume: then the command starts again. */
+ * A read command that also has `resume`, and TRAIT_WAITS_UNORDERED in its row, lets other commands use its key between
+ * steps. Its task is freed without a reply if the client leaves, or if `resume` fails. In the second case the command
+ * starts again. */
 struct exec_task {
     /* Advances until the budget ends. Returns true when done, with the reply written to `out`. */
     bool (*step)(struct engine *engine, struct exec_task *task, struct resp_out *out, struct budget *budget);
     void (*free)(struct exec_task *task);
-    /* Given what the key now holds, which may be NULL. Returns false if that is no longer what the task has read. */
+    /* Optional. Called before the task continues after other commands have used its key. `e` is what the key now holds,
+     * or NULL. Returns false if that is no longer the value that the task has been reading. */
     bool (*resume)(struct exec_task *task, const struct entry *e);
     struct exec_part part; /* for a multi-shard command; taken by the code that sends the reply */
     bool keeps_key;
@@ -102,8 +121,8 @@ struct exec_block {
 struct effect {
     int db;
     int argc;
-    const struct bytes *argv;  /* a RESTORE may lack its payload, which `entry` replaces */
-    struct bytes key;          /* that it changed; empty if it has none */
+    const struct bytes *argv;  /* a RESTORE may lack its payload; the receiver then serializes `entry` */
+    struct bytes key;          /* the key that the command changed; empty if there is none */
     const struct entry *entry; /* the new value; valid only if the command leaves the key in existence */
     bool is_incidental;        /* no client has asked for a change: a message, an expiry or an eviction */
 };
@@ -117,11 +136,12 @@ struct key_event {
     struct bytes fields; /* "<length>:<name>" for each hash field, joined by commas; usually empty */
 };
 
-/* Whether the running command can open a key that its arguments do not name. */
+/* Whether the running command can open a key that its arguments do not name, such as a linked key (key_links.h). */
 enum exec_reach {
-    EXEC_REACH_HERE,
-    EXEC_REACH_RETRY, /* not here, but in a retry */
-    EXEC_REACH_NEVER, /* the link is newer than the command's routing, or the key may be on another node */
+    EXEC_REACH_HERE, /* the command may open the key now */
+    EXEC_REACH_RETRY, /* the command must be run again, with access to the key's shard */
+    /* The keys were linked after the command was routed, or the key may be on another node. */
+    EXEC_REACH_NEVER,
 };
 
 /* Callbacks from the engine to the shard that hosts it. */
@@ -144,33 +164,38 @@ struct engine_ops {
     void (*on_flushed)(void *ctx, struct exec *x);
     /* True if the running SCAN or flush covers this shard only, and not the whole server. May be NULL. */
     bool (*is_shard_only)(void *ctx);
-    /* With is_shard_only: true if the flush is that of another shard, and runs here only to drop the search indexes. */
+    /* Asked only if is_shard_only is true. True if the running flush is meant for another shard, and runs here only to
+     * drop the search indexes. */
     bool (*is_other_shard)(void *ctx);
     /* RESTORE received a payload with a valid checksum but malformed contents. May be NULL. */
     void (*on_corrupt_payload)(void *ctx, const char *what);
     /* Borrows the blob whose data is this argument of the running command, or returns NULL. May be NULL. */
     struct blob *(*find_arg_blob)(void *ctx, struct bytes arg);
-    /* True if replay may find other values in the command's keys than it did. May be NULL. */
+    /* True if replaying the command might find other values in its keys than the command did, so that its result must
+     * be propagated instead (effect_try_put_command). May be NULL. */
     bool (*may_replay_differ)(void *ctx, const struct exec *x);
-    /* The bytes that one command may add, if need be after evictions, if the limit were `overdraft_bytes` above
-     * maxmemory. If NULL, there is no limit. */
+    /* Returns how many bytes one command may allocate, counting what eviction could free. The limit is maxmemory plus
+     * `overdraft_bytes`. If the callback is NULL, there is no limit. */
     uint64_t (*room_bytes)(void *ctx, uint64_t overdraft_bytes);
-    /* See exec_check_in; the result is the same. If NULL, commands are never killed. */
+    /* Called from time to time during a long command (exec_check_in). Returns false if the command has been killed. If
+     * the callback is NULL, commands are never killed. */
     bool (*on_check_in)(void *ctx, struct exec *x);
-    /* A command that has checked in has ended, and is not part of EXEC or a script. Set it with on_check_in. */
+    /* Called when a command that has called on_check_in ends, unless it is part of EXEC or a script. Set both callbacks
+     * or neither. */
     void (*on_check_out)(void *ctx);
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
      * without a replication backlog. */
     void (*on_effect)(void *ctx, const struct effect *effect);
-    /* See key_links_try. If NULL, every key is here. */
+    /* Decides whether the command may open a key that it does not name; see key_links_try. If NULL, it always may. */
     enum exec_reach (*reach_key)(void *ctx, struct exec *x, struct bytes key, bool is_write);
-    /* As keyspace_link_observer.on_link. Keyspaces keep it, so set it before the first key. */
+    /* Learns of linked keys; see struct keyspace_link_observer. Each keyspace copies this pointer when it is created,
+     * so set it before the first key is stored. */
     void (*on_link)(void *ctx, struct bytes key, struct bytes other);
     /* See exec_query_run. If NULL, the query runs in one piece on this engine. */
     void (*run_query)(struct exec *x, const struct exec_query_ops *ops);
     /* What search indexes need from the shard (core/search/catalog). May be NULL. */
     const struct search_catalog_ops *search;
-    /* An index from a file or the primary is left out, because of the error `why`. May be NULL. */
+    /* A search index from a file or the primary could not be created, because of the error `why`. May be NULL. */
     void (*on_index_skipped)(void *ctx, struct bytes name, struct bytes why);
 };
 
@@ -178,56 +203,56 @@ struct engine_ops {
 struct engine_indexes {
     struct search_catalog *catalog;
     const struct engine_index_ops *ops;
-    size_t bytes; /* including the dropped ones */
+    size_t bytes; /* memory of all indexes, including dropped ones that are not yet freed */
     unsigned count;
-    unsigned scanning_count;
+    unsigned scanning_count; /* indexes that are still scanning the existing keys */
     bool has_garbage; /* dropped indexes, or documents of evicted keys, await lazy free */
 };
 
+/* Calls from the engine up into core/search. */
 struct engine_index_ops {
-    void (*on_db_replaced)(struct search_catalog *catalog); /* database 0 */
+    void (*on_db_replaced)(struct search_catalog *catalog); /* database 0 was flushed or swapped */
     /* A key of database 0 has been evicted. Its documents are freed now, or become garbage. */
     void (*on_evicted)(struct search_catalog *catalog, struct bytes key, uint64_t hash);
-    void (*drop_all)(struct exec *x); /* with effects; every shard must call it */
+    void (*drop_all)(struct exec *x); /* drops all indexes, with effects; every shard must call it */
     void (*free_step)(struct search_catalog *catalog, struct budget *budget);
     /* Continues a defragmentation pass over all indexes, and returns true at its end. */
     bool (*defrag_step)(struct search_catalog *catalog, struct mem_defrag *defrag);
     void (*free)(struct search_catalog *catalog);
 };
 
-/* The work of the running command. */
+/* Accounts for the work of the running command; see exec_spend. */
 struct engine_work {
     struct budget budget; /* private; see exec_budget */
     struct exec *x;       /* private: the command that has last asked for the budget */
-    int64_t
-        query_ns; /* execution time of the search queries in the running EXEC or script, which resets it */
+    int64_t query_ns; /* time of the search queries since the running EXEC or script began */
 };
 
 struct engine {
     struct keyspace **dbs; /* db_count pointers; each NULL until its first key */
     int db_count;
     int db_end;                                 /* dbs[db_end..] are all NULL */
-    struct expire_schedule *expire_schedule;    /* has every keyspace of `dbs` */
-    struct keyspace_totals totals;              /* of dbs */
+    struct expire_schedule *expire_schedule;    /* tells which of `dbs` have keys to expire */
+    struct keyspace_totals totals;              /* key counts, summed over `dbs` */
     struct DYNARRAY(struct keyspace *) dropped; /* flushed keyspaces awaiting lazy free */
     size_t dropped_bytes;                       /* the memory that `dropped` still holds */
-    struct heap *heap;                          /* its shard's heap, borrowed; may be NULL */
+    struct heap *heap;                          /* the shard's heap, borrowed; may be NULL */
     struct lazyfree lazyfree;                   /* large values awaiting lazy free */
     struct engine_snapshot *snapshot;           /* the snapshot in progress, or NULL */
-    struct hash_names_pool *hash_names;         /* the field names that its small hashes share */
+    struct hash_names_pool *hash_names;         /* the field names that small hashes share */
     struct hidden_slots *hidden_slots;          /* hidden_slots.h; usually NULL */
     uint64_t hash_seed;                         /* the same in every shard of a server */
     const struct config *config;                /* borrowed, read-only; CONFIG SET replaces the pointer */
     int64_t now_ms;                             /* Unix time, constant during a command or transaction */
-    int64_t now_us;                             /* the same in microseconds */
+    int64_t now_us;                             /* now_ms with microsecond precision */
     struct rng rng;
     struct engine_stats stats;
     struct engine_ops ops;
-    struct buf effects;        /* RESP commands to propagate, from this event loop iteration */
+    struct buf effects;        /* RESP commands for the AOF, from this event loop iteration */
     int effects_db;            /* database last SELECTed in `effects`; -1: none */
     bool effects_on;           /* false without an AOF */
     bool is_replaying;         /* loading data: keys do not expire and no effects are written */
-    bool is_replica;           /* expired keys are hidden, and the primary deletes its own */
+    bool is_replica;           /* expired keys are only hidden, until the primary deletes them */
     bool is_active_expiry_off; /* DEBUG SET-ACTIVE-EXPIRE 0 */
     bool is_script_denial_off; /* DEBUG SET-DISABLE-DENY-SCRIPTS 1 */
     size_t list_element_max;   /* DEBUG QUICKLIST-PACKED-THRESHOLD; 0: none */
@@ -241,14 +266,16 @@ struct engine {
     const struct command_names *names; /* rename-command mapping; NULL if nothing is renamed */
     /* The server-wide function libraries, for the FUNCTION handlers. Borrowed. */
     struct function_store *functions;
-    /* For the budgets of tasks: BUDGET_ALLOWANCE. The simulator lowers it, so that small commands take many steps. */
+    /* The unit of work for a task's steps, normally BUDGET_ALLOWANCE. The simulator lowers it, so that small commands
+     * take many steps. */
     int64_t allowance;
-    uint64_t version_count; /* given to values so far; a rollback does not lower it */
+    /* Version numbers given to values (vector sets) so far; a rollback does not lower it. */
+    uint64_t version_count;
     struct engine_indexes indexes;
     struct engine_work work;
 };
 
-/* The placement of a server with this configuration. */
+/* Returns the rule that assigns keys to shards in a server with this configuration. */
 struct placement engine_placement(const struct config *config, unsigned shard_count);
 
 /* Initializes an empty engine. Borrows `config` and `handlers` (COMMAND_COUNT entries). */
@@ -286,15 +313,16 @@ static inline bool engine_has_garbage(const struct engine *e) {
 /* Does lazy free work until the budget ends. Returns true when none is left. */
 bool engine_free_step(struct engine *e, struct budget *budget);
 
-/* engine_ops.room_bytes; UINT64_MAX without a limit. */
+/* How many bytes one command may allocate; see engine_ops.room_bytes. UINT64_MAX if there is no limit. */
 static inline uint64_t engine_room_bytes(const struct engine *e, uint64_t overdraft_bytes) {
     return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx, overdraft_bytes) : UINT64_MAX;
 }
 
-/* Estimates what evicting every key would free. It visits all databases, so it is not for use per command. used_memory
- * does not come from here, but from the allocator. */
+/* Estimates what evicting every key would free. It loops over all databases, so do not call it per command. used_memory
+ * does not come from this function, but from the allocator. */
 size_t engine_dataset_bytes(const struct engine *e);
 
+/* One call of a handler. The caller zeroes the struct and fills in the command and the inputs. */
 struct exec {
     struct engine *engine;
     const struct command *command;
@@ -308,13 +336,15 @@ struct exec {
     /* Inputs, set by the caller. */
     struct exec_part *part; /* non-NULL for one shard's part of a SCOPE_SPLIT or SCOPE_ALL command */
     struct lent_set *lent;  /* if non-NULL, keys are looked up here instead of in `engine` */
-    /* In a global transaction, the engines by shard index, with NULL for a shard that it has not stopped. Else NULL. */
+    /* In a global transaction, which stops other shards to use their data (shards/txn/txn_global.h): the engines by
+     * shard index, with NULL for a shard that is not stopped. NULL outside a global transaction. */
     struct engine *const *engines;
     /* Undo log of a script or EXEC that may have to be rolled back and restarted; otherwise NULL. */
     struct undo *undo;
     int64_t block_deadline_ms; /* with is_block_retry, the original deadline; otherwise 0 */
     uint64_t first_key_hash;   /* precomputed hash of argv[1], or 0 */
-    /* When the command began, in the caller's unit of time. A handler moves it back to include work done ahead. */
+    /* When the command began, in the caller's unit of time. A handler lowers it to include work that was done before
+     * the call, as MIGRATE does for its transfer. */
     uint64_t begun_ticks;
     bool is_block_retry;  /* a blocked command is being retried */
     bool is_from_primary; /* the command comes from the replication stream */
@@ -326,10 +356,10 @@ struct exec {
     bool is_in_exec : 1;   /* called directly by EXEC */
     bool is_in_script : 1; /* called by a script */
     bool is_implicit : 1;  /* inside effect_put_implicit */
-    bool may_retry;        /* key_links_reach asks for a retry, without a rollback, instead of refusing */
-    bool is_streamed;      /* from a shard stream, which only a Basalt primary sends */
-    uint8_t
-        omitted_sinks; /* enum effect_sink: these do not get the effects, except expiry (redis.set_repl) */
+    bool may_retry;        /* the command may be run again with more shards; see key_links_reach */
+    /* The command came on a per-shard replication stream, which only a Basalt primary sends. */
+    bool is_streamed;
+    uint8_t omitted_sinks; /* mask of enum effect_sink that redis.set_repl has turned off */
 
     /* Outputs, set by the handler. */
     bool is_deferred; /* no reply yet: the client is blocked, or an upper layer replies later */
@@ -337,40 +367,44 @@ struct exec {
     bool needs_retry;
     bool is_own_effect;        /* replayed from Basalt's AOF, not from one written by Redis */
     bool has_hidden_key;       /* a read treated an expired key or field as missing without deleting it */
-    bool has_remote_source;    /* a pattern has named a key on another shard than the destination */
+    bool has_remote_source;    /* a SORT pattern has named a key on another shard than the destination */
     bool is_replicated;        /* replicas got the command itself; its further effects are for the AOF only */
     bool is_waiting;           /* exec_block has blocked the client */
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
 };
 
-_Static_assert(sizeof(struct exec) <= 136, "each command clears it, and GCC uses a slower way for more");
+_Static_assert(sizeof(struct exec) <= 136, "each command clears it, and GCC clears a larger one more slowly");
 
-/* The Unix time, for a handler whose reply or effect depends on it. The command's row must say so. */
+/* The Unix time in milliseconds, for a handler whose reply or effect depends on it. */
 static inline int64_t exec_now_ms(const struct exec *x) {
-    dcheck(command_uses_clock(x->command, x->argc));
+    dcheck(command_uses_clock(x->command, x->argc)); /* I3 */
     return x->engine->now_ms;
 }
 
-/* The same time, where the shards of a transaction need not agree on it: for timeouts, for idle times, and to test
- * whether a stored key or field has expired. */
+/* The Unix time in milliseconds, for uses where the shards of a transaction need not agree on it: timeouts, idle times,
+ * and testing whether a stored key or field has expired. */
 static inline int64_t exec_local_ms(const struct engine *engine) {
     return engine->now_ms;
 }
 
-/* True if the command repeats an effect from the AOF or the primary. Nothing has expired for it: deletions follow. */
+/* True if the command repeats an effect from the AOF or the primary. Such a command treats no key as expired, because
+ * each expiry arrives as a deletion of its own. */
 static inline bool exec_is_replay(const struct exec *x) {
     return x->engine->is_replaying || x->is_from_primary;
 }
 
-/* True if the replayed effect is known to be Basalt's. It then states the exact result, and each key that the original
- * command has changed has an effect of its own. Redis may propagate what its client has asked for instead. */
+/* True if the replayed effect is known to come from Basalt. Such an effect states the exact result, and each key that
+ * the original command changed has an effect of its own. Redis may instead propagate the command that its client
+ * sent. */
 static inline bool exec_is_basalt_effect(const struct exec *x) {
     return x->is_own_effect || x->is_streamed;
 }
 
-/* The size to which the command may grow a string. A replayed one has passed another server's or an earlier limit. */
+/* The size to which the command may grow a string: proto-max-bulk-len. A replayed command may reach at least
+ * UINT32_MAX, because it has already passed the limit that was in force where it first ran. */
 uint64_t exec_string_bytes_max(const struct exec *x);
 
+/* True if the running SCAN or flush covers only this shard; see engine_ops.is_shard_only. */
 static inline bool exec_is_shard_only(const struct exec *x) {
     return x->engine->ops.is_shard_only != NULL && x->engine->ops.is_shard_only(x->engine->ops.ctx);
 }
@@ -427,17 +461,18 @@ static inline bool exec_is_stopped(const struct exec *x) {
     return UNLIKELY(budget_has_ended(&x->engine->work.budget));
 }
 
-/* Lets the shard see that the command still runs, as exec_spend does from time to time. For EXEC, which goes on
- * whatever the result is. Returns false if the command has been killed. */
+/* Tells the shard that the command is still running, so that it can answer other clients with BUSY. exec_spend calls
+ * this from time to time. EXEC calls it directly, and goes on whatever the result is. Returns false if the command has
+ * been killed. */
 bool exec_check_in(struct exec *x);
 
-/* The one limit on work that a short command can multiply, such as a merge of the same source many times: the
- * directive command-work-limit, in estimated nanoseconds. A handler may add what the size of its input justifies, and
- * refuses the command beyond that. A replay has no limit, and gets EXEC_WORK_UNLIMITED. */
+/* The most work, in estimated nanoseconds, that a short command may cause by repetition, such as a merge of the same
+ * source many times. The directive command-work-limit sets it. A handler may add what the size of its input justifies,
+ * and refuses the command beyond that. A replayed command gets EXEC_WORK_UNLIMITED. */
 #define EXEC_WORK_UNLIMITED (INT64_MAX / 4)
 int64_t exec_work_max(const struct exec *x);
 
-/* For engine_init. */
+/* Gives `work` a fresh budget. engine_init calls it. */
 void exec_init_work(struct engine_work *work);
 
 /* ---- blocking ----
@@ -462,8 +497,8 @@ static inline bool exec_can_defer(const struct exec *x) {
     return x->engine->ops.defer != NULL && !x->is_nested;
 }
 
-/* Takes the task and runs it. If the command can be deferred, only `first_steps` times engine.allowance of its work
- * is done now. */
+/* Takes the task and runs it. If the command can be deferred, only `first_steps` times engine.allowance of the work is
+ * done now, and engine_ops.defer gets the rest. Otherwise the task runs to its end. */
 void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps);
 
 struct key_view;
@@ -495,7 +530,7 @@ void effect_put_verbatim(struct key_view *kv);
  * propagate the result. Replicas get x->argv instead of that result even if the keys are on several shards. */
 bool effect_try_put_command(struct key_view *dest) ATTR_MUST_USE;
 
-/* The same for another command with the keys of x->argv, such as LMOVE for BLMOVE. */
+/* Like effect_try_put_command, but propagates `argv`, another command with the same keys, such as LMOVE for BLMOVE. */
 bool effect_try_put(struct key_view *dest, int argc, const struct bytes *argv) ATTR_MUST_USE;
 
 /* Propagates DEL key. */
@@ -504,7 +539,7 @@ void effect_put_del(struct key_view *kv);
 /* Propagates an expiry or eviction. Unlike effect_put, ignores x->omitted_sinks and does not count as a change. */
 void effect_put_implicit(struct key_view *kv, int argc, const struct bytes *argv);
 
-/* The same for DEL key. */
+/* Propagates DEL key for an expiry or eviction, as effect_put_implicit does. */
 void effect_put_implicit_del(struct key_view *kv);
 
 /* Propagates a keyless command (SWAPDB). Every shard emits its own copy; only shard 0 counts it as a change. */

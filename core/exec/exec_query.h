@@ -2,14 +2,14 @@
  *
  * For a handler whose row has SCOPE_CONN, TRAIT_FINDS_KEYS and TRAIT_QUERIES_SHARDS. The work has two parts:
  *
- *   1. One or more *rounds*. In a round, every shard takes steps until it has copied what the query needs from it.
+ *   1. One or more *passes*. In a pass, every shard takes steps until it has copied what the query needs from it.
  *   2. The connection's shard takes steps until it has written the reply from those copies.
  *
- * The first round begins on all shards at one point of the serial order. Between two steps any key may change, so a
- * query keeps no pointer into a keyspace. No key is lent during a step. Inside EXEC or a script nothing else runs
- * between the steps, so there the query is atomic.
+ * The first pass begins on all shards at one point of the serial order. Between two steps any key may change, so a
+ * query keeps no pointer into a keyspace. No key is lent to another shard during a step. Inside EXEC or a script
+ * nothing else runs between the steps, so there the query is atomic.
  *
- * The steps of one round run on different threads at the same time, so each may write only its own shard's part of the
+ * The steps of one pass run on different threads at the same time, so each may write only its own shard's part of the
  * query. The other operations never overlap with a step or with each other. */
 #pragma once
 
@@ -20,27 +20,30 @@
 struct exec_query_shard {
     struct exec *x; /* for opening this shard's keys to read them; it has neither arguments nor a reply */
     unsigned index;
-    /* False for a key that the query must treat as absent, because the user may not read it. NULL: there is none. */
+    /* Returns false for a key that the query must treat as absent, because the user may not read it. If the callback is
+     * NULL, all keys are visible. */
     bool (*is_visible)(void *ctx, struct bytes key);
     void *ctx;
 };
 
-/* `query` is what `begin` has given. Each step works until it is done or its budget ends, and returns true if done. */
+/* The operations of one kind of query. `query` is the result of `begin`. Each step works until it is done or its budget
+ * ends, and returns true if it is done. */
 struct exec_query_ops {
     /* Parses the command. Gives the query, or NULL after writing an error to x->out. The query may borrow x->argv, but
      * not `x`. It is called again if the query must start again, for example because its user has changed. */
     void *(*begin)(struct exec *x, unsigned shard_count);
     bool (*step_shard)(void *query, const struct exec_query_shard *shard, struct budget *budget);
-    /* The memory that this shard's steps have added to the query so far. On that shard. */
+    /* The memory that the steps of shard `index` have added to the query so far. Called on that shard. */
     size_t (*shard_bytes)(const void *query, unsigned index);
-    /* Called after each round. Returns true if the query needs another. */
+    /* Called after each pass. Returns true if the query needs another pass. */
     bool (*end_round)(void *query);
     /* Appends to the same reply in each step. On failure it puts the error line in `why` and returns true; the caller
      * then discards what has been written. */
     bool (*step_reply)(void *query, struct resp_out *out, struct budget *budget, struct buf *why);
-    void (*free)(void *query);    /* at any point between steps */
-    enum reply_err cluster_error; /* if other nodes of a cluster have keys too */
+    void (*free)(void *query);    /* may be called at any point between steps */
+    enum reply_err cluster_error; /* the reply if other nodes of a cluster have keys too */
 };
 
-/* The whole handler of such a command. Borrows `ops` until the reply is written, which may be after it returns. */
+/* The whole handler of a query command. Borrows `ops` until the reply is written, which may be after this function
+ * returns. */
 void exec_query_run(struct exec *x, const struct exec_query_ops *ops);

@@ -4,7 +4,8 @@
  *   for each field: field_event_add(&deleted, &kv, field);
  *   field_event_publish(&deleted, &kv, "hdel");
  *
- * Names are copied only while one of the classes S, T, I and V is enabled. Otherwise fields are just counted. */
+ * Names are copied only while notify-keyspace-events has one of the classes S, T, I and V. Otherwise fields are just
+ * counted. */
 #pragma once
 
 #include "core/exec/key_view.h"
@@ -18,7 +19,7 @@ struct field_event {
 void field_event__add_name(struct field_event *event, const struct engine *engine, struct bytes field);
 void field_event__send(struct field_event *event, const struct key_view *kv, const char *name);
 
-/* Copies `field`. */
+/* Adds a field to the event. Copies `field`. */
 static inline void field_event_add(struct field_event *event, const struct key_view *kv, struct bytes field) {
     event->count++;
     if (UNLIKELY(kv->x->engine->ops.on_event != NULL))

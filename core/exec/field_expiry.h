@@ -7,8 +7,8 @@
 #include "core/exec/field_event.h"
 #include "core/value/hash.h"
 
-/* True if a field with this expire time has expired. Always false during AOF replay, since the AOF contains the
- * deletions. */
+/* True if a field with this expire time has expired. Always false for a command from the AOF or the primary, since the
+ * deletions arrive as commands of their own. */
 static inline bool field_expiry_is_past(const struct exec *x, int64_t expire_ms) {
     return UNLIKELY(expire_ms != HASH_NO_EXPIRE) && expire_ms <= x->engine->now_ms && !exec_is_replay(x);
 }

@@ -1,7 +1,7 @@
 /* hidden_slots.c: deletes the keys of slots.
  *
- * Each key has its own effect, CLUSTER TRIMKEY. Unlike Redis's single TRIMSLOTS, that stays correct if a snapshot is
- * taken in the middle of the trim, and it can be sent as a DEL to replicas that are not Basalt. */
+ * Each key has its own effect, CLUSTER TRIMKEY. Unlike Redis's single TRIMSLOTS, these effects stay correct if a
+ * snapshot is taken in the middle of the trim, and each can be sent as a DEL to replicas that are not Basalt. */
 #include "core/exec/hidden_slots.h"
 
 #include "core/base/dynarray.h"
@@ -58,7 +58,7 @@ static void propagate_deletion(void *ctx, struct entry *e, uint64_t hash) {
     effect_put(&kv, 3, (struct bytes[]){BYTES_LIT("CLUSTER"), BYTES_LIT("TRIMKEY"), kv.key});
 }
 
-/* Returns true if the slot is now empty. */
+/* Deletes a few dozen keys of a slot, with effects. Returns true if the slot is now empty. */
 static bool delete_some(struct engine *engine, unsigned slot) {
     struct exec x = {.engine = engine};
     return keyspace_slot_drop(engine_find_db(engine, 0), slot, TRIM_STEP_KEYS,

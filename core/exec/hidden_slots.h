@@ -23,10 +23,10 @@ static inline bool hidden_slots_has_entry(const struct engine *engine, const str
     return UNLIKELY(engine->hidden_slots != NULL) && hidden_slots_has(engine, keyhash_slot(entry_key(e)));
 }
 
-/* The number of keys of database `db` that are not hidden, in any mode. */
+/* The number of keys of database `db` that are not hidden. Also works outside cluster mode. */
 size_t hidden_slots_visible_keys(const struct engine *engine, int db);
 
-/* The same for one slot of database 0. */
+/* The number of keys in one slot of database 0, or 0 if the slot is hidden. */
 size_t hidden_slots_visible_in_slot(const struct engine *engine, unsigned slot);
 
 /* Replaces the set of slots that are being imported. */
@@ -35,7 +35,7 @@ void hidden_slots_set_importing(struct engine *engine, const struct slot_set *sl
 /* Hides the slots until hidden_slots_trim_step has emptied them. */
 void hidden_slots_begin_trim(struct engine *engine, const struct slot_set *slots);
 
-/* The next functions propagate the deletion of each key, so no key of these slots may be locked. */
+/* ---- trimming: these functions propagate the deletion of each key, so no key of the slots may be locked ---- */
 
 /* Deletes a few dozen keys. Returns true when nothing is left to trim. */
 bool hidden_slots_trim_step(struct engine *engine);
@@ -43,5 +43,5 @@ bool hidden_slots_trim_step(struct engine *engine);
 /* Completes the trim of one slot, if it is pending, before the slot is served again. */
 void hidden_slots_finish_trim(struct engine *engine, unsigned slot);
 
-/* Deletes the keys of these slots at once, in any mode. Outside cluster mode it scans all databases. */
+/* Deletes the keys of these slots at once. Outside cluster mode there is no slot index, so it scans all databases. */
 void hidden_slots_trim_now(struct engine *engine, const struct slot_set *slots);

@@ -1,7 +1,8 @@
 /* key_links.c: validates and maintains links.
  *
  * Redis has no command that changes one end of a link. The effect for that is the type's effect_name with arguments
- * that Redis ignores: `name key RELINK =old [=new]`. The prefix keeps it from taking a key for an option. */
+ * that Redis ignores: `name key RELINK =old [=new]`. The prefix `=` keeps Redis from mistaking a key name for an
+ * option. */
 #include "core/exec/key_links.h"
 
 #define RELINK BYTES_LIT("RELINK")
@@ -62,7 +63,7 @@ bool key_links_reach(struct exec *x, struct bytes key, bool is_write) {
     return reach == EXEC_REACH_HERE;
 }
 
-/* It continues after a miss, so that one retry has all the shards. */
+/* The loop continues after a key that needs a retry, so that one retry gets all the shards. */
 bool key_links_reach_all(const struct key_view *kv, bool is_write) {
     struct exec *x = kv->x;
     struct bytes other;
@@ -72,6 +73,7 @@ bool key_links_reach_all(const struct key_view *kv, bool is_write) {
     return !x->needs_retry;
 }
 
+/* True if `other` has the same type as the key's value, names that key, and is the opposite end of the link. */
 static bool are_linked(const struct key_view *kv, const struct entry *other) {
     const struct value_link_ops *ops = ops_of(kv->entry);
     size_t nth;
@@ -129,7 +131,8 @@ bool key_links_prepare(struct key_view *kv) {
     struct bytes name;
     struct key_view other;
     for (size_t i = 0; get_link(kv->entry, i, &name);) {
-        /* Opening it for writing deletes an expired key, which Redis as a replica must learn first. */
+        /* Opening the other key for writing deletes it if it has expired. A Redis replica must get that DEL before the
+         * command. */
         if (key_links_can_join(kv->x, kv->key, name) && key_open_write(kv->x, name, &other) &&
             are_linked(kv, other.entry))
             i++;
@@ -144,7 +147,7 @@ bool key_links_rename(struct key_view *kv, struct bytes to) {
         return true;
     if (!key_links_prepare(kv))
         return false;
-    relink(kv, to, NULL); /* that end is overwritten */
+    relink(kv, to, NULL); /* RENAME overwrites the key `to`, so a link to it ends */
     struct bytes name;
     struct key_view other;
     for (size_t i = 0; get_link(kv->entry, i, &name); i++)
@@ -162,7 +165,8 @@ bool key_links_apply(struct key_view *kv) {
     if (!exec_is_replay(x) || x->argc <= RELINK_OLD_AT || !bytes_equal(x->argv[2], RELINK))
         return false;
     struct bytes new = without_prefix(x->argv[x->argc - 1]);
-    bool is_removal = x->argc == RELINK_NEW_AT; /* its command may have failed, and then does not follow */
+    /* A removal is always applied, because the command that caused it may have failed and is then not replayed. */
+    bool is_removal = x->argc == RELINK_NEW_AT;
     if (kv->entry != NULL && (is_removal || !key_links_are_followed(x)))
         relink(kv, without_prefix(x->argv[RELINK_OLD_AT]), is_removal ? NULL : &new);
     return true;

@@ -15,7 +15,8 @@
 #include "core/exec/lent.h"
 #include "core/value/hash.h"
 
-/* Returns true if the view is complete, false if the key must still be looked up in the keyspace. */
+/* Looks the key up in a lent set. Returns true if the view is complete, and false if the key must still be looked up in
+ * the keyspace. */
 ATTR_NOINLINE static bool key_init_lent(struct lent_set *set, struct key_view *kv) {
     kv->ks = NULL;
     if (set->only_key != NULL) {
@@ -180,7 +181,8 @@ static void key_verify(ATTR_UNUSED const struct key_view *kv, ATTR_UNUSED const 
 #endif
 }
 
-/* The primary does not know what clients write to a replica, so the replica's active expiry must delete that. */
+/* Sets or clears ENTRY_FLAG_LOCAL on a replica. The primary does not know the keys that clients write to a writable
+ * replica, so the replica's own active expiry must delete them. */
 static inline void key_note_writer(const struct exec *x, struct entry *e) {
     if (LIKELY(!x->engine->is_replica))
         return;

@@ -5,7 +5,7 @@
  * The clock is constant during a handler, so an entry that it has already seen cannot expire.
  *
  * The entry is read and modified with core/value functions. These may reallocate it, so every modification must end
- * with key_put, key_swap or key_delete, which update the hash table, expiry index and memory accounting, or the lent
+ * with key_put, key_swap or key_delete, which update the hash table, expiry schedule and memory accounting, or the lent
  * set.
  *
  *   struct key_view kv;
@@ -51,7 +51,8 @@ bool key_open_read(struct exec *x, struct bytes key, struct key_view *kv_out);
 /* Opens a key for writing. Updates LRU/LFU data but counts no hit or miss. */
 bool key_open_write(struct exec *x, struct bytes key, struct key_view *kv_out);
 
-/* The same two for argv[1]. They are inlined, so they are meant for the few most frequent commands. */
+/* key_open_read and key_open_write for the key argv[1]. These are inlined, so they are meant for the few most frequent
+ * commands. */
 bool key_open_first_read(struct exec *x, struct key_view *kv_out);
 bool key_open_first_write(struct exec *x, struct key_view *kv_out);
 
@@ -87,7 +88,8 @@ void key_publish_overwrite(struct key_view *kv, enum key_overwrite overwrite);
  * reallocated it. */
 void key_swap(struct key_view *kv, struct entry *updated);
 
-/* Call after key_swap if the value's terms have changed, or it has a new link (value.h). */
+/* Call after key_swap if the value's terms have changed, or if it names a new linked key (value_ops.term and
+ * value_ops.links). */
 void key_reindex(const struct key_view *kv);
 
 /* Deletes the key; returns false if it does not exist. The caller emits the effect and the event. */

@@ -1,5 +1,8 @@
 /* lent.h: keys lent by their owning shards to the coordinator of a cross-shard transaction.
  *
+ * For `RENAME a b` with the keys on two shards, one thread must see both keys. The *coordinator* is the shard that runs
+ * the command (shards/txn/txn_lend.c).
+ *
  * Each owner locks its keys and hands their entries to the coordinator, which runs the command against a lent_set
  * instead of a keyspace. key_view.h hides the difference from handlers. Modified entries and effects (one buffer per
  * owner) stay in the set until they are returned to the owners.
@@ -10,11 +13,12 @@
 #include "core/base/buf.h"
 #include "core/exec/exec.h"
 
-/* The changes to a lent key and its reads by a client with tracking enabled, in the order of the fields. The owner
- * repeats them for WATCH and tracking when the key returns. */
+/* The order in which a lent key was changed, and read by a client with tracking enabled. The sequence is: perhaps a
+ * change, then `cycles` times a read and a change, then perhaps a read. When the key returns, its owner repeats the
+ * sequence for WATCH and client tracking. */
 struct lent_uses {
     bool is_changed_first;
-    uint16_t rounds; /* of a read and then a change; saturates */
+    uint16_t rounds; /* saturates at UINT16_MAX */
     bool is_read_last;
 };
 
@@ -30,7 +34,7 @@ struct lent_key {
     struct bytes key; /* borrowed from the transaction's arguments */
     uint64_t hash;
     int db;
-    unsigned owner;      /* index into effects[] */
+    unsigned owner;      /* the key's index in lent_set.effects */
     struct entry *entry; /* NULL: absent or deleted */
     struct lent_uses uses;
     bool is_ready; /* the owner must serve blocked clients once the key is returned */
@@ -40,7 +44,7 @@ struct lent_key {
 struct lent_effects {
     struct buf text;
     int db; /* database last SELECTed in `text`; -1: none */
-    uint64_t dirty;
+    uint64_t dirty; /* changes to add to the owner's dirty counter */
 };
 
 /* Hash index over an array of lent keys. One EXEC may have 100,000 of them. */
@@ -65,9 +69,10 @@ struct lent_set {
     unsigned key_count;
     struct lent_index index;
     uint64_t hash_seed;
-    struct lent_effects *effects;
+    struct lent_effects *effects; /* one for each of the owner_count owners */
     unsigned owner_count;
-    /* If non-NULL, nothing is lent: this key is looked up locally and all others appear to be missing. */
+    /* If non-NULL, nothing is lent: this key is looked up locally and all others appear to be missing. A blocking pop
+     * on several shards uses this to try one key on its owner. */
     const struct bytes *only_key;
 };
 

@@ -1,4 +1,4 @@
-/* modules.c: the fields are those that Redis 8.8.0 reports for its built-in vector sets. */
+/* modules.c: reports the built-in modules, with the fields that Redis 8.8.0 reports for its built-in vector sets. */
 #include "core/exec/modules.h"
 
 const struct data_type_module *modules_find_by_command(const struct command *command) {

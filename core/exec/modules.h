@@ -1,4 +1,5 @@
-/* modules.h: how clients see the types that Redis has in modules (core/types/types.def). Thread: any. */
+/* modules.h: how clients see the types that Redis implements in modules and Basalt has built in (core/types/types.def).
+ * Thread: any. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -7,7 +8,7 @@
 /* The module that has this command in Redis, or NULL. */
 const struct data_type_module *modules_find_by_command(const struct command *command);
 
-/* As data_type_modules, but a sentinel has none. */
+/* The modules that this server reports: data_type_modules, or none in a sentinel. A NULL name ends the array. */
 const struct data_type_module *modules_of(const struct config *config);
 
 /* Replies with the array of MODULE LIST and HELLO. */

@@ -1,5 +1,7 @@
 /* bucket.h: nine hash table slots in one cache line.
  *
+ * The bucket's layout is:
+ *
  *   offset  bytes
  *        0      9  tags       low 8 bits of each slot's fragment; 0 if empty
  *        9      1  control    bits 0..3 probe length, bits 4..7 number of displaced entries
@@ -7,7 +9,7 @@
  *                             bits 0..43 address / ENTRY_ALIGNMENT, bits 44..46 high bits of the fragment,
  *                             bit 47 expiring
  *
- * The fragment is the low 11 bits of an entry's subhash (segment.h). A lookup dereferences an entry only if they all
+ * The *fragment* is the low 11 bits of an entry's subhash (segment.h). A lookup dereferences an entry only if they all
  * match; about 1 lookup in 200 has a false positive. A displaced entry overflowed from its home bucket; displaced
  * entries occupy the last slots. The probe length is the number of following buckets that may hold this bucket's
  * overflow; 15 means that the segment's stash must be searched too.
@@ -44,7 +46,8 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "words are read as lit
 #define BUCKET_WORD_ENTRY    ((UINT64_C(1) << BUCKET_WORD_HIGH_SHIFT) - 1)
 #define BUCKET_WORD_EXPIRING (UINT64_C(1) << 47)
 
-/* An entry's word: its address and whether it or one of its fields expires. bucket_put adds the fragment. */
+/* The word for an entry: its address, and a flag if the key or one of its fields expires. bucket_put adds the
+ * fragment. */
 static inline uint64_t bucket_word_of(const struct entry *e) {
     uintptr_t address = (uintptr_t)e;
     must((address & ~(uintptr_t)(BUCKET_WORD_ENTRY * ENTRY_ALIGNMENT)) == 0);
@@ -60,11 +63,12 @@ static inline bool bucket_word_expiring(uint64_t word) {
     return (word & BUCKET_WORD_EXPIRING) != 0;
 }
 
-/* The part of a fragment that is not in the tag: as stored in a word, and as given by a subhash or fragment. */
+/* The high bits of the fragment, which are not in the tag, as a word stores them. */
 static inline uint64_t bucket_word_high(uint64_t word) {
     return word >> BUCKET_WORD_HIGH_SHIFT & BUCKET_HIGH_MASK;
 }
 
+/* The high bits of the fragment that belongs to a subhash. The argument may also be a fragment. */
 static inline uint64_t bucket_subhash_high(uint64_t subhash) {
     return subhash >> BUCKET_TAG_BITS & BUCKET_HIGH_MASK;
 }
@@ -164,8 +168,8 @@ static inline bool bucket_add_displaced(struct bucket *b, uint64_t word, unsigne
     return true;
 }
 
-/* Clears a slot. If it held a displaced entry, the first displaced entry moves into it; an ascending iteration has
- * already seen that one. */
+/* Clears a slot. If the slot held a displaced entry, the bucket's first displaced entry moves into it, so that
+ * displaced entries stay in the last slots. An ascending iteration has already seen the entry that moves. */
 static inline void bucket_remove(struct bucket *b, unsigned slot) {
     unsigned displaced = bucket_displaced(b);
     unsigned first = BUCKET_SLOTS - displaced;

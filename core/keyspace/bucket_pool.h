@@ -8,8 +8,8 @@
 
 enum {
     BUCKET_POOL_BLOCK_MIN = 32, /* in buckets; smaller arrays come from mem_alloc */
-    BUCKET_POOL_SEPARATE_MAX =
-        32, /* so do this many larger ones, because a small table would not fill its pages */
+    /* So do the first this many larger arrays, because a small keyspace would not fill the pool's pages. */
+    BUCKET_POOL_SEPARATE_MAX = 32,
     BUCKET_POOL_SEPARATE = INT32_MAX, /* the block number of an array from mem_alloc */
     BUCKET_POOL_BLOCK_STEP = 4,
     BUCKET_POOL_CLASSES = 9, /* 32, 36, 40 .. 64 */
@@ -19,9 +19,11 @@ enum {
 
 struct bucket_pool_page {
     char *memory;
+    /* For each block, the first hash of the segment that uses it. */
     uint64_t owners[BUCKET_POOL_PAGE_BLOCKS_MAX];
 };
 
+/* The blocks of one size. */
 struct bucket_pool_class {
     struct bucket_pool_page **pages;
     uint32_t page_count;
@@ -31,8 +33,8 @@ struct bucket_pool_class {
 
 struct bucket_pool {
     struct bucket_pool_class classes[BUCKET_POOL_CLASSES];
-    uint32_t separate_count; /* see BUCKET_POOL_SEPARATE_MAX */
-    size_t spare_bytes;      /* cached, because every command reads it under maxmemory */
+    uint32_t separate_count; /* arrays of a pooled size that come from mem_alloc */
+    size_t spare_bytes;      /* bucket_pool_spare_bytes, kept up to date */
     /* Called when a block was moved; must not call the pool. */
     void (*moved)(void *ctx, uint64_t owner, struct bucket *buckets, uint32_t block);
     void *ctx;
@@ -45,7 +47,8 @@ void bucket_pool_init(struct bucket_pool *pool, void (*moved)(void *, uint64_t, 
 /* Frees all pages. Separate blocks must have been freed already. */
 void bucket_pool_deinit(struct bucket_pool *pool);
 
-/* Allocates `bucket_count` zeroed buckets (a size from segment.c). *block_out identifies them to bucket_pool_put. */
+/* Allocates `bucket_count` zeroed buckets; the count is one of segment_sizes in segment.c. `owner` is passed to the
+ * `moved` callback. Outputs the block number, which bucket_pool_put needs. */
 struct bucket *bucket_pool_take(struct bucket_pool *pool, uint32_t bucket_count, uint64_t owner,
                                 uint32_t *block_out);
 

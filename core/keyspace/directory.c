@@ -40,7 +40,8 @@ static void table_free(struct directory *d, struct directory_table *table, uint3
     mem_free(table);
 }
 
-/* Copies `count` refs from `source` onward, each of them 1 << shift times. */
+/* Copies `count` refs of `from`, starting at index `source`, to the start of `to`. Each ref is written 1 << shift
+ * times. */
 static void table_spread(struct directory_table *to, uint32_t to_bits, struct directory_table *from,
                          uint32_t from_bits, uint32_t source, uint32_t count, uint32_t shift) {
     for (uint32_t i = 0; i < count; i++) {

@@ -6,9 +6,11 @@
  *     +-------+-------+-----+                   +------+------+-----+------+
  *                                               | info | info | ... | info |
  *
- * A segment shallower than its table occupies several identical adjacent refs; the first one, the leader, holds its
- * info. Tables share roots in the same way. A lookup follows three pointers, and the first two are usually cached. A
- * resize copies at most one table of 256 refs, or the root array (one root per 80,000 entries or so). */
+ * The *depth* of a segment or table is the length of the hash prefix that all its keys share. A *ref* is one word with
+ * a segment's bucket address, size and depth (segment_ref). If a segment's depth is less than the table can resolve,
+ * the segment occupies several identical adjacent refs. The first one, the *leader*, holds its info. A table can occupy
+ * several roots in the same way. A lookup follows three pointers, and the first two are usually cached. A resize copies
+ * at most one table of 256 refs, or the root array (one root per 80,000 entries or so). */
 #pragma once
 
 #include "core/keyspace/segment.h"
@@ -20,7 +22,7 @@ enum {
 };
 
 struct directory_table {
-    int64_t visit_ms; /* no later than the visit_ms of any segment in it */
+    int64_t visit_ms; /* no later than the visit_ms of any segment in the table */
     uint64_t refs[];  /* 1 << bits refs, followed by as many struct segment_info */
 };
 
@@ -38,7 +40,8 @@ struct directory {
     int64_t visit_ms; /* no later than the visit_ms of any table */
 };
 
-/* An open segment. directory_close writes changes to `segment` back. */
+/* An *open* segment: a copy of its state, with its place in the directory. directory_close writes changes to `segment`
+ * back, and need not be called if there are none. */
 struct directory_handle {
     struct segment segment;
     uint32_t root;  /* index of the leading root */
@@ -56,7 +59,7 @@ static inline const struct directory_root *directory_root(const struct directory
     return &d->roots[hash >> 1 >> (63 - d->root_bits)];
 }
 
-/* The reference of the segment that holds `hash`; enough for a lookup. */
+/* The ref of the segment that holds `hash`. A lookup needs nothing else from the directory. */
 static inline uint64_t directory_ref(const struct directory *d, uint64_t hash) {
     const struct directory_root *r = directory_root(d, hash);
     return r->table->refs[hash << r->depth >> 1 >> (63 - r->bits)];
@@ -74,7 +77,8 @@ void directory_schedule_expiry(struct directory *d, const struct directory_handl
 /* Splits the open segment and invalidates the handle. Returns false at the maximum depth. */
 bool directory_split(struct directory *d, const struct directory_handle *handle, struct segment_env *env);
 
-/* Merges the segment of a hash with its sibling, if both are small, and folds tables that hold one segment only. */
+/* Merges the segment that holds `hash` with its sibling for as long as both are small, and shrinks tables that hold
+ * only one segment. Invalidates all handles. */
 void directory_merge(struct directory *d, uint64_t hash, struct segment_env *env);
 
 /* The smallest hash after the open segment; 0 after the last segment. */
@@ -95,8 +99,11 @@ static inline uint64_t directory_table_end(const struct directory_root *r, uint6
 /* Depth of the deepest segment. */
 uint32_t directory_depth(const struct directory *d);
 
-/* Computes the table's and the directory's visit_ms from the segments'. */
+/* Recomputes the visit_ms of the table that holds `hash` from its segments. */
 void directory_refresh_table(struct directory *d, uint64_t hash);
+
+/* Recomputes the directory's visit_ms from its tables. */
 void directory_refresh(struct directory *d);
 
+/* Asserts the invariants of the directory and of all its segments. O(entries). */
 void directory_check(const struct directory *d, const struct segment_env *env);

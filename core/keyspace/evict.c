@@ -11,7 +11,8 @@
 #define EVICT_TIME_END    (UINT64_C(1) << 63) /* a time t has the score EVICT_TIME_END - t */
 
 enum {
-    EVICT_SKEW_SECONDS = 2, /* a lent key may have been stamped by a shard whose clock is ahead */
+    /* A key lent to another shard may have been accessed there, by a clock that is ahead. */
+    EVICT_SKEW_SECONDS = 2,
     EVICT_NEAR_DIVISOR = 8,
 };
 

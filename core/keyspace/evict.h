@@ -1,11 +1,9 @@
 /* evict.h: maxmemory policies: per-entry access state and eviction scores.
  *
- * Meaning of entry_lru under a policy:
- *   *-lru           seconds of the last access, modulo 2^24 (half a year)
- *   *-lrm           the same for the last modification
- *   *-lfu           bits 8..23: minutes of the last decay, modulo 2^16; bits 0..7: a logarithmic access counter
- *   allkeys-auto    see hit_model.h
- *   others          seconds of the last access, so that OBJECT IDLETIME works
+ * Meaning of entry_lru under a policy: *-lru           seconds of the last access, modulo 2^24 (half a year) *-lrm
+ * seconds of the last modification, modulo 2^24 *-lfu           bits 8..23: minutes of the last decay, modulo 2^16;
+ * bits 0..7: a logarithmic access counter allkeys-auto    see hit_model.h others          seconds of the last access,
+ * so that OBJECT IDLETIME works
  *
  * Thread: the owning shard. */
 #pragma once
@@ -28,7 +26,7 @@ enum evict_policy {
     EVICT_POLICY_COUNT,
 };
 
-/* Sets of policies. */
+/* Sets of policies, as bit masks with bit n for policy n. */
 enum {
     EVICT_BY_FREQUENCY = 1 << EVICT_ALLKEYS_LFU | 1 << EVICT_VOLATILE_LFU | 1 << EVICT_ALLKEYS_AUTO,
     EVICT_BY_MODIFICATION = 1 << EVICT_ALLKEYS_LRM | 1 << EVICT_VOLATILE_LRM,
@@ -47,7 +45,7 @@ struct evict_rules {
     int64_t now_ms;
     uint32_t now_lru;        /* evict_from_idle(0, now_ms) */
     struct hit_model *model; /* borrowed; for allkeys-auto */
-    uint32_t model_clock;
+    uint32_t model_clock; /* the logical clock of `model`, in ticks (hit_model.h) */
 };
 
 static inline bool evict_policy_is_lfu(enum evict_policy p) {
@@ -84,7 +82,8 @@ int64_t evict_idle_ms(const struct entry *e, int64_t now_ms);
 /* OBJECT FREQ: the LFU counter after decay, or the uses under allkeys-auto. */
 uint8_t evict_frequency(const struct entry *e, const struct evict_rules *rules);
 
-/* The bits for an entry loaded with a known idle time or frequency (RESTORE IDLETIME, FREQ; RDB). */
+/* The entry_lru value for an entry that is loaded with a known idle time or frequency, from an RDB file or by RESTORE
+ * with IDLETIME or FREQ. */
 uint32_t evict_from_idle(int64_t idle_ms, int64_t now_ms);
 uint32_t evict_from_frequency(uint8_t frequency, int64_t now_ms);
 
@@ -96,5 +95,6 @@ static inline bool evict_is_eligible(const struct entry *e, const struct evict_r
 /* The score of an eligible entry; the highest is evicted first. Comparable between shards; never 0 or UINT64_MAX. */
 uint64_t evict_score(const struct entry *e, const struct evict_rules *rules);
 
-/* The lowest score that is nearly as good as `score`: within an eighth of its idle time, TTL or wait per hit. */
+/* The lowest score that is nearly as good a victim as `score`: its idle time, TTL or wait per hit differs by at most an
+ * eighth. Under the LFU and random policies, the result is `score` itself. */
 uint64_t evict_score_near(uint64_t score, const struct evict_rules *rules);

@@ -20,11 +20,12 @@
 #include "core/keyspace/keyspace_internal.h"
 
 enum {
-    POOL_TRIES_MAX = 8,         /* sampling rounds before giving up on finding an unlocked key */
+    POOL_TRIES_MAX = 8,         /* attempts to find an unlocked key before giving up */
     POOL_BATCH = 32,            /* keys per batch, unless it consists of whole buckets */
-    POOL_BY_BUCKETS_MIN = 64,   /* sample whole buckets if this many keys are eligible */
-    POOL_BY_BUCKETS_SHARE = 16, /* and they are at least 1/16 of all keys */
-    POOL_AUTO_FACTOR = 2,       /* allkeys-auto often wants to evict from a small group of keys */
+    POOL_BY_BUCKETS_MIN = 64,   /* sample whole buckets if at least this many keys are eligible, */
+    POOL_BY_BUCKETS_SHARE = 16, /* and if the eligible keys are at least 1/16 of all keys */
+    /* Allkeys-auto samples twice as much, because its best victims are often rare. */
+    POOL_AUTO_FACTOR = 2,
     POOL_DRIFT_DIVISOR = 8,     /* I3 */
 };
 
@@ -90,7 +91,7 @@ static const struct evict_share *last_share(const struct evict_pool *pool) {
     return &DYNARRAY_LAST(&pool->shares);
 }
 
-/* The share that contains the key with this number. */
+/* The share that contains the eligible key with this number; see struct evict_share. */
 static const struct evict_share *find_share(const struct evict_pool *pool, uint64_t number) {
     const struct evict_share *low = pool->shares.items, *high = last_share(pool);
     while (low < high) {
@@ -103,7 +104,8 @@ static const struct evict_share *find_share(const struct evict_pool *pool, uint6
     return low;
 }
 
-/* Samples the databases of POOL_BATCH evenly spaced numbers. May return 0 if the shares are out of date. */
+/* Samples POOL_BATCH keys, from each database in proportion to its share. The proportions come from POOL_BATCH evenly
+ * spaced key numbers with a random offset. May return 0 if the shares are out of date. */
 static unsigned sample_shares(const struct evict_pool *pool, const struct evict_source *source,
                               struct sample samples_out[KEYSPACE_SAMPLE_MAX]) {
     uint64_t total = last_share(pool)->end, offset = rng_below(source->rng, total);
@@ -117,7 +119,7 @@ static unsigned sample_shares(const struct evict_pool *pool, const struct evict_
     return count;
 }
 
-/* Samples at least one of the `eligible` keys, which must not be 0. */
+/* Samples a batch of at least one key. `eligible` is the number of eligible keys, and must not be 0. */
 static unsigned sample_batch(struct evict_pool *pool, const struct evict_source *source, size_t eligible,
                              struct sample samples_out[KEYSPACE_SAMPLE_MAX]) {
     pool->shares_samples_left -= POOL_BATCH;
@@ -160,13 +162,14 @@ static void pool_add(struct evict_pool *pool, struct evict_candidate candidate) 
             pool->best[at] = pool->best[at - 1];
     }
     pool->best[at] = candidate;
+    dcheck(at == 0 || pool->best[at - 1].score < candidate.score); /* I1 */
 }
 
 static uint64_t samples_per_eviction(const struct evict_rules *rules) {
     return (uint64_t)rules->samples * (rules->policy == EVICT_ALLKEYS_AUTO ? POOL_AUTO_FACTOR : 1);
 }
 
-/* Returns false if no key is eligible. */
+/* Samples a batch of keys and adds the best to the pool. Returns false if no key is eligible. */
 static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *source) {
     size_t eligible = evict_pool_eligible(source);
     if (eligible == 0)

@@ -14,12 +14,12 @@ enum { EVICT_POOL_MAX = 16 };
 struct evict_source {
     struct keyspace *const *dbs; /* an element may be NULL */
     int db_count;
-    const struct keyspace_totals *totals; /* of dbs */
+    const struct keyspace_totals *totals; /* the sums over `dbs` */
     const struct evict_rules *rules;
     struct rng *rng;
     bool (*is_locked)(const void *ctx, uint64_t hash); /* keys to skip; may be NULL */
     const void *ctx;
-    const struct slot_set *skipped_slots; /* may be NULL */
+    const struct slot_set *skipped_slots; /* keys in these hash slots are skipped; may be NULL */
 };
 
 struct evict_candidate {
@@ -42,7 +42,7 @@ struct evict_pool {
     uint64_t sampled;                           /* keys already sampled for upcoming evictions */
     enum evict_policy policy;                   /* policy used for the scores */
     struct DYNARRAY(struct evict_share) shares; /* the databases with eligible keys, as last counted */
-    int64_t shares_samples_left;                /* until they are counted again */
+    int64_t shares_samples_left;                /* samples until `shares` is counted again */
 };
 
 struct evict_victim {
@@ -57,7 +57,7 @@ void evict_pool_deinit(struct evict_pool *pool);
 /* The number of keys that the policy may evict, including locked ones. O(1). */
 size_t evict_pool_eligible(const struct evict_source *source);
 
-/* Returns the best candidate, which stays in the pool. Samples first if that is due. */
+/* Returns the best candidate, which stays in the pool. First samples more keys if the earlier samples are used up. */
 struct evict_victim evict_pool_peek(struct evict_pool *pool, const struct evict_source *source);
 
 /* Returns the key with this hash if it is eligible, even if it is locked. */
@@ -66,8 +66,10 @@ struct evict_victim evict_pool_find(const struct evict_source *source, int db, u
 /* Drops the candidate that evict_pool_peek has just returned. The caller removes the key. */
 void evict_pool_pop(struct evict_pool *pool, const struct evict_rules *rules);
 
-/* Makes as much sampling due as `evictions` would, so that a pool that is only peeked at learns of new keys. */
+/* Uses up as many samples as `evictions` evictions would, so that a later evict_pool_peek samples again. Without this,
+ * a pool that is only peeked at would never learn of new keys. */
 void evict_pool_advance(struct evict_pool *pool, const struct evict_rules *rules, unsigned evictions);
 
-/* For allkeys-auto: samples keys and ghosts, and adds their exposure during the last `ticks` to rules->model. */
+/* For allkeys-auto: samples keys and ghosts, and adds their exposure during the last `ticks` to rules->model.
+ * hit_model.h defines these terms. */
 void evict_pool_expose(struct evict_pool *pool, const struct evict_source *source, uint32_t ticks);

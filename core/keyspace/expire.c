@@ -24,11 +24,12 @@
 
 enum { EXPIRE_POLL_INTERVAL = 32 /* entries examined between budget checks */ };
 
+/* The state of one expire_step. */
 struct expire_visit {
     const struct expire_job *job;
     size_t removed;
     uint32_t examined; /* entries since the last budget check */
-    bool is_over;
+    bool is_over; /* the budget has ended */
 };
 
 static bool visit_is_over(struct expire_visit *v) {
@@ -39,6 +40,7 @@ static bool visit_is_over(struct expire_visit *v) {
     return v->is_over;
 }
 
+/* Lowers *earliest_ms to `due_ms`, unless that is later or ENTRY_NO_EXPIRE. */
 static void lower(int64_t *earliest_ms, int64_t due_ms) {
     if (due_ms != ENTRY_NO_EXPIRE && due_ms < *earliest_ms)
         *earliest_ms = due_ms;

@@ -20,7 +20,8 @@ struct expire_job {
      * became empty; the key is then removed without on_expired. May modify the object, but must not move the entry or
      * modify the keyspace. */
     bool (*expire_fields)(void *ctx, struct entry *e, uint64_t hash);
-    /* Optional. Called first; false defers the entry to a later step. */
+    /* Optional. Called before the other callbacks for an entry that is due. A false result leaves the entry to a later
+     * step. */
     bool (*may_remove)(void *ctx, const struct entry *e, uint64_t hash);
     void *ctx;
     struct budget *budget; /* optional; asked every few dozen entries */

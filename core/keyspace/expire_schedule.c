@@ -80,11 +80,12 @@ void expire_schedule_detach(struct keyspace *ks) {
     ks->schedule = NULL;
 }
 
-/* The first database from `from` on that is due, or else the first of all. One must be due. */
+/* The first database at or after `from` that is due. If there is none, the lowest database that is due. At least one
+ * must be due. */
 static size_t find_due(const struct expire_schedule *schedule, size_t from, int64_t now_ms) {
     size_t node = schedule->leaf_count + from;
-    while (schedule->times_ms[node] >
-           now_ms) { /* go to the next subtree on the right; after the last, to the root */
+    /* Go to the next subtree on the right, or after the last subtree to the root. */
+    while (schedule->times_ms[node] > now_ms) {
         while (node % 2 == 1)
             node /= 2;
         node++;

@@ -11,16 +11,16 @@ struct expire_schedule;
 
 struct expire_schedule *expire_schedule_new(void);
 
-/* Keyspaces that are still attached may only be freed afterwards. */
+/* Frees the schedule. A keyspace that is still attached must not be used afterwards, except to free it. */
 void expire_schedule_free(struct expire_schedule *schedule);
 
-/* Makes `ks`, which may be NULL, the keyspace of database `db`. The former one must be detached, or attached
- * elsewhere. */
+/* Makes `ks`, which may be NULL, the keyspace of database `db`. The caller must detach the database's former keyspace,
+ * or attach that keyspace to another database. */
 void expire_schedule_attach(struct expire_schedule *schedule, int db, struct keyspace *ks);
 void expire_schedule_detach(struct keyspace *ks);
 
 /* Returns a database in which expire_step may have work at `now_ms`, or -1. O(log n) for n databases.
  *
- * The databases take turns: the search continues after the last result, and wraps around. Start a round with
- * *passed = 0. It ends when the search has passed all databases, so it returns none twice. */
+ * For fairness, the search continues after the previous result and wraps around. Start a pass with *passed = 0, and
+ * call until the result is -1. One pass returns no database twice. */
 int expire_schedule_next(struct expire_schedule *schedule, int64_t now_ms, uint64_t *passed);

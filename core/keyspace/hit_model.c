@@ -17,7 +17,8 @@
 enum {
     AGE_UNIT = 4,             /* ticks in the first age range */
     BURST_TICKS = 2,          /* accesses closer than this count as one use */
-    SKEW_TICKS = 1024,        /* a lent key may have been stamped by a shard whose clock is ahead */
+    /* A key lent to another shard may have been accessed there, by a clock that is ahead. */
+    SKEW_TICKS = 1024,
     MEMORY_TICKS = 1024,      /* time constant of the decay */
     PRIOR_HITS = 1,           /* weight of the prior */
     PRIOR_FLOOR_DIVISOR = 32, /* this fraction of the prior always remains: without hits, old keys go first */
@@ -41,11 +42,13 @@ uint32_t hit_model_age(uint32_t state, uint32_t clock) {
 }
 
 uint32_t hit_model_state(unsigned uses, uint64_t age, uint32_t clock) {
-    const uint32_t age_max = 1u << (HIT_MODEL_CLOCK_BITS - 1); /* leaves it room to grow before it wraps */
+    /* Leaves the age room to grow before it wraps. */
+    const uint32_t age_max = 1u << (HIT_MODEL_CLOCK_BITS - 1);
     return MIN_OF(uses, HIT_MODEL_USES - 1) << HIT_MODEL_CLOCK_BITS |
            hit_model_initial(clock - (uint32_t)MIN_OF(age, age_max));
 }
 
+/* The age range, below HIT_MODEL_AGES, that contains `age`. */
 static unsigned range_of(uint32_t age) {
     uint32_t units = age / AGE_UNIT + 2;
     unsigned shift = 30 - (unsigned)__builtin_clz(units);
@@ -81,7 +84,7 @@ static uint32_t *ghost_slot(const struct hit_model *model, uint64_t hash) {
     return &model->ghosts[(hash >> 32) * model->ghost_count >> 32];
 }
 
-/* Never 0. */
+/* The hash bits that identify a ghost's key. Never 0, which marks an empty slot. */
 static uint32_t ghost_fingerprint(uint64_t hash) {
     uint32_t bits = (uint32_t)hash >> GHOST_STATE_BITS;
     return bits + (bits == 0);
@@ -166,8 +169,9 @@ static double best_wait(struct outlook first, const struct outlook *later, unsig
     return best.ticks / best.hit;
 }
 
-/* Hits per tick in each age range. Where a range falls short of its prior, the next prior is lowered alike. Otherwise
- * the oldest keys would always seem to be approaching a better age, and never be evicted. */
+/* Estimates the hits per tick in each age range. If a range's rate is below its prior, the next range's prior is
+ * lowered by the same factor. Otherwise the oldest keys would always seem to be approaching a better age, and never be
+ * evicted. */
 static void estimate_rates(const struct hit_counts *total, unsigned uses, double rates_out[HIT_MODEL_AGES]) {
     double scale = 1;
     for (unsigned at = 0; at < HIT_MODEL_AGES; at++) {

@@ -33,9 +33,10 @@ struct hit_counts {
 struct hit_model {
     uint32_t *ghosts; /* direct-mapped by hash; 0: empty */
     uint32_t ghost_count;
-    uint64_t created_bytes;   /* of new keys; the caller resets it and advances the clock */
+    /* Size of new keys; the caller turns it into ticks of the clock and resets it. */
+    uint64_t created_bytes;
     struct hit_counts counts; /* since the last hit_model_merge */
-    uint32_t scores[HIT_MODEL_USES][HIT_MODEL_AGES];
+    uint32_t scores[HIT_MODEL_USES][HIT_MODEL_AGES]; /* by uses and age range; see hit_model_score */
 };
 
 /* Frees a model from mem_zalloc, and its ghosts; NULL is allowed. */
@@ -53,16 +54,18 @@ static inline uint32_t hit_model_uses(uint32_t state) {
 /* The age of a key with this state. */
 uint32_t hit_model_age(uint32_t state, uint32_t clock);
 
-/* The state of a key with so many uses and this age. Both are cut to what a state can hold. */
+/* The state of a key with this number of uses and this age. Both are limited to what a state can hold. */
 uint32_t hit_model_state(unsigned uses, uint64_t age, uint32_t clock);
 
 /* Records a hit and returns the key's new state. */
 uint32_t hit_model_touch(struct hit_model *model, uint32_t state, uint32_t clock);
 
-/* Returns the state of a new key. If it has a ghost, that is a hit, and its history continues. */
+/* Returns the state of a new key. If the key has a ghost, this counts as a hit, and the key continues from the ghost's
+ * state. */
 uint32_t hit_model_create(struct hit_model *model, uint64_t hash, uint32_t clock);
 
-/* Proportional to the expected wait per hit. Comparable between models that were ranked with the same counts. */
+/* A key's score, which is proportional to its expected wait per hit. Scores of different models are comparable if
+ * hit_model_rank was given the same counts. */
 uint32_t hit_model_score(const struct hit_model *model, uint32_t state, uint32_t clock);
 
 /* Adds the exposure that one sampled key stands for. */
@@ -74,8 +77,8 @@ void hit_model_expose_ghosts(struct hit_model *model, uint32_t clock, uint32_t t
 /* Remembers an evicted key, if there is a ghost table. */
 void hit_model_add_ghost(struct hit_model *model, uint64_t hash, uint32_t state);
 
-/* Replaces the ghost table with an empty one if its size is far from right for `keys` that use `bytes`. No keys: frees
- * the table. */
+/* Sizes the ghost table for a cache of `keys` keys that use `bytes`. If the present size is wrong by more than a factor
+ * of two, the table is replaced with an empty one. If `keys` is 0, the table is freed. */
 void hit_model_size_ghosts(struct hit_model *model, size_t keys, size_t bytes);
 
 /* Decays `total` by `ticks`, then moves the model's counts into it. */

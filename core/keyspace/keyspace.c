@@ -6,7 +6,8 @@
  * I1  count, expiring (key TTLs), subexpiring (field TTLs) and length_counts are exact. bytes is the sum of
  *     entry_bytes.
  * I2  A segment's visit_ms is at most any of its entries' due time plus EXPIRE_LATENESS_MS.
- * I3  `terms` has exactly the entries with terms. Every object enters by add_object and leaves by remove_object.
+ * I3  `terms` has exactly the entries that have terms. To keep it so, add_object is called for every object that enters
+ *     the table, and remove_object for every object that leaves.
  *
  * A segment grows at 92% load or when an insert exceeds the maximum probe length. Below 45% it shrinks to about 70%
  * load. If growing would not help (many equal hashes), the entry goes to the stash.
@@ -129,7 +130,7 @@ static void unindex_object(struct keyspace *ks, const struct entry *e) {
         term_index_remove(&ks->terms, entry_key(e), keyspace_hash(ks, entry_key(e)));
 }
 
-/* I3 */
+/* Accounts for an entry with an object that enters the table (I3). */
 ATTR_NOINLINE static void add_object(struct keyspace *ks, const struct entry *e, uint64_t hash) {
     ks->subexpiring += has_field_expiry(e);
     index_object(ks, e, hash);

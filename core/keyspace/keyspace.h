@@ -1,7 +1,20 @@
 /* keyspace.h: the key -> entry hash table of one database on one shard.
  *
- * It resizes one small segment at a time, so there is no rehash pause or memory spike, and the load factor stays
- * between 0.8 and 0.92. See directory.h, segment.h and bucket.h for the design.
+ * One large hash table would have to double as it grows, which pauses the shard or needs both tables for a while. A
+ * keyspace is made of many small hash tables instead, the *segments*. Each holds the keys of one hash range, about 500
+ * at most, and grows or splits on its own. So there is no rehash pause or memory spike, and the load factor of a
+ * growing keyspace stays between 0.8 and 0.92.
+ *
+ * For example, `GET user:1` hashes the key and reads the hash from its top bit down:
+ *
+ *     hash:  | prefix: up to 24 bits | subhash: 16 bits | rest |
+ *                     |                       |
+ *                     v                       v
+ *               directory --> segment --> home bucket --> entry "user:1"
+ *               directory.h   segment.h   bucket.h         core/value/entry.h
+ *
+ * The bucket is one cache line with nine slots. Each slot has 11 bits of its key's subhash, so the lookup rarely reads
+ * an entry of another key. keyspace.c lists the invariants, and keyspace_check asserts them.
  *
  * Terms
  *   hash      keyhash_hash(key, seed); computed once per command and passed in
@@ -24,16 +37,17 @@ struct term_index;
 
 enum {
     KEYSPACE_LONG_VALUE_BYTES = 256, /* average entry size from which values are prefetched too */
-    KEYSPACE_PLAN_MAX = 32,
+    KEYSPACE_PLAN_MAX = 32, /* lookups in one struct keyspace_plan */
 };
 
-/* Is told of each link (value.h) of an entry that is put into the keyspace, on the thread that does it. */
+/* Learns of linked keys (value_link_ops in core/value/value.h). When an entry is put into the keyspace or reindexed,
+ * on_link is called for each other key that its value names, on the thread that made the change. */
 struct keyspace_link_observer {
     void (*on_link)(void *ctx, struct bytes key, struct bytes other); /* may be NULL */
     void *ctx;
 };
 
-/* The sums over several keyspaces, which they keep current. */
+/* Key counts summed over several keyspaces. Each keyspace updates the sums as it changes; see keyspace_set_totals. */
 struct keyspace_totals {
     size_t count;    /* of keyspace_count */
     size_t expiring; /* of keyspace_expiring_count */
@@ -61,7 +75,7 @@ uint64_t keyspace_hash(const struct keyspace *ks, struct bytes key);
 
 /* ---- single keys ---- */
 
-/* The entry of a key, or NULL. `hash` is keyspace_hash(ks, key), here and below. */
+/* The entry of a key, or NULL. Like all functions of this header, it expects `hash` to be keyspace_hash(ks, key). */
 struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_t hash);
 
 /* Inserts e, taking ownership. Returns true if it replaced (and freed) an entry with the same key. */
@@ -87,6 +101,7 @@ static inline void keyspace_plan_init(struct keyspace_plan *plan) {
     plan->values = 0;
 }
 
+/* Appends a lookup. `touches_value` says that the command will read or write the whole value. */
 static inline void keyspace_plan_add(struct keyspace_plan *plan, uint64_t hash, bool touches_value) {
     dcheck(plan->count < KEYSPACE_PLAN_MAX);
     plan->values |= (uint32_t)touches_value << plan->count;
@@ -117,7 +132,7 @@ void keyspace_prefetch_element(const struct entry *e, struct value_search *searc
  *
  * The key must not change, and no other call on the table may come in between. */
 struct keyspace_edit {
-    const struct entry *before; /* may dangle; never dereferenced */
+    const struct entry *before; /* the entry's old address; may dangle, and is never dereferenced */
     uint64_t hash;
     size_t size;           /* entry_size */
     bool is_bare;          /* entry_is_bare */
@@ -133,10 +148,10 @@ void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, st
  * `edit` can then be reused for another change to the same entry. */
 void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now);
 
-/* Call after the terms or links (value.h) of an entry in the table have changed. */
+/* Call after the terms or the linked keys of a stored entry have changed (value_ops.term and value_ops.links). */
 void keyspace_reindex(struct keyspace *ks, const struct entry *e, uint64_t hash);
 
-/* Borrows the index of terms until the keyspace changes. NULL if no entry has any. */
+/* Borrows the index of terms (term_index.h) until the keyspace changes. NULL if no entry has a term. */
 const struct term_index *keyspace_terms(const struct keyspace *ks);
 
 /* Presizes an empty keyspace for about `count` entries. Does nothing if it is not empty. `budget` may be NULL. If it
@@ -183,11 +198,11 @@ struct keyspace_visitor {
 uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t count,
                        struct keyspace_visitor visitor);
 
-/* Removes and frees entries until the budget ends; true when the table is empty and small again. A keyspace
- * with a slot index can only be cleared further or freed afterwards. */
+/* Removes and frees entries until the budget ends. Returns true when the table is empty and small again. After the
+ * first call, a keyspace with a slot index can only be cleared further or freed. */
 bool keyspace_clear_step(struct keyspace *ks, struct budget *budget);
 
-/* The entries that keyspace_clear_step has yet to free, including one that it has begun. */
+/* The number of entries that keyspace_clear_step has yet to free, including one that is partly freed. */
 size_t keyspace_unfreed_count(const struct keyspace *ks);
 
 /* Asserts all invariants. O(n). */
@@ -196,5 +211,6 @@ void keyspace_check(const struct keyspace *ks);
 /* Replaces keyspace_options.lazyfree, when the keyspace moves to another engine. */
 void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree);
 
-/* Takes the keyspace out of its previous totals, and makes it part of `totals`, which it borrows. NULL: of none. */
+/* Subtracts the keyspace's counts from its previous totals, and adds them to `totals`, which it borrows and keeps up to
+ * date. With NULL, the keyspace is part of no totals. */
 void keyspace_set_totals(struct keyspace *ks, struct keyspace_totals *totals);

@@ -1,6 +1,7 @@
 /* keyspace_defrag.c: scans one segment at a time, so that the cache misses of its entries overlap.
  *
- * Keys of a single block are moved during the scan. The others are found again by hash, for as many steps as they need.
+ * An entry that contains its value is moved during the scan. An entry with a long string or an object is only noted. It
+ * is then looked up by its hash in each step, for as many steps as its value needs.
  *
  * The table itself is not moved: bucket_pool.h keeps it compact. */
 #include "core/keyspace/keyspace_defrag.h"
@@ -38,7 +39,7 @@ static void defrag_segment(struct keyspace *ks, struct keyspace_defrag *pass, st
     budget_charge(defrag->budget, BUDGET_BLOCK_WORK);
 }
 
-/* Returns true when the key is finished. */
+/* Continues to defragment the key with this hash. Returns true when the key is finished, gone or pinned. */
 static bool defrag_key(struct keyspace *ks, struct keyspace_defrag *pass, uint64_t hash,
                        struct mem_defrag *defrag) {
     struct entry *before = keyspace__find_hash(ks, hash);

@@ -8,7 +8,7 @@
 #include "core/base/mem.h"
 #include "core/keyspace/keyspace.h"
 
-/* Initially zero, except for the callback. */
+/* The state of a pass. Set is_pinned and ctx, and leave the other fields zero. */
 struct keyspace_defrag {
     /* True if something holds pointers into the key with this hash, so that it must be skipped. May be NULL. */
     bool (*is_pinned)(void *ctx, uint64_t hash);
@@ -16,11 +16,11 @@ struct keyspace_defrag {
     uint64_t key_hits;   /* keys of which a block was moved; the caller may reset it */
     uint64_t key_misses; /* the other keys examined */
 
-    uint64_t position;
-    struct DYNARRAY(uint64_t) hashes; /* of the keys scanned and not finished */
-    struct value_cursor cursor;       /* in the last of these */
-    bool has_moved;                   /* a block of that key */
-    uint64_t index_cursor;
+    uint64_t position; /* the keyspace_position of the next segment to scan */
+    struct DYNARRAY(uint64_t) hashes; /* scanned keys whose values have yet to be moved */
+    struct value_cursor cursor;       /* progress in the value of the last key in `hashes` */
+    bool has_moved;                   /* a block of the last key in `hashes` has been moved */
+    uint64_t index_cursor; /* progress in the slot index, which comes last */
 };
 
 /* Continues the pass until the budget ends. Returns true, after a reset, when it is complete. Invalidates all

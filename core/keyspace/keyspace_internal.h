@@ -11,26 +11,27 @@
 struct keyspace {
     struct directory directory;
     struct segment_env env;
-    size_t count;
-    size_t expiring;
-    struct keyspace_totals *totals; /* never NULL; own_totals if it is part of none */
-    size_t subexpiring;
-    size_t bytes;
+    size_t count; /* entries */
+    size_t expiring; /* entries whose key has a TTL */
+    struct keyspace_totals *totals; /* never NULL; &own_totals if the keyspace is part of no others */
+    size_t subexpiring; /* hashes with field TTLs */
+    size_t bytes; /* the sum of entry_bytes */
     struct slot_index *slot_index;            /* NULL without has_slot_index */
     size_t *slot_bytes;                       /* `bytes` by slot; NULL without has_slot_bytes */
     struct lazyfree *lazyfree;                /* not owned; may be NULL */
     struct entry *partly_freed;               /* large entry partly freed by keyspace_clear_step */
-    size_t partly_freed_bytes;                /* its size, which stays in `bytes` until it is gone */
+    /* The size of partly_freed, which stays in `bytes` until all is freed. */
+    size_t partly_freed_bytes;
     uint64_t clear_hash;                      /* cursor of keyspace_clear_step */
     uint64_t expire_hash;                     /* cursor of active expiry */
     const struct keyspace_snapshot *snapshot; /* active snapshot, or NULL */
     uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
     struct prefetch_cache prefetched;
-    uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1];
+    uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1]; /* entries by entry_length_bin */
     struct term_index *terms; /* NULL while it would be empty */
     struct keyspace_link_observer links;
     struct expire_schedule *schedule; /* not owned; may be NULL */
-    int scheduled_db;                 /* its place in that */
+    int scheduled_db;                 /* this keyspace's database number in `schedule` */
     struct keyspace_totals own_totals;
 };
 
@@ -65,10 +66,10 @@ void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uin
 /* Schedules active expiry of the open segment for an entry due at `due_ms`. Ignores ENTRY_NO_EXPIRE. */
 void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *handle, int64_t due_ms);
 
-/* Tells the schedule, if there is one, the current time of the directory. */
+/* Copies the directory's visit_ms to the keyspace's expire schedule, if it is attached to one. */
 void expire_schedule__update(const struct keyspace *ks);
 
-/* Some entry with that hash, or NULL. */
+/* Returns an entry with this hash, or NULL. If several keys have the hash, any of them may be returned. */
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash);
 
 enum { KEYSPACE_SAMPLE_BUCKETS = 5, KEYSPACE_SAMPLE_MAX = KEYSPACE_SAMPLE_BUCKETS * BUCKET_SLOTS };

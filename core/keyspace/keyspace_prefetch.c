@@ -49,7 +49,7 @@ static const struct entry *probe_further(const struct keyspace *ks, uint64_t has
                                        s.subhash);
 }
 
-/* Prefetches the rest of entry i if it has a long inline value that the command will access. */
+/* Prefetches the rest of entry i, if it has a long inline value that the command will access. */
 static inline void prefetch_value(const struct prefetch_cache *f, unsigned i) {
     const struct entry *e = f->long_values >> i & 1 ? f->entries[i] : NULL;
     if (e != NULL && e->val_len == ENTRY_VALUE_WIDE && entry_payload(e) == ENTRY_INLINE)

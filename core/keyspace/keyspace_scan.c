@@ -4,8 +4,8 @@
  * and, unlike Redis's reverse-binary cursor, never returns a key twice. Each step visits all entries of one home
  * bucket, including displaced ones, and advances to the first hash of the next. A boundary has at most 24 prefix bits
  * and 16 subhash bits, so 40 bits represent it exactly. After a resize a position may fall inside a bucket; entries
- * before it are skipped. A call ends at a multiple of a power of two that is about a bucket wide, so the position that
- * it returns has at most 24 + 6 leading bits, and fewer in a small table.
+ * before it are skipped. A call ends at a multiple of a power of two that is about one bucket wide. So only the first
+ * 24 + 6 bits of the position that it returns can be set, and fewer in a small table.
  *
  * Random keys use rejection sampling. A random hash selects a segment with probability 2^-depth, which is accepted with
  * probability proportional to slots * 2^depth. Then one slot is chosen, so all slots are equally likely. An empty slot
@@ -15,9 +15,10 @@
 #include "core/base/min_max.h"
 
 enum {
-    SCAN_PREFETCH_BUCKETS = 2,         /* after the current one, whose displaced entries are usually there */
+    /* Buckets prefetched after the current one, whose displaced entries are usually there. */
+    SCAN_PREFETCH_BUCKETS = 2,
     KEYSPACE_ATTEMPTS_MAX = 512,       /* attempts before falling back to a linear search */
-    KEYSPACE_EMPTY_PER_ENTRY_MAX = 10, /* bucket limit per requested entry */
+    KEYSPACE_EMPTY_PER_ENTRY_MAX = 10, /* a scan reads at most this many buckets per requested entry */
 };
 
 struct scan_state {
@@ -147,6 +148,7 @@ struct entry *keyspace_random_expiring(const struct keyspace *ks, struct rng *rn
     return sample_by_search(ks, rng, true);
 }
 
+/* A uniformly random bucket, by rejection sampling as for keys. */
 static const struct bucket *sample_bucket(const struct keyspace *ks, struct rng *rng) {
     uint32_t depth_max = directory_depth(&ks->directory);
     for (uint32_t attempt = 1;; attempt++) {

@@ -1,7 +1,7 @@
-/* keyspace_slots.c: finds the entries of a slot through the hash prefixes in the slot index.
+/* keyspace_slots.c: finds the entries of a slot through the hash prefixes in the slot index (slot_index.h).
  *
- * A scan takes the lowest remaining prefixes of a chunk, prefetches their buckets and entries, and looks them up. Keys
- * of any slot may share a prefix, so each candidate is verified. */
+ * A scan takes the lowest remaining prefixes from a chunk of the index, prefetches their buckets and entries, and looks
+ * them up. Keys of different slots may share a prefix, so each candidate is verified. */
 #include "core/keyspace/keyspace_slots.h"
 
 #include "core/base/dynarray.h"
@@ -66,7 +66,7 @@ static void search_verify(void *ctx, struct entry *e) {
         search->visitor.visit(search->visitor.ctx, e, hash);
 }
 
-/* Visits the candidates for a prefix. In a segment deeper than 16 bits, it spans several subhashes. */
+/* Visits the entries that may have this prefix. In a segment deeper than 16 bits, a prefix spans several subhashes. */
 static void search_prefix(struct slot_search *search, uint32_t prefix,
                           void (*visit)(void *, struct entry *)) {
     search->hash = (uint64_t)prefix << 32;

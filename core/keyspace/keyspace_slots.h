@@ -6,19 +6,19 @@
 
 #include "core/keyspace/keyspace.h"
 
-/* O(1). */
+/* The number of keys in the slot. O(1). */
 size_t keyspace_slot_count(const struct keyspace *ks, unsigned slot);
 
 /* The slot's share of keyspace_bytes; 0 without has_slot_bytes. O(1). */
 size_t keyspace_slot_bytes(const struct keyspace *ks, unsigned slot);
 
-/* keyspace_scan for one slot: visits about `count` (at least 1) entries, exactly those whose keyspace_position is in
- * [position, result). `position` is 0 or an earlier result. */
+/* Like keyspace_scan, for the keys of one slot. Visits about `count` entries, which must be at least 1: exactly those
+ * whose keyspace_position is in [position, result). `position` is 0 or an earlier result. */
 uint64_t keyspace_slot_scan(const struct keyspace *ks, unsigned slot, uint64_t position, size_t count,
                             struct keyspace_visitor visitor);
 
-/* keyspace_slot_scan from position 0, for callers that delete the visited keys and call again: the emptied range is
- * not searched twice. */
+/* Visits about `count` keys from the start of the slot. It is meant for callers that delete the visited keys and call
+ * again, because it does not search the emptied range a second time. */
 void keyspace_slot_list(struct keyspace *ks, unsigned slot, size_t count, struct keyspace_visitor visitor);
 
 /* Deletes about `count` (at least 1) keys of the slot as keyspace_delete does, passing each to the visitor first unless

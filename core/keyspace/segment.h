@@ -32,16 +32,16 @@ struct segment_info {
     int64_t visit_ms; /* next active expiry scan; INT64_MAX if nothing expires */
     struct segment_stash *stash;
     uint32_t used; /* entries, those in the stash included */
-    uint32_t expiring;
-    uint32_t removed; /* since the last rebuild */
+    uint32_t expiring; /* entries with a key or field TTL */
+    uint32_t removed; /* removals since the last rebuild */
     uint32_t block;   /* block index in the bucket pool */
 };
 
 struct segment {
     struct bucket *buckets;
     uint32_t bucket_count;
-    uint32_t depth;
-    uint64_t first_hash; /* start of its hash range; its owner ID in the pool */
+    uint32_t depth; /* length of the hash prefix that all its keys share, in bits */
+    uint64_t first_hash; /* start of the hash range; identifies the segment to the bucket pool */
     struct segment_info *info;
 };
 
@@ -62,7 +62,7 @@ struct segment_pos {
 /* The read-only bucket shared by all unallocated segments. */
 extern const struct bucket segment_empty_bucket;
 
-/* Packs a reference: bits 0..5 bucket count - 1, bits 6..47 bucket address, bits 56..61 depth. */
+/* Packs the directory's ref to a segment: bits 0..5 bucket count - 1, bits 6..47 bucket address, bits 56..61 depth. */
 static inline uint64_t segment_ref(const struct bucket *buckets, uint32_t bucket_count, uint32_t depth) {
     return (uint64_t)(uintptr_t)buckets | (bucket_count - 1) | (uint64_t)depth << 56;
 }
@@ -83,6 +83,7 @@ static inline uint64_t segment_ref_empty(uint32_t depth) {
     return segment_ref(&segment_empty_bucket, 1, depth);
 }
 
+/* True if the segment has no buckets of its own yet. A segment with buckets may also have no entries. */
 static inline bool segment_is_empty(const struct segment *s) {
     return s->buckets == &segment_empty_bucket;
 }
@@ -164,7 +165,7 @@ static inline struct segment_pos segment_pos_of_slot(const struct segment *s, ui
 /* Prefetches all entries, or the expiring ones. */
 void segment_prefetch(const struct segment *s, bool expiring_only);
 
-/* The same for the entries in one bucket. */
+/* Prefetches the entries of one bucket: all of them, or the expiring ones. */
 void segment_prefetch_bucket(const struct segment *s, uint32_t bucket, bool expiring_only);
 
 /* Calls `visit` for each entry whose home is `home`. */
@@ -175,4 +176,5 @@ void segment_each_at_home(const struct segment *s, uint32_t home, const struct s
 void segment_each_candidate(const struct segment *s, uint32_t subhash,
                             void (*visit)(void *ctx, struct entry *e), void *ctx);
 
+/* Asserts the invariants of segment.c, and those of each entry. */
 void segment_check(const struct segment *s, const struct segment_env *env);

@@ -1,7 +1,8 @@
 /* slot_index.c: linear hashing (Litwin, 1980) of each slot's prefixes.
  *
  * Hash tags can put any number of keys in one slot, so a slot grows and shrinks by one chunk at a time. Chunks are
- * addressed by the bit-reversed prefix, which gives each a contiguous range, and scans the order of keyspace_scan.
+ * addressed by the bit-reversed prefix, so each chunk holds a contiguous range of prefixes. A slot can therefore be
+ * scanned in the order of keyspace_scan.
  *
  * A change follows three pointers that are rarely cached, so changes are applied in batches, whose misses overlap.
  *
@@ -30,7 +31,7 @@ static uint32_t reverse_bits(uint32_t v) {
     return __builtin_bswap32(v);
 }
 
-/* 2^b of I1. */
+/* The least power of two that is at least chunk_count: 2^b in I1. */
 static uint32_t chunk_span(uint32_t chunk_count) {
     return 1u << (31 - __builtin_clz(2 * chunk_count - 1));
 }
@@ -87,7 +88,8 @@ static void keys_resize(struct slot_index *index, unsigned slot, uint32_t chunk_
     chunk_resize(index, &old, 0);
 }
 
-/* Deleting in scan order leaves the remaining chunks full, however low the mean is. Those are not merged. */
+/* True if the last chunk should be merged into its sibling. Deleting in scan order leaves the remaining chunks full,
+ * however low the mean is, and full chunks are not merged. */
 static bool keys_should_merge(const struct slot_keys *keys) {
     uint32_t last = keys->chunk_count - 1;
     if (last == 0 || keys->count >= (size_t)keys->chunk_count * SLOT_MERGE_BELOW)

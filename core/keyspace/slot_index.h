@@ -18,7 +18,7 @@ struct slot_chunk {
 struct slot_keys {
     size_t count;
     uint32_t chunk_count;
-    uint32_t lower_bound; /* no prefix is less */
+    uint32_t lower_bound; /* no prefix of the slot is lower */
     struct slot_chunk chunks[];
 };
 
@@ -58,7 +58,7 @@ struct slot_keys *slot_index_keys(struct slot_index *index, unsigned slot);
 /* Borrows the chunk whose range contains `prefix`, and outputs the exclusive end of that range. */
 const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t prefix, uint64_t *end_out);
 
-/* Advances lower_bound past empty chunks and returns it. */
+/* Advances keys->lower_bound past empty chunks and returns it. The slot must have a key. */
 uint32_t slot_index_lower_bound(struct slot_keys *keys);
 
 /* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.

@@ -1,9 +1,13 @@
-/* term_index.c: an inverted index. Each term has a list of postings, and the postings of a key are in one block with
- * its name, so that removing it needs neither a search nor its old value.
+/* term_index.c: an inverted index from terms to keys.
+ *
+ * A *posting* records that one key has one term, and each term has a list of its postings. A *member* is an indexed
+ * key: one block with all its postings and its name. Removing a key therefore needs neither a search of the lists nor
+ * the key's old value.
  *
  *   I1  A term exists exactly while its list is not empty.
  *   I2  A list is in the order in which its keys were added, so a key that is removed and added again moves to the end.
- *       A walk can therefore continue at any key that has not moved. If its key has, it starts again. */
+ *       A paused walk can therefore continue at its next key if that key has not moved. Otherwise the walk starts
+ *       again. */
 #include "core/keyspace/term_index.h"
 
 #include "core/base/link.h"
@@ -22,10 +26,10 @@ struct posting {
     const struct member *member;
 };
 
-/* The key follows the postings. */
+/* One indexed key. The key's name follows the postings. */
 struct member {
     struct hashtable_node node;
-    uint64_t serial; /* tells it from an earlier member with the same key */
+    uint64_t serial; /* distinguishes this member from an earlier one with the same key */
     uint32_t key_len;
     uint32_t count;
     struct posting postings[];
@@ -119,6 +123,7 @@ void term_index_remove(struct term_index **slot, struct bytes key, uint64_t key_
         return;
     for (struct posting *posting = member->postings; posting < member->postings + member->count; posting++) {
         link_remove(&posting->link);
+        dcheck(link_is_empty(&posting->term->postings) == (posting->term->count == 1)); /* I1 */
         if (--posting->term->count == 0) /* I1 */
             remove_block(index, &index->terms, &posting->term->node);
     }
@@ -152,7 +157,8 @@ void term_index_reset_cursor(struct term_index_cursor *cursor) {
     *cursor = (struct term_index_cursor){0};
 }
 
-/* I2 */
+/* The posting at which a walk continues: that of the cursor's key if the key has not moved, otherwise the first
+ * (I2). */
 static const struct link *find_place(const struct term_index *index, const struct term *term,
                                      const struct term_index_cursor *cursor) {
     const struct member *member =
@@ -171,7 +177,7 @@ bool term_index_walk(const struct term_index *index, uint64_t hash, struct term_
     term_index_reset_cursor(cursor);
     for (bool may_go_on = true; link != NULL && link != &term->postings; link = link->next) {
         const struct member *member = CONTAINER_OF(link, const struct posting, link)->member;
-        if (member == previous) /* it has the term several times */
+        if (member == previous) /* the key has the term several times */
             continue;
         if (!may_go_on) {
             buf_put_bytes(&cursor->key, key_of(member));

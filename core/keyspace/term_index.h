@@ -10,7 +10,8 @@
 
 struct term_index;
 
-/* Adds an object whose type has terms, unless it has none itself. Its key, with this hash, must not be in the index. */
+/* Indexes the key of `e`, an object of a type with terms, under each of its terms. Does nothing if the value has none.
+ * The key, whose hash is `key_hash`, must not be in the index. `seed` is for hashing the terms. */
 void term_index_add(struct term_index **index, const struct entry *e, uint64_t key_hash, uint64_t seed);
 
 /* Removes the key if it is in the index. */
@@ -21,7 +22,7 @@ size_t term_index_bytes(const struct term_index *index);
 
 size_t term_index_key_count(const struct term_index *index);
 
-/* How often the keys have the term, together. */
+/* The number of keys that have the term. A key that has it several times is counted each time. */
 size_t term_index_count(const struct term_index *index, uint64_t term);
 
 struct term_index_visitor {
@@ -32,12 +33,12 @@ struct term_index_visitor {
 
 /* Where a walk has paused. It holds no pointer into the index. All zero is the start. Fields are private. */
 struct term_index_cursor {
-    struct buf key; /* the next to visit */
+    struct buf key; /* the next key to visit */
     uint64_t key_hash;
-    uint64_t serial; /* of that key in the index; 0: the start */
+    uint64_t serial; /* tells `key` from a later key of that name; 0 at the start */
 };
 
-/* Makes the cursor all zero. */
+/* Frees the cursor's memory and returns it to the start. */
 void term_index_reset_cursor(struct term_index_cursor *cursor);
 
 /* Visits the keys that have the term, from the cursor on, in no particular order. Returns true, and resets the cursor,

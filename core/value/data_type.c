@@ -1,5 +1,7 @@
-/* data_type.c: a constant table needs no registration at startup and no mutable global. It declares the operations
- * itself, so it includes no header of a type, and missing ones are a link error. */
+/* data_type.c: expands types.def into the table of data types.
+ *
+ * A constant table needs no registration at start-up and no mutable global. This file declares each type's operations
+ * itself, so it includes no header of a type. A type that does not define its operations fails to link. */
 #include "core/value/data_type.h"
 
 #include "core/base/attr.h"

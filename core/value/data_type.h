@@ -18,7 +18,7 @@ enum {
     MODULE_COUNT
 };
 
-/* A Redis module whose types and commands are built in. */
+/* A Redis module whose types and commands are built into Basalt. MODULE LIST reports this name and version. */
 struct data_type_module {
     const char *name;
     int version;
@@ -26,12 +26,13 @@ struct data_type_module {
 
 struct data_type {
     const char *name;              /* as TYPE reports it */
-    const struct value_ops *value; /* all NULL for strings, which are no objects */
-    const struct rdb_type_ops *rdb;
+    const struct value_ops *value; /* all members are NULL for strings, which are not objects */
+    const struct rdb_type_ops *rdb; /* saves and loads the type (core/rdb/rdb_types.h) */
     const struct data_type_module *module; /* NULL for a type of Redis itself */
-    unsigned char digest_number;
+    unsigned char digest_number; /* the type number that DEBUG DIGEST mixes in, as in Redis */
 };
 
+/* Returns the row of a type, which must be below VALUE_TYPE_COUNT. */
 const struct data_type *data_type_get(enum value_type type);
 
 /* All modules. A NULL name ends the array. */

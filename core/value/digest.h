@@ -16,5 +16,5 @@ void digest_xor(struct digest *digest, struct bytes data);
 /* digest = SHA1(digest ^ SHA1(data)) */
 void digest_mix(struct digest *digest, struct bytes data);
 
-/* 40 lower-case hexadecimal digits, without a NUL. */
+/* Writes the digest as 40 lower-case hexadecimal digits, without a NUL. */
 void digest_hex(const struct digest *digest, char hex[SHA1_HEX_BYTES]);

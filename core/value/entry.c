@@ -9,7 +9,8 @@
  *     always stored in the header.
  * I3  The 8-byte parts come first, for alignment. The key and inline value are adjacent, so one memmove moves both.
  * I4  Strings have payload INT, INLINE or BIG; all other types have OBJECT.
- * I5  Moving an entry frees the old block last, so an unchanged address implies an unchanged block size.
+ * I5  Moving an entry frees the old block last, so the new block never has the old address. The keyspace can therefore
+ *     conclude from an unchanged address that the block size is unchanged.
  *
  * Integers always take 8 bytes so that counters update in place. The variable layout adds two or three dependent
  * instructions to reading the key. */
@@ -92,6 +93,7 @@ struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t i
     return e;
 }
 
+/* Implements entry__relayout. If `keeps_value` is false, the old inline value is not copied. */
 static struct entry *relayout(struct entry *e, enum entry_payload payload, size_t inline_len,
                               int64_t expire_ms, bool keeps_value) {
     struct entry_shape was = shape_of(e);

@@ -1,14 +1,22 @@
 /* entry.h: a key, its value and its metadata in one allocation.
  *
- * An entry holds the key, the expiry, 24 bits of LRU/LFU state and the value: a short string inline, or a pointer to a
- * long string or an object (value.h). It does not depend on the table that stores it.
+ * Most keys and values are short. Separate allocations for the key, the value and the expiry would often take more
+ * memory than the data, and each would cost a cache miss. An entry therefore holds all of them, with 24 bits of LRU/LFU
+ * state. Its *payload* is the form of the value: an integer, a short string inline, a pointer to a long string, or a
+ * pointer to an object (value.h). An entry does not depend on the table that stores it.
+ *
+ * For example, `SET user:1 alice EX 60` makes an entry of 27 bytes, and `SET hits 42` one of 20:
+ *
+ *     | header 8 | expire 8 | "user:1" | "alice" |          | header 8 | number 8 | "hits" |
+ *
+ * The parts in brackets are optional. Those that are present follow each other in this order:
  *
  *   offset  bytes  field
  *        0      4  meta     bits 0..23 lru, 24..27 type, 28..31 encoding of an object
  *        4      2  key_len  0xffff: the length is in the wide part
  *        6      1  flags    ENTRY_FLAG_*, payload kind
  *        7      1  val_len  length of an inline value; 0xff: the length is in the wide part.
- *                           With another payload, the bin in which a keyspace counts it (entry_length.h)
+ *                           With any other payload, the entry's bin for INFO keysizes (entry_length.h)
  *        8      8  [expire] unix milliseconds; if ENTRY_FLAG_EXPIRES
  *               8  [number] payload INT
  *              24  [big]    payload BIG: pointer, length, capacity
@@ -19,7 +27,7 @@
  *
  * An entry is a block of entry_block_bytes(entry_size) bytes. Mutating functions that return an entry may
  * have moved it, which invalidates the old pointer. Wrap changes to an entry in a keyspace in keyspace_edit_begin and
- * keyspace_edit_end. Only the owning thread may use an entry. */
+ * keyspace_edit_end. Only the owning thread may use an entry. entry.c lists the invariants. */
 #pragma once
 
 #include "core/base/blob.h"
@@ -30,12 +38,12 @@ enum {
     ENTRY_INLINE_MAX = 4096, /* longest value stored inside the entry */
     ENTRY_LRU_BITS = 24,     /* width of the eviction field */
     ENTRY_HEADER_BYTES = 8,  /* fixed part */
-    ENTRY_KEY_WIDE = 0xffff, /* key_len: see the wide part */
-    ENTRY_VALUE_WIDE = 0xff, /* val_len: see the wide part */
+    ENTRY_KEY_WIDE = 0xffff, /* in key_len: the length is in the wide part */
+    ENTRY_VALUE_WIDE = 0xff, /* in val_len: the length is in the wide part */
 };
 
-/* Every entry's address is a multiple of this. A table slot has 44 bits for the quotient (bucket.h); user addresses
- * have 47 bits on x86-64 and up to 48 elsewhere. */
+/* Every entry's address is a multiple of ENTRY_ALIGNMENT. A slot of the hash table stores address / ENTRY_ALIGNMENT in
+ * 44 bits (core/keyspace/bucket.h), and user addresses have 47 bits on x86-64 and up to 48 elsewhere. */
 #ifdef __x86_64__
 enum { ENTRY_ALIGNMENT = 8 };
 #else
@@ -75,8 +83,8 @@ struct entry {
 /* A separately allocated string. Replies may share the blob, which is then copied before a write. */
 struct entry_big {
     struct blob *blob;
-    size_t len;
-    size_t cap;
+    size_t len; /* bytes of the string */
+    size_t cap; /* bytes that the blob can hold */
 };
 
 /* ---- creating and freeing ---- */
@@ -98,7 +106,8 @@ struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t e
 /* Frees the entry and its value; NULL is allowed. */
 void entry_free(struct entry *e);
 
-/* Frees allocations until the budget ends. Returns true when done; until then no other operation is allowed. */
+/* Frees the entry and its value until the budget ends. Returns true when all is freed. After a false result, the only
+ * operation allowed on the entry is to call this function again. */
 bool entry_free_step(struct entry *e, struct budget *budget);
 
 /* Approximate number of allocations to free; 1 for a short string. */
@@ -107,7 +116,7 @@ size_t entry_free_effort(const struct entry *e);
 /* Returns a deep copy under `key`, with the same expiry, or NULL if a long string or array cannot be allocated. */
 struct entry *entry_dup(const struct entry *e, struct bytes key);
 
-/* Changes the key, keeping the value, expiry and LRU bits. Moves the entry. */
+/* Changes the key, keeping the value, expiry and LRU bits. Always moves the entry, and returns its new address. */
 struct entry *entry_rekey(struct entry *e, struct bytes key) ATTR_MUST_USE;
 
 /* ---- reading ---- */
@@ -124,7 +133,7 @@ static inline bool entry_has_expire(const struct entry *e) {
     return (e->flags & ENTRY_FLAG_EXPIRES) != 0;
 }
 
-/* Unix milliseconds, or ENTRY_NO_EXPIRE. */
+/* The key's expiry in Unix milliseconds, or ENTRY_NO_EXPIRE. */
 static inline int64_t entry_expire_ms(const struct entry *e) {
     int64_t ms = ENTRY_NO_EXPIRE;
     if (entry_has_expire(e))
@@ -187,7 +196,7 @@ static inline size_t entry_wide_offset(const struct entry *e) {
     return offsets[e->flags & (ENTRY_FLAG_PAYLOAD | EXPIRES)];
 }
 
-/* The key; valid until the entry changes. */
+/* Borrows the key, until the entry changes. */
 static inline struct bytes entry_key(const struct entry *e) {
     size_t at = entry_wide_offset(e);
     size_t len = e->key_len;
@@ -212,8 +221,8 @@ static inline size_t entry__inline_len(const struct entry *e) {
     return wide;
 }
 
-/* Bytes used by the entry itself, from the header through the inline value. Its block has entry_block_bytes, and
- * keeps that size while the entry keeps its address. */
+/* The bytes that the entry itself uses, from the header through the inline value. The entry's block has
+ * entry_block_bytes(entry_size(e)) bytes, and keeps that size for as long as the entry keeps its address. */
 static inline size_t entry_size(const struct entry *e) {
     struct bytes key = entry_key(e);
     size_t size = (size_t)(key.ptr - (const char *)e) + key.len;
@@ -248,7 +257,8 @@ static inline void entry_set_lru(struct entry *e, uint32_t lru) {
     e->meta = (e->meta & 0xff000000u) | lru;
 }
 
-/* ENTRY_FLAG_SNAPSHOT or 0. Maintained by the keyspace; mutating functions need not preserve it. */
+/* Returns ENTRY_FLAG_SNAPSHOT or 0. The keyspace maintains this bit (core/keyspace/keyspace_snapshot.c), so functions
+ * that modify an entry need not preserve it. */
 static inline uint8_t entry_snapshot_bit(const struct entry *e) {
     return e->flags & ENTRY_FLAG_SNAPSHOT;
 }
@@ -262,7 +272,7 @@ static inline void entry_set_snapshot_bit(struct entry *e, uint8_t side) {
 /* Sets the expiry (ENTRY_NO_EXPIRE removes it). May move the entry if an expiry is added or removed. */
 struct entry *entry_set_expire(struct entry *e, int64_t expire_ms) ATTR_MUST_USE;
 
-/* The object, still owned by the entry. */
+/* Borrows the object. The payload must be ENTRY_OBJECT. */
 static inline void *entry_object(const struct entry *e) {
     must(entry_payload(e) == ENTRY_OBJECT);
     void *object;
@@ -270,15 +280,16 @@ static inline void *entry_object(const struct entry *e) {
     return object;
 }
 
+/* The object's encoding, a number below 16 whose meaning depends on the type, such as enum hash_encoding. */
 static inline uint8_t entry_object_encoding(const struct entry *e) {
     return (uint8_t)(e->meta >> 28);
 }
 
-/* Replaces the object with another of the same type. Does not free the old one or move the entry. */
+/* Stores the object's new address and encoding. Neither frees the old object nor moves the entry. */
 void entry_set_object(struct entry *e, uint8_t encoding, void *object);
 
-/* Like value_ops.defrag, for the entry and its value; updates *e. A frozen value and a string that a reply references
- * stay in place. */
+/* Defragments the entry and its value as value_ops.defrag describes, and updates *e. Returns true when done. A value
+ * that is frozen for a snapshot (frozen_entry.h) stays in place, and so does a string that a reply references. */
 bool entry_defrag(struct entry **e, struct value_cursor *cursor, struct mem_defrag *defrag);
 
 /* Asserts all invariants. */

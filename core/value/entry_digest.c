@@ -7,6 +7,7 @@
 #include "core/value/entry.h"
 #include "core/value/str.h"
 
+/* As in Redis, a module type digests its value separately, and the result is XORed into `digest`. */
 static void add_module_value(struct digest *digest, const struct value_ops *ops, const struct entry *e) {
     struct digest own = {{0}};
     if (ops->digest == NULL)

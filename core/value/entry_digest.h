@@ -4,5 +4,5 @@
 struct digest;
 struct entry;
 
-/* Adds the type, the value, and whether it expires. */
+/* Adds to `digest` the entry's type, its value, and whether it has an expiry. The key is not included. */
 void entry_digest(struct digest *digest, const struct entry *e);

@@ -34,12 +34,14 @@ static inline void entry__put_big(struct entry *e, struct entry_big big) {
     memcpy(e->parts + entry_payload_offset(e), &big, sizeof(big));
 }
 
-/* Takes a reference to a blob of `len` bytes and makes it the payload. */
+/* Takes the caller's reference to a blob that holds `len` bytes, and makes the blob the entry's payload. */
 static inline void entry__adopt_blob(struct entry *e, struct blob *blob, size_t len) {
     blob_set_stored(blob, true);
     entry__put_big(e, (struct entry_big){blob, len, blob_capacity(blob)});
 }
 
+/* Drops the entry's reference to its blob. If a snapshot or an undo log still reads the blob, that reader gets the
+ * reference. */
 static inline void entry__release_blob(struct entry *e) {
     struct blob *blob = entry__big(e).blob;
     blob_set_stored(blob, false);
@@ -47,7 +49,7 @@ static inline void entry__release_blob(struct entry *e) {
         blob_release(blob);
 }
 
-/* The copy-on-write slot of the value, or NULL if it cannot be frozen. */
+/* The value's copy-on-write slot (core/ds/cow.h), or NULL if the value cannot be frozen. */
 static inline struct cow **entry__cow(const struct entry *e) {
     if (entry_payload(e) == ENTRY_OBJECT) {
         const struct value_ops *ops = value_ops(entry_type(e));
@@ -69,5 +71,6 @@ struct entry *entry__copy_shallow(const struct entry *e);
 struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_t inline_len,
                               int64_t expire_ms) ATTR_MUST_USE;
 
-/* The same for an inline value that the caller writes in full, so that the old one is not copied. Keeps the expiry. */
+/* Like entry__relayout, for an inline value that the caller then writes in full, so that the old value is not copied.
+ * Keeps the expiry. */
 struct entry *entry__relayout_inline(struct entry *e, size_t inline_len) ATTR_MUST_USE;

@@ -1,8 +1,11 @@
 /* entry_length.h: the length of a value, rounded down to a power of two, for the histograms of INFO keysizes.
  *
  * A string's length is in bytes and a collection's in elements. As in Redis, only strings, lists, sets, sorted sets and
- * hashes have a histogram. A write moves its entry from the old bin to the new one. An entry without an inline value
- * remembers the old one in its header, so that only the new one has to be computed. */
+ * hashes have a histogram. A *class* is a range of lengths, and a *bin* is one class of one type. For example, all
+ * hashes with 4 to 7 fields are in one bin.
+ *
+ * A write moves its entry from the old bin to the new one. An entry without an inline value stores its bin in the
+ * otherwise unused field val_len, so that only the new bin has to be computed. */
 #pragma once
 
 #include "core/value/entry.h"
@@ -10,7 +13,8 @@
 enum {
     ENTRY_LENGTH_TYPES = VALUE_HASH + 1,
     ENTRY_LENGTH_CLASSES = 36, /* class 0 is empty, class n starts at 2^(n-1), and the last has no end */
-    ENTRY_LENGTH_NO_BIN = ENTRY_LENGTH_TYPES * ENTRY_LENGTH_CLASSES, /* for the other types */
+    /* The bin of types without a histogram. */
+    ENTRY_LENGTH_NO_BIN = ENTRY_LENGTH_TYPES * ENTRY_LENGTH_CLASSES,
 };
 
 _Static_assert(ENTRY_LENGTH_TYPES == 5, "the types with a histogram are the first rows of types.def");
@@ -28,10 +32,11 @@ static inline bool entry_length__is_short_inline(const struct entry *e) {
 /* Returns type * ENTRY_LENGTH_CLASSES + class, or ENTRY_LENGTH_NO_BIN. */
 unsigned entry_length_bin(const struct entry *e);
 
-/* The same, and the entry remembers it. */
+/* Returns entry_length_bin(e), and stores the bin in the entry for entry_length_known_bin. */
 unsigned entry_length_update_bin(struct entry *e);
 
-/* The result of entry_length_update_bin, for an entry that has not changed since. */
+/* Returns the last result of entry_length_update_bin without reading the object. The entry must not have changed since
+ * that call. */
 static inline unsigned entry_length_known_bin(const struct entry *e) {
     if (LIKELY(entry_length__is_short_inline(e)))
         return entry_length_class(e->val_len);

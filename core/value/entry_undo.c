@@ -1,4 +1,7 @@
-/* entry_undo.c: if the original is freed, its value stays allocated and the shallow copy becomes its owner. */
+/* entry_undo.c: keeps a shallow copy of the entry, and a journal of its value.
+ *
+ * If the original entry is freed meanwhile, its value stays allocated (cow_abandon), and the shallow copy becomes the
+ * value's owner. */
 #include "core/value/entry_undo.h"
 
 #include "core/value/entry_internal.h"

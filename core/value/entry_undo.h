@@ -1,23 +1,28 @@
-/* entry_undo.h: undoes the changes to a large value without copying it (core/ds/journal.h).
+/* entry_undo.h: undoes the changes to a large value without copying all of it.
  *
- * Beginning takes constant time. Afterwards the entry may be modified, renamed or freed, and a snapshot may still be
- * reading it (frozen_entry.h). Only on the thread that has the entry. */
+ * A script that may have to be rolled back (shards/request/undo_log.h) saves each key before writing to it. For a large
+ * value, a journal (core/ds/journal.h) records only the blocks that change.
+ *
+ * entry_undo_begin takes constant time. Afterwards the entry may be modified, renamed or freed, and a snapshot may
+ * still be reading it (frozen_entry.h). End with entry_undo_rollback or entry_undo_commit. Thread: the one that has the
+ * entry. */
 #pragma once
 
 #include "core/ds/journal.h"
 #include "core/value/entry.h"
 #include "core/value/lazyfree.h"
 
-/* Must not move between the beginning and the end. */
+/* The struct must not move between entry_undo_begin and the rollback or commit. */
 struct entry_undo {
-    struct entry *entry; /* a shallow copy; NULL after the end */
+    struct entry *entry; /* a shallow copy of the original; NULL after rollback or commit */
     struct journal journal;
 };
 
-/* Returns false, doing nothing, if the value is a single block: inline, a listpack or an intset. */
+/* Starts recording the changes to the value of `e`. Returns false, doing nothing, if the value already has a journal or
+ * has no copy-on-write slot, as with an inline string, a listpack or an intset. */
 bool entry_undo_begin(struct entry_undo *undo, const struct entry *e) ATTR_MUST_USE;
 
-/* Gives the entry as it was. The one that has its value now must have been freed. */
+/* Gives the entry as it was at entry_undo_begin. The caller must first free the entry that now holds the value. */
 struct entry *entry_undo_rollback(struct entry_undo *undo) ATTR_MUST_USE;
 
 /* Keeps the changes. If the value was freed meanwhile, it goes to `lazyfree`. */

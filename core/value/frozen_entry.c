@@ -1,4 +1,7 @@
-/* frozen_entry.c: if the original is freed while it is frozen, the shallow copy becomes the owner of its value. */
+/* frozen_entry.c: keeps a shallow copy of the entry for the reader of a frozen value.
+ *
+ * If the original entry is freed while it is frozen, its value stays allocated (cow_abandon), and the shallow copy
+ * becomes the value's owner. */
 #include "core/value/frozen_entry.h"
 
 #include "core/value/entry_internal.h"

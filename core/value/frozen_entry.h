@@ -1,7 +1,10 @@
-/* frozen_entry.h: a large value as it was at one moment, while commands keep changing it (core/ds/cow.h).
+/* frozen_entry.h: a large value as it was at one moment, while commands keep changing it.
+ *
+ * A snapshot cannot serialize a set of ten million members before it lets an SADD run. It *freezes* the value instead,
+ * and reads it in steps. Commands then copy each block before they first change it (core/ds/cow.h).
  *
  * Freezing takes constant time. Afterwards the original may be modified, renamed, passed to another thread or freed.
- * Thread: one at a time. */
+ * Only one thread at a time may use a struct frozen_entry. */
 #pragma once
 
 #include "core/base/budget.h"
@@ -9,20 +12,21 @@
 #include "core/value/entry.h"
 
 struct frozen_entry {
-    /* A shallow copy, with a copy of the object's own block: the key, expiry, encoding and counts can be read as usual,
-     * the elements only through `cow`. */
+    /* A shallow copy of the entry, with a copy of the object's top-level block. The key, expiry, encoding and counts
+     * can be read as usual. The elements must be read through `cow`. */
     struct entry *entry;
     struct cow *cow;
-    void *object; /* the original; NULL for a string */
+    void *object; /* the original object; NULL for a string */
 };
 
-/* Returns false, doing nothing, if the value is inline, a single listpack or intset, or frozen already. The
- * memory that is kept only for the reader counts in `account` until frozen_entry_finish. */
+/* Freezes the value of `e`. Returns false, doing nothing, if the value is frozen already or has no copy-on-write slot,
+ * as with an inline string, a listpack or an intset. Memory that is kept only for the reader counts in `account` until
+ * frozen_entry_finish. */
 bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e,
                         struct cow_account *account) ATTR_MUST_USE;
 
-/* Ends reading. */
+/* Ends reading, so that commands stop copying blocks. Call frozen_entry_free_step afterwards. */
 void frozen_entry_finish(struct frozen_entry *frozen);
 
-/* After frozen_entry_finish: frees allocations until the budget ends. Returns true when done. */
+/* Frees what was kept for the reader, until the budget ends. Returns true when done. Call frozen_entry_finish first. */
 bool frozen_entry_free_step(struct frozen_entry *frozen, struct budget *budget);

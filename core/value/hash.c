@@ -87,7 +87,8 @@ size_t hash_count(const struct entry *e) {
         return hash__shared_names(shared)->count -
                (hash__shared_has_gaps(shared) ? hash__shared_gap_count(shared) : 0);
     }
-    size_t elements = listpack_count(rows_of(e)); /* constant divisors: every write gets here */
+    /* Each branch below divides by a constant, which is cheaper; every write gets here. */
+    size_t elements = listpack_count(rows_of(e));
     return hash_has_ttls(e) ? elements / hash__width(true) : elements / hash__width(false);
 }
 

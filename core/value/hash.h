@@ -27,7 +27,7 @@
 enum hash_encoding {
     HASH_LISTPACK,
     HASH_TABLE,
-    HASH_SHARED,
+    HASH_SHARED, /* values only; the field names are shared (hash_shared.c) */
     HASH_LISTPACK_TTL = HASH_LISTPACK | VALUE_ENCODING_TTL,
     HASH_TABLE_TTL = HASH_TABLE | VALUE_ENCODING_TTL,
 };
@@ -36,12 +36,13 @@ struct hash_names_pool;
 
 /* The listpack size limits, the seed to use after conversion to a table, and where to find shared names. */
 struct hash_limits {
-    size_t fields_max;
-    size_t string_bytes_max;      /* of a field or a value */
+    size_t fields_max; /* hash-max-listpack-entries */
+    size_t string_bytes_max;      /* hash-max-listpack-value: bytes of a field or a value */
     uint64_t seed;                /* secret; should differ between hashes */
-    struct hash_names_pool *pool; /* of the running shard; NULL: new names are not shared */
+    struct hash_names_pool *pool; /* the running shard's pool; if NULL, new names are not shared */
 };
 
+/* One field with its value. If either is stored as an integer, its view points into the item's own scratch space. */
 struct hash_item {
     struct bytes field;
     struct bytes value;
@@ -66,11 +67,12 @@ struct entry *hash_new_entry(struct bytes key);
 /* Converts to a table in advance if `fields` exceeds limits->fields_max. */
 void hash_reserve(struct entry *e, const struct hash_limits *limits, size_t fields);
 
-/* If `e`, an entry of any type, is a hash with shared names, makes it use the list of `pool` (may be NULL) where
- * possible. For an entry that arrives from another shard. Its size does not change. */
+/* Call for an entry of any type that arrives from another shard. If the entry is a hash with shared names, it switches
+ * to the equal name list of `pool` where possible. The entry's size does not change. `pool` may be NULL. */
 void hash_adopt(struct entry *e, struct hash_names_pool *pool);
 
-/* The same, for an entry that is about to be stored. Also shares the names of a hash that was built without a pool. */
+/* Like hash_adopt, for an entry that is about to be stored. A listpack that was built without a pool may also become a
+ * shared hash. */
 void hash_share(struct entry *e, struct hash_names_pool *pool);
 
 /* ---- reading ---- */
@@ -84,8 +86,9 @@ static inline bool hash_is_table(const struct entry *e) {
     return (entry_object_encoding(e) & ~VALUE_ENCODING_TTL) == HASH_TABLE;
 }
 
-/* The listpack of a hash that is not a table (pairs, or triples with TTLs), for serialisation. It is borrowed from the
- * hash, or from *copy_out, which the caller frees with mem_free; that is otherwise NULL. */
+/* Returns the listpack of a hash that is not a table, for serialisation: pairs, or triples if the hash has TTLs. For a
+ * shared hash the listpack is built in *copy_out, which the caller frees with mem_free. For any other hash, *copy_out
+ * is NULL and the result is borrowed. */
 const unsigned char *hash_listpack(const struct entry *e, unsigned char **copy_out);
 
 /* True if the hash uses a TTL encoding, even if no field has a TTL any more. */
@@ -95,17 +98,18 @@ static inline bool hash_has_ttls(const struct entry *e) {
 
 /* ---- modifying ---- */
 
-/* Sets a field, with an expiry, HASH_NO_EXPIRE or HASH_KEEP_EXPIRE. */
+/* Sets a field. `expire_ms` is the field's new expiry, HASH_NO_EXPIRE or HASH_KEEP_EXPIRE. */
 enum hash_result hash_put(struct entry *e, const struct hash_limits *limits, struct bytes field,
                           struct bytes value, int64_t expire_ms) ATTR_MUST_USE;
 
 /* Switches to the TTL variant of the encoding. */
 void hash_enable_ttls(struct entry *e);
 
-/* The size of the names that the hash shares with others, or 0. hash_enable_ttls gives it its own copy of them. */
+/* The size of the names that the hash shares with other hashes, or 0. The hash would grow by about this much in
+ * hash_enable_ttls, which gives it a private copy of the names. */
 size_t hash_shared_name_bytes(const struct entry *e);
 
-/* Removes a field; false if there is none. `pool` is as in struct hash_limits. */
+/* Removes a field, and returns false if there is none. `pool` is the running shard's pool of names, or NULL. */
 bool hash_remove(struct entry *e, struct hash_names_pool *pool, struct bytes field);
 
 struct hash_visitor {
@@ -125,8 +129,8 @@ bool hash_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct has
 struct hash_iter {
     const struct entry *entry;
     const unsigned char *pos; /* listpack: the next field; shared: the next value */
-    size_t node;              /* table: the item seen last; shared: the next index */
-    uint32_t slot;
+    size_t node;              /* table: the node of the item seen last; shared: the index of the next name */
+    uint32_t slot; /* table: the slot of the item seen last */
 };
 
 struct hash_iter hash_iter_begin(const struct entry *e);

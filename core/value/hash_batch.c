@@ -1,5 +1,8 @@
 /* hash_batch.c: an index of the rows of a listpack, and one rewrite for all changes to it.
  *
+ * HDEL with 100 fields would otherwise search and shift a listpack 100 times. A batch records the changes beside the
+ * listpack, and builds the new listpack once.
+ *
  * Rows are read into `rows` only as far as the lookups need. A lookup searches their one-byte tags with memchr before
  * it reads on. A value of the same size is overwritten in place. Any other change edits `rows`, and new text goes to
  * `text`. A flush concatenates the rows and the unread rest into a new listpack.
@@ -7,8 +10,8 @@
  * A row that is new or gets an expiry is *moved*: it is appended to `rows`, and its old row is removed. Redis inserts
  * such a row before the first one that does not expire earlier, or at the end if it has no expiry.
  *
- *   I1  All moved rows have the expiry moved_expire_ms. They therefore end up adjacent: in reverse order if that is a
- *       time, otherwise in order. Another expiry needs a flush first.
+ *   I1  All moved rows have the expiry moved_expire_ms. They therefore end up adjacent: in reverse order if they
+ *       expire, otherwise in order. Moving a row with another expiry needs a flush first.
  *   I2  `rows` has room for all rows of the listpack and moves_left more. `rows` and `text` grow only when they are
  *       empty, after a flush, so pointers into them stay valid.
  *   I3  Between two flushes, at most MOVES_MIN more rows are appended than the listpack has, so repeating one field
@@ -24,10 +27,13 @@
 
 enum {
     MOVES_MIN = 512,
-    REWRITE_FIELDS_MIN =
-        8, /* from this many fields, and this fraction of a shared hash, it is rewritten once */
-    PREFETCH_BYTES_MAX = 2048,
-    PREFETCH_ITEMS_MAX = 512, /* a table within both of these is prefetched as a whole */
+    /* A batch rewrites a shared hash as a listpack if it has at least this many fields, and these are at least
+     * 1 / REWRITE_FIELDS_MIN of the hash. */
+    REWRITE_FIELDS_MIN = 8,
+    PREFETCH_BYTES_MAX = 2048, /* of a small hash, only this much is prefetched */
+    /* A table is prefetched as a whole if it has at most PREFETCH_ITEMS_MAX items, and at most
+     * PREFETCH_ITEMS_PER_FIELD for each field of the batch. */
+    PREFETCH_ITEMS_MAX = 512,
     PREFETCH_ITEMS_PER_FIELD = 4,
     ROW_OVERHEAD_MAX = 3 * LISTPACK_ELEMENT_OVERHEAD_MAX,
 };
@@ -160,7 +166,7 @@ static inline void copier_add(struct copier *copier, const unsigned char *from, 
     copier->bytes += bytes;
 }
 
-/* I1 */
+/* Copies the moved rows, each followed by the common expiry, in the order that I1 states. */
 ATTR_HOT_INLINE void copy_moved(const struct hash_batch *b, struct copier *copier) {
     bool is_reversed = b->moved_expire_ms != HASH_NO_EXPIRE;
     const struct hash_batch_row *row = is_reversed ? b->rows + b->row_count : b->rows;
@@ -218,11 +224,12 @@ static void flush(struct hash_batch *b) {
     reset(b);
 }
 
-/* The expiry as a row stores it. 0 means none there, so it becomes 1. */
+/* The expiry as a row stores it. In a row, 0 means no expiry, so the time 0 becomes 1. */
 static inline int64_t row_expire(int64_t expire_ms) {
     return expire_ms < 0 ? HASH_NO_EXPIRE : expire_ms + (expire_ms == HASH_ROW_NO_TTL);
 }
 
+/* True if a row with this expiry and `text_bytes` of new text can be appended without a flush (I1, I2). */
 static inline bool can_move(const struct hash_batch *b, int64_t expire_ms, size_t text_bytes) {
     return b->moved_expire_ms == expire_ms && b->moves_left > 0 && text_bytes <= b->text_cap - b->text_bytes;
 }
@@ -256,6 +263,7 @@ static inline void remove_row(struct hash_batch *b, size_t index) {
 }
 
 static inline void append_row(struct hash_batch *b, unsigned char *pair, size_t pair_bytes, uint8_t tag) {
+    dcheck(b->moves_left > 0 && b->row_count < b->row_cap); /* I2 */
     size_t index = b->row_count++;
     b->bytes += pair_bytes + b->expire_bytes;
     b->moved_count++;
@@ -304,7 +312,7 @@ static void unshare(struct hash_batch *b) {
     reset(b);
 }
 
-/* Returns false if the hash has to become a listpack. */
+/* Sets a field of a shared hash. Returns false, changing nothing, if the hash must first become a listpack. */
 static bool put_shared(struct hash_batch *b, struct bytes field, struct bytes value,
                        enum hash_result *result_out) {
     if (!is_worth_rewriting(b)) {

@@ -20,39 +20,39 @@ enum {
     HASH_BATCH_INLINE_BYTES = 8192,
 };
 
-/* A row of a listpack, as it will be written. */
+/* One row of the listpack (a field, its value and perhaps its expiry), as the batch will write it. */
 struct hash_batch_row {
-    unsigned char *at;   /* its field and value, in the listpack or in the batch's `text` */
-    uint32_t pair_bytes; /* of these two; 0 if the row was removed */
-    uint32_t bytes;      /* with its expiry, if that follows; 0 if the row was moved or removed */
+    unsigned char *at;   /* the row's field and value, in the listpack or in hash_batch.text */
+    uint32_t pair_bytes; /* size of the field and value; 0 if the row was removed */
+    uint32_t bytes;      /* pair_bytes plus the expiry element, if any; 0 if the row was moved or removed */
 };
 
-/* All members are private. */
+/* All members are private. hash_batch.c explains the index of rows and what a *moved* row is. */
 struct hash_batch {
     struct entry *entry;
     const struct hash_limits *limits;
     struct value_elements fields;
-    struct bytes field; /* the last one found, and where */
-    size_t index;
-    struct packed_at at;
+    struct bytes field; /* the field that hash_batch_find was last given */
+    size_t index; /* small hash: the position of `field` in `rows` */
+    struct packed_at at; /* table: the position of `field` */
     bool has_ttls;
     bool is_changed;    /* the rows differ from the listpack */
     bool has_new_names; /* fields were added or removed */
-    bool was_shared;
+    bool was_shared; /* the batch has turned a shared hash into a listpack */
 
     size_t count;          /* fields of the listpack, after the changes */
-    size_t bytes;          /* its size, after the changes */
-    unsigned char *unread; /* its first row that is not in `rows` */
+    size_t bytes;          /* size of the listpack, after the changes */
+    unsigned char *unread; /* the first row of the listpack that is not yet in `rows` */
     size_t row_count;
     size_t row_cap;
     size_t moves_left;  /* rows that can still be appended */
     size_t moved_count; /* live rows that were appended */
-    int64_t moved_expire_ms;
-    size_t expire_bytes; /* of `expire`, the element that follows each of them; 0 without TTLs */
-    unsigned char expire[16];
+    int64_t moved_expire_ms; /* the expiry of all moved rows */
+    size_t expire_bytes; /* size of `expire`; 0 without TTLs */
+    unsigned char expire[16]; /* moved_expire_ms as a listpack element */
     struct hash_batch_row *rows;
-    uint8_t *tags; /* of the rows' fields */
-    unsigned char *text;
+    uint8_t *tags; /* a one-byte hash of each row's field */
+    unsigned char *text; /* new and changed rows, encoded as listpack elements */
     size_t text_bytes;
     size_t text_cap;
     struct hash_batch_row inline_rows[HASH_BATCH_INLINE_ROWS];
@@ -60,8 +60,9 @@ struct hash_batch {
     unsigned char inline_text[HASH_BATCH_INLINE_BYTES];
 };
 
-/* Borrows all arguments until the end. `e` is NULL for a missing key: then nothing is found, and nothing may be put.
- * `fields` are those that it will visit; fields.at may be NULL if only their number is known. */
+/* Starts a batch, which borrows all arguments until hash_batch_end. `e` is NULL for a missing key: then nothing is
+ * found, and nothing may be put. `fields` are the fields that the caller will look up or put. fields.at may be NULL if
+ * only their number is known. */
 void hash_batch_begin(struct hash_batch *batch, struct entry *e, const struct hash_limits *limits,
                       struct value_elements fields);
 
@@ -70,7 +71,8 @@ void hash_batch_end(struct hash_batch *batch);
 
 void hash_batch__prefetch(const struct hash_batch *batch, size_t from);
 
-/* Returns the field with this index. Called in ascending order, it prefetches for the following ones. */
+/* Returns the field with this index among those given to hash_batch_begin. If the caller asks in ascending order, the
+ * lookups of the following fields are prefetched. */
 static inline struct bytes hash_batch_field(const struct hash_batch *batch, size_t index) {
     /* NOLINTNEXTLINE(clang-analyzer-core.UndefinedBinaryOperatorResult): hash_batch_begin sets it */
     if (index % VALUE_PREFETCH_BATCH == 0 && batch->fields.count > 1)
@@ -78,17 +80,19 @@ static inline struct bytes hash_batch_field(const struct hash_batch *batch, size
     return batch->fields.at[index * batch->fields.stride];
 }
 
-/* As hash_find. Borrows `field`, and the item's views are valid, until the next call on the batch has returned.
- * `item_out` may be NULL. */
+/* Looks up a field as hash_find does. `item_out` may be NULL. The batch borrows `field`, and the item's views stay
+ * valid, until the next call on the batch has returned. */
 bool hash_batch_find(struct hash_batch *batch, struct bytes field, struct hash_item *item_out);
 
-/* Removes the field that the previous call has found. */
+/* Removes the field that the preceding hash_batch_find has found. */
 void hash_batch_remove(struct hash_batch *batch);
 
-/* Sets the expiry of the field that the previous call has found (HASH_NO_EXPIRE clears it). The hash must have had TTLs
- * enabled when the batch began. Changing the expiry from one call to the next costs a pass over a listpack. */
+/* Sets the expiry of the field that the preceding hash_batch_find has found. HASH_NO_EXPIRE clears it. The hash must
+ * have had TTLs enabled when the batch began. In a listpack, each call with another expiry than the previous call costs
+ * a pass over the hash. */
 void hash_batch_set_expire(struct hash_batch *batch, int64_t expire_ms);
 
-/* As hash_put, with the same cost for a change of the expiry. */
+/* Sets a field as hash_put does. In a listpack, each call with another expiry than the previous call can cost a pass
+ * over the hash. */
 enum hash_result hash_batch_put(struct hash_batch *batch, struct bytes field, struct bytes value,
                                 int64_t expire_ms) ATTR_MUST_USE;

@@ -1,4 +1,4 @@
-/* hash_internal.h: the two encodings of small hashes. Private to hash*.c. */
+/* hash_internal.h: what the encodings of a hash share: tables, listpacks and shared names. Private to hash*.c. */
 #pragma once
 
 #include "core/ds/listpack.h"
@@ -31,7 +31,8 @@ static inline int64_t hash__packed_expire(int64_t expire_ms) {
     return expire_ms == HASH_NO_EXPIRE ? PACKED_NO_EXPIRE : expire_ms;
 }
 
-/* hash_put, after converting a small hash to a table. A hash that gets an expiry must have TTLs enabled. */
+/* Implements hash_put for a table, and first converts a small hash to one. If `expire_ms` is a time, the hash must have
+ * TTLs enabled. */
 enum hash_result hash__table_put(struct entry *e, const struct hash_limits *limits, struct bytes field,
                                  struct bytes value, int64_t expire_ms);
 
@@ -44,13 +45,14 @@ enum {
     HASH_ROW_NO_TTL_BYTES = 2,
 };
 
-/* Writes that element, a one-byte integer and its backlen, and returns its end. */
+/* Writes the element HASH_ROW_NO_TTL, a one-byte integer and its backlen, and returns the element's end. */
 static inline unsigned char *hash__row_put_no_ttl(unsigned char *to) {
     to[0] = HASH_ROW_NO_TTL;
     to[1] = 1;
     return to + HASH_ROW_NO_TTL_BYTES;
 }
 
+/* The number of listpack elements in a row. */
 static inline size_t hash__width(bool has_ttls) {
     return has_ttls ? 3 : 2;
 }
@@ -78,7 +80,8 @@ unsigned char *hash__row_find(const unsigned char *lp, bool has_ttls, struct byt
 /* Appends a row without an expiry element. May reallocate the listpack. */
 unsigned char *hash__row_append(unsigned char *lp, struct bytes field, struct bytes value) ATTR_MUST_USE;
 
-/* hash_put as a batch (hash_batch.c), which can move a row to its place in the order of expiries. */
+/* Implements hash_put for a listpack with TTLs. It uses a batch (hash_batch.c), which can move the row to its place in
+ * the order of expiries. */
 enum hash_result hash__batch_put_one(struct entry *e, const struct hash_limits *limits, struct bytes field,
                                      struct bytes value, int64_t expire_ms);
 
@@ -95,12 +98,13 @@ void hash__rows_check(const unsigned char *lp, bool has_ttls);
 
 enum {
     HASH_SHARED_SIZE_BITS = 16,
-    HASH_SHARED_HAS_GAPS = 1 << HASH_SHARED_SIZE_BITS, /* in `head`; the address of the names is even */
+    /* A flag in `head`; this bit is free because the address of the names is even. */
+    HASH_SHARED_HAS_GAPS = 1 << HASH_SHARED_SIZE_BITS,
     HASH_SHARED_GAP = LISTPACK_END,                    /* in place of the value of a deleted field */
 };
 
 struct hash_shared {
-    uint64_t head; /* the address of its names, above HASH_SHARED_SIZE_BITS for the size of `values` */
+    uint64_t head; /* the address of the names, a flag and the size of `values`; see hash_shared.c */
     unsigned char values[];
 };
 
@@ -116,7 +120,7 @@ static inline bool hash__shared_has_gaps(const struct hash_shared *shared) {
     return UNLIKELY(shared->head & HASH_SHARED_HAS_GAPS);
 }
 
-/* O(fields). */
+/* The number of deleted fields whose names are still in the name list. O(fields). */
 size_t hash__shared_gap_count(const struct hash_shared *shared);
 
 /* Decodes the field with this index, whose value is at `value`, and returns the end of the value. */
@@ -141,7 +145,7 @@ bool hash__shared_put(struct entry *e, const struct hash_limits *limits, struct 
 /* Removes the field with this index, which must not be a gap. The hash stays shared, and never grows. */
 void hash__shared_remove(struct entry *e, size_t index);
 
-/* Gives the equivalent listpack. */
+/* Gives a new listpack with the fields and values of the shared hash. */
 unsigned char *hash__shared_listpack(const struct hash_shared *shared, bool has_ttls);
 
 /* Converts a shared hash to a listpack. */
@@ -150,7 +154,7 @@ void hash__unshare(struct entry *e, bool has_ttls);
 /* Converts a listpack without TTLs to a shared hash, if the pool (may be NULL) has or admits its names. */
 void hash__share(struct entry *e, struct hash_names_pool *pool);
 
-/* The same, if hash_names_pool_may_repeat. */
+/* Calls hash__share if hash_names_pool_may_repeat expects other hashes with the same names. */
 void hash__share_if_repeated(struct entry *e, struct hash_names_pool *pool);
 
 struct hash_shared *hash__shared_dup(const struct hash_shared *shared);

@@ -1,9 +1,9 @@
 /* hash_names.c: a table of name lists by content, and a Bloom filter that decides which lists are worth creating.
  *
  *   I1  The pool holds one reference to each of its lists, and `bytes` is their memory.
- *   I2  A reference is made from an existing one. If the pool's is the only one, no other thread can make another, so
- *       the pool may free the list. Other threads never touch the pool, whichever hash they free.
- *   I3  After a list is created, only its reference count, `node.next`, `link` and whether it is stored are written.
+ *   I2  A new reference is always made from an existing one. If the pool holds the only reference, no other thread can
+ *       make another, so the pool may free the list. Other threads never touch the pool, whichever hash they free.
+ *   I3  After a list is created, only its reference count, `node.next`, `link` and the blob's stored flag are written.
  *       Only the pool reads the last three.
  *
  * Unused lists stay until a sweep, because the next hash that is built field by field needs the same prefixes. Above
@@ -16,7 +16,8 @@
 
 enum {
     FILTER_WORDS = 1024,
-    FILTER_ITEMS_MAX = 2048, /* then it is cleared; about one in 10,000 new items looks familiar */
+    /* A fuller filter is cleared; at this load, about one in 10,000 new items is a false positive. */
+    FILTER_ITEMS_MAX = 2048,
     IDLE_BYTES = 64 << 10,
     SWEEP_PER_LIST = 4,
     REFS_MAX = INT32_MAX,
@@ -37,7 +38,7 @@ static struct blob *blob_of(struct hash_names *names) {
     return (struct blob *)(void *)((char *)names - offsetof(struct blob, data));
 }
 
-/* Includes its bucket. */
+/* The memory of a list, including its bucket in the pool's table. */
 static size_t name_list_bytes(struct hash_names *names) {
     return mem_usable(blob_of(names)) + sizeof(void *);
 }
@@ -57,7 +58,8 @@ void hash_names_retain(struct hash_names *names) {
     blob_retain(blob_of(names));
 }
 
-/* The pool hands out half of the possible references, and leaves the rest for copies of hashes. */
+/* Adds a reference unless the list has REFS_MAX already. The pool hands out only half of the possible references, and
+ * leaves the rest for copies of hashes. */
 static bool try_retain(struct hash_names *names) {
     if (UNLIKELY(blob_ref_count(blob_of(names)) >= REFS_MAX))
         return false;
@@ -69,7 +71,8 @@ void hash_names_release(struct hash_names *names) {
     blob_release(blob_of(names));
 }
 
-/* Returns NULL when out of memory. A list cannot be moved, so it would pin a slab of the shard's heap. */
+/* Returns NULL when out of memory. The list is allocated outside the shard's heap: defragmentation cannot move a list,
+ * so it would pin a slab there. */
 static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_t hash) {
     struct heap *heap = mem_use_heap(NULL);
     struct blob *blob =
@@ -168,7 +171,7 @@ static struct hash_names *pool_find(const struct hash_names_pool *pool, struct b
     return NULL;
 }
 
-/* Returns NULL if there is no room. */
+/* Creates a list and adds it to the pool. Returns NULL if there is no room. */
 static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes text, size_t count,
                                    uint64_t hash) {
     hash_names_pool_trim(pool);
@@ -185,7 +188,8 @@ static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes te
     return names;
 }
 
-/* One key that returns to the same names again and again does not make them worth sharing. */
+/* True if another key than `key` recently had the names with this hash. One key that returns to the same names again
+ * and again does not make them worth sharing. */
 static bool is_repeated(struct hash_names_pool *pool, uint64_t hash, struct bytes key) {
     bool is_known = filter_add(pool, hash);
     bool is_same_key = filter_add(pool, keyhash_hash(key, hash));

@@ -1,7 +1,10 @@
 /* hash_names.h: lists of field names that small hashes share, and the pool in which a shard finds them (ADR 166).
  *
+ * A million hashes with the fields `name`, `email` and `age` need to store these names only once. Each such hash holds
+ * its values and a reference to a *name list* (hash_shared.c).
+ *
  * A list is immutable and reference-counted: any thread that holds a reference may read, retain and release it, also
- * after its pool is gone. A pool belongs to the holder of one shard's baton. */
+ * after its pool is gone. Only the thread that is running a shard may use that shard's pool. */
 #pragma once
 
 #include "core/base/blob.h"
@@ -15,12 +18,11 @@ enum {
     HASH_NAMES_POOL_BYTES_MAX = 2 << 20, /* a full pool admits no new list */
 };
 
-/* The data of a blob. After starts[count] come one tag for each name, and then the text: for each name, one byte with
- * its length and the name. */
+/* A name list, which is the data of a blob. After starts[count] come one tag for each name (hash_names_tag), and then
+ * the *text*: for each name, one byte with its length and then the name. */
 struct hash_names {
-    struct hashtable_node
-        node; /* node.hash is the hash of the text; the rest, and `link`, belong to the pool */
-    struct link link;
+    struct hashtable_node node; /* node.hash is the hash of the text; only the pool uses the rest */
+    struct link link;           /* in the pool's sweep order; only the pool uses it */
     uint16_t count;
     uint16_t starts[]; /* the offset of each name in the text, and the size of the text */
 };
@@ -72,23 +74,24 @@ void hash_names_release(struct hash_names *names);
 
 /* ---- the pool ---- */
 
-/* `seed` is secret, and the same for all pools whose lists meet. */
+/* Creates an empty pool. `seed` is secret, and must be the same for all pools that exchange lists. */
 struct hash_names_pool *hash_names_pool_new(uint64_t seed);
 
 /* NULL is allowed. Lists that are in use live on until their last release, and no pool accounts for them. */
 void hash_names_pool_free(struct hash_names_pool *pool);
 
-/* The memory of its lists, at most HASH_NAMES_POOL_BYTES_MAX. */
+/* The memory of the pool's lists, at most HASH_NAMES_POOL_BYTES_MAX. */
 size_t hash_names_pool_bytes(const struct hash_names_pool *pool);
 
 /* Examines up to `count` lists, in rotation, and frees those that no hash uses. */
 void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count);
 
-/* Sweeps a few lists, unless the pool is small. For a step that may leave one list unused. */
+/* Sweeps a few lists, unless the pool is small. Call it after an operation that may have left a list unused. */
 void hash_names_pool_trim(struct hash_names_pool *pool);
 
-/* A test in O(1) that spares most hashes with unique names the work of collecting them: notes a hash of `count` fields
- * whose last is `last`, and returns whether there was one recently. */
+/* Notes a hash of `count` fields whose last field is `last`, and returns whether such a hash was noted recently. This
+ * test takes O(1). It spares most hashes with unique names the work of collecting the names for
+ * hash_names_pool_intern. */
 bool hash_names_pool_may_repeat(struct hash_names_pool *pool, size_t count, struct bytes last);
 
 /* Gives a reference to the list with this text of `count` names, for the hash under `key`. Creates the list if another
@@ -96,5 +99,6 @@ bool hash_names_pool_may_repeat(struct hash_names_pool *pool, size_t count, stru
 struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct bytes text, size_t count,
                                           struct bytes key);
 
-/* Takes a reference to a list of any pool and gives one to an equal list: this pool's, unless it has no room. */
+/* Takes a reference to a list of any pool, and gives a reference to an equal list. The result is this pool's own list,
+ * or `names` itself if the pool has no room. */
 struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names);

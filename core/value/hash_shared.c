@@ -8,9 +8,15 @@
  * A deleted field leaves a *gap*, the byte 0xFF, and the hash keeps its names. HDEL is allowed on a full server, so it
  * must not need a new list of names, or give the hash its own copy of them. Adding a field closes the gaps.
  *
- * It stands for the listpack with the same rows, and turns into it whenever a change does not fit these rules:
+ * For example, after `HSET u name Ann age 30 city Oslo` and `HDEL u age`:
  *
- *   I1  It holds one reference to its names, of which there are at least HASH_NAMES_COUNT_MIN.
+ *     hash:  | head | "Ann" | gap | "Oslo" |        name list:  | "name" | "age" | "city" |
+ *               `----------------------------------------------^
+ *
+ * A shared hash stands for the listpack with the same rows. It turns into that listpack whenever a change would break
+ * one of these invariants:
+ *
+ *   I1  The hash holds one reference to its name list, which has at least HASH_NAMES_COUNT_MIN names.
  *   I2  A value has at most VALUE_BYTES_MAX bytes, so the omitted backlen is one byte.
  *   I3  No field has a TTL. TTLs would give each hash an order of its own.
  *
@@ -137,7 +143,8 @@ bool hash__shared_overwrite(struct hash_shared *shared, size_t offset, struct by
     return true;
 }
 
-/* Gives a reference to the names with one more, or NULL. */
+/* Gives a reference to the name list that is the hash's own with `field` appended. Returns NULL if the pool neither has
+ * nor admits that list. */
 ATTR_NOINLINE static struct hash_names *names_with(const struct entry *e, struct hash_names_pool *pool,
                                                    struct bytes field) {
     const struct hash_names *names = hash__shared_names(entry_object(e));

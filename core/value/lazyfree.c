@@ -11,7 +11,8 @@ void lazyfree_deinit(struct lazyfree *list) {
     *list = (struct lazyfree){0};
 }
 
-/* Freeing such a value only hands it to the journal's owner (entry_undo.h), who must know of that at once. */
+/* True if an undo log records the value's changes (entry_undo.h). Freeing such a value only hands it to the journal.
+ * That must not be delayed, because a rollback expects it to have happened. */
 static bool has_journal(const struct entry *e) {
     struct cow **slot = entry__cow(e);
     return slot != NULL && cow_journal(slot) != NULL;

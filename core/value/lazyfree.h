@@ -20,7 +20,7 @@ struct lazyfree_item {
 
 struct lazyfree {
     struct DYNARRAY(struct lazyfree_item) queued;
-    size_t bytes; /* the sum over the items */
+    size_t bytes; /* the sum of `bytes` over `queued` */
 };
 
 /* Frees all queued entries now. */
@@ -29,5 +29,5 @@ void lazyfree_deinit(struct lazyfree *list);
 /* Takes ownership of e (may be NULL). If `list` is NULL, frees e immediately regardless of size. */
 void lazyfree_put(struct lazyfree *list, struct entry *e);
 
-/* Frees allocations until the budget ends. Returns true when the list is empty. */
+/* Frees queued entries until the budget ends. Returns true when the list is empty. */
 bool lazyfree_step(struct lazyfree *list, struct budget *budget);

@@ -24,8 +24,8 @@ struct list {
 
 /* The list-* configuration. */
 struct list_rules {
-    int max_listpack_size;
-    int compress_depth;
+    int max_listpack_size; /* list-max-listpack-size; list.c explains the values */
+    int compress_depth; /* list-compress-depth: uncompressed nodes at each end */
     size_t element_max; /* longer elements get a plain node; 0: use max_listpack_size */
 };
 
@@ -70,7 +70,7 @@ static inline bool list_iter_next(struct list_iter *it, char scratch[NUM_INT_TEX
     return qlist_iter_next(&it->in, scratch, value_out);
 }
 
-/* See qlist_iter_find. */
+/* Advances past the next element that equals `value`. qlist_iter_find describes `left` and the result. */
 static inline bool list_iter_find(struct list_iter *it, struct bytes value, size_t *left) {
     return qlist_iter_find(&it->in, value, left);
 }
@@ -107,7 +107,7 @@ size_t list_remove_equal(struct list *l, enum list_end end, struct bytes value, 
  * one. */
 void list_append_listpack(struct list *l, const struct list_rules *rules, unsigned char *lp);
 
-/* Chooses the encoding for a fully built list. */
+/* Chooses the encoding for a list that has been built completely, for example by loading. */
 void list_compact(struct list *l, const struct list_rules *rules);
 
 /* For saving: the nodes, 0 .. list_node_count - 1; a listpack is one node. */

@@ -93,15 +93,15 @@ void set_free(struct set set);
 
 size_t set_count(struct set set);
 
-/* The functions that end in _with are for many lookups in one set. They take a finder, which may be NULL and which
- * stays valid while members are only added. */
+/* True if the set has the member. `finder` speeds up many lookups in one listpack, and may be NULL. A finder stays
+ * valid while members are only added to the set. */
 bool set_has_with(struct set set, const struct set_member *member, struct listpack_finder *finder);
 
 static inline bool set_has(struct set set, const struct set_member *member) {
     return set_has_with(set, member, NULL);
 }
 
-/* See value_prefetch_ahead. */
+/* Call before looking up the nth of `members`. Prefetches for the lookups that follow (value_prefetch_ahead). */
 static inline void set_prefetch_ahead(struct set set, struct value_elements members, size_t nth) {
     value_prefetch_ahead(&set_value_ops, set.object, (uint8_t)set.encoding, members, nth);
 }
@@ -117,6 +117,7 @@ uint64_t set_scan(struct set set, uint64_t cursor, struct set_visitor visitor);
 
 /* ---- modifying ---- */
 
+/* Adds a member, and converts the set if it outgrows its encoding. `finder` is that of set_has_with, or NULL. */
 enum set_added set_add_with(struct set *set, const struct set_member *member, const struct set_rules *rules,
                             struct listpack_finder *finder) ATTR_MUST_USE;
 
@@ -125,7 +126,8 @@ ATTR_MUST_USE static inline enum set_added set_add(struct set *set, const struct
     return set_add_with(set, member, rules, NULL);
 }
 
-/* About how much memory the present members would gain, because adding this one converts or widens the set. */
+/* Estimates by how many bytes the present members would grow if `member` were added, because the set would change its
+ * encoding or widen its integers. Returns 0 if that would not happen. */
 size_t set_conversion_bytes(struct set set, const struct set_member *member, const struct set_rules *rules);
 
 /* Removes a member. Returns false if it was not present. */

@@ -1,6 +1,6 @@
-/* sketch.c: the parts are in one block, which grows by half.
+/* sketch.c: keeps a sketch's parts in one block, which grows by half.
  *
- *   I1  While a reader or a journal may need the block of parts, it is replaced instead of changed.
+ *   I1  While a snapshot or an undo journal may need the block of parts, that block is replaced instead of changed.
  *   I2  `bytes` is the usable size of all blocks. */
 #include "core/value/sketch.h"
 
@@ -80,7 +80,8 @@ size_t sketch_free_effort(const void *object, ATTR_UNUSED uint8_t encoding) {
     return 2 + (size_t)((const struct sketch *)object)->count;
 }
 
-/* Skips the pages of zeros, which the system may not have provided for either array. NULL if there is no memory. */
+/* Copies an array, or returns NULL if there is no memory. Pages of zeros are not written, so the operating system need
+ * not provide memory for them. */
 static unsigned char *try_dup_array(struct sketch_array from) {
     static const char zeros[COW_PAGE_BYTES];
     unsigned char *to = mem_try_zalloc_tight(from.len + (from.len == 0));

@@ -1,10 +1,10 @@
 /* str.c: string updates, in place where possible.
  *
  * A string is an integer, inline or separately allocated (entry.h). Replacing it picks the smallest representation.
- * Growing it only moves forward through that list, so repeated appends do not convert back and forth.
+ * Growing it only moves forward in that order, so repeated appends do not convert back and forth.
  *
- * I1  A separate block doubles up to 1 MiB and then grows by 1 MiB, to amortise appends; if it must be copied, by
- *     at least a 32nd. The first write to an empty value allocates the exact size.
+ * I1  A separate block doubles up to 1 MiB and then grows by 1 MiB, to amortise appends. A block that must be copied
+ *     in order to grow gains at least 1/32 of its length. The first write to an empty value allocates the exact size.
  * I2  Allocation comes before any modification, so a failure changes nothing.
  * I3  After any mutation other than str_replace and str_set_int, OBJECT ENCODING reports raw.
  * I4  A shared blob is never written: it is replaced or copied first.
@@ -74,7 +74,8 @@ struct entry *str_replace_blob(struct entry *e, struct blob *blob, size_t len) {
     return e;
 }
 
-/* Replaces by a value that is too long to be inline. */
+/* Implements str_replace for a value that is too long to be inline. Reuses the old block if it would be at least half
+ * full. */
 static struct entry *str_replace_big(struct entry *e, struct bytes value) {
     struct entry_big big = {NULL, 0, 0};
     if (entry_payload(e) == ENTRY_BIG)
@@ -114,7 +115,7 @@ static size_t str_grow_ahead(size_t len) {
     return len + MIN_OF(len, STR_GROW_AHEAD_MAX); /* I1 */
 }
 
-/* For a block that must be copied to grow. */
+/* The capacity for `len` bytes, if the block must be copied in order to grow (I1). */
 static size_t str_copy_ahead(size_t len) {
     return len / STR_COPY_AHEAD_PART > STR_GROW_AHEAD_MAX ? len + len / STR_COPY_AHEAD_PART
                                                           : str_grow_ahead(len);
@@ -174,6 +175,7 @@ static struct entry *str_grow(struct entry *e, size_t len) {
 
 /* The writable bytes of an entry returned by str_grow. */
 static char *str_text(struct entry *e) {
+    dcheck(str_blob(e) == NULL || !blob_is_shared(str_blob(e))); /* I4 */
     return entry_payload(e) == ENTRY_BIG ? entry__big(e).blob->data : entry__inline_ptr(e);
 }
 

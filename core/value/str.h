@@ -40,8 +40,8 @@ struct entry *str_set_range(struct entry *e, size_t offset, struct bytes patch) 
  * *len_out to the length. When out of memory, returns NULL and leaves the entry unchanged. */
 char *str_mutable(struct entry **e, size_t min_len, size_t *len_out);
 
-/* The bytes of an entry of any type, if it is a separately allocated string of `len` bytes that nothing else refers to,
- * so that all may be written at once. Otherwise NULL. */
+/* Returns the value's bytes if the caller may overwrite all of them in place: the entry, which may have any type, holds
+ * a separately allocated string of `len` bytes that no reply or snapshot refers to. Otherwise returns NULL. */
 char *str_overwritable(struct entry *e, size_t len);
 
 /* Like str_mutable, for a few writes to a long value. Call str_prepare_write for each range before writing it. */

@@ -36,34 +36,39 @@ struct value_cursor {
 
 #define VALUE_NEVER_DUE INT64_C(-1)
 
-/* For a type whose values name other keys of their database (core/exec/key_links.h). A value is either the origin of
- * its links or their target, and names a key at most once. */
+/* Operations of a type whose values name other keys of their database. A time series, for example, names the
+ * destination of each compaction rule. Such keys are *linked keys* (core/exec/key_links.h). A value is either the
+ * origin of all its links or their target, and names a key at most once. */
 struct value_link_ops {
     /* Borrows the key of the nth link, until the value changes. False if there are no more. */
     bool (*get)(const void *object, size_t nth, struct bytes *key_out);
 
+    /* True if the value is the target of its links, such as the destination of a compaction rule. */
     bool (*is_target)(const void *object);
 
     /* Lets the nth link name another key, or removes it if `key` is NULL. */
     void (*replace)(void *object, size_t nth, const struct bytes *key);
 
-    /* True if the type's commands link a new key to others, whose names begin with its own. */
+    /* True if, under this configuration, creating a key also creates keys linked to it. The names of those keys begin
+     * with the name of the new key. */
     bool (*has_defaults)(const struct config *config);
 
-    /* True if this call of a read command of the type, with TRAIT_FOLLOWS_LINKS, may open a linked key. */
+    /* True if this call may open a linked key. `command` is a read command of the type that has TRAIT_FOLLOWS_LINKS. */
     bool (*is_read_followed)(const struct command *command, int argc, const struct bytes *argv);
 
-    /* A write command of the type that passes its key to key_links_apply, and does nothing in Redis with arguments
-     * that it does not know. */
+    /* The name of the command that propagates a changed link (core/exec/key_links.c). It must be a write command of the
+     * type that passes its key to key_links_apply, and that does nothing in Redis when given unknown arguments. */
     const char *effect_name;
 };
 
+/* What generic code can do with an object. Each function also gets the encoding that the entry records. */
 struct value_ops {
-    /* Frees the object, unless cow_abandon takes it. So does free_step. */
+    /* Frees the object. If it has a copy-on-write slot, first call cow_abandon, and free nothing if that returns true.
+     * The same rule applies to free_step. */
     void (*free)(void *object, uint8_t encoding);
 
-    /* Frees allocations until the budget ends. Returns true when done; until then no other operation is allowed. If
-     * NULL, `free` is used. */
+    /* Frees the object until the budget ends, and returns true when all is freed. After a false result, the only
+     * operation on the object is another call of free_step. If this member is NULL, `free` is used. */
     bool (*free_step)(void *object, uint8_t encoding, struct budget *budget);
 
     /* Allocated bytes. Must be O(1). */
@@ -84,34 +89,38 @@ struct value_ops {
      * The object may change between calls; some blocks may then be missed. */
     bool (*defrag)(void **object, uint8_t encoding, struct value_cursor *cursor, struct mem_defrag *defrag);
 
-    /* Returns a deep copy with the same encoding. A type whose blocks have any size returns NULL if one fails. */
+    /* Returns a deep copy with the same encoding. If the type's blocks can be arbitrarily large, it returns NULL when
+     * one cannot be allocated. */
     void *(*dup)(const void *object, uint8_t encoding);
 
     /* Optional. The object's copy-on-write slot (core/ds/cow.h, and flat.h for large arrays), which must be in the
      * object's own, small block; NULL for an encoding that is a single block.
      *
-     * A value without a slot needs no care, but is handled whole while its shard waits. A snapshot serializes it into
-     * memory, once, when it reaches the key or before the first write. A script that may be rolled back copies it with
-     * `dup` before its first write, on every call. That suits values of up to about 100 KB. */
+     * A type without a slot need not report its changes, but its values are always handled whole, while the shard
+     * waits. A snapshot serializes such a value into memory, once, when it reaches the key or before the first write. A script
+     * that may be rolled back copies it with `dup` before its first write, on every call. That suits values of up to
+     * about 100 KB. */
     struct cow **(*cow)(void *object, uint8_t encoding);
 
     /* The name reported by OBJECT ENCODING. NULL for a module type, whose encoding is "raw". */
     const char *(*encoding_name)(const void *object, uint8_t encoding);
 
-    /* Adds the elements to a digest, in the way Redis's DEBUG DIGEST does for this type; see digest.h. A module type
-     * gets an empty digest. For each of its module's sequences, it passes the strings and decimal numbers to digest_mix
-     * on another empty digest, and the bytes of that to digest_xor. If this is NULL, as for a Redis module without a
-     * digest, only the type is added. */
+    /* Adds the elements to a digest, in the way Redis's DEBUG DIGEST does for this type; see digest.h.
+     *
+     * A module type is given an empty digest. For each sequence that the Redis module digests, the function passes the
+     * strings and decimal numbers to digest_mix on a second empty digest. It then passes the bytes of that second
+     * digest to digest_xor. If this member is NULL, as for a Redis module without a digest, only the type is added. */
     void (*digest)(const void *object, uint8_t encoding, struct digest *digest);
 
     /* Asserts all invariants. */
     void (*check)(const void *object, uint8_t encoding);
 
-    /* Optional. Hashes the nth term under which the keyspace indexes the key (core/keyspace/term_index.h). False if
-     * there are no more. Call key_reindex after changing the terms. */
+    /* Optional. Hashes the value's nth *term*, such as a label of a time series, under which the keyspace indexes the
+     * key (core/keyspace/term_index.h). Returns false if there are no more. Call key_reindex after changing the
+     * terms. */
     bool (*term)(const void *object, size_t nth, uint64_t seed, uint64_t *hash_out);
 
-    /* Optional. Call key_reindex after adding a link. */
+    /* Optional; for a type with linked keys. Call key_reindex after linking a value to another key. */
     const struct value_link_ops *links;
 };
 

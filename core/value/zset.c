@@ -174,10 +174,11 @@ static bool pair_is_before(const unsigned char *at, double score, const struct r
     return order < 0 || (order == 0 && is_equal_before);
 }
 
-/* The first pair that is not before the probe, or NULL; and its rank.
+/* Returns the first pair that is not before the probe, or NULL if there is none, and outputs its rank.
  *
- * Parsing a score costs far more than stepping over it. So this notes where a group of pairs is, and bisects it.
- * Names are in order only if the scores are equal, so a probe for a name tries each pair, as Redis does. */
+ * Parsing a score costs far more than stepping over it. This function therefore collects the addresses of a group of
+ * pairs, and then does a binary search in the group. Names are in order only if the scores are equal, so a probe for a
+ * name tries each pair, as Redis does. */
 static unsigned char *find_pair(const unsigned char *lp, const struct rank_probe *probe, size_t *rank_out) {
     unsigned char *pairs[BISECTED_PAIRS];
     unsigned char *next = listpack_first(lp);
@@ -404,17 +405,17 @@ void zset_remove_range(struct zset *z, size_t from, size_t count) {
 /* ---- many changes in one pass ----
  *
  * A new name is appended to the listpack, where the finder sees it. Its score, like the new score of an old name, is
- * only in its change. I1 holds again after the merge. */
+ * recorded only in a struct zset_change. I1 holds again after the merge. */
 
 struct zset_change {
-    size_t offset; /* of the pair that it replaces */
+    size_t offset; /* in the listpack, of the pair that this change replaces */
     struct bytes name;
     double score;
 };
 
 enum { CHANGE_BYTES_MAX = NUM_DOUBLE_SHORT_MAX + LISTPACK_ELEMENT_OVERHEAD_MAX }; /* growth of a pair */
 
-/* The index of the first change at or after a pair. */
+/* The index of the first change whose pair is at `at` or later in the listpack. */
 static size_t change_index(const struct zset_batch *batch, const unsigned char *at) {
     size_t offset = (size_t)(at - listpack_in(batch->z));
     size_t low = 0;
@@ -480,7 +481,7 @@ static int compare_changes(const void *left, const void *right) {
     return a->score < b->score ? -1 : a->score > b->score ? 1 : bytes_compare(a->name, b->name);
 }
 
-/* Returns the end of the pair. */
+/* Writes the change as a pair of listpack elements, and returns the end of the pair. */
 static unsigned char *write_change(unsigned char *to, const struct zset_change *change) {
     char text[LISTPACK_SHORT_STRING_MAX]; /* with less, GCC warns about the longest inline copy */
     to += listpack_element_write(to, change->name);

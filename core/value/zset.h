@@ -45,6 +45,7 @@ struct entry *zset_entry(struct bytes key, const struct zset *z);
 
 /* A handle to the entry's sorted set, which the entry still owns. */
 struct zset zset_of(const struct entry *e);
+/* Stores the handle in its entry again, because a change may have moved or converted the object. */
 void zset_put_back(struct entry *e, const struct zset *z);
 
 /* Converts to a zset index in advance if `count` exceeds the limit. */
@@ -85,7 +86,8 @@ static inline struct zset_pos zset_lookup_nth(const struct zset *z, struct value
 /* The rank of a name; false if it is not present. */
 bool zset_rank(const struct zset *z, struct bytes name, size_t *rank_out, double *score_out);
 
-/* The number of elements before the probe: the rank of the first after it. */
+/* The number of members that sort before the probe (core/ds/rank_tree.h), which is the rank of the first member after
+ * the probe. */
 size_t zset_find(const struct zset *z, const struct rank_probe *probe);
 
 /* A forward or backward iterator. The sorted set must not change while it is in use. */
@@ -107,24 +109,25 @@ void zset_iter_begin(struct zset_iter *w, const struct zset *z, size_t rank, boo
 /* Advances to the next element; false when there is none. */
 bool zset_iter_next(struct zset_iter *w);
 
-/* Like zset_iter_next, but w->score is undefined. It spares a listpack the parsing of the score. */
+/* Like zset_iter_next, but leaves w->score undefined, which saves parsing the score in a listpack. */
 bool zset_iter_next_name(struct zset_iter *w);
 
-/* The current score as num_from_double formats it, in `text` or in the sorted set. */
+/* The current score as num_from_double formats it. The result points into `text` or into the sorted set. */
 struct bytes zset_iter_score_text(const struct zset_iter *w, char text[NUM_DOUBLE_SHORT_MAX]);
 
-/* Members that exist, in the order of an iteration from the rank `first`. */
+/* `count` consecutive members, starting at the rank `first` and going down if is_backward. All of them must exist. */
 struct zset_range {
     size_t first;
     size_t count;
     bool is_backward;
 };
 
-/* Gives a new sorted set, as if the members were added one by one. False if out of memory. */
+/* Gives in *copy_out a new sorted set with the members of the range, encoded as if they were added one by one. Returns
+ * false if out of memory. */
 bool zset_copy_range(const struct zset *z, const struct zset_limits *limits, struct zset_range range,
                      struct zset *copy_out) ATTR_MUST_USE;
 
-/* A listpack gives only the text, an index only the number. */
+/* A score during ZSCAN. A listpack sets only `text`, and a zset index only `number`. */
 struct zset_scanned_score {
     struct bytes text;
     double number;
@@ -166,10 +169,10 @@ void zset_remove_range(struct zset *z, size_t from, size_t count);
 struct zset_batch { /* private */
     struct zset *z;
     struct listpack_finder *finder; /* NULL: changes are made at once */
-    struct zset_change *changes;    /* by ascending offset; room for two per lookup */
+    struct zset_change *changes;    /* ordered by offset; has room for a sorted copy too */
     size_t change_count;
     size_t lookups;
-    struct listpack_finder room;
+    struct listpack_finder room; /* the storage of `finder` */
 };
 
 /* Prepares for at most `lookups` names. */
@@ -181,10 +184,10 @@ static inline void zset_batch_begin(struct zset_batch *batch, struct zset *z, si
     batch->lookups = lookups;
 }
 
-/* As zset_lookup_nth. */
+/* Looks up the nth name as zset_lookup_nth does, and sees the batch's earlier changes. */
 struct zset_pos zset_batch_lookup(const struct zset_batch *batch, struct value_elements names, size_t nth);
 
-/* As zset_set, with the result of the last zset_batch_lookup. */
+/* Adds a name or updates its score as zset_set does. `pos` is the result of the last zset_batch_lookup. */
 bool zset_batch_set(struct zset_batch *batch, const struct zset_limits *limits, const struct zset_pos *pos,
                     struct bytes name, double score) ATTR_MUST_USE;
 
