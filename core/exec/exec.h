@@ -55,12 +55,12 @@ struct engine_stats {
     uint64_t commands;
     uint64_t hits; /* key lookups by reads that found the key */
     uint64_t misses;
-    uint64_t expired; /* keys */
+    uint64_t expired;          /* keys */
     uint64_t expired_fields;   /* expired hash fields */
     uint64_t restore_payloads; /* payloads that RESTORE has validated */
     uint64_t evicted;
-    uint64_t dirty;  /* changes since the last save */
-    uint64_t errors; /* error replies */
+    uint64_t dirty;     /* changes since the last save */
+    uint64_t errors;    /* error replies */
     uint64_t lazyfreed; /* values and keys that engine_free_step has freed */
 };
 
@@ -138,7 +138,7 @@ struct key_event {
 
 /* Whether the running command can open a key that its arguments do not name, such as a linked key (key_links.h). */
 enum exec_reach {
-    EXEC_REACH_HERE, /* the command may open the key now */
+    EXEC_REACH_HERE,  /* the command may open the key now */
     EXEC_REACH_RETRY, /* the command must be run again, with access to the key's shard */
     /* The keys were linked after the command was routed, or the key may be on another node. */
     EXEC_REACH_NEVER,
@@ -206,7 +206,7 @@ struct engine_indexes {
     size_t bytes; /* memory of all indexes, including dropped ones that are not yet freed */
     unsigned count;
     unsigned scanning_count; /* indexes that are still scanning the existing keys */
-    bool has_garbage; /* dropped indexes, or documents of evicted keys, await lazy free */
+    bool has_garbage;        /* dropped indexes, or documents of evicted keys, await lazy free */
 };
 
 /* Calls from the engine up into core/search. */
@@ -225,7 +225,7 @@ struct engine_index_ops {
 struct engine_work {
     struct budget budget; /* private; see exec_budget */
     struct exec *x;       /* private: the command that has last asked for the budget */
-    int64_t query_ns; /* time of the search queries since the running EXEC or script began */
+    int64_t query_ns;     /* time of the search queries since the running EXEC or script began */
 };
 
 struct engine {
@@ -241,7 +241,7 @@ struct engine {
     struct engine_snapshot *snapshot;           /* the snapshot in progress, or NULL */
     struct hash_names_pool *hash_names;         /* the field names that small hashes share */
     struct hidden_slots *hidden_slots;          /* hidden_slots.h; usually NULL */
-    uint64_t hash_seed;                         /* the same in every shard of a server */
+    uint64_t hash_seed;                         /* equal in all shards of a server */
     const struct config *config;                /* borrowed, read-only; CONFIG SET replaces the pointer */
     int64_t now_ms;                             /* Unix time, constant during a command or transaction */
     int64_t now_us;                             /* now_ms with microsecond precision */

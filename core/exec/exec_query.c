@@ -12,7 +12,7 @@ void exec_query_run(struct exec *x, const struct exec_query_ops *ops) {
         return;
     do
         must(ops->step_shard(query, &(struct exec_query_shard){.x = x}, BUDGET_UNLIMITED));
-    while (ops->end_round(query));
+    while (ops->end_pass(query));
     struct buf why = {0};
     size_t mark = resp_defer(x->out);
     must(ops->step_reply(query, x->out, BUDGET_UNLIMITED, &why));

@@ -36,7 +36,7 @@ struct exec_query_ops {
     /* The memory that the steps of shard `index` have added to the query so far. Called on that shard. */
     size_t (*shard_bytes)(const void *query, unsigned index);
     /* Called after each pass. Returns true if the query needs another pass. */
-    bool (*end_round)(void *query);
+    bool (*end_pass)(void *query);
     /* Appends to the same reply in each step. On failure it puts the error line in `why` and returns true; the caller
      * then discards what has been written. */
     bool (*step_reply)(void *query, struct resp_out *out, struct budget *budget, struct buf *why);

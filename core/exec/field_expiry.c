@@ -13,7 +13,7 @@ enum { FIELD_EXPIRY_STEP = 64 };
 /* Field names that are collected for one HDEL. */
 struct expired_fields {
     struct key_view *kv;
-    struct buf text; /* the names, one after another */
+    struct buf text;                /* the names, one after another */
     size_t ends[FIELD_EXPIRY_STEP]; /* the offset in `text` after each name */
     size_t count;
     struct field_event *event;

@@ -18,14 +18,14 @@
  * sequence for WATCH and client tracking. */
 struct lent_uses {
     bool is_changed_first;
-    uint16_t rounds; /* saturates at UINT16_MAX */
+    uint16_t cycles; /* saturates at UINT16_MAX */
     bool is_read_last;
 };
 
 static inline void lent_uses_add_change(struct lent_uses *uses) {
-    if (uses->is_read_last && uses->rounds < UINT16_MAX)
-        uses->rounds++;
-    else if (uses->rounds == 0)
+    if (uses->is_read_last && uses->cycles < UINT16_MAX)
+        uses->cycles++;
+    else if (uses->cycles == 0)
         uses->is_changed_first = true;
     uses->is_read_last = false;
 }
@@ -43,7 +43,7 @@ struct lent_key {
 /* Effects to append to one owner's AOF segment. */
 struct lent_effects {
     struct buf text;
-    int db; /* database last SELECTed in `text`; -1: none */
+    int db;         /* database last SELECTed in `text`; -1: none */
     uint64_t dirty; /* changes to add to the owner's dirty counter */
 };
 

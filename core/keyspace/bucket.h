@@ -9,10 +9,10 @@
  *                             bits 0..43 address / ENTRY_ALIGNMENT, bits 44..46 high bits of the fragment,
  *                             bit 47 expiring
  *
- * The *fragment* is the low 11 bits of an entry's subhash (segment.h). A lookup dereferences an entry only if they all
+ * The *fragment* is the low 11 bits of an entry's subhash (subtable.h). A lookup dereferences an entry only if they all
  * match; about 1 lookup in 200 has a false positive. A displaced entry overflowed from its home bucket; displaced
  * entries occupy the last slots. The probe length is the number of following buckets that may hold this bucket's
- * overflow; 15 means that the segment's stash must be searched too.
+ * overflow; 15 means that the subtable's stash must be searched too.
  *
  * Unaligned, overlapping loads are deliberate: a word is read as the top of the 8 bytes that end with it, so no load
  * leaves the bucket. */

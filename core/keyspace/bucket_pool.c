@@ -1,6 +1,6 @@
 /* bucket_pool.c: compacting pools of fixed-size blocks.
  *
- * Hashes are uniform, so all segments grow to the next size at about the same time. That leaves a general-purpose
+ * Hashes are uniform, so all subtables grow to the next size at about the same time. That leaves a general-purpose
  * allocator with sparsely used pages of the old size, which can double the table's memory. Only the directory refers to
  * a bucket array, so the pool can move blocks to fill each gap immediately.
  *

@@ -1,7 +1,7 @@
-/* bucket_pool.h: a compacting allocator for the bucket arrays of segments.
+/* bucket_pool.h: a compacting allocator for the bucket arrays of subtables.
  *
  * Blocks of one size are packed densely in pages. Freeing a block moves the last block into the gap and notifies its
- * owner, which is identified by the segment's first hash. Thread: the owning shard. */
+ * owner, which is identified by the subtable's first hash. Thread: the owning shard. */
 #pragma once
 
 #include "core/keyspace/bucket.h"
@@ -19,7 +19,7 @@ enum {
 
 struct bucket_pool_page {
     char *memory;
-    /* For each block, the first hash of the segment that uses it. */
+    /* For each block, the first hash of the subtable that uses it. */
     uint64_t owners[BUCKET_POOL_PAGE_BLOCKS_MAX];
 };
 
@@ -47,7 +47,7 @@ void bucket_pool_init(struct bucket_pool *pool, void (*moved)(void *, uint64_t, 
 /* Frees all pages. Separate blocks must have been freed already. */
 void bucket_pool_deinit(struct bucket_pool *pool);
 
-/* Allocates `bucket_count` zeroed buckets; the count is one of segment_sizes in segment.c. `owner` is passed to the
+/* Allocates `bucket_count` zeroed buckets; the count is one of subtable_sizes in subtable.c. `owner` is passed to the
  * `moved` callback. Outputs the block number, which bucket_pool_put needs. */
 struct bucket *bucket_pool_take(struct bucket_pool *pool, uint32_t bucket_count, uint64_t owner,
                                 uint32_t *block_out);

@@ -1,15 +1,15 @@
 /* directory.c: two-level extendible hashing.
  *
- * A flat directory doubles whenever one segment becomes deeper than the rest; with ten thousand segments, a SET would
+ * A flat directory doubles whenever one subtable becomes deeper than the rest; with ten thousand subtables, a SET would
  * copy a megabyte. Here tables of at most 256 refs grow independently, under a root array about a hundred times
  * smaller.
  *
- * I1  A table of depth t with b bits covers one t-bit prefix and is indexed by the next b bits. A segment of depth s
+ * I1  A table of depth t with b bits covers one t-bit prefix and is indexed by the next b bits. A subtable of depth s
  *     occupies an aligned run of 2^(t+b-s) equal refs.
  * I2  A table of depth t occupies an aligned run of 2^(root_bits-t) equal roots.
  * I3  t <= root_bits <= 16, b <= 8, t <= s <= t+b.
- * I4  directory.visit_ms <= table.visit_ms <= info.visit_ms. These are lower bounds.
- * I5  segments_at_depth[s] counts the segments of depth s; `bytes` is the size of roots, tables and buckets.
+ * I4  directory.scan_ms <= table.scan_ms <= info.scan_ms. These are lower bounds.
+ * I5  subtables_at_depth[s] counts the subtables of depth s; `bytes` is the size of roots, tables and buckets.
  *
  * Only a leader's info is valid. Tables are small, so they are replaced rather than resized. The root array (16 bytes
  * per 80,000 entries or so) shrinks only when the keyspace becomes empty. */
@@ -21,17 +21,17 @@
 enum { DIRECTORY_MERGE_MAX = 200 }; /* siblings merge if they total at most this many entries */
 
 static size_t table_size(uint32_t bits) {
-    return sizeof(struct directory_table) + ((sizeof(uint64_t) + sizeof(struct segment_info)) << bits);
+    return sizeof(struct directory_table) + ((sizeof(uint64_t) + sizeof(struct subtable_info)) << bits);
 }
 
-static struct segment_info *table_infos(struct directory_table *table, uint32_t bits) {
-    return (struct segment_info *)(void *)&table->refs[(size_t)1 << bits];
+static struct subtable_info *table_infos(struct directory_table *table, uint32_t bits) {
+    return (struct subtable_info *)(void *)&table->refs[(size_t)1 << bits];
 }
 
-static struct directory_table *table_new(struct directory *d, uint32_t bits, int64_t visit_ms) {
+static struct directory_table *table_new(struct directory *d, uint32_t bits, int64_t scan_ms) {
     struct directory_table *table = mem_alloc(table_size(bits));
     d->bytes += mem_good_size(table_size(bits));
-    table->visit_ms = visit_ms;
+    table->scan_ms = scan_ms;
     return table;
 }
 
@@ -53,51 +53,51 @@ static void table_spread(struct directory_table *to, uint32_t to_bits, struct di
 }
 
 static size_t buckets_bytes(uint64_t ref) {
-    if (segment_ref_buckets(ref) == &segment_empty_bucket)
+    if (subtable_ref_buckets(ref) == &subtable_empty_bucket)
         return 0;
-    return mem_good_size((size_t)segment_ref_bucket_count(ref) * sizeof(struct bucket));
+    return mem_good_size((size_t)subtable_ref_bucket_count(ref) * sizeof(struct bucket));
 }
 
 static size_t roots_size(const struct directory *d) {
     return sizeof(struct directory_root) << d->root_bits;
 }
 
-/* Bucket pool callback: a segment's buckets were moved. */
+/* Bucket pool callback: a subtable's buckets were moved. */
 static void directory_moved(void *ctx, uint64_t first_hash, struct bucket *buckets, uint32_t block) {
     struct directory *d = ctx;
     struct directory_handle handle = directory_open(d, first_hash);
-    dcheck(handle.segment.first_hash == first_hash);
-    handle.segment.buckets = buckets;
-    handle.segment.info->block = block;
+    dcheck(handle.subtable.first_hash == first_hash);
+    handle.subtable.buckets = buckets;
+    handle.subtable.info->block = block;
     directory_close(d, &handle);
 }
 
-void directory_init(struct directory *d, struct segment_env *env) {
-    *d = (struct directory){.visit_ms = INT64_MAX};
+void directory_init(struct directory *d, struct subtable_env *env) {
+    *d = (struct directory){.scan_ms = INT64_MAX};
     bucket_pool_init(&env->pool, directory_moved, d);
-    d->segments_at_depth[0] = 1;
+    d->subtables_at_depth[0] = 1;
     d->roots = mem_alloc(roots_size(d));
     d->bytes = mem_good_size(roots_size(d));
     struct directory_table *table = table_new(d, 0, INT64_MAX);
-    table->refs[0] = segment_ref_empty(0);
-    table_infos(table, 0)[0] = (struct segment_info){.visit_ms = INT64_MAX};
+    table->refs[0] = subtable_ref_empty(0);
+    table_infos(table, 0)[0] = (struct subtable_info){.scan_ms = INT64_MAX};
     d->roots[0] = (struct directory_root){table, 0, 0};
 }
 
-/* Frees a table and the segments in it. */
-static void table_drop(struct directory *d, const struct directory_root *r, struct segment_env *env) {
+/* Frees a table and the subtables in it. */
+static void table_drop(struct directory *d, const struct directory_root *r, struct subtable_env *env) {
     uint32_t count = 1u << r->bits;
     for (uint32_t i = 0; i < count;) {
         uint64_t ref = r->table->refs[i];
-        struct segment s = {segment_ref_buckets(ref), segment_ref_bucket_count(ref), segment_ref_depth(ref),
-                            0, &table_infos(r->table, r->bits)[i]};
+        struct subtable s = {subtable_ref_buckets(ref), subtable_ref_bucket_count(ref),
+                             subtable_ref_depth(ref), 0, &table_infos(r->table, r->bits)[i]};
         i += 1u << (r->depth + r->bits - s.depth); /* I1 */
-        segment_drop(&s, env);
+        subtable_drop(&s, env);
     }
     table_free(d, r->table, r->bits);
 }
 
-void directory_deinit(struct directory *d, struct segment_env *env) {
+void directory_deinit(struct directory *d, struct subtable_env *env) {
     uint32_t count = 1u << d->root_bits;
     for (uint32_t i = 0; i < count;) {
         struct directory_root r = d->roots[i];
@@ -114,18 +114,19 @@ struct directory_handle directory_open(const struct directory *d, uint64_t hash)
     struct directory_root *r = &d->roots[root];
     uint32_t at = (uint32_t)(hash << r->depth >> 1 >> (63 - r->bits));
     uint64_t ref = r->table->refs[at];
-    uint32_t depth = segment_ref_depth(ref);
+    uint32_t depth = subtable_ref_depth(ref);
     uint32_t span = 1u << (r->depth + r->bits - depth); /* I1 */
     uint32_t first = at & ~(span - 1);
     uint64_t first_hash = depth ? hash >> (64 - depth) << (64 - depth) : 0;
-    struct segment segment = {segment_ref_buckets(ref), segment_ref_bucket_count(ref), depth, first_hash,
-                              &table_infos(r->table, r->bits)[first]};
-    return (struct directory_handle){segment, root & ~((1u << (d->root_bits - r->depth)) - 1), first, span};
+    struct subtable subtable = {subtable_ref_buckets(ref), subtable_ref_bucket_count(ref), depth, first_hash,
+                                &table_infos(r->table, r->bits)[first]};
+    return (struct directory_handle){subtable, root & ~((1u << (d->root_bits - r->depth)) - 1), first, span};
 }
 
 void directory_close(struct directory *d, const struct directory_handle *handle) {
     struct directory_table *table = d->roots[handle->root].table;
-    uint64_t ref = segment_ref(handle->segment.buckets, handle->segment.bucket_count, handle->segment.depth);
+    uint64_t ref =
+        subtable_ref(handle->subtable.buckets, handle->subtable.bucket_count, handle->subtable.depth);
     uint64_t old = table->refs[handle->first];
     if (ref == old)
         return;
@@ -134,15 +135,15 @@ void directory_close(struct directory *d, const struct directory_handle *handle)
         table->refs[handle->first + i] = ref;
 }
 
-void directory_schedule_expiry(struct directory *d, const struct directory_handle *handle, int64_t visit_ms) {
+void directory_schedule_expiry(struct directory *d, const struct directory_handle *handle, int64_t scan_ms) {
     struct directory_table *table = d->roots[handle->root].table;
-    if (visit_ms >= handle->segment.info->visit_ms)
+    if (scan_ms >= handle->subtable.info->scan_ms)
         return;
-    handle->segment.info->visit_ms = visit_ms;
-    if (visit_ms < table->visit_ms) /* I4 */
-        table->visit_ms = visit_ms;
-    if (visit_ms < d->visit_ms)
-        d->visit_ms = visit_ms;
+    handle->subtable.info->scan_ms = scan_ms;
+    if (scan_ms < table->scan_ms) /* I4 */
+        table->scan_ms = scan_ms;
+    if (scan_ms < d->scan_ms)
+        d->scan_ms = scan_ms;
 }
 
 /* Points all of a table's roots to `r`. */
@@ -171,7 +172,7 @@ static bool directory_grow_roots(struct directory *d) {
 static bool directory_refine(struct directory *d, uint32_t root) {
     struct directory_root r = d->roots[root];
     if (r.bits < DIRECTORY_TABLE_BITS_MAX) {
-        struct directory_table *finer = table_new(d, r.bits + 1u, r.table->visit_ms);
+        struct directory_table *finer = table_new(d, r.bits + 1u, r.table->scan_ms);
         table_spread(finer, r.bits + 1u, r.table, r.bits, 0, 1u << r.bits, 1);
         table_free(d, r.table, r.bits);
         directory_put_root(d, root, (struct directory_root){finer, r.depth, (uint8_t)(r.bits + 1)});
@@ -185,7 +186,7 @@ static bool directory_refine(struct directory *d, uint32_t root) {
     uint32_t half = 1u << (r.bits - 1);
     uint8_t depth = (uint8_t)(r.depth + 1);
     for (uint32_t side = 0; side < 2; side++) {
-        struct directory_table *table = table_new(d, r.bits, r.table->visit_ms);
+        struct directory_table *table = table_new(d, r.bits, r.table->scan_ms);
         table_spread(table, r.bits, r.table, r.bits, side * half, half, 1);
         directory_put_root(d, root + (side << (d->root_bits - depth)),
                            (struct directory_root){table, depth, r.bits});
@@ -194,49 +195,49 @@ static bool directory_refine(struct directory *d, uint32_t root) {
     return true;
 }
 
-bool directory_split(struct directory *d, const struct directory_handle *handle, struct segment_env *env) {
+bool directory_split(struct directory *d, const struct directory_handle *handle, struct subtable_env *env) {
     struct directory_handle from = *handle;
     if (from.span == 1) {
         if (!directory_refine(d, from.root))
             return false;
-        from = directory_open(d, from.segment.first_hash);
+        from = directory_open(d, from.subtable.first_hash);
     }
     const struct directory_root *r = &d->roots[from.root];
     uint32_t half = from.span / 2;
-    uint32_t depth = from.segment.depth;
-    struct segment_info info = *from.segment.info;
-    struct segment whole = from.segment;
+    uint32_t depth = from.subtable.depth;
+    struct subtable_info info = *from.subtable.info;
+    struct subtable whole = from.subtable;
     whole.info = &info;
     uint64_t middle = whole.first_hash | UINT64_C(1) << (63 - depth);
-    struct segment low = {NULL, 0, depth + 1, whole.first_hash, &table_infos(r->table, r->bits)[from.first]};
-    struct segment high = {NULL, 0, depth + 1, middle, &table_infos(r->table, r->bits)[from.first + half]};
-    segment_split(&whole, &low, &high, env);
+    struct subtable low = {NULL, 0, depth + 1, whole.first_hash, &table_infos(r->table, r->bits)[from.first]};
+    struct subtable high = {NULL, 0, depth + 1, middle, &table_infos(r->table, r->bits)[from.first + half]};
+    subtable_split(&whole, &low, &high, env);
 
     struct directory_handle side = {low, from.root, from.first, half};
     uint64_t old = r->table->refs[from.first];
     directory_close(d, &side);
     /* Both calls subtract the old buckets from d->bytes, so add them back once. */
-    side.segment = high;
+    side.subtable = high;
     side.first += half;
     directory_close(d, &side);
     d->bytes += buckets_bytes(old); /* I5 */
-    d->segments_at_depth[depth]--;
-    d->segments_at_depth[depth + 1] += 2;
+    d->subtables_at_depth[depth]--;
+    d->subtables_at_depth[depth + 1] += 2;
     return true;
 }
 
-/* Shrinks a table that holds a single segment to one ref. */
+/* Shrinks a table that holds a single subtable to one ref. */
 static void directory_fold(struct directory *d, uint32_t root) {
     struct directory_root r = d->roots[root];
-    if (r.bits == 0 || segment_ref_depth(r.table->refs[0]) != r.depth)
+    if (r.bits == 0 || subtable_ref_depth(r.table->refs[0]) != r.depth)
         return;
-    struct directory_table *small = table_new(d, 0, r.table->visit_ms);
+    struct directory_table *small = table_new(d, 0, r.table->scan_ms);
     table_spread(small, 0, r.table, r.bits, 0, 1, 0);
     table_free(d, r.table, r.bits);
     directory_put_root(d, root, (struct directory_root){small, r.depth, 0});
 }
 
-/* Merges two sibling tables of one segment each. */
+/* Merges two sibling tables of one subtable each. */
 static void directory_join_tables(struct directory *d, uint32_t root) {
     struct directory_root r = d->roots[root];
     if (r.depth == 0 || r.bits != 0)
@@ -247,8 +248,8 @@ static void directory_join_tables(struct directory *d, uint32_t root) {
     struct directory_root b = d->roots[low + span];
     if (a.depth != b.depth || a.bits != 0 || b.bits != 0)
         return;
-    int64_t visit_ms = MIN_OF(a.table->visit_ms, b.table->visit_ms);
-    struct directory_table *both = table_new(d, 1, visit_ms);
+    int64_t scan_ms = MIN_OF(a.table->scan_ms, b.table->scan_ms);
+    struct directory_table *both = table_new(d, 1, scan_ms);
     for (uint32_t side = 0; side < 2; side++) {
         struct directory_table *from = side ? b.table : a.table;
         both->refs[side] = from->refs[0];
@@ -258,37 +259,37 @@ static void directory_join_tables(struct directory *d, uint32_t root) {
     directory_put_root(d, low, (struct directory_root){both, (uint8_t)(r.depth - 1), 1});
 }
 
-void directory_merge(struct directory *d, uint64_t hash, struct segment_env *env) {
+void directory_merge(struct directory *d, uint64_t hash, struct subtable_env *env) {
     for (;;) {
         struct directory_handle one = directory_open(d, hash);
         directory_fold(d, one.root);
         directory_join_tables(d, one.root);
         one = directory_open(d, hash);
-        uint32_t depth = one.segment.depth;
+        uint32_t depth = one.subtable.depth;
         if (depth == d->roots[one.root].depth)
             return;
         dcheck(depth > 0);
         struct directory_handle other = directory_open(d, hash ^ UINT64_C(1) << (64 - depth));
-        if (other.segment.depth != depth ||
-            one.segment.info->used + other.segment.info->used > DIRECTORY_MERGE_MAX)
+        if (other.subtable.depth != depth ||
+            one.subtable.info->used + other.subtable.info->used > DIRECTORY_MERGE_MAX)
             return;
 
         bool is_low = one.first < other.first;
         struct directory_handle to = is_low ? one : other;
         struct directory_handle from = is_low ? other : one;
         d->bytes -= buckets_bytes(d->roots[to.root].table->refs[from.first]); /* I5 */
-        to.segment.depth = from.segment.depth = depth - 1;
-        segment_merge(&to.segment, &from.segment, env);
+        to.subtable.depth = from.subtable.depth = depth - 1;
+        subtable_merge(&to.subtable, &from.subtable, env);
         to.span *= 2;
         directory_close(d, &to);
-        d->segments_at_depth[depth] -= 2;
-        d->segments_at_depth[depth - 1]++;
+        d->subtables_at_depth[depth] -= 2;
+        d->subtables_at_depth[depth - 1]++;
     }
 }
 
 uint32_t directory_depth(const struct directory *d) {
     uint32_t depth = DIRECTORY_DEPTH_MAX;
-    while (depth > 0 && d->segments_at_depth[depth] == 0)
+    while (depth > 0 && d->subtables_at_depth[depth] == 0)
         depth--;
     return depth;
 }
@@ -296,23 +297,23 @@ uint32_t directory_depth(const struct directory *d) {
 void directory_refresh_table(struct directory *d, uint64_t hash) {
     uint64_t root = hash >> 1 >> (63 - d->root_bits);
     const struct directory_root *r = &d->roots[root];
-    int64_t visit_ms = INT64_MAX;
+    int64_t scan_ms = INT64_MAX;
     for (uint32_t i = 0; i < 1u << r->bits;) {
-        const struct segment_info *info = &table_infos(r->table, r->bits)[i];
-        visit_ms = MIN_OF(visit_ms, info->visit_ms);
-        i += 1u << (r->depth + r->bits - segment_ref_depth(r->table->refs[i])); /* I1 */
+        const struct subtable_info *info = &table_infos(r->table, r->bits)[i];
+        scan_ms = MIN_OF(scan_ms, info->scan_ms);
+        i += 1u << (r->depth + r->bits - subtable_ref_depth(r->table->refs[i])); /* I1 */
     }
-    r->table->visit_ms = visit_ms; /* I4 */
+    r->table->scan_ms = scan_ms; /* I4 */
 }
 
 void directory_refresh(struct directory *d) {
-    int64_t visit_ms = INT64_MAX;
+    int64_t scan_ms = INT64_MAX;
     for (uint32_t i = 0; i < 1u << d->root_bits; i += 1u << (d->root_bits - d->roots[i].depth))
-        visit_ms = MIN_OF(visit_ms, d->roots[i].table->visit_ms);
-    d->visit_ms = visit_ms; /* I4 */
+        scan_ms = MIN_OF(scan_ms, d->roots[i].table->scan_ms);
+    d->scan_ms = scan_ms; /* I4 */
 }
 
-void directory_check(const struct directory *d, const struct segment_env *env) {
+void directory_check(const struct directory *d, const struct subtable_env *env) {
     uint32_t at_depth[DIRECTORY_DEPTH_MAX + 1] = {0};
     size_t bytes = mem_good_size(roots_size(d));
     uint64_t hash = 0;
@@ -322,24 +323,24 @@ void directory_check(const struct directory *d, const struct segment_env *env) {
         const struct directory_root *r = &d->roots[handle.root];
         must(r->depth <= d->root_bits); /* I3 */
         must(r->bits <= DIRECTORY_TABLE_BITS_MAX);
-        must(handle.segment.depth >= r->depth);
-        must(handle.segment.depth <= (uint32_t)r->depth + r->bits);
+        must(handle.subtable.depth >= r->depth);
+        must(handle.subtable.depth <= (uint32_t)r->depth + r->bits);
         if (r->table != table) {
             table = r->table;
             bytes += mem_good_size(table_size(r->bits));
-            must(d->visit_ms <= table->visit_ms); /* I4 */
+            must(d->scan_ms <= table->scan_ms); /* I4 */
             for (uint32_t i = 0; i < 1u << (d->root_bits - r->depth); i++)
                 must(d->roots[handle.root + i].table == table); /* I2 */
         }
-        must(table->visit_ms <= handle.segment.info->visit_ms); /* I4 */
+        must(table->scan_ms <= handle.subtable.info->scan_ms); /* I4 */
         for (uint32_t i = 0; i < handle.span; i++)
             must(table->refs[handle.first + i] == table->refs[handle.first]); /* I1 */
         bytes += buckets_bytes(table->refs[handle.first]);
-        at_depth[handle.segment.depth]++;
-        segment_check(&handle.segment, env);
+        at_depth[handle.subtable.depth]++;
+        subtable_check(&handle.subtable, env);
         hash = directory_next_hash(&handle, hash);
     } while (hash != 0);
     must(bytes == d->bytes); /* I5 */
     for (uint32_t depth = 0; depth <= DIRECTORY_DEPTH_MAX; depth++)
-        must(at_depth[depth] == d->segments_at_depth[depth]); /* I5 */
+        must(at_depth[depth] == d->subtables_at_depth[depth]); /* I5 */
 }

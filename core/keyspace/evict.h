@@ -45,7 +45,7 @@ struct evict_rules {
     int64_t now_ms;
     uint32_t now_lru;        /* evict_from_idle(0, now_ms) */
     struct hit_model *model; /* borrowed; for allkeys-auto */
-    uint32_t model_clock; /* the logical clock of `model`, in ticks (hit_model.h) */
+    uint32_t model_clock;    /* the logical clock of `model`, in ticks (hit_model.h) */
 };
 
 static inline bool evict_policy_is_lfu(enum evict_policy p) {

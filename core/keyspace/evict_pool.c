@@ -26,7 +26,7 @@ enum {
     POOL_BY_BUCKETS_SHARE = 16, /* and if the eligible keys are at least 1/16 of all keys */
     /* Allkeys-auto samples twice as much, because its best victims are often rare. */
     POOL_AUTO_FACTOR = 2,
-    POOL_DRIFT_DIVISOR = 8,     /* I3 */
+    POOL_DRIFT_DIVISOR = 8, /* I3 */
 };
 
 struct sample {

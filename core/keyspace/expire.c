@@ -1,21 +1,21 @@
-/* expire.c: active expiry, segment by segment.
+/* expire.c: active expiry, subtable by subtable.
  *
  * An expiry index (table, heap or timer wheel) would cost about 24 bytes per key, and random sampling uses CPU even
  * when nothing has expired.
  *
- * Instead, each segment stores its next scan time (visit_ms), and each table and the directory store the minimum below
+ * Instead, each subtable stores its next scan time (scan_ms), and each table and the directory store the minimum below
  * them. A step descends only where that time has passed. A scan reads the entries flagged as expiring in their bucket,
  * removes the expired ones and computes the next time from the rest.
  *
- * A scan reads every expiring entry in the segment, so it should remove more than one. It is therefore delayed by 2 ms
+ * A scan reads every expiring entry in the subtable, so it should remove more than one. It is therefore delayed by 2 ms
  * per entry, up to EXPIRE_LATENESS_MS. With ten keys expiry is at most 20 ms late; with ten million it takes at most a
  * few percent of the CPU.
  *
  * Hashes with field TTLs are flagged and scanned in the same way. That needs no extra memory, and no index to update
  * when a key is renamed, copied or lent to another shard.
  *
- * I1  A segment's visit_ms is at most any of its entries' expiry plus the delay.
- * I2  An interrupted scan leaves visit_ms unchanged, so the next step repeats it. */
+ * I1  A subtable's scan_ms is at most any of its entries' expiry plus the delay.
+ * I2  An interrupted scan leaves scan_ms unchanged, so the next step repeats it. */
 #include "core/keyspace/expire.h"
 
 #include "core/keyspace/keyspace_internal.h"
@@ -25,14 +25,14 @@
 enum { EXPIRE_POLL_INTERVAL = 32 /* entries examined between budget checks */ };
 
 /* The state of one expire_step. */
-struct expire_visit {
+struct expire_scan {
     const struct expire_job *job;
     size_t removed;
     uint32_t examined; /* entries since the last budget check */
-    bool is_over; /* the budget has ended */
+    bool is_over;      /* the budget has ended */
 };
 
-static bool visit_is_over(struct expire_visit *v) {
+static bool expire_scan_is_over(struct expire_scan *v) {
     if (!v->is_over && v->job->budget && v->examined >= EXPIRE_POLL_INTERVAL) {
         v->examined = 0;
         v->is_over = !budget_spend(v->job->budget, BUDGET_ALLOWANCE); /* the callbacks' cost is unknown */
@@ -52,15 +52,15 @@ static bool has_expired_fields(const struct entry *e, int64_t now_ms) {
 }
 
 /* Removes an entry's expired fields within the budget. Returns true if the value became empty. */
-static bool visit_fields(struct keyspace *ks, struct expire_visit *v, struct directory_handle *handle,
-                         uint32_t slot, struct entry *e, uint64_t hash) {
+static bool expire_scan_fields(struct keyspace *ks, struct expire_scan *v, struct directory_handle *handle,
+                               uint32_t slot, struct entry *e, uint64_t hash) {
     if (!v->job->expire_fields)
         return false;
     keyspace__before_change(ks, e);
     size_t bytes = entry_bytes(e);
     unsigned length_bin = entry_length_known_bin(e);
     bool is_empty = false;
-    while (!is_empty && has_expired_fields(e, v->job->now_ms) && !visit_is_over(v)) {
+    while (!is_empty && has_expired_fields(e, v->job->now_ms) && !expire_scan_is_over(v)) {
         is_empty = v->job->expire_fields(v->job->ctx, e, hash);
         v->examined += EXPIRE_POLL_INTERVAL;
     }
@@ -68,15 +68,15 @@ static bool visit_fields(struct keyspace *ks, struct expire_visit *v, struct dir
     keyspace__move_length(ks, length_bin, entry_length_update_bin(e));
     if (entry_field_expire_ms(e) == ENTRY_NO_EXPIRE) {
         ks->subexpiring--;
-        segment_replace(&handle->segment, segment_pos_of_slot(&handle->segment, slot), e);
+        subtable_replace(&handle->subtable, subtable_pos_of_slot(&handle->subtable, slot), e);
     }
     return is_empty;
 }
 
 /* Removes the entry in `slot` and returns true if it expired; otherwise lowers *earliest_ms to its due time. */
-static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct directory_handle *handle,
-                        uint32_t slot, int64_t *earliest_ms) {
-    uint64_t word = segment_slot_word(&handle->segment, slot);
+static bool expire_scan_entry(struct keyspace *ks, struct expire_scan *v, struct directory_handle *handle,
+                              uint32_t slot, int64_t *earliest_ms) {
+    uint64_t word = subtable_slot_word(&handle->subtable, slot);
     if (!bucket_word_expiring(word))
         return false;
     struct entry *e = bucket_word_entry(word);
@@ -92,38 +92,38 @@ static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct dire
         return false;
     }
     if (!entry_is_expired(e, v->job->now_ms)) {
-        if (!visit_fields(ks, v, handle, slot, e, hash)) {
+        if (!expire_scan_fields(ks, v, handle, slot, e, hash)) {
             lower(earliest_ms, entry_due_ms(e));
             return false;
         }
     } else if (v->job->on_expired) {
         v->job->on_expired(v->job->ctx, e, hash);
     }
-    lazyfree_put(ks->lazyfree, keyspace__remove(ks, handle, segment_pos_of_slot(&handle->segment, slot)));
+    lazyfree_put(ks->lazyfree, keyspace__remove(ks, handle, subtable_pos_of_slot(&handle->subtable, slot)));
     v->removed++;
     return true;
 }
 
-/* Scans one due segment. Returns false if the budget ran out first. */
-static bool visit_segment(struct keyspace *ks, struct expire_visit *v, uint64_t hash) {
+/* Scans one due subtable. Returns false if the budget ran out first. */
+static bool expire_scan_subtable(struct keyspace *ks, struct expire_scan *v, uint64_t hash) {
     struct directory_handle handle = directory_open(&ks->directory, hash);
-    struct segment *s = &handle.segment;
+    struct subtable *s = &handle.subtable;
     int64_t earliest_ms = INT64_MAX;
     uint32_t removed = 0;
-    segment_prefetch(s, true);
-    for (uint32_t i = 0; i < segment_slot_count(s) && !visit_is_over(v);) {
+    subtable_prefetch(s, true);
+    for (uint32_t i = 0; i < subtable_slot_count(s) && !expire_scan_is_over(v);) {
         /* A removal refills this slot only with an entry already examined, or with the last entry of the stash. */
-        bool is_removed = visit_entry(ks, v, &handle, i, &earliest_ms);
+        bool is_removed = expire_scan_entry(ks, v, &handle, i, &earliest_ms);
         removed += is_removed;
         if (!is_removed || i < s->bucket_count * BUCKET_SLOTS)
             i++;
     }
     if (!v->is_over) {
-        s->info->visit_ms = INT64_MAX;
+        s->info->scan_ms = INT64_MAX;
         if (s->info->expiring > 0)
             keyspace__schedule_expiry(ks, &handle, earliest_ms); /* I1 */
     } else if (s->info->expiring == 0) {
-        s->info->visit_ms = INT64_MAX;
+        s->info->scan_ms = INT64_MAX;
     }
     if (removed > 0)
         keyspace__compact(ks, &handle, hash);
@@ -132,8 +132,8 @@ static bool visit_segment(struct keyspace *ks, struct expire_visit *v, uint64_t 
 
 size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
     struct directory *d = &ks->directory;
-    struct expire_visit v = {job, 0, 0, false};
-    if (d->visit_ms > job->now_ms) {
+    struct expire_scan v = {job, 0, 0, false};
+    if (d->scan_ms > job->now_ms) {
         expire_schedule__update(ks);
         return 0;
     }
@@ -144,14 +144,14 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
     while (!v.is_over) {
         const struct directory_root *r = directory_root(d, hash);
         uint64_t next;
-        if (r->table->visit_ms > job->now_ms) {
+        if (r->table->scan_ms > job->now_ms) {
             next = directory_table_end(r, hash);
         } else {
             struct directory_handle handle = directory_open(d, hash);
-            bool is_due = handle.segment.info->visit_ms <= job->now_ms;
+            bool is_due = handle.subtable.info->scan_ms <= job->now_ms;
             next = directory_next_hash(&handle, hash);
             uint64_t end = directory_table_end(r, hash);
-            if (is_due && !visit_segment(ks, &v, hash))
+            if (is_due && !expire_scan_subtable(ks, &v, hash))
                 break; /* I2 */
             if (next == end)
                 directory_refresh_table(d, hash);
@@ -170,5 +170,5 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
 }
 
 int64_t expire_next_ms(const struct keyspace *ks) {
-    return ks->expiring + ks->subexpiring > 0 ? ks->directory.visit_ms : INT64_MAX;
+    return ks->expiring + ks->subexpiring > 0 ? ks->directory.scan_ms : INT64_MAX;
 }

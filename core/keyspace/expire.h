@@ -1,8 +1,8 @@
 /* expire.h: active expiry of keys and hash fields, without a separate expires table.
  *
- * Each segment (a few hundred entries) records when it must next be scanned. A step scans the segments that are due and
- * reads only their entries with a TTL; if none is due it costs one comparison. To batch the work, a scan is delayed by
- * up to EXPIRE_LATENESS_MS, less for small segments. Lazy expiry (entry_is_expired) hides the keys meanwhile.
+ * Each subtable (a few hundred entries) records when it must next be scanned. A step scans the subtables that are due
+ * and reads only their entries with a TTL; if none is due it costs one comparison. To batch the work, a scan is delayed
+ * by up to EXPIRE_LATENESS_MS, less for small subtables. Lazy expiry (entry_is_expired) hides the keys meanwhile.
  *
  * Times are Unix milliseconds. Thread: the owning shard. */
 #pragma once

@@ -9,7 +9,7 @@
  * A write reaches the tree only if it gives its database an earlier time than it had. The tree doubles when a database
  * beyond its leaves first gets a TTL.
  *
- *   I1  The leaf of an attached keyspace is at most its directory's visit_ms. Other leaves are INT64_MAX.
+ *   I1  The leaf of an attached keyspace is at most its directory's scan_ms. Other leaves are INT64_MAX.
  *   I2  Every other node is the minimum of its children. */
 #include "core/keyspace/expire_schedule.h"
 
@@ -65,11 +65,11 @@ void expire_schedule_free(struct expire_schedule *schedule) {
 
 void expire_schedule__update(const struct keyspace *ks) {
     if (ks->schedule != NULL)
-        set_time(ks->schedule, ks->scheduled_db, ks->directory.visit_ms); /* I1 */
+        set_time(ks->schedule, ks->scheduled_db, ks->directory.scan_ms); /* I1 */
 }
 
 void expire_schedule_attach(struct expire_schedule *schedule, int db, struct keyspace *ks) {
-    set_time(schedule, db, ks != NULL ? ks->directory.visit_ms : INT64_MAX); /* I1 */
+    set_time(schedule, db, ks != NULL ? ks->directory.scan_ms : INT64_MAX); /* I1 */
     if (ks == NULL)
         return;
     ks->schedule = schedule;

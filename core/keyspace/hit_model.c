@@ -15,8 +15,8 @@
 #include <string.h>
 
 enum {
-    AGE_UNIT = 4,             /* ticks in the first age range */
-    BURST_TICKS = 2,          /* accesses closer than this count as one use */
+    AGE_UNIT = 4,    /* ticks in the first age range */
+    BURST_TICKS = 2, /* accesses closer than this count as one use */
     /* A key lent to another shard may have been accessed there, by a clock that is ahead. */
     SKEW_TICKS = 1024,
     MEMORY_TICKS = 1024,      /* time constant of the decay */

@@ -35,7 +35,7 @@ struct hit_model {
     uint32_t ghost_count;
     /* Size of new keys; the caller turns it into ticks of the clock and resets it. */
     uint64_t created_bytes;
-    struct hit_counts counts; /* since the last hit_model_merge */
+    struct hit_counts counts;                        /* since the last hit_model_merge */
     uint32_t scores[HIT_MODEL_USES][HIT_MODEL_AGES]; /* by uses and age range; see hit_model_score */
 };
 

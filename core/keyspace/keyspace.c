@@ -1,15 +1,15 @@
 /* keyspace.c: single-key operations, the resize policy and accounting.
  *
- * bucket.h, segment.c and directory.c implement the storage. This file decides when a segment grows, splits, shrinks or
- * merges.
+ * bucket.h, subtable.c and directory.c implement the storage. This file decides when a subtable grows, splits, shrinks
+ * or merges.
  *
  * I1  count, expiring (key TTLs), subexpiring (field TTLs) and length_counts are exact. bytes is the sum of
  *     entry_bytes.
- * I2  A segment's visit_ms is at most any of its entries' due time plus EXPIRE_LATENESS_MS.
+ * I2  A subtable's scan_ms is at most any of its entries' due time plus EXPIRE_LATENESS_MS.
  * I3  `terms` has exactly the entries that have terms. To keep it so, add_object is called for every object that enters
  *     the table, and remove_object for every object that leaves.
  *
- * A segment grows at 92% load or when an insert exceeds the maximum probe length. Below 45% it shrinks to about 70%
+ * A subtable grows at 92% load or when an insert exceeds the maximum probe length. Below 45% it shrinks to about 70%
  * load. If growing would not help (many equal hashes), the entry goes to the stash.
  *
  * A hit reads the root and ref (usually cached), one bucket and the entry. The slowest step is a split, which hashes
@@ -26,9 +26,9 @@
 enum {
     KEYSPACE_SHRINK_PERCENT = 45,
     KEYSPACE_LATENESS_PER_ENTRY_MS = 2,
-    KEYSPACE_EXPECTED_MAX = 480, /* entries per segment when presizing */
+    KEYSPACE_EXPECTED_MAX = 480, /* entries per subtable when presizing */
     KEYSPACE_EXPECTED_DEPTH_MAX = 22,
-    KEYSPACE_MERGE_BELOW = 100, /* try to merge segments with fewer entries */
+    KEYSPACE_MERGE_BELOW = 100, /* try to merge subtables with fewer entries */
 };
 
 struct keyspace *keyspace_new(const struct keyspace_options *options) {
@@ -72,19 +72,20 @@ uint64_t keyspace_hash(const struct keyspace *ks, struct bytes key) {
 /* Slow path of a lookup: searches the following buckets and the stash. */
 static struct entry *keyspace_find_displaced(const struct keyspace *ks, struct bytes key, uint64_t hash,
                                              uint64_t ref, uint32_t subhash) {
-    const struct bucket *buckets = segment_ref_buckets(ref);
-    uint32_t bucket_count = segment_ref_bucket_count(ref);
-    uint32_t home = segment_home(subhash, bucket_count);
-    struct entry *e = segment_find_displaced(buckets, bucket_count, home, subhash, key);
+    const struct bucket *buckets = subtable_ref_buckets(ref);
+    uint32_t bucket_count = subtable_ref_bucket_count(ref);
+    uint32_t home = subtable_home(subhash, bucket_count);
+    struct entry *e = subtable_find_displaced(buckets, bucket_count, home, subhash, key);
     if (!e && bucket_probe_len(&buckets[home]) == BUCKET_PROBE_STASH)
-        e = segment_find_stashed(directory_open(&ks->directory, hash).segment.info->stash, key);
+        e = subtable_find_stashed(directory_open(&ks->directory, hash).subtable.info->stash, key);
     return e;
 }
 
 struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_t hash) {
     uint64_t ref = directory_ref(&ks->directory, hash);
-    uint32_t subhash = segment_subhash(hash, segment_ref_depth(ref));
-    const struct bucket *b = segment_ref_buckets(ref) + segment_home(subhash, segment_ref_bucket_count(ref));
+    uint32_t subhash = subtable_subhash(hash, subtable_ref_depth(ref));
+    const struct bucket *b =
+        subtable_ref_buckets(ref) + subtable_home(subhash, subtable_ref_bucket_count(ref));
     for (unsigned match = bucket_match(b, (uint8_t)subhash); match != 0; match &= match - 1) {
         uint64_t word = bucket_word(b, (unsigned)__builtin_ctz(match));
         if (word == 0 || bucket_word_high(word) != bucket_subhash_high(subhash))
@@ -102,10 +103,10 @@ void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handl
     if (due_ms == ENTRY_NO_EXPIRE)
         return;
     int64_t lateness_ms =
-        MIN_OF((int64_t)handle->segment.info->used * KEYSPACE_LATENESS_PER_ENTRY_MS, EXPIRE_LATENESS_MS);
-    int64_t visit_ms = due_ms < INT64_MAX - 1 - lateness_ms ? due_ms + lateness_ms : INT64_MAX - 1;
-    bool is_earliest = visit_ms < ks->directory.visit_ms;
-    directory_schedule_expiry(&ks->directory, handle, visit_ms); /* I2 */
+        MIN_OF((int64_t)handle->subtable.info->used * KEYSPACE_LATENESS_PER_ENTRY_MS, EXPIRE_LATENESS_MS);
+    int64_t scan_ms = due_ms < INT64_MAX - 1 - lateness_ms ? due_ms + lateness_ms : INT64_MAX - 1;
+    bool is_earliest = scan_ms < ks->directory.scan_ms;
+    directory_schedule_expiry(&ks->directory, handle, scan_ms); /* I2 */
     if (UNLIKELY(is_earliest))
         expire_schedule__update(ks);
 }
@@ -153,14 +154,14 @@ const struct term_index *keyspace_terms(const struct keyspace *ks) {
 /* Adds an entry whose key is not in the table, making room as needed. */
 static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle, uint64_t hash,
                             struct entry *e) {
-    struct segment *s = &handle->segment;
+    struct subtable *s = &handle->subtable;
     bool force = false;
-    while (!segment_add(s, hash, e, force)) {
-        uint32_t next = segment_is_empty(s) ? 1 : segment_next_size(s->bucket_count);
-        if (!segment_is_empty(s) && !segment_should_grow(s)) {
+    while (!subtable_add(s, hash, e, force)) {
+        uint32_t next = subtable_is_empty(s) ? 1 : subtable_next_size(s->bucket_count);
+        if (!subtable_is_empty(s) && !subtable_should_grow(s)) {
             force = true;
         } else if (next != 0) {
-            segment_rebuild(s, next, &ks->env);
+            subtable_rebuild(s, next, &ks->env);
             directory_close(&ks->directory, handle);
         } else if (directory_split(&ks->directory, handle, &ks->env)) {
             *handle = directory_open(&ks->directory, hash);
@@ -186,12 +187,12 @@ void keyspace_reserve(struct keyspace *ks, size_t count, struct budget *budget) 
     uint64_t hash = 0;
     while (ks->count == 0 && count > 0) {
         struct directory_handle handle = directory_open(&ks->directory, hash);
-        if (handle.segment.depth < depth) {
+        if (handle.subtable.depth < depth) {
             if (!directory_split(&ks->directory, &handle, &ks->env))
                 return;
             continue;
         }
-        segment_rebuild(&handle.segment, segment_size_for((uint32_t)(count >> depth) + 1), &ks->env);
+        subtable_rebuild(&handle.subtable, subtable_size_for((uint32_t)(count >> depth) + 1), &ks->env);
         directory_close(&ks->directory, &handle);
         hash = directory_next_hash(&handle, hash);
         if (hash == 0 ||
@@ -202,11 +203,11 @@ void keyspace_reserve(struct keyspace *ks, size_t count, struct budget *budget) 
 
 bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
     struct directory_handle handle = directory_open(&ks->directory, hash);
-    struct segment_pos pos = segment_locate(&handle.segment, hash, entry_key(e), NULL);
+    struct subtable_pos pos = subtable_locate(&handle.subtable, hash, entry_key(e), NULL);
     struct entry *old = NULL;
     entry_set_snapshot_bit(e, ks->snapshot_bit);
     if (pos.found) {
-        old = bucket_word_entry(segment_pos_word(&handle.segment, pos));
+        old = bucket_word_entry(subtable_pos_word(&handle.subtable, pos));
         must(old != e);
         keyspace__before_change(ks, old);
         keyspace__add_bytes(ks, e, entry_bytes(e) - entry_bytes(old));
@@ -216,7 +217,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
             remove_object(ks, old);
         if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
             add_object(ks, e, hash);
-        segment_replace(&handle.segment, pos, e);
+        subtable_replace(&handle.subtable, pos, e);
         prefetch_cache_invalidate(&ks->prefetched, old);
         lazyfree_put(ks->lazyfree, old);
     } else {
@@ -226,8 +227,9 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
     return old != NULL;
 }
 
-struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle, struct segment_pos pos) {
-    struct entry *e = segment_remove(&handle->segment, pos);
+struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle,
+                               struct subtable_pos pos) {
+    struct entry *e = subtable_remove(&handle->subtable, pos);
     prefetch_cache_invalidate(&ks->prefetched, e);
     keyspace__before_change(ks, e);
     ks->count--;
@@ -244,16 +246,16 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
 }
 
 void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uint64_t hash) {
-    struct segment *s = &handle->segment;
+    struct subtable *s = &handle->subtable;
     uint32_t used = s->info->used;
     uint32_t slots = s->bucket_count * BUCKET_SLOTS;
     if (used == 0)
-        segment_drop(s, &ks->env);
+        subtable_drop(s, &ks->env);
     else if (used * 100 < slots * KEYSPACE_SHRINK_PERCENT &&
-             segment_size_for(used + used / 4) < s->bucket_count)
-        segment_rebuild(s, segment_size_for(used + used / 4), &ks->env);
+             subtable_size_for(used + used / 4) < s->bucket_count)
+        subtable_rebuild(s, subtable_size_for(used + used / 4), &ks->env);
     else if (s->info->removed > slots)
-        segment_rebuild(s, s->bucket_count, &ks->env);
+        subtable_rebuild(s, s->bucket_count, &ks->env);
     directory_close(&ks->directory, handle);
     if (used < KEYSPACE_MERGE_BELOW)
         directory_merge(&ks->directory, hash, &ks->env);
@@ -265,7 +267,7 @@ void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uin
 
 struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash) {
     struct directory_handle handle = directory_open(&ks->directory, hash);
-    struct segment_pos pos = segment_locate(&handle.segment, hash, key, NULL);
+    struct subtable_pos pos = subtable_locate(&handle.subtable, hash, key, NULL);
     if (!pos.found)
         return NULL;
     struct entry *e = keyspace__remove(ks, &handle, pos);
@@ -303,9 +305,9 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
     if (now != edit->before)
         keyspace__add_bytes(ks, now, entry_block_bytes(entry_size(now)) - entry_block_bytes(edit->size));
     struct directory_handle handle = directory_open(&ks->directory, edit->hash);
-    struct segment_pos pos = segment_locate(&handle.segment, edit->hash, BYTES_NONE, edit->before);
+    struct subtable_pos pos = subtable_locate(&handle.subtable, edit->hash, BYTES_NONE, edit->before);
     must(pos.found);
-    segment_replace(&handle.segment, pos, now);
+    subtable_replace(&handle.subtable, pos, now);
     prefetch_cache_invalidate(&ks->prefetched, edit->before);
     update_expiring_count(ks, edit->expire_ms != ENTRY_NO_EXPIRE, expire_ms != ENTRY_NO_EXPIRE);
     ks->subexpiring +=
@@ -386,19 +388,19 @@ bool keyspace_clear_step(struct keyspace *ks, struct budget *budget) {
     while (ks->count > 0 && budget_has_left(budget)) {
         uint64_t hash = ks->clear_hash;
         struct directory_handle handle = directory_open(&ks->directory, hash);
-        struct segment *s = &handle.segment;
+        struct subtable *s = &handle.subtable;
         if (budget_allowance(budget) / BUDGET_BLOCK_WORK >= s->info->used / 2)
-            segment_prefetch(s, false);
+            subtable_prefetch(s, false);
         /* A removal may refill this slot from the end of the stash, so examine it again. */
-        for (uint32_t i = 0; i < segment_slot_count(s) && budget_has_left(budget) && !ks->partly_freed;) {
-            if (segment_slot_word(s, i) == 0)
+        for (uint32_t i = 0; i < subtable_slot_count(s) && budget_has_left(budget) && !ks->partly_freed;) {
+            if (subtable_slot_word(s, i) == 0)
                 i++;
             else
-                keyspace_free_entry(ks, keyspace__remove(ks, &handle, segment_pos_of_slot(s, i)), budget);
+                keyspace_free_entry(ks, keyspace__remove(ks, &handle, subtable_pos_of_slot(s, i)), budget);
         }
         if (s->info->used == 0) {
             ks->clear_hash = directory_next_hash(&handle, hash);
-            segment_drop(s, &ks->env);
+            subtable_drop(s, &ks->env);
             directory_close(&ks->directory, &handle);
         }
         if (ks->partly_freed)

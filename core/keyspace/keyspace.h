@@ -1,7 +1,7 @@
 /* keyspace.h: the key -> entry hash table of one database on one shard.
  *
  * One large hash table would have to double as it grows, which pauses the shard or needs both tables for a while. A
- * keyspace is made of many small hash tables instead, the *segments*. Each holds the keys of one hash range, about 500
+ * keyspace is made of many small hash tables instead, the *subtables*. Each holds the keys of one hash range, about 500
  * at most, and grows or splits on its own. So there is no rehash pause or memory spike, and the load factor of a
  * growing keyspace stays between 0.8 and 0.92.
  *
@@ -10,8 +10,8 @@
  *     hash:  | prefix: up to 24 bits | subhash: 16 bits | rest |
  *                     |                       |
  *                     v                       v
- *               directory --> segment --> home bucket --> entry "user:1"
- *               directory.h   segment.h   bucket.h         core/value/entry.h
+ *               directory --> subtable --> home bucket --> entry "user:1"
+ *               directory.h   subtable.h   bucket.h        core/value/entry.h
  *
  * The bucket is one cache line with nine slots. Each slot has 11 bits of its key's subhash, so the lookup rarely reads
  * an entry of another key. keyspace.c lists the invariants, and keyspace_check asserts them.
@@ -37,7 +37,7 @@ struct term_index;
 
 enum {
     KEYSPACE_LONG_VALUE_BYTES = 256, /* average entry size from which values are prefetched too */
-    KEYSPACE_PLAN_MAX = 32, /* lookups in one struct keyspace_plan */
+    KEYSPACE_PLAN_MAX = 32,          /* lookups in one struct keyspace_plan */
 };
 
 /* Learns of linked keys (value_link_ops in core/value/value.h). When an entry is put into the keyspace or reindexed,

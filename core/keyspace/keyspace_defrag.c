@@ -1,4 +1,4 @@
-/* keyspace_defrag.c: scans one segment at a time, so that the cache misses of its entries overlap.
+/* keyspace_defrag.c: scans one subtable at a time, so that the cache misses of its entries overlap.
  *
  * An entry that contains its value is moved during the scan. An entry with a long string or an object is only noted. It
  * is then looked up by its hash in each step, for as many steps as its value needs.
@@ -12,13 +12,13 @@ static bool defrag_is_pinned(const struct keyspace_defrag *pass, uint64_t hash) 
     return pass->is_pinned && pass->is_pinned(pass->ctx, hash);
 }
 
-static void defrag_segment(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag) {
+static void defrag_subtable(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag) {
     uint64_t first_hash = pass->position << (64 - KEYSPACE_POSITION_BITS);
     struct directory_handle handle = directory_open(&ks->directory, first_hash);
-    struct segment *s = &handle.segment;
-    segment_prefetch(s, false);
-    for (uint32_t i = 0; i < segment_slot_count(s); i++) {
-        struct entry *before = bucket_word_entry(segment_slot_word(s, i));
+    struct subtable *s = &handle.subtable;
+    subtable_prefetch(s, false);
+    for (uint32_t i = 0; i < subtable_slot_count(s); i++) {
+        struct entry *before = bucket_word_entry(subtable_slot_word(s, i));
         if (!before)
             continue;
         uint64_t hash = keyspace_hash(ks, entry_key(before));
@@ -30,7 +30,7 @@ static void defrag_segment(struct keyspace *ks, struct keyspace_defrag *pass, st
         pass->key_hits += e != before;
         pass->key_misses += e == before;
         if (e != before) {
-            segment_replace(s, segment_pos_of_slot(s, i), e);
+            subtable_replace(s, subtable_pos_of_slot(s, i), e);
             prefetch_cache_invalidate(&ks->prefetched, before);
         }
     }
@@ -51,9 +51,9 @@ static bool defrag_key(struct keyspace *ks, struct keyspace_defrag *pass, uint64
     pass->has_moved |= defrag->hits != hits;
     if (e != before) {
         struct directory_handle handle = directory_open(&ks->directory, hash);
-        struct segment_pos pos = segment_locate(&handle.segment, hash, BYTES_NONE, before);
+        struct subtable_pos pos = subtable_locate(&handle.subtable, hash, BYTES_NONE, before);
         must(pos.found);
-        segment_replace(&handle.segment, pos, e);
+        subtable_replace(&handle.subtable, pos, e);
         prefetch_cache_invalidate(&ks->prefetched, before);
     }
     return is_done;
@@ -70,7 +70,7 @@ bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, str
             pass->has_moved = false;
             pass->cursor = (struct value_cursor){0};
         } else if (pass->position != KEYSPACE_POSITION_END) {
-            defrag_segment(ks, pass, defrag);
+            defrag_subtable(ks, pass, defrag);
         } else if (!ks->slot_index || slot_index_defrag(ks->slot_index, &pass->index_cursor, defrag)) {
             keyspace_defrag_reset(pass);
             return true;

@@ -16,11 +16,11 @@ struct keyspace_defrag {
     uint64_t key_hits;   /* keys of which a block was moved; the caller may reset it */
     uint64_t key_misses; /* the other keys examined */
 
-    uint64_t position; /* the keyspace_position of the next segment to scan */
+    uint64_t position;                /* the keyspace_position of the next subtable to scan */
     struct DYNARRAY(uint64_t) hashes; /* scanned keys whose values have yet to be moved */
     struct value_cursor cursor;       /* progress in the value of the last key in `hashes` */
     bool has_moved;                   /* a block of the last key in `hashes` has been moved */
-    uint64_t index_cursor; /* progress in the slot index, which comes last */
+    uint64_t index_cursor;            /* progress in the slot index, which comes last */
 };
 
 /* Continues the pass until the budget ends. Returns true, after a reset, when it is complete. Invalidates all

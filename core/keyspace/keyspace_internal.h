@@ -10,16 +10,16 @@
 
 struct keyspace {
     struct directory directory;
-    struct segment_env env;
-    size_t count; /* entries */
-    size_t expiring; /* entries whose key has a TTL */
+    struct subtable_env env;
+    size_t count;                   /* entries */
+    size_t expiring;                /* entries whose key has a TTL */
     struct keyspace_totals *totals; /* never NULL; &own_totals if the keyspace is part of no others */
-    size_t subexpiring; /* hashes with field TTLs */
-    size_t bytes; /* the sum of entry_bytes */
-    struct slot_index *slot_index;            /* NULL without has_slot_index */
-    size_t *slot_bytes;                       /* `bytes` by slot; NULL without has_slot_bytes */
-    struct lazyfree *lazyfree;                /* not owned; may be NULL */
-    struct entry *partly_freed;               /* large entry partly freed by keyspace_clear_step */
+    size_t subexpiring;             /* hashes with field TTLs */
+    size_t bytes;                   /* the sum of entry_bytes */
+    struct slot_index *slot_index;  /* NULL without has_slot_index */
+    size_t *slot_bytes;             /* `bytes` by slot; NULL without has_slot_bytes */
+    struct lazyfree *lazyfree;      /* not owned; may be NULL */
+    struct entry *partly_freed;     /* large entry partly freed by keyspace_clear_step */
     /* The size of partly_freed, which stays in `bytes` until all is freed. */
     size_t partly_freed_bytes;
     uint64_t clear_hash;                      /* cursor of keyspace_clear_step */
@@ -28,7 +28,7 @@ struct keyspace {
     uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
     struct prefetch_cache prefetched;
     uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1]; /* entries by entry_length_bin */
-    struct term_index *terms; /* NULL while it would be empty */
+    struct term_index *terms;                        /* NULL while it would be empty */
     struct keyspace_link_observer links;
     struct expire_schedule *schedule; /* not owned; may be NULL */
     int scheduled_db;                 /* this keyspace's database number in `schedule` */
@@ -58,15 +58,15 @@ static inline void keyspace__before_change(struct keyspace *ks, struct entry *e)
 }
 
 /* Removes and returns the entry at `pos`. Call keyspace__compact afterwards. */
-struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle, struct segment_pos pos);
+struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle, struct subtable_pos pos);
 
-/* Shrinks, rebuilds or merges the open segment after removals. Invalidates the handle. */
+/* Shrinks, rebuilds or merges the open subtable after removals. Invalidates the handle. */
 void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uint64_t hash);
 
-/* Schedules active expiry of the open segment for an entry due at `due_ms`. Ignores ENTRY_NO_EXPIRE. */
+/* Schedules active expiry of the open subtable for an entry due at `due_ms`. Ignores ENTRY_NO_EXPIRE. */
 void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *handle, int64_t due_ms);
 
-/* Copies the directory's visit_ms to the keyspace's expire schedule, if it is attached to one. */
+/* Copies the directory's scan_ms to the keyspace's expire schedule, if it is attached to one. */
 void expire_schedule__update(const struct keyspace *ks);
 
 /* Returns an entry with this hash, or NULL. If several keys have the hash, any of them may be returned. */

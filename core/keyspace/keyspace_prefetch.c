@@ -22,8 +22,8 @@ struct start {
 
 static inline struct start start_of(const struct keyspace *ks, uint64_t hash) {
     uint64_t ref = directory_ref(&ks->directory, hash);
-    uint32_t subhash = segment_subhash(hash, segment_ref_depth(ref));
-    return (struct start){segment_ref_buckets(ref) + segment_home(subhash, segment_ref_bucket_count(ref)),
+    uint32_t subhash = subtable_subhash(hash, subtable_ref_depth(ref));
+    return (struct start){subtable_ref_buckets(ref) + subtable_home(subhash, subtable_ref_bucket_count(ref)),
                           subhash};
 }
 
@@ -44,9 +44,9 @@ static uint32_t probe_home_buckets(struct prefetch_cache *f, const struct start 
 
 static const struct entry *probe_further(const struct keyspace *ks, uint64_t hash, struct start s) {
     uint64_t ref = directory_ref(&ks->directory, hash);
-    const struct bucket *buckets = segment_ref_buckets(ref);
-    return segment_displaced_candidate(buckets, segment_ref_bucket_count(ref), (uint32_t)(s.home - buckets),
-                                       s.subhash);
+    const struct bucket *buckets = subtable_ref_buckets(ref);
+    return subtable_displaced_candidate(buckets, subtable_ref_bucket_count(ref), (uint32_t)(s.home - buckets),
+                                        s.subhash);
 }
 
 /* Prefetches the rest of entry i, if it has a long inline value that the command will access. */

@@ -1,15 +1,15 @@
 /* keyspace_scan.c: scanning in hash order, and random sampling.
  *
- * Buckets and segments are both in hash order, so a position keeps its meaning across any resize. The scan is stateless
- * and, unlike Redis's reverse-binary cursor, never returns a key twice. Each step visits all entries of one home
- * bucket, including displaced ones, and advances to the first hash of the next. A boundary has at most 24 prefix bits
- * and 16 subhash bits, so 40 bits represent it exactly. After a resize a position may fall inside a bucket; entries
- * before it are skipped. A call ends at a multiple of a power of two that is about one bucket wide. So only the first
- * 24 + 6 bits of the position that it returns can be set, and fewer in a small table.
+ * Buckets and subtables are both in hash order, so a position keeps its meaning across any resize. The scan is
+ * stateless and, unlike Redis's reverse-binary cursor, never returns a key twice. Each step visits all entries of one
+ * home bucket, including displaced ones, and advances to the first hash of the next. A boundary has at most 24 prefix
+ * bits and 16 subhash bits, so 40 bits represent it exactly. After a resize a position may fall inside a bucket;
+ * entries before it are skipped. A call ends at a multiple of a power of two that is about one bucket wide. So only the
+ * first 24 + 6 bits of the position that it returns can be set, and fewer in a small table.
  *
- * Random keys use rejection sampling. A random hash selects a segment with probability 2^-depth, which is accepted with
- * probability proportional to slots * 2^depth. Then one slot is chosen, so all slots are equally likely. An empty slot
- * causes a retry. */
+ * Random keys use rejection sampling. A random hash selects a subtable with probability 2^-depth, which is accepted
+ * with probability proportional to slots * 2^depth. Then one slot is chosen, so all slots are equally likely. An empty
+ * slot causes a retry. */
 #include "core/keyspace/keyspace_internal.h"
 
 #include "core/base/min_max.h"
@@ -42,24 +42,24 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
     size_t buckets_max =
         count < SIZE_MAX / KEYSPACE_EMPTY_PER_ENTRY_MAX ? count * KEYSPACE_EMPTY_PER_ENTRY_MAX : SIZE_MAX;
     size_t buckets = 0;
-    uint32_t ahead = 0; /* the segment's first bucket that has not been prefetched */
+    uint32_t ahead = 0; /* the subtable's first bucket that has not been prefetched */
     if (position >= KEYSPACE_POSITION_END)
         return KEYSPACE_POSITION_END;
     uint64_t hash = position << (64 - KEYSPACE_POSITION_BITS);
     do {
         struct directory_handle handle = directory_open(&ks->directory, hash);
-        const struct segment *s = &handle.segment;
-        uint32_t home = segment_home(segment_subhash(hash, s->depth), s->bucket_count);
+        const struct subtable *s = &handle.subtable;
+        uint32_t home = subtable_home(subtable_subhash(hash, s->depth), s->bucket_count);
         for (ahead = MAX_OF(ahead, home); ahead <= home + SCAN_PREFETCH_BUCKETS && ahead < s->bucket_count;
              ahead++)
-            segment_prefetch_bucket(s, ahead, false);
+            subtable_prefetch_bucket(s, ahead, false);
         ahead = home + 1 < s->bucket_count ? ahead : 0;
-        segment_each_at_home(s, home, &ks->env, scan_visit, &scan);
+        subtable_each_at_home(s, home, &ks->env, scan_visit, &scan);
 
         uint64_t begin = s->depth ? hash >> (64 - s->depth) << (64 - s->depth) : 0;
         if (home + 1 < s->bucket_count)
-            hash = begin + ((uint64_t)segment_first_subhash(home + 1, s->bucket_count)
-                                << (64 - SEGMENT_SUBHASH_BITS) >>
+            hash = begin + ((uint64_t)subtable_first_subhash(home + 1, s->bucket_count)
+                                << (64 - SUBTABLE_SUBHASH_BITS) >>
                             s->depth);
         else
             hash = directory_next_hash(&handle, hash);
@@ -73,16 +73,16 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
     return scan.end;
 }
 
-/* A random entry of the segment (with a TTL if `expiring`), or NULL. If the chosen entry has only field TTLs, returns
+/* A random entry of the subtable (with a TTL if `expiring`), or NULL. If the chosen entry has only field TTLs, returns
  * the next one with a key TTL. */
-static struct entry *sample_segment(const struct segment *s, struct rng *rng, bool expiring) {
+static struct entry *sample_subtable(const struct subtable *s, struct rng *rng, bool expiring) {
     uint32_t candidates = expiring ? s->info->expiring : s->info->used;
     if (candidates == 0)
         return NULL;
     uint64_t nth = rng_below(rng, candidates);
     struct entry *first = NULL;
-    for (uint32_t i = 0; i < segment_slot_count(s); i++) {
-        uint64_t word = segment_slot_word(s, i);
+    for (uint32_t i = 0; i < subtable_slot_count(s); i++) {
+        uint64_t word = subtable_slot_word(s, i);
         if (word == 0 || (expiring && !bucket_word_expiring(word)))
             continue;
         struct entry *e = bucket_word_entry(word);
@@ -97,12 +97,12 @@ static struct entry *sample_segment(const struct segment *s, struct rng *rng, bo
     return first;
 }
 
-/* Samples the first segment with an eligible entry, starting at a random hash. One must exist. */
+/* Samples the first subtable with an eligible entry, starting at a random hash. One must exist. */
 static struct entry *sample_by_search(const struct keyspace *ks, struct rng *rng, bool expiring) {
     uint64_t hash = rng_next(rng);
     for (;;) {
         struct directory_handle handle = directory_open(&ks->directory, hash);
-        struct entry *e = sample_segment(&handle.segment, rng, expiring);
+        struct entry *e = sample_subtable(&handle.subtable, rng, expiring);
         if (e)
             return e;
         hash = directory_next_hash(&handle, hash);
@@ -120,11 +120,11 @@ struct entry *keyspace_random(const struct keyspace *ks, struct rng *rng) {
     uint32_t depth_max = directory_depth(&ks->directory);
     for (uint32_t attempt = 0; depth_max > 0 && attempt < KEYSPACE_ATTEMPTS_MAX; attempt++) {
         struct directory_handle handle = directory_open(&ks->directory, rng_next(rng));
-        const struct segment *s = &handle.segment;
-        uint32_t slots = segment_slot_count(s);
-        if (!accept(rng, slots, s->depth, SEGMENT_SLOTS_MAX, depth_max))
+        const struct subtable *s = &handle.subtable;
+        uint32_t slots = subtable_slot_count(s);
+        if (!accept(rng, slots, s->depth, SUBTABLE_SLOTS_MAX, depth_max))
             continue;
-        uint64_t word = segment_slot_word(s, (uint32_t)rng_below(rng, slots));
+        uint64_t word = subtable_slot_word(s, (uint32_t)rng_below(rng, slots));
         if (word != 0)
             return bucket_word_entry(word);
     }
@@ -138,10 +138,10 @@ struct entry *keyspace_random_expiring(const struct keyspace *ks, struct rng *rn
     uint32_t depth_max = directory_depth(&ks->directory);
     for (uint32_t attempt = 0; depth_max > 0 && attempt < ATTEMPTS_MAX; attempt++) {
         struct directory_handle handle = directory_open(&ks->directory, rng_next(rng));
-        const struct segment *s = &handle.segment;
-        if (!accept(rng, s->info->expiring, s->depth, SEGMENT_SLOTS_MAX, depth_max))
+        const struct subtable *s = &handle.subtable;
+        if (!accept(rng, s->info->expiring, s->depth, SUBTABLE_SLOTS_MAX, depth_max))
             continue;
-        struct entry *e = sample_segment(s, rng, true);
+        struct entry *e = sample_subtable(s, rng, true);
         if (e)
             return e;
     }
@@ -153,10 +153,10 @@ static const struct bucket *sample_bucket(const struct keyspace *ks, struct rng 
     uint32_t depth_max = directory_depth(&ks->directory);
     for (uint32_t attempt = 1;; attempt++) {
         uint64_t ref = directory_ref(&ks->directory, rng_next(rng));
-        uint32_t count = segment_ref_bucket_count(ref);
+        uint32_t count = subtable_ref_bucket_count(ref);
         if (attempt == KEYSPACE_ATTEMPTS_MAX ||
-            accept(rng, count, segment_ref_depth(ref), SEGMENT_BUCKETS_MAX, depth_max))
-            return segment_ref_buckets(ref) + rng_below(rng, count);
+            accept(rng, count, subtable_ref_depth(ref), SUBTABLE_BUCKETS_MAX, depth_max))
+            return subtable_ref_buckets(ref) + rng_below(rng, count);
     }
 }
 
@@ -193,16 +193,16 @@ static void wanted_visit(void *ctx, struct entry *e, uint64_t hash) {
 
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash) {
     struct directory_handle handle = directory_open(&ks->directory, hash);
-    const struct segment *s = &handle.segment;
-    uint32_t subhash = segment_subhash(hash, s->depth);
-    uint32_t home = segment_home(subhash, s->bucket_count);
+    const struct subtable *s = &handle.subtable;
+    uint32_t subhash = subtable_subhash(hash, s->depth);
+    uint32_t home = subtable_home(subhash, s->bucket_count);
     const struct entry *e =
         bucket_candidate(&s->buckets[home], bucket_match(&s->buckets[home], (uint8_t)subhash), subhash);
     if (e == NULL)
-        e = segment_displaced_candidate(s->buckets, s->bucket_count, home, subhash);
+        e = subtable_displaced_candidate(s->buckets, s->bucket_count, home, subhash);
     if (e != NULL && keyspace_hash(ks, entry_key(e)) == hash)
         return (struct entry *)(uintptr_t)e;
     struct keyspace_wanted wanted = {hash, NULL};
-    segment_each_at_home(s, home, &ks->env, wanted_visit, &wanted);
+    subtable_each_at_home(s, home, &ks->env, wanted_visit, &wanted);
     return wanted.found;
 }

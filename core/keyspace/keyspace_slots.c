@@ -61,20 +61,20 @@ static void search_verify(void *ctx, struct entry *e) {
     const struct slot_search *search = ctx;
     uint64_t hash = keyspace_hash(search->ks, entry_key(e));
     if (slot_index_prefix(hash) == slot_index_prefix(search->hash) &&
-        segment_subhash(hash, search->depth) == segment_subhash(search->hash, search->depth) &&
+        subtable_subhash(hash, search->depth) == subtable_subhash(search->hash, search->depth) &&
         keyhash_slot(entry_key(e)) == search->slot)
         search->visitor.visit(search->visitor.ctx, e, hash);
 }
 
-/* Visits the entries that may have this prefix. In a segment deeper than 16 bits, a prefix spans several subhashes. */
+/* Visits the entries that may have this prefix. In a subtable deeper than 16 bits, a prefix spans several subhashes. */
 static void search_prefix(struct slot_search *search, uint32_t prefix,
                           void (*visit)(void *, struct entry *)) {
     search->hash = (uint64_t)prefix << 32;
-    struct segment s = directory_open(&search->ks->directory, search->hash).segment;
+    struct subtable s = directory_open(&search->ks->directory, search->hash).subtable;
     search->depth = s.depth;
     do {
-        segment_each_candidate(&s, segment_subhash(search->hash, s.depth), visit, search);
-        search->hash += UINT64_C(1) << (64 - SEGMENT_SUBHASH_BITS - s.depth);
+        subtable_each_candidate(&s, subtable_subhash(search->hash, s.depth), visit, search);
+        search->hash += UINT64_C(1) << (64 - SUBTABLE_SUBHASH_BITS - s.depth);
     } while (slot_index_prefix(search->hash) == prefix);
 }
 

@@ -6,8 +6,8 @@
  * I2  Inserting or modifying an entry sets its bit to ks->snapshot_bit.
  * I3  When no snapshot is active, all bits are equal.
  *
- * The scan visits segments in hash order. It leaves a segment only after one uninterrupted pass, because entries can
- * move between steps. Resizes are harmless: at worst a segment is scanned twice.
+ * The scan visits subtables in hash order. It leaves a subtable only after one uninterrupted pass, because entries can
+ * move between steps. Resizes are harmless: at worst a subtable is scanned twice.
  *
  * A scan position alone would not show which of the entries ahead are new, and tracking those would cost memory on
  * every write. */
@@ -43,12 +43,12 @@ static void prefetch_slot_entry(uint64_t word) {
 }
 
 /* Visits the unsaved entries in slots [from, to). Returns false if the visitor ended the step. */
-static bool visit_slots(const struct keyspace *ks, const struct segment *s, uint32_t from, uint32_t to,
+static bool visit_slots(const struct keyspace *ks, const struct subtable *s, uint32_t from, uint32_t to,
                         struct keyspace_snapshot_cursor *at, struct keyspace_snapshot_visitor visitor) {
     for (uint32_t i = from, ahead = from; i < to; i++) {
         for (; ahead < to && ahead <= i + PREFETCH_AHEAD; ahead++)
-            prefetch_slot_entry(segment_slot_word(s, ahead));
-        uint64_t word = segment_slot_word(s, i);
+            prefetch_slot_entry(subtable_slot_word(s, ahead));
+        uint64_t word = subtable_slot_word(s, i);
         if (word == 0 || !keyspace_snapshot_is_pending(ks, bucket_word_entry(word)))
             continue;
         enum keyspace_snapshot_action action = visitor.visit(visitor.ctx, bucket_word_entry(word));
@@ -64,8 +64,8 @@ bool keyspace_snapshot_step(struct keyspace *ks, struct keyspace_snapshot_cursor
                             struct keyspace_snapshot_visitor visitor) {
     must(ks->snapshot != NULL);
     struct directory_handle handle = directory_open(&ks->directory, at->hash);
-    const struct segment *s = &handle.segment;
-    uint32_t count = segment_slot_count(s);
+    const struct subtable *s = &handle.subtable;
+    uint32_t count = subtable_slot_count(s);
     uint32_t first = at->first < count ? at->first : 0;
     if (!visit_slots(ks, s, first, count, at, visitor) || !visit_slots(ks, s, 0, first, at, visitor))
         return false;

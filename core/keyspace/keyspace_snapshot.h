@@ -33,11 +33,11 @@ struct keyspace_snapshot_visitor {
 
 /* The scan position; initially zero. */
 struct keyspace_snapshot_cursor {
-    uint64_t hash;  /* a hash in the current segment */
+    uint64_t hash;  /* a hash in the current subtable */
     uint32_t first; /* slot to resume at; earlier slots are rechecked afterwards */
 };
 
-/* Visits the unsaved entries of one segment (at most a few hundred). Returns true when all entries are saved. */
+/* Visits the unsaved entries of one subtable (at most a few hundred). Returns true when all entries are saved. */
 bool keyspace_snapshot_step(struct keyspace *ks, struct keyspace_snapshot_cursor *at,
                             struct keyspace_snapshot_visitor visitor);
 

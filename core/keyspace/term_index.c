@@ -124,7 +124,7 @@ void term_index_remove(struct term_index **slot, struct bytes key, uint64_t key_
     for (struct posting *posting = member->postings; posting < member->postings + member->count; posting++) {
         link_remove(&posting->link);
         dcheck(link_is_empty(&posting->term->postings) == (posting->term->count == 1)); /* I1 */
-        if (--posting->term->count == 0) /* I1 */
+        if (--posting->term->count == 0)                                                /* I1 */
             remove_block(index, &index->terms, &posting->term->node);
     }
     remove_block(index, &index->members, &member->node);

@@ -36,7 +36,7 @@ struct hash_names_pool;
 
 /* The listpack size limits, the seed to use after conversion to a table, and where to find shared names. */
 struct hash_limits {
-    size_t fields_max; /* hash-max-listpack-entries */
+    size_t fields_max;            /* hash-max-listpack-entries */
     size_t string_bytes_max;      /* hash-max-listpack-value: bytes of a field or a value */
     uint64_t seed;                /* secret; should differ between hashes */
     struct hash_names_pool *pool; /* the running shard's pool; if NULL, new names are not shared */
@@ -130,7 +130,7 @@ struct hash_iter {
     const struct entry *entry;
     const unsigned char *pos; /* listpack: the next field; shared: the next value */
     size_t node;              /* table: the node of the item seen last; shared: the index of the next name */
-    uint32_t slot; /* table: the slot of the item seen last */
+    uint32_t slot;            /* table: the slot of the item seen last */
 };
 
 struct hash_iter hash_iter_begin(const struct entry *e);

@@ -32,26 +32,26 @@ struct hash_batch {
     struct entry *entry;
     const struct hash_limits *limits;
     struct value_elements fields;
-    struct bytes field; /* the field that hash_batch_find was last given */
-    size_t index; /* small hash: the position of `field` in `rows` */
+    struct bytes field;  /* the field that hash_batch_find was last given */
+    size_t index;        /* small hash: the position of `field` in `rows` */
     struct packed_at at; /* table: the position of `field` */
     bool has_ttls;
     bool is_changed;    /* the rows differ from the listpack */
     bool has_new_names; /* fields were added or removed */
-    bool was_shared; /* the batch has turned a shared hash into a listpack */
+    bool was_shared;    /* the batch has turned a shared hash into a listpack */
 
     size_t count;          /* fields of the listpack, after the changes */
     size_t bytes;          /* size of the listpack, after the changes */
     unsigned char *unread; /* the first row of the listpack that is not yet in `rows` */
     size_t row_count;
     size_t row_cap;
-    size_t moves_left;  /* rows that can still be appended */
-    size_t moved_count; /* live rows that were appended */
-    int64_t moved_expire_ms; /* the expiry of all moved rows */
-    size_t expire_bytes; /* size of `expire`; 0 without TTLs */
+    size_t moves_left;        /* rows that can still be appended */
+    size_t moved_count;       /* live rows that were appended */
+    int64_t moved_expire_ms;  /* the expiry of all moved rows */
+    size_t expire_bytes;      /* size of `expire`; 0 without TTLs */
     unsigned char expire[16]; /* moved_expire_ms as a listpack element */
     struct hash_batch_row *rows;
-    uint8_t *tags; /* a one-byte hash of each row's field */
+    uint8_t *tags;       /* a one-byte hash of each row's field */
     unsigned char *text; /* new and changed rows, encoded as listpack elements */
     size_t text_bytes;
     size_t text_cap;

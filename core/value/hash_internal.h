@@ -100,7 +100,7 @@ enum {
     HASH_SHARED_SIZE_BITS = 16,
     /* A flag in `head`; this bit is free because the address of the names is even. */
     HASH_SHARED_HAS_GAPS = 1 << HASH_SHARED_SIZE_BITS,
-    HASH_SHARED_GAP = LISTPACK_END,                    /* in place of the value of a deleted field */
+    HASH_SHARED_GAP = LISTPACK_END, /* in place of the value of a deleted field */
 };
 
 struct hash_shared {

@@ -25,8 +25,8 @@ struct list {
 /* The list-* configuration. */
 struct list_rules {
     int max_listpack_size; /* list-max-listpack-size; list.c explains the values */
-    int compress_depth; /* list-compress-depth: uncompressed nodes at each end */
-    size_t element_max; /* longer elements get a plain node; 0: use max_listpack_size */
+    int compress_depth;    /* list-compress-depth: uncompressed nodes at each end */
+    size_t element_max;    /* longer elements get a plain node; 0: use max_listpack_size */
 };
 
 extern const struct value_ops list_value_ops;

@@ -19,12 +19,12 @@ struct sketch_array {
 };
 
 struct sketch {
-    struct cow *cow; /* the copy-on-write slot (core/ds/cow.h) */
-    char *parts; /* `count` parts of part_bytes each */
-    size_t bytes;   /* allocated, including the object */
-    uint16_t count; /* of parts; at least 1 in a stored value */
+    struct cow *cow;     /* the copy-on-write slot (core/ds/cow.h) */
+    char *parts;         /* `count` parts of part_bytes each */
+    size_t bytes;        /* allocated, including the object */
+    uint16_t count;      /* of parts; at least 1 in a stored value */
     uint16_t part_bytes; /* the size of the type's part struct */
-    uint32_t depth; /* rows of the first array; 0 if the type has none */
+    uint32_t depth;      /* rows of the first array; 0 if the type has none */
 };
 
 /* Gives a copy of the type's object, which has `bytes` bytes. The struct sketch at its start must be zero except for

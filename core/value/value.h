@@ -97,9 +97,9 @@ struct value_ops {
      * object's own, small block; NULL for an encoding that is a single block.
      *
      * A type without a slot need not report its changes, but its values are always handled whole, while the shard
-     * waits. A snapshot serializes such a value into memory, once, when it reaches the key or before the first write. A script
-     * that may be rolled back copies it with `dup` before its first write, on every call. That suits values of up to
-     * about 100 KB. */
+     * waits. A snapshot serializes such a value into memory, once, when it reaches the key or before the first write. A
+     * script that may be rolled back copies it with `dup` before its first write, on every call. That suits values of
+     * up to about 100 KB. */
     struct cow **(*cow)(void *object, uint8_t encoding);
 
     /* The name reported by OBJECT ENCODING. NULL for a module type, whose encoding is "raw". */

@@ -257,7 +257,7 @@ static bool run_collect(struct shard *shard, struct search_run *run) {
     case SEARCH_OUTCOME_FAILED: buf_put_bytes(&run->why, buf_bytes(&decisive->why)); break;
     case SEARCH_OUTCOME_ROWS:
         if (run->input.ops != NULL)
-            return run->input.ops->end_round(run->input.query);
+            return run->input.ops->end_pass(run->input.query);
         run_take_rows(shard, run);
         break;
     }

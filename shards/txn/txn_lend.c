@@ -447,10 +447,10 @@ static void txn_signal_change(const struct engine *engine, const struct lent_key
 static void txn_repeat_uses(struct shard *shard, const struct lend *lend, const struct lent_key *key) {
     if (key->uses.is_changed_first)
         txn_signal_change(&shard->engine, key);
-    for (unsigned i = 0; i < (unsigned)key->uses.rounds + key->uses.is_read_last; i++) {
+    for (unsigned i = 0; i < (unsigned)key->uses.cycles + key->uses.is_read_last; i++) {
         tracking_note_key(shard, tracking_table_reader(lend->cause.conn_id, lend->coordinator), key->key,
                           key->hash);
-        if (i < key->uses.rounds)
+        if (i < key->uses.cycles)
             txn_signal_change(&shard->engine, key);
     }
 }

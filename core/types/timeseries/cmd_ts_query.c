@@ -147,7 +147,7 @@ void cmd_ts_query(struct exec *x) {
         .begin = query_begin,
         .step_shard = query_step_shard,
         .shard_bytes = query_shard_bytes,
-        .end_round = query_end_round,
+        .end_pass = query_end_round,
         .step_reply = query_step_reply,
         .free = query_free,
         .cluster_error = REPLY_ERR_TS_CLUSTER,

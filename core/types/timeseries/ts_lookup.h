@@ -47,7 +47,7 @@ struct ts_lookup;
 struct ts_lookup *ts_lookup_new(const struct ts_lookup_request *request, unsigned shard_count);
 void ts_lookup_free(struct ts_lookup *lookup);
 
-/* As step_shard, shard_bytes and end_round of struct exec_query_ops. */
+/* As step_shard, shard_bytes and end_pass of struct exec_query_ops. */
 bool ts_lookup_step(struct ts_lookup *lookup, const struct exec_query_shard *shard, struct budget *budget);
 size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index);
 bool ts_lookup_end_round(struct ts_lookup *lookup);

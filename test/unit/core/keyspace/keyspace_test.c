@@ -461,7 +461,7 @@ static uint64_t hash_with_equal_prefixes(struct bytes key, uint64_t seed) {
 }
 
 /* Beyond a depth of 16, which otherwise takes 30 million keys, a prefix no longer determines the subhash. */
-static void split_first_segment(struct keyspace *ks, unsigned depth) {
+static void split_first_subtable(struct keyspace *ks, unsigned depth) {
     for (unsigned i = 0; i < depth; i++) {
         struct directory_handle handle = directory_open(&ks->directory, 0);
         cr_assert(directory_split(&ks->directory, &handle, &ks->env));
@@ -512,7 +512,7 @@ Test(keyspace, a_slot_is_counted_scanned_and_dropped_without_touching_others) {
         struct keyspace_options options = {.hash = hashes[h], .has_slot_index = true, .has_slot_bytes = true};
         struct slot_model m = {.ks = keyspace_new(&options)};
         if (hashes[h] == hash_in_a_narrow_range)
-            split_first_segment(m.ks, 20);
+            split_first_subtable(m.ks, 20);
         for (size_t id = 0; id < 200; id++)
             slot_toggle(&m, id);
         for (int round = 0; round < 3; round++) {
