@@ -2,6 +2,7 @@
  * container that has a tree, a reference or a repeated name. */
 #include "core/json/json_build.h"
 
+#include "core/base/min_max.h"
 #include "core/json/json_doc_internal.h"
 
 void json_build_init(struct json_build *b, uint64_t seed, size_t bytes_hint) {
@@ -9,8 +10,7 @@ void json_build_init(struct json_build *b, uint64_t seed, size_t bytes_hint) {
     b->pool = (struct json_pool){.seed = seed};
     b->levels[0].needs_tree = false;
     buf_init(&b->bytes);
-    buf_reserve(&b->bytes, sizeof(union json_scratch) +
-                               (bytes_hint < JSON_PACKED_BYTES_MAX ? bytes_hint : JSON_PACKED_BYTES_MAX));
+    buf_reserve(&b->bytes, sizeof(union json_scratch) + (MIN_OF(bytes_hint, JSON_PACKED_BYTES_MAX)));
 }
 
 static struct json_value *value_at(const struct json_build *b, size_t offset) {
@@ -113,7 +113,7 @@ static ATTR_NOINLINE bool add_any(struct json_build *b, const struct json_token 
         return token->kind == JSON_TOKEN_NAME ? end_name(b, token->text) : end_item(b);
     must(b->depth < JSON_DEPTH_MAX);
     b->levels[++b->depth] = (struct json_build_level){.start = start};
-    b->depth_max = b->depth > b->depth_max ? b->depth : b->depth_max;
+    b->depth_max = MAX_OF(b->depth, b->depth_max);
     return true;
 }
 

@@ -3,6 +3,7 @@
  * The way to the current value is a chain of stack frames. Its steps are stored only once a match needs them, and are
  * shared by all matches below. Functions that walk return false to stop: the sink has enough, or no steps are left. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/ds/regex.h"
 #include "core/json/json_path_internal.h"
 
@@ -69,7 +70,7 @@ static int64_t slice_bound(int64_t bound, int64_t count, int64_t low, int64_t mi
     if (bound == JSON_PART_NO_BOUND)
         return missing;
     bound += bound < 0 ? count : 0;
-    return bound < low ? low : bound > count + low ? count + low : bound;
+    return bound < low ? low : MIN_OF(count + low, bound);
 }
 
 static bool select_slice(struct sink *sink, const struct json_part *slice, uint32_t next,

@@ -13,6 +13,7 @@
 #include "core/json/json_tree.h"
 
 #include "core/base/keyhash.h"
+#include "core/base/min_max.h"
 
 enum {
     LEAF_COUNT_MAX = 64,
@@ -242,7 +243,7 @@ static uint32_t splice(struct json_pool *pool, struct json_tree *tree, uint32_t 
     bool is_append = index == tree->count;
     descend(pool, tree, index, &way);
     struct leaf *leaf = *way.leaf;
-    count = count < leaf->count - way.index ? count : leaf->count - way.index;
+    count = MIN_OF(count, leaf->count - way.index);
     const struct json_value *end = leaf->items + leaf->used;
     const struct json_value *from = is_append ? end : json_tree_skip(leaf->items, way.index, tree->is_object);
     const struct json_value *to = json_tree_skip(from, count, tree->is_object);
@@ -342,7 +343,7 @@ static void remove_name(struct json_pool *pool, const struct json_tree *tree, ui
 
 /* Enters the last `count` of the old members in the new table. */
 static void move_names(struct json_pool *pool, struct json_tree *tree, uint32_t count) {
-    uint32_t end = tree->old_count < tree->count ? tree->old_count : tree->count;
+    uint32_t end = MIN_OF(tree->old_count, tree->count);
     tree->old_count = end > count ? end - count : 0;
     for (uint32_t index = tree->old_count, run; index < end;) {
         const struct json_value *at = json_tree_seek(tree, index, NULL, &run);

@@ -1,6 +1,7 @@
 /* json_value.c: encodes and compares scalars, and finds the items of containers. */
 #include "core/json/json_value.h"
 
+#include "core/base/min_max.h"
 #include "core/json/json_string.h"
 #include "core/json/json_tree.h"
 
@@ -204,7 +205,7 @@ bool json_iter__refill(struct json_iter *it) {
 
 bool json_value_find_index(const struct json_value *container, uint32_t index, struct json_iter *it_out) {
     uint32_t count = json_value_count(container);
-    json_iter_init(it_out, container, index < count ? index : count, NULL);
+    json_iter_init(it_out, container, MIN_OF(index, count), NULL);
     return json_iter_next(it_out);
 }
 

@@ -1,6 +1,7 @@
 /* json_write.c: a value without references is written in one go, into room for the worst case. */
 #include "core/json/json_write.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/ds/cow.h"
 #include "core/json/json_string.h"
@@ -132,7 +133,7 @@ static bool step_string(const struct json_writer *w, struct bytes text, uint32_t
     for (size_t len; *at < text.len; *at += (uint32_t)len) {
         if (w->out->len >= w->len_max)
             return false;
-        len = text.len - *at < STRING_PIECE_BYTES ? text.len - *at : STRING_PIECE_BYTES;
+        len = MIN_OF(text.len - *at, STRING_PIECE_BYTES);
         json_string_put_escaped(w->out, bytes_of(text.ptr + *at, len));
     }
     return true;

@@ -14,6 +14,8 @@
  * them. A search for links takes none. */
 #include "core/vector/hnsw_search.h"
 
+#include "core/base/min_max.h"
+
 enum {
     BATCH = 32,         /* nodes that are prefetched together */
     AHEAD = 2,          /* vectors that are prefetched whole */
@@ -91,8 +93,7 @@ void hnsw__clear_marks(struct buf *marks, const struct hnsw *graph) {
 static void measure(struct hnsw_search *search, const uint32_t *ids, size_t count, uint64_t *keys_out) {
     const struct vector_space *space = &search->graph->space;
     const struct vector *vectors[BATCH];
-    size_t bytes =
-        sizeof(struct vector) + (space->data_bytes < AHEAD_BYTES ? space->data_bytes : AHEAD_BYTES);
+    size_t bytes = sizeof(struct vector) + (MIN_OF(space->data_bytes, AHEAD_BYTES));
     for (size_t i = 0; i < count; i++) {
         vectors[i] = hnsw_get(search->graph, ids[i])->vector;
         prefetch_line(vectors[i]);
@@ -183,7 +184,7 @@ static void visit(struct hnsw_search *search, uint32_t id) {
 }
 
 static size_t batch_size(size_t done, size_t count) {
-    return count - done < BATCH ? count - done : BATCH;
+    return MIN_OF(count - done, BATCH);
 }
 
 static void descend(struct hnsw_search *search) {
@@ -284,7 +285,7 @@ void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, con
     search->graph = graph;
     search->node_count = search->known_count = graph->count;
     search->query = *query;
-    search->query.breadth = query->breadth > query->count ? query->breadth : query->count;
+    search->query.breadth = MAX_OF(query->breadth, query->count);
     search->expanded = NO_KEY;
     search->spare_breadth = query->count;
     search->expansions = search->result_count = search->next_id = 0;

@@ -17,6 +17,8 @@
  * it is not linked to. One that is left with few links searches for more, like a new node. */
 #include "core/vector/hnsw_update.h"
 
+#include "core/base/min_max.h"
+
 #include <math.h>
 
 enum {
@@ -378,7 +380,7 @@ static void begin(struct hnsw_update *update, struct hnsw *graph, size_t breadth
 }
 
 void hnsw_update_link(struct hnsw_update *update, struct hnsw *graph, uint32_t id, size_t breadth) {
-    begin(update, graph, breadth > graph->degree ? breadth : graph->degree);
+    begin(update, graph, MAX_OF(breadth, graph->degree));
     for (uint32_t level = 0; level <= hnsw_get(graph, id)->node->level; level++)
         buf_put(&update->unlinked, &(struct list_name){id, level}, sizeof(struct list_name));
 }
@@ -391,7 +393,7 @@ void hnsw_update_move(struct hnsw_update *update, struct hnsw *graph, uint32_t i
 }
 
 void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t id) {
-    begin(update, graph, REPAIR_BREADTH > graph->degree ? REPAIR_BREADTH : graph->degree);
+    begin(update, graph, MAX_OF(REPAIR_BREADTH, graph->degree));
     unlink_node(update, id);
     hnsw_remove(graph, id);
     for (size_t i = 0; i < name_count(&update->orphans); i++)

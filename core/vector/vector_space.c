@@ -4,6 +4,7 @@
 #include "core/vector/vector_space.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <math.h>
 
@@ -17,8 +18,8 @@ static const float *floats_of(const struct vector *vector) {
 
 static float distance_of_cosine(float cosine) {
     float distance = 1 - cosine;
-    distance = distance < 2 ? distance : 2; /* also for NaN */
-    return distance > 0 ? distance : 0;
+    distance = MIN_OF(distance, 2); /* also for NaN */
+    return MAX_OF(distance, 0);
 }
 
 static float distance_of_floats(const struct vector_space *space, const struct vector *a,
@@ -69,7 +70,7 @@ static float norm_of(const float *v, uint32_t count) {
 static void put_int8(struct vector *vector, const float *components, uint32_t count) {
     float largest = 0;
     for (uint32_t i = 0; i < count; i++)
-        largest = fabsf(components[i]) > largest ? fabsf(components[i]) : largest;
+        largest = MAX_OF(fabsf(components[i]), largest);
     vector->range = largest / vector->norm;
     float scale = INT8_LIMIT / vector->range;
     for (uint32_t i = 0; i < count; i++) {

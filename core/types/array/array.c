@@ -1,6 +1,7 @@
 /* array.c: the value_ops of arrays, and resizing a ring. */
 #include "core/types/array/array.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/value/digest.h"
 
@@ -63,7 +64,7 @@ struct entry *array_resize(struct entry *e, uint64_t size) {
     struct array *ring = mem_zalloc(sizeof *ring);
     uint64_t length = sparse_array_length(&old->elements);
     must(length != 0);
-    uint64_t count_max = size < length ? size : length;
+    uint64_t count_max = MIN_OF(size, length);
     uint64_t newest = old->next == 0 ? length - 1 : (old->next - 1) % length;
     uint64_t recent = run_before(old, newest, count_max);
     uint64_t wrapped = recent > newest ? run_before(old, length - 1, count_max - recent) : 0;

@@ -11,6 +11,8 @@
  *   I3  The spare rows of a dense leaf are empty. */
 #include "core/types/array/array_leaf.h"
 
+#include "core/base/min_max.h"
+
 enum { SHRINK_FACTOR = 8, SHRINK_SLACK = 16 }; /* more spare rows than a newly built leaf can have */
 
 struct element {
@@ -94,7 +96,7 @@ static void choose_layout(const struct element *elements, unsigned count, struct
     unsigned cell_bytes = 1;
     for (unsigned i = 0; i < count; i++) {
         unsigned width = array_cell_width(elements[i].cell);
-        cell_bytes = width > cell_bytes ? width : cell_bytes;
+        cell_bytes = MAX_OF(width, cell_bytes);
     }
     unsigned offset_bytes = 8 - (unsigned)__builtin_clzll((elements[0].index ^ last) | 1) / 8;
     unsigned rows = count;

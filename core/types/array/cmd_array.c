@@ -3,6 +3,8 @@
  * The order of checks, which decides the error for a command with several faults, is that of Redis 8.8. */
 #include "core/types/array/cmd_array.h"
 
+#include "core/base/min_max.h"
+
 enum {
     RANGE_COUNT_MAX = 1000000, /* ARGETRANGE replies even for empty positions */
     PREFETCH_COUNT_MIN = 1024, /* a smaller array has only a few leaves */
@@ -50,7 +52,7 @@ uint64_t cmd_array_index(const struct cmd_array_indexes *indexes, int nth) {
 }
 
 void cmd_array_prefetch(const struct array *a, const struct cmd_array_indexes *indexes) {
-    int count = indexes->count < CMD_ARRAY_ARGS_KEPT ? indexes->count : CMD_ARRAY_ARGS_KEPT;
+    int count = MIN_OF(indexes->count, CMD_ARRAY_ARGS_KEPT);
     for (unsigned stage = 0; stage < SPARSE_ARRAY_PREFETCH_STAGES && a->elements.count > PREFETCH_COUNT_MIN;
          stage++)
         for (int i = 0; i < count; i++)

@@ -1,4 +1,5 @@
 /* cmd_array_ring.c: the commands that use an array's insert position. */
+#include "core/base/min_max.h"
 #include "core/types/array/cmd_array.h"
 
 /* ARINSERT key value [value ...] */
@@ -108,7 +109,7 @@ void cmd_arlastitems(struct exec *x) {
     const struct array *a = cmd_array_open_read(x);
     if (a == NULL)
         return;
-    uint64_t count = (uint64_t)wanted < a->elements.count ? (uint64_t)wanted : a->elements.count;
+    uint64_t count = MIN_OF((uint64_t)wanted, a->elements.count);
     resp_array(x->out, count);
     if (count != 0)
         reply_recent(x, a, count, x->argc == 4);

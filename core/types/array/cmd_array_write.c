@@ -1,4 +1,5 @@
 /* cmd_array_write.c: the commands that set and delete elements by index. */
+#include "core/base/min_max.h"
 #include "core/types/array/cmd_array.h"
 
 /* ARSET key index value [value ...] */
@@ -64,8 +65,8 @@ static void delete_ranges(struct exec *x, int step) {
         struct sparse_array *elements = &array_of(kv.entry)->elements;
         uint64_t from = cmd_array_index(&indexes, i);
         uint64_t to = cmd_array_index(&indexes, i + step - 1);
-        uint64_t low = from < to ? from : to;
-        uint64_t high = from < to ? to : from;
+        uint64_t low = MIN_OF(from, to);
+        uint64_t high = MAX_OF(to, from);
         if (!covers_all(elements, low, high)) {
             deleted += sparse_array_remove(elements, low, high);
             continue;

@@ -11,6 +11,8 @@
  *   I3  `pool` accounts for every node and every cell's block. */
 #include "core/types/array/sparse_array.h"
 
+#include "core/base/min_max.h"
+
 enum { INNER_BITS = 7, INNER_COUNT_MAX = 1 << INNER_BITS, PREFETCH_TEXT_BYTES = 48 };
 
 struct child {
@@ -90,7 +92,7 @@ void sparse_array_iter_init(struct sparse_array_iter *it, const struct sparse_ar
                             uint64_t from, uint64_t to) {
     *it = (struct sparse_array_iter){.array = a,
                                      .cow = cow,
-                                     .low = from <= to ? from : to,
+                                     .low = MIN_OF(from, to),
                                      .span = from <= to ? to - from : from - to,
                                      .step = from <= to ? 1 : -1};
     if (a->root != NULL)

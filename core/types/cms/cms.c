@@ -2,6 +2,7 @@
 #include "core/types/cms/cms.h"
 
 #include "core/base/digest/murmur.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 
 enum { PAGE_CELLS = COW_PAGE_BYTES / sizeof(uint32_t) };
@@ -31,7 +32,7 @@ uint32_t cms_query(const struct cms *s, struct bytes item) {
     uint64_t width = cms_width(s);
     for (uint32_t row = 0; row < s->sketch.depth; row++) {
         uint32_t count = counters[index_of(width, item, row)];
-        least = count < least ? count : least;
+        least = MIN_OF(count, least);
     }
     return least;
 }
@@ -44,7 +45,7 @@ uint32_t cms_add(struct cms *s, struct bytes item, uint64_t increment) {
         uint32_t *count =
             sketch_edit(&s->sketch, counters, index_of(width, item, row) * sizeof least, sizeof least);
         *count = increment < UINT32_MAX - *count ? *count + (uint32_t)increment : UINT32_MAX;
-        least = *count < least ? *count : least;
+        least = MIN_OF(*count, least);
     }
     s->total += increment;
     return least;
@@ -66,8 +67,7 @@ static inline int64_t weighted_sum(const struct cms_source *sources, size_t coun
 /* A page that stays the same is not written, so it is neither copied nor provided by the system. */
 static void merge_page(struct cms *s, const struct cms_source *sources, size_t count, size_t at) {
     uint32_t sums[PAGE_CELLS];
-    size_t cells = cells_of(s) - at < PAGE_CELLS ? cells_of(s) - at : PAGE_CELLS,
-           bytes = cells * sizeof *sums;
+    size_t cells = MIN_OF(cells_of(s) - at, PAGE_CELLS), bytes = cells * sizeof *sums;
     for (size_t i = 0; i < cells; i++)
         sums[i] = (uint32_t)weighted_sum(sources, count, at + i);
     if (memcmp(sums, counters_of(s) + at, bytes) != 0)

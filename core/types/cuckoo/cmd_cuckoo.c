@@ -2,6 +2,7 @@
  *
  * The creation of a filter is propagated as CF.RESERVE with all its parameters, because a replica may have other
  * defaults. Additions are propagated verbatim, up to an item for which a limit has refused a table. */
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/cuckoo/cuckoo.h"
 
@@ -38,7 +39,7 @@ struct settings {
 static struct settings default_settings(const struct exec *x) {
     const struct config *config = x->engine->config;
     int least = 2 * config->cf_bucket_size;
-    return (struct settings){.capacity = config->cf_initial_size > least ? config->cf_initial_size : least,
+    return (struct settings){.capacity = MAX_OF(config->cf_initial_size, least),
                              .of = {[ITERATIONS] = config->cf_max_iterations,
                                     [BUCKET_SIZE] = config->cf_bucket_size,
                                     [EXPANSION] = config->cf_expansion_factor}};

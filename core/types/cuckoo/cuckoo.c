@@ -5,6 +5,7 @@
 #include "core/types/cuckoo/cuckoo.h"
 
 #include "core/base/digest/murmur.h"
+#include "core/base/min_max.h"
 
 #define BUCKETS_MAX (UINT64_C(1) << 56) /* so that the slots can be counted */
 #define NO_SLOT     SIZE_MAX
@@ -182,7 +183,7 @@ static bool drain(struct cuckoo *c, size_t table, uint16_t *known) {
         if (known != NULL) {
             size_t one = count_full(c, known, p.hash, table),
                    other = count_full(c, known, other_hash(p), table);
-            to = one < other ? one : other;
+            to = MIN_OF(one, other);
         }
         while (to < table && !replace(c, to, p, 0, p.fingerprint))
             to++;

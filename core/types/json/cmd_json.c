@@ -1,6 +1,7 @@
 /* cmd_json.c: keys, paths, arguments and replies of the JSON handlers. */
 #include "core/types/json/cmd_json.h"
 
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/json/json_string.h"
 
@@ -28,7 +29,7 @@ void json_call_grant_steps(struct json_call *call, uint64_t base) {
 }
 
 bool json_call_spend(struct json_call *call, uint64_t steps) {
-    call->matches.steps_left -= steps < call->matches.steps_left ? steps : call->matches.steps_left;
+    call->matches.steps_left -= MIN_OF(steps, call->matches.steps_left);
     return call->matches.steps_left != 0;
 }
 
@@ -126,7 +127,7 @@ bool json_arg_format(struct exec *x, int i, const char *text_word, enum json_rep
 struct json_writer json_reply_writer(const struct resp_out *out, struct buf *text, size_t len_max,
                                      const struct json_format *format) {
     size_t left = resp_bytes_left(out);
-    return (struct json_writer){text, left < len_max ? left : len_max, format, 0};
+    return (struct json_writer){text, MIN_OF(left, len_max), format, 0};
 }
 
 void json_reply_check_text(struct resp_out *out, const struct json_writer *w) {

@@ -4,6 +4,7 @@
  * and replied in the order of the matches. A legacy path replies only the last. */
 #include "core/types/json/cmd_json.h"
 
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 
 #include <math.h>
@@ -66,7 +67,7 @@ static bool read_values(struct exec *x, struct edit *e, int first, int last) {
         is_ok = json_arg_value(x, i, NULL, &value);
         if (is_ok)
             e->values[e->value_count++] = json_build_take(&value);
-        e->depth = value.depth_max > e->depth ? value.depth_max : e->depth;
+        e->depth = MAX_OF(value.depth_max, e->depth);
         json_build_deinit(&value);
     }
     return is_ok;

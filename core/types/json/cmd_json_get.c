@@ -1,4 +1,5 @@
 /* cmd_json_get.c: JSON.GET and JSON.MGET. */
+#include "core/base/min_max.h"
 #include "core/json/json_string.h"
 #include "core/types/json/cmd_json.h"
 
@@ -192,8 +193,8 @@ static void reply_one_key(struct json_call *call, struct json_path *path, struct
         resp_bulk(call->x->out, buf_bytes(text));
     json_reply_check_text(call->x->out, &w);
     size_t unused_bytes = len_max > text->len ? len_max - text->len : 0;
-    spare->reply_bytes = unused_bytes < spare->reply_bytes ? unused_bytes : spare->reply_bytes;
-    spare->steps = call->matches.steps_left < spare->steps ? call->matches.steps_left : spare->steps;
+    spare->reply_bytes = MIN_OF(unused_bytes, spare->reply_bytes);
+    spare->steps = MIN_OF(call->matches.steps_left, spare->steps);
 }
 
 /* JSON.MGET key [key ...] path. As in Redis, an invalid path gives nil for every key. */

@@ -1,4 +1,5 @@
 /* cmd_json_set.c: JSON.SET, JSON.MERGE, JSON.MSET, JSON.DEL and JSON.CLEAR, which replace or remove whole values. */
+#include "core/base/min_max.h"
 #include "core/types/json/cmd_json.h"
 
 #include <math.h>
@@ -187,7 +188,7 @@ static bool prepare_triple(struct exec *x, int key_at, const struct triple *befo
     exec_spend_unstoppable(x, TRIPLE_WORK);
     if (!json_change_open(change, x, x->argv[key_at], key_at + 1))
         return false;
-    uint64_t steps = *steps_left -= before->steps < *steps_left ? before->steps : *steps_left;
+    uint64_t steps = *steps_left -= MIN_OF(before->steps, *steps_left);
     if (!choose_places(change, &(struct set_options){0}, JSON_CHANGE_OUTERMOST))
         return false;
     t->steps = before->steps + (change->call.path.is_singular ? 0 : steps - *steps_left);

@@ -2,6 +2,7 @@
  *
  * Redis stores such arrays in the narrow type, and prints each number with the fewest digits that identify it in that
  * type. Basalt stores the printed number, so that every reader and every saved copy sees the same one. */
+#include "core/base/min_max.h"
 #include "core/base/num_fixed.h"
 #include "core/types/json/json.h"
 
@@ -27,7 +28,7 @@ const struct json_float_type *json_float_find(struct bytes name) {
 static double round_to(const struct json_float_type *type, double number) {
     int exponent;
     (void)frexp(number, &exponent);
-    int unit = (exponent > type->exponent_min ? exponent : type->exponent_min) - type->precision;
+    int unit = (MAX_OF(exponent, type->exponent_min))-type->precision;
     return ldexp(nearbyint(ldexp(number, -unit)), unit);
 }
 

@@ -1,5 +1,6 @@
 /* rdb_json.c: a document is one string: its text in encoding 3, or CBOR in encoding 4, which Redis 8.8 writes. Basalt
  * writes 3, which every Redis 8 and Valkey's JSON module read. */
+#include "core/base/min_max.h"
 #include "core/json/json_write.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
@@ -32,12 +33,12 @@ static bool json_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
         saver->is_begun = true;
     }
     size_t start = w->out->len;
-    size_t room = 1 + (bytes_max < cursor->left ? bytes_max : cursor->left);
+    size_t room = 1 + (MIN_OF(bytes_max, cursor->left));
     if (!cursor->is_written) {
         cursor->is_written = json_write_step(&(struct json_writer){.out = w->out, .len_max = start + room},
                                              json_doc_root(doc), saver->cow, &cursor->text);
     } else {
-        room = room < cursor->left ? room : cursor->left;
+        room = MIN_OF(room, cursor->left);
         memset(buf_room(w->out, room), ' ', room);
         buf_commit(w->out, room);
     }

@@ -4,6 +4,7 @@
  * propagated as XACK. Claims are propagated as XCLAIM with explicit time and count (cmd_stream.c). */
 #include "core/types/stream/cmd_stream.h"
 
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 
 enum {
@@ -157,7 +158,7 @@ void cmd_xclaim(struct exec *x) {
     c.group = cmd_stream_group_of(&kv);
     if (c.group == NULL || !arg_int(x, 4, &c.min_idle_ms, "ERR Invalid min-idle-time argument for XCLAIM"))
         return;
-    c.min_idle_ms = c.min_idle_ms < 0 ? 0 : c.min_idle_ms;
+    c.min_idle_ms = MAX_OF(0, c.min_idle_ms);
     cmd_stream_ids_init(&ids);
     int i = 5;
     for (; i < x->argc && stream_id_parse(x->argv[i], 0, &id); i++)
@@ -174,7 +175,7 @@ static bool read_autoclaim(struct exec *x, struct claim *c, struct stream_id *st
     *count = AUTOCLAIM_COUNT;
     if (!arg_int(x, 4, &c->min_idle_ms, "ERR Invalid min-idle-time argument for XAUTOCLAIM"))
         return false;
-    c->min_idle_ms = c->min_idle_ms < 0 ? 0 : c->min_idle_ms;
+    c->min_idle_ms = MAX_OF(0, c->min_idle_ms);
     if (!cmd_stream_arg_start(x, 5, start))
         return false;
     for (int i = 6; i < x->argc; i++) {

@@ -2,6 +2,7 @@
  *
  * Streams use no radix tree here. For compatibility, "radix-tree-keys" and "radix-tree-nodes" are derived from the
  * number of stream nodes. */
+#include "core/base/min_max.h"
 #include "core/types/stream/cmd_stream.h"
 #include "core/types/stream/stream_idmp.h"
 
@@ -221,7 +222,7 @@ void cmd_xinfo_consumers(struct exec *x) {
         resp_map(x->out, 4);
         put_name(x, c->name);
         put_int(x, "pending", (int64_t)c->pel.count);
-        put_int(x, "idle", idle_ms < 0 ? 0 : idle_ms);
+        put_int(x, "idle", MAX_OF(0, idle_ms));
         put_int(x, "inactive", c->active_ms == STREAM_NEVER_ACTIVE ? -1 : now_ms - c->active_ms);
     }
 }

@@ -4,6 +4,7 @@
  * possible delivery time, so that it is claimed first. */
 #include "core/types/stream/cmd_stream.h"
 
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 
 /* ---- XACK ---- */
@@ -286,7 +287,7 @@ static void reply_pending(struct exec *x, const struct stream_pending *p) {
     resp_array(x->out, 4);
     cmd_stream_reply_id(x, p->id);
     resp_bulk(x->out, p->consumer == NULL ? BYTES_LIT("") : p->consumer->name);
-    resp_int(x->out, p->consumer == NULL ? -1 : idle_ms < 0 ? 0 : idle_ms);
+    resp_int(x->out, p->consumer == NULL ? -1 : MAX_OF(0, idle_ms));
     resp_int(x->out, p->deliveries);
 }
 

@@ -10,6 +10,7 @@
  * XREADGROUP therefore delivers only as many new messages as fit into the overdraft (cmd_memory.h). A consumer without
  * pending messages always gets one. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/stream/cmd_stream.h"
 
@@ -30,7 +31,7 @@ static void range(struct exec *x, bool is_reverse) {
         }
         if (!cmd_arg_int(x, i + 1, &count))
             return;
-        count = count < 0 ? 0 : count;
+        count = MAX_OF(0, count);
     }
     if (!key_open_read(x, x->argv[1], &kv)) {
         resp_array(x->out, 0);
@@ -424,7 +425,7 @@ static uint64_t count_fitting(const struct read_args *args, const struct stream_
 }
 
 static void take_room(struct read_reply *reply, uint64_t bytes) {
-    reply->room_bytes -= bytes < reply->room_bytes ? bytes : reply->room_bytes;
+    reply->room_bytes -= MIN_OF(bytes, reply->room_bytes);
 }
 
 /* Serves the ID ">": idle messages if CLAIM is given, then new ones. */

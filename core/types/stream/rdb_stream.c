@@ -21,6 +21,7 @@
  * Loading checks that each pending entry has one owner, that consumer PELs match the group PEL, and that
  * redundant lengths and IDs agree. Every loaded stream passes stream_check. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/stream/stream_group.h"
@@ -314,7 +315,7 @@ static int64_t read_number(struct rdb_reader *r) {
 
 /* For entries_added, entries_read and deliveries, which the peers or Basalt 0.1.0 can increment beyond their limit. */
 static uint64_t saturate(uint64_t counter) {
-    return counter < STREAM_COUNTER_MAX ? counter : STREAM_COUNTER_MAX;
+    return MIN_OF(counter, STREAM_COUNTER_MAX);
 }
 
 /* Reads and appends a node. Its IDs must follow *last, the last live ID so far, which it updates.
@@ -428,7 +429,7 @@ static struct pending_list load_pending(struct rdb_reader *r) {
     struct pending_list list = {.items = mem_alloc(sizeof *list.items)};
     for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i = ++list.count) {
         if (i == cap) {
-            cap = 2 * cap < count ? 2 * cap : count;
+            cap = MIN_OF(2 * cap, count);
             list.items = mem_realloc(list.items, (size_t)cap * sizeof *list.items);
         }
         struct stream_id id = read_raw_id(r);

@@ -1,4 +1,5 @@
 /* cmd_tdigest.c: the commands of t-digests. All writes are deterministic. */
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/tdigest/tdigest_query.h"
 
@@ -133,7 +134,7 @@ static bool read_sources(struct exec *x, const struct tdigest *dest, int count, 
         if (t == NULL)
             return false;
         m->sources[m->count++] = t;
-        largest = t->compression > largest ? t->compression : largest;
+        largest = MAX_OF(t->compression, largest);
     }
     if (m->compression == 0)
         m->compression = dest != NULL && !m->is_override ? dest->compression : largest;

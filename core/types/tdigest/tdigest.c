@@ -5,6 +5,8 @@
  *   I2  A compression leaves room. */
 #include "core/types/tdigest/tdigest.h"
 
+#include "core/base/min_max.h"
+
 #include <float.h>
 #include <math.h>
 #include <stdlib.h>
@@ -33,8 +35,8 @@ uint64_t tdigest_room_needed(const struct tdigest *t, uint64_t more) {
     uint64_t room = room_of(t), needed = t->count + more, capacity = tdigest_capacity(t);
     if (needed <= room || room == capacity)
         return 0;
-    room = 2 * room + ROOM_MIN > needed ? 2 * room + ROOM_MIN : needed;
-    return room < capacity ? room : capacity;
+    room = MAX_OF(2 * room + ROOM_MIN, needed);
+    return MIN_OF(room, capacity);
 }
 
 void tdigest_grow(struct tdigest *t, struct sketch_array array) {
@@ -53,10 +55,7 @@ static struct tdigest_centroid combine(struct tdigest_centroid low, struct tdige
     if (!isfinite(mean))
         mean =
             low.mean / (double)weight * (double)low.weight + high.mean / (double)weight * (double)high.weight;
-    return (struct tdigest_centroid){mean < low.mean    ? low.mean
-                                     : mean > high.mean ? high.mean
-                                                        : mean,
-                                     weight}; /* I1 */
+    return (struct tdigest_centroid){mean < low.mean ? low.mean : MIN_OF(high.mean, mean), weight}; /* I1 */
 }
 
 /* Neighbours merge while weight x scale <= q (1 - q) at both their ends, so the first and last never do. */
@@ -109,8 +108,8 @@ static void insert_sorted(struct tdigest *t, const struct tdigest_centroid *adde
     struct tdigest_centroid *list = edit(t, t->count + count);
     size_t end = t->count;
     t->count += (uint32_t)count;
-    t->min = added[0].mean < t->min ? added[0].mean : t->min;
-    t->max = added[count - 1].mean > t->max ? added[count - 1].mean : t->max;
+    t->min = MIN_OF(added[0].mean, t->min);
+    t->max = MAX_OF(added[count - 1].mean, t->max);
     for (; count > 0; count--) {
         size_t at = tdigest_count_up_to(list, end, added[count - 1].mean);
         memmove(list + at + count, list + at, (end - at) * sizeof *list);
@@ -126,7 +125,7 @@ void tdigest_add(struct tdigest *t, struct tdigest_centroid *added, size_t count
     for (size_t batch; count > 0; added += batch, count -= batch) {
         if (t->count >= full)
             compress(t);
-        batch = count < full - t->count ? count : full - t->count;
+        batch = MIN_OF(count, full - t->count);
         tdigest_sort(added, batch);
         insert_sorted(t, added, batch);
     }

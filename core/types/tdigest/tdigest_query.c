@@ -2,6 +2,8 @@
  * A centroid of weight 1 is an exact observation, and is not spread. The first and last are the extremes. */
 #include "core/types/tdigest/tdigest_query.h"
 
+#include "core/base/min_max.h"
+
 #include <math.h>
 
 void tdigest_query_init(struct tdigest_query *q, const struct tdigest *t) {
@@ -78,7 +80,7 @@ double tdigest_query_trimmed_mean(const struct tdigest *t, double low, double hi
     uint64_t begin = (uint64_t)floor((double)t->weight * low), end = (uint64_t)ceil((double)t->weight * high);
     double sum = 0, scaled_sum = 0, count = (double)(end - begin);
     for (uint64_t i = 0, at = 0; at < end; at += list[i++].weight) {
-        uint64_t from = at > begin ? at : begin, to = at + list[i].weight < end ? at + list[i].weight : end;
+        uint64_t from = MAX_OF(at, begin), to = MIN_OF(at + list[i].weight, end);
         if (from >= to)
             continue;
         sum += list[i].mean * (double)(to - from);

@@ -4,6 +4,7 @@
  * comes first. Redis, as a replica, then writes the destinations itself, and their effects write the same again. */
 #include "core/types/timeseries/cmd_ts.h"
 
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/timeseries/ts_rule.h"
 #include "core/types/timeseries/ts_value.h"
@@ -60,8 +61,8 @@ static bool merge(enum ts_duplicates policy, double old, double *value) {
     case TS_DUPLICATES_BLOCK: return false;
     case TS_DUPLICATES_LAST: *value = isnan(*value) ? old : *value; return true;
     case TS_DUPLICATES_FIRST: *value = isnan(old) ? *value : old; return true;
-    case TS_DUPLICATES_MIN: *value = old < *value ? old : *value; break;
-    case TS_DUPLICATES_MAX: *value = old > *value ? old : *value; break;
+    case TS_DUPLICATES_MIN: *value = MIN_OF(old, *value); break;
+    case TS_DUPLICATES_MAX: *value = MAX_OF(old, *value); break;
     case TS_DUPLICATES_SUM: *value += old; break;
     }
     return !is_mixed;
@@ -281,7 +282,7 @@ static bool parse_increment(struct exec *x, struct addition *a, double *incremen
     if (exec_is_replay(x) && a->kv->entry != NULL &&
         (at == 0 || bytes_equal(x->argv[at + 1], BYTES_LIT("*")))) {
         int64_t last = ts_series_last(entry_object(a->kv->entry)).time;
-        a->sample.time = last > a->sample.time ? last : a->sample.time;
+        a->sample.time = MAX_OF(last, a->sample.time);
     }
     return true;
 }

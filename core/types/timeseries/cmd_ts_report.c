@@ -10,6 +10,7 @@
  *   I1  Each element of `matches` is NULL or owned, and no match occurs twice. So a report can be freed any time. */
 #include "core/types/timeseries/cmd_ts_report.h"
 
+#include "core/base/min_max.h"
 #include "core/types/timeseries/cmd_ts.h"
 #include "core/types/timeseries/ts_merge.h"
 
@@ -221,7 +222,7 @@ static void reply_row(struct cmd_ts_report *r, int64_t time, const double *value
     cmd_ts_reply_row(r->out, time, values, count);
     r->row_count++;
     budget_charge(r->budget, (int64_t)count * VALUE_WORK);
-    size_t from = r->plain_at > r->rows_at ? r->plain_at : r->rows_at;
+    size_t from = MAX_OF(r->plain_at, r->rows_at);
     if (LIKELY(r->out->buf->len - from < BLOB_BYTES))
         return;
     r->plain_at = from;

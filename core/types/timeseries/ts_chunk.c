@@ -3,6 +3,8 @@
  * Deltas wrap around at 64 bits, so no input makes the arithmetic undefined. */
 #include "core/types/timeseries/ts_chunk.h"
 
+#include "core/base/min_max.h"
+
 #include <string.h>
 
 enum {
@@ -89,7 +91,7 @@ static inline void encode_value(struct ts_code *code, uint32_t *at, uint64_t cha
         return;
     }
     unsigned leading = (unsigned)__builtin_clzll(change), trailing = (unsigned)__builtin_ctzll(change);
-    leading = leading < LEADING_MAX ? leading : LEADING_MAX;
+    leading = MIN_OF(leading, LEADING_MAX);
     unsigned length = 64 - leading - trailing;
     bool fits = trailing >= coder->trailing && trailing + length <= (unsigned)coder->trailing + coder->length;
     if (fits && coder->length < length + LEADING_BITS + LENGTH_BITS) {
@@ -127,7 +129,7 @@ struct ts_chunk *ts_chunk_grow(const struct ts_chunk *chunk, const struct ts_cod
 void ts_chunk_put(struct ts_chunk *chunk, const struct ts_code *code) {
     uint32_t at = chunk->last.bits;
     for (const uint64_t *word = code->words; at < code->after.bits; word++)
-        put_bits(chunk->words, &at, *word, code->after.bits - at < 64 ? code->after.bits - at : 64);
+        put_bits(chunk->words, &at, *word, MIN_OF(code->after.bits - at, 64));
     chunk->last = code->after;
     chunk->count++;
 }

@@ -8,6 +8,8 @@
  *       step continues beside it. Copies that fail this test are dropped, because their samples may have moved. */
 #include "core/types/timeseries/ts_excerpt.h"
 
+#include "core/base/min_max.h"
+
 #include <math.h>
 
 enum { CHUNK_WORK = 100, CHUNK_BYTES_PER_WORK = 4, ROW_WORK = 10 };
@@ -91,11 +93,11 @@ struct window {
 static struct window find_window(const struct ts_query *query, int64_t kept_from) {
     struct window w = {.query = query, .low = kept_from, .high = INT64_MAX};
     if (query->times != NULL) {
-        w.low = query->times[0] > kept_from ? query->times[0] : kept_from;
+        w.low = MAX_OF(query->times[0], kept_from);
         w.high = query->times[query->time_count - 1];
     }
-    w.from = query->from > w.low ? query->from : w.low;
-    w.to = query->to < w.high ? query->to : w.high;
+    w.from = MAX_OF(query->from, w.low);
+    w.to = MIN_OF(query->to, w.high);
     for (unsigned i = 0; i < query->aggregator_count; i++)
         w.needs_neighbours |= query->aggregators[i] == TS_TWA;
     return w;
@@ -119,7 +121,7 @@ static bool is_last_needed(const struct window *w, const struct ts_chunk *chunk,
 static size_t find_start(const struct window *w, const struct ts_series *series, struct budget *budget) {
     bool is_reverse = w->query->is_reverse;
     size_t last = series->chunks.count - 1, at = ts_series_find_chunk(series, is_reverse ? w->to : w->from);
-    at = at < last ? at : last;
+    at = MIN_OF(at, last);
     while (w->needs_neighbours && at != (is_reverse ? last : 0) &&
            !is_last_needed(w, ts_series_chunk(series, at), !is_reverse)) {
         at = is_reverse ? at + 1 : at - 1;

@@ -1,6 +1,7 @@
 /* ts_filter.c: the matcher with the fewest keys in the index yields the candidates, and each is checked in full. */
 #include "core/types/timeseries/ts_filter.h"
 
+#include "core/base/min_max.h"
 #include "core/types/timeseries/ts_policy.h"
 #include "core/types/timeseries/ts_series.h"
 
@@ -150,7 +151,7 @@ static size_t choose_matcher(const struct search *s) {
         for (size_t k = 0; count < fewest && k < matcher->count; k++)
             count += term_index_count(keyspace_terms(s->walk->ks), term_of(s, matcher, k));
         best = count < fewest ? i : best;
-        fewest = count < fewest ? count : fewest;
+        fewest = MIN_OF(count, fewest);
     }
     must(fewest != SIZE_MAX);
     return best;

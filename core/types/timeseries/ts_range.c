@@ -7,6 +7,7 @@
  * returned true, calling it again changes nothing. So the phase is all that a pause has to remember. */
 #include "core/types/timeseries/ts_range.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 
 #include <math.h>
@@ -43,11 +44,10 @@ struct span {
 
 static void open_source(const struct ts_range *range, struct ts_range_source *source, struct span span) {
     const struct ts_query *query = range->query;
-    span.from = span.from > range->input.kept_from ? span.from : range->input.kept_from;
+    span.from = MAX_OF(span.from, range->input.kept_from);
     if (query->times != NULL) {
-        span.from = span.from > query->times[0] ? span.from : query->times[0];
-        span.to =
-            span.to < query->times[query->time_count - 1] ? span.to : query->times[query->time_count - 1];
+        span.from = MAX_OF(span.from, query->times[0]);
+        span.to = MIN_OF(span.to, query->times[query->time_count - 1]);
     }
     ts_scan_init(&source->scan, range->input.series, span.from, span.to, span.is_reverse);
     ts_scan_add(&source->scan, range->input.latest);
@@ -110,7 +110,7 @@ struct bucket {
 
 static struct bucket bucket_at(const struct ts_query *query, int64_t start) {
     int64_t end = ts_aggregate_end(query->buckets, start);
-    int64_t low = start > query->from ? start : query->from, high = end < query->to ? end : query->to;
+    int64_t low = MAX_OF(start, query->from), high = MIN_OF(end, query->to);
     return (struct bucket){start, ts_aggregate_last(query->buckets, start), query->is_reverse ? high : low,
                            query->is_reverse ? low : high};
 }
@@ -142,7 +142,7 @@ static bool find_after(struct ts_range *range, struct bucket bucket, struct budg
     const struct ts_query *query = range->query;
     if (query->is_reverse)
         return skip_to_number(range, bucket.exit, INT64_MAX, budget);
-    return skip_to_number(range, 0, bucket.last < query->to ? bucket.last : query->to, budget);
+    return skip_to_number(range, 0, MIN_OF(bucket.last, query->to), budget);
 }
 
 /* Adds the bucket's samples to the states. */
@@ -173,7 +173,7 @@ static bool has_samples(const struct ts_range *range) {
 static void put_row(struct ts_range *range, struct bucket bucket, struct ts_row *row) {
     const struct ts_query *query = range->query;
     struct ts_sample after = range->is_weighted ? range->ahead.next : (struct ts_sample){.time = -1};
-    if (!num_add(bucket.start > 0 ? bucket.start : 0, query->stamp_offset, &row->time))
+    if (!num_add(MAX_OF(bucket.start, 0), query->stamp_offset, &row->time))
         row->time = INT64_MAX;
     for (unsigned i = 0; i < query->aggregator_count; i++) {
         struct ts_state *state = &range->states[i];
@@ -204,7 +204,7 @@ static enum ts_step admit_bucket(struct ts_range *range, struct budget *budget) 
     uint64_t distance = query->is_reverse ? (uint64_t)range->bucket - (uint64_t)start
                                           : (uint64_t)start - (uint64_t)range->bucket;
     uint64_t gap = distance / (uint64_t)query->buckets.duration + is_tail;
-    gap = gap < range->rows_left ? gap : range->rows_left;
+    gap = MIN_OF(gap, range->rows_left);
     if (gap > *range->empty_values_left / query->aggregator_count)
         return TS_STEP_REFUSED;
     if (gap != 0)

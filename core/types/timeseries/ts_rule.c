@@ -1,6 +1,7 @@
 /* ts_rule.c: a bucket without samples that the aggregator uses has no sample in the destination. */
 #include "core/types/timeseries/ts_rule.h"
 
+#include "core/base/min_max.h"
 #include "core/types/timeseries/ts_scan.h"
 
 #include <math.h>
@@ -40,7 +41,7 @@ void ts_rule_append(struct ts_rule *rule, struct ts_sample sample, struct ts_cha
         if (closed.has_samples)
             ts_aggregate_enter(state, closed.point, bucket);
     }
-    rule->open = bucket > rule->open ? bucket : rule->open;
+    rule->open = MAX_OF(bucket, rule->open);
     ts_aggregate_add(state, sample);
 }
 

@@ -5,6 +5,7 @@
  * run after the source has changed. They update the rule and say what to do to the destination. Pure. */
 #pragma once
 
+#include "core/base/min_max.h"
 #include "core/types/timeseries/ts_series.h"
 
 enum { TS_RULE_CHANGES_MAX = 4 };
@@ -26,7 +27,7 @@ struct ts_rule ts_rule_new(enum ts_aggregator aggregator, struct ts_buckets buck
 /* The time under which the destination has the bucket that contains `time`. */
 static inline int64_t ts_rule_bucket(const struct ts_rule *rule, int64_t time) {
     int64_t start = ts_aggregate_start(rule->buckets, time);
-    return start > 0 ? start : 0;
+    return MAX_OF(start, 0);
 }
 
 /* Before the change: false if a sample at `time` leaves the destination as it is. `last` is the newest time, or -1. */

@@ -2,13 +2,15 @@
  * where its runs of samples begin, then run by run. All its samples at once could take 64 times its memory. */
 #include "core/types/timeseries/ts_scan.h"
 
+#include "core/base/min_max.h"
+
 enum { RUN_SAMPLES = 128, SAMPLE_WORK = 10 };
 
 void ts_scan_init(struct ts_scan *scan, const struct ts_series *series, int64_t from, int64_t to,
                   bool is_reverse) {
     int64_t kept_from = ts_series_kept_from(series);
     *scan = (struct ts_scan){.series = series,
-                             .from = from > kept_from ? from : kept_from,
+                             .from = MAX_OF(from, kept_from),
                              .to = to,
                              .is_reverse = is_reverse,
                              .extra.time = -1};

@@ -10,6 +10,8 @@
  *   I5  No chunk has a size above TS_CHUNK_GROWN_MAX. */
 #include "core/types/timeseries/ts_series.h"
 
+#include "core/base/min_max.h"
+
 #include <math.h>
 
 #define SAMPLE_BYTES ((uint32_t)sizeof(struct ts_sample))
@@ -125,7 +127,7 @@ static void replace_chunks(struct ts_series *series, size_t at, size_t count, st
         size_t bytes = sizeof *chunk + ts_chunk_word_bytes(chunk->last.bits);
         struct ts_chunk *loose = chunk;
         chunk = memcpy(mem_alloc(bytes), loose, bytes);
-        chunk->size = filled > size ? filled : size;
+        chunk->size = MAX_OF(filled, size);
         must(chunk->size <= TS_CHUNK_GROWN_MAX); /* I5 */
         mem_free(loose);
     }
@@ -141,7 +143,7 @@ void ts_series_push_chunk(struct ts_series *series, struct ts_chunk *chunk) {
  * bytes and may give more pieces, because one late sample can multiply the length of all later codes (I5). */
 static void replace_by_pieces(struct ts_series *series, size_t at, struct ts_chunk *whole) {
     uint32_t half = ts_series_filled_size(series, whole) / 2;
-    uint32_t piece_bytes = half < TS_CHUNK_SIZE_MAX ? half : TS_CHUNK_SIZE_MAX;
+    uint32_t piece_bytes = MIN_OF(half, TS_CHUNK_SIZE_MAX);
     struct ts_chunk_reader reader = {.chunk = whole};
     struct ts_chunk *piece = NULL;
     size_t pieces = 0;
@@ -222,7 +224,7 @@ uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to) {
     int64_t kept_from = ts_series_kept_from(series), last = ts_series_last(series).time;
     if (from <= last && last <= to)
         remove_hidden(series); /* I4 */
-    return remove_range(series, from > kept_from ? from : kept_from, to);
+    return remove_range(series, MAX_OF(from, kept_from), to);
 }
 
 bool ts_series_grows_by_deleting(const struct ts_series *series, int64_t from, int64_t to) {

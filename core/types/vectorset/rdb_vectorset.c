@@ -21,6 +21,7 @@
  * A large M asks for room for links that the input does not hold. The lists of a real graph are well filled unless
  * it is small, so the unused room is limited to a constant plus a multiple of the links. Lists beyond that limit get
  * the capacity of the default M. */
+#include "core/base/min_max.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/vectorset/vectorset.h"
@@ -77,7 +78,7 @@ static void put_node(struct rdb_writer *w, const struct hnsw *graph, struct hnsw
         const struct hnsw_links *links = hnsw_links_of(slot.node, level);
         rdb_module_put_uint(w, links->count);
         uint32_t usual = hnsw_capacity(graph, level);
-        rdb_module_put_uint(w, links->capacity > usual ? links->capacity : usual);
+        rdb_module_put_uint(w, MAX_OF(links->capacity, usual));
         for (uint32_t i = 0; i < links->count; i++)
             rdb_module_put_uint(w, links->ids[i] + 1);
         rdb_module_put_uint(w, bits_of(distance_in_range(links->farthest)) << 32);
@@ -151,7 +152,7 @@ static uint64_t *links_of(const struct loader *loader) {
 
 static uint16_t choose_capacity(struct loader *loader, uint32_t level, uint16_t count) {
     uint32_t usual = hnsw_capacity(&loader->set->graph, level);
-    uint32_t granted = count > CAPACITY_GRANTED ? count : CAPACITY_GRANTED;
+    uint32_t granted = MAX_OF(count, CAPACITY_GRANTED);
     loader->spare_links += (uint64_t)count * SPARE_LINKS_PER_LINK;
     if (usual <= granted)
         return count > usual ? count : (uint16_t)usual;
