@@ -55,7 +55,7 @@ static struct tdigest_centroid combine(struct tdigest_centroid low, struct tdige
     if (!isfinite(mean))
         mean =
             low.mean / (double)weight * (double)low.weight + high.mean / (double)weight * (double)high.weight;
-    return (struct tdigest_centroid){mean < low.mean ? low.mean : MIN_OF(high.mean, mean), weight}; /* I1 */
+    return (struct tdigest_centroid){MAX_OF(low.mean, MIN_OF(high.mean, mean)), weight}; /* I1 */
 }
 
 /* Neighbours merge while weight x scale <= q (1 - q) at both their ends, so the first and last never do. */

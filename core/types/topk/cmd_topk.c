@@ -1,5 +1,6 @@
 /* cmd_topk.c: the commands of top-k values. Their random numbers are part of the value, so writes are propagated
  * verbatim. */
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/topk/topk.h"
 
@@ -135,8 +136,8 @@ void cmd_topk_list(struct exec *x) {
         return;
     }
     struct bytes word = BYTES_LIT("withcount");
-    if (has_counts && x->argv[2].len < word.len)
-        word.len = x->argv[2].len;
+    if (has_counts)
+        word.len = MIN_OF(x->argv[2].len, word.len);
     if (!cmd_require(x, !has_counts || bytes_equal_nocase(x->argv[2], word), REPLY_ERR_TOPK_WITHCOUNT))
         return;
     const struct topk *t = read_topk(x);
