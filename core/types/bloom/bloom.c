@@ -1,6 +1,23 @@
-/* bloom.c: bit i of an item is (first + i x step) mod the filter's bits, for two hashes that all filters share.
+/* bloom.c: sizing a scalable Bloom filter, and setting and testing its bits.
  *
- *   I1  Only the last filter gains items, so the parts are constant. */
+ * A Bloom filter answers "has this item been added?" without storing the items. Adding an item sets a few bits that its
+ * hash selects. If one of those bits is 0, the item was never added. If all are 1, it probably was. False positives
+ * become more frequent as the bits fill up, so a filter accepts only `capacity` items. The value then grows by
+ * appending a larger filter to a chain. Each filter has half the error rate of the one before, so the rates of the
+ * whole chain add up to less than the rate that the client asked for.
+ *
+ * Example: after BF.RESERVE seen 0.01 1000 EXPANSION 2 and 1,500 new items, the chain is
+ *
+ *     filter  capacity  items  error rate  bits per item  hashes  bytes
+ *     0       1,000     1,000  0.005       11.03          8       1,384
+ *     1       2,000     500    0.0025      12.47          9       3,120
+ *
+ * An item is hashed twice, to `first` and `step`. In every filter, its bit i is (first + i x step) modulo the number of
+ * bits. A lookup tries all filters, newest first.
+ *
+ *   I1  Only the last filter gains items. Its count is derived from bloom.items, so a struct bloom_filter never changes
+ *       after it is pushed, and a snapshot can read it without a copy (core/value/sketch.h).
+ *   I2  Every filter has at least one bit and one hash, and the chain has at most BLOOM_FILTERS_MAX filters. */
 #include "core/types/bloom/bloom.h"
 
 #include "core/base/digest/murmur.h"
@@ -58,6 +75,7 @@ bool bloom_options_are_valid(uint64_t options) {
     return (options & ~(uint64_t)(BLOOM_EXACT_SIZE | BLOOM_HASH_64 | BLOOM_NONSCALING)) == 0;
 }
 
+/* Validates a description from a file or a client. `x - 1 < max` is false for x = 0, because x is unsigned. */
 static bool filter_is_valid(const struct bloom_filter *f) {
     return f->bits.len <= UINT64_MAX / 8 && f->power < 64 && bloom_filter_bits(f) >> f->power != 0 &&
            f->capacity - 1 < INT64_MAX && f->error > 0 && f->error < 1 && f->hashes - 1 < BLOOM_HASHES_MAX &&
@@ -69,6 +87,7 @@ bool bloom_can_push(const struct bloom *b, const struct bloom_filter *filter, ui
 }
 
 void bloom_push(struct bloom *b, struct bloom_filter filter, uint64_t items) {
+    dcheck(b->sketch.count < BLOOM_FILTERS_MAX); /* I2 */
     filter.items_before = b->items;
     sketch_push(&b->sketch, &filter);
     b->items += items;
@@ -77,7 +96,7 @@ void bloom_push(struct bloom *b, struct bloom_filter filter, uint64_t items) {
 /* ---- items ---- */
 
 struct item_hash {
-    uint64_t first, step;
+    uint64_t first, step; /* bit i of the item is first + i x step */
 };
 
 static struct item_hash hash_item(const struct bloom *b, struct bytes item) {
@@ -89,6 +108,7 @@ static struct item_hash hash_item(const struct bloom *b, struct bytes item) {
     return (struct item_hash){first, murmur_64(item, first)};
 }
 
+/* The modulus for bit positions. */
 static uint64_t used_bits(const struct bloom_filter *f) {
     return f->power != 0 ? UINT64_C(1) << f->power : bloom_filter_bits(f);
 }
@@ -137,7 +157,7 @@ static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
     must(bloom_options_are_valid(b->options));
     for (size_t i = 0; i < b->sketch.count; i++) {
         const struct bloom_filter *f = bloom_filter_get(b, i);
-        must(filter_is_valid(f));
+        must(filter_is_valid(f)); /* I2 */
         must(f->items_before <= b->items);
     }
 }

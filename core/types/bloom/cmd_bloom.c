@@ -1,14 +1,14 @@
 /* cmd_bloom.c: the commands of Bloom filters, except SCANDUMP and LOADCHUNK.
  *
  * The creation of a filter is propagated as BF.RESERVE with all its parameters, because a replica may have other
- * defaults. Additions are propagated verbatim, up to an item for which memory was refused. */
+ * defaults. Additions are propagated verbatim, but only the items before the first one that could not be added. */
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/bloom/bloom.h"
 
 #include <inttypes.h>
 #include <math.h>
 
-#define ERROR_CAP 0.25
+#define ERROR_CAP 0.25 /* a higher requested error rate is lowered to this */
 
 enum {
     CAPACITY_MAX = 1 << 30,
@@ -64,7 +64,7 @@ static bool create(struct cmd_sketch *c, const struct settings *s) {
     return true;
 }
 
-/* Redis ignores other words. */
+/* Parses EXPANSION and NONSCALING of BF.RESERVE. Other words are ignored, as in Redis. */
 static bool parse_reserve_options(struct exec *x, struct settings *s) {
     int at = cmd_sketch_find_word(x, 4, "expansion");
     s->is_nonscaling = cmd_sketch_find_word(x, 4, "nonscaling") != 0;
@@ -110,13 +110,14 @@ static bool grow(struct cmd_sketch *c) {
     return f.bits.data != NULL;
 }
 
-/* The estimated nanoseconds for adding or finding an item. A filter that lacks it is left after a bit or two, and none
- * has more hashes than the last. */
+/* The estimated nanoseconds for adding or finding an item. A filter that lacks the item costs about one probe, and at
+ * most one filter is probed in full. The last filter has the most hashes. */
 static int64_t item_work(const struct bloom *b) {
     return ((int64_t)b->sketch.count + bloom_filter_get(b, b->sketch.count - 1)->hashes) * CMD_ELEMENT_WORK;
 }
 
-/* Replies for each item from argv[at] on, until one cannot be added. Returns the index of that one, or argc. */
+/* Adds the items from argv[at] on and replies for each. Returns the index of the first item that cannot be added, or
+ * argc. */
 static int add_each(struct cmd_sketch *c, int at) {
     struct exec *x = c->kv.x;
     for (; at < x->argc; at++) {
@@ -132,6 +133,7 @@ static int add_each(struct cmd_sketch *c, int at) {
     return at;
 }
 
+/* Runs BF.ADD, BF.MADD or BF.INSERT for the items from argv[first] on. `s` is used only if the key is missing. */
 static void add_items(struct exec *x, const struct settings *s, int first, bool is_array) {
     struct cmd_sketch c;
     if (!cmd_sketch_open(x, VALUE_BLOOM, &c))
@@ -143,7 +145,8 @@ static void add_items(struct exec *x, const struct settings *s, int first, bool 
     uint64_t items = b->items;
     size_t mark = resp_defer(x->out);
     int end = add_each(&c, first);
-    int replied = end < x->argc && c.refusal == REPLY_ERR_BLOOM_FULL ? end + 1 : x->argc; /* as in Redis */
+    /* As in Redis, the reply ends at the first item that finds a non-scaling filter full. */
+    int replied = end < x->argc && c.refusal == REPLY_ERR_BLOOM_FULL ? end + 1 : x->argc;
     for (int i = end; i < replied; i++)
         cmd_sketch_reply_item_error(x, c.refusal);
     if (is_array)
@@ -151,7 +154,7 @@ static void add_items(struct exec *x, const struct settings *s, int first, bool 
     cmd_sketch_commit(&c);
     if (is_new) {
         put_reserve_effect(&c, s);
-        --*effect_dirty_counter(&c.kv);
+        --*effect_dirty_counter(&c.kv); /* the two effects count as one change */
     }
     cmd_sketch_effect(&c, end, b->items != items);
 }

@@ -1,5 +1,8 @@
-/* cmd_bloom_dump.c: BF.SCANDUMP and BF.LOADCHUNK. The first chunk is a struct chain_header and a struct filter_header
- * for each filter, little-endian and without padding. Source: the replies of RedisBloom 8.8.0. */
+/* cmd_bloom_dump.c: BF.SCANDUMP and BF.LOADCHUNK, with which a client copies a filter in chunks.
+ *
+ * The first chunk is a struct chain_header followed by a struct filter_header for each filter, little-endian and
+ * without padding. Loading it creates the filters with all bits 0. The other chunks are ranges of the bits
+ * (core/handlers/cmd_sketch.h). Source of the format: the replies of RedisBloom 8.8.0. */
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/bloom/bloom.h"
 
@@ -51,6 +54,7 @@ void cmd_bf_scandump(struct exec *x) {
     }
 }
 
+/* Appends the empty filter that an untrusted struct filter_header at `text` describes. */
 static bool load_filter_header(struct cmd_sketch *c, const char *text) {
     struct filter_header header;
     memcpy(&header, text, sizeof header);
@@ -69,7 +73,8 @@ static bool load_filter_header(struct cmd_sketch *c, const char *text) {
     return true;
 }
 
-/* Creates c->object. Returns false, with c->refusal set, if it must not be stored. */
+/* Creates c->object from the first chunk. Returns false, with c->refusal set, if the chunk is invalid or memory is
+ * refused. */
 static bool load_header(struct cmd_sketch *c, struct bytes text) {
     struct chain_header chain = {0};
     if (text.len >= sizeof chain)

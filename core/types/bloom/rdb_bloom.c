@@ -14,6 +14,7 @@
 #include "core/rdb/rdb_types.h"
 #include "core/types/bloom/bloom.h"
 
+/* Where save_step continues: a filter, and a position in its bits. */
 struct cursor {
     size_t filter;
     struct rdb_array_cursor bits;

@@ -11,7 +11,8 @@ static bool open_new(struct exec *x, struct cmd_sketch *c_out) {
     return cmd_require(x, cmd_sketch_try_open_new(x, VALUE_CMS, c_out), REPLY_ERR_CMS_EXISTS);
 }
 
-/* Propagates the dimensions, so that no replica computes them with another math library. */
+/* Creates the key and replies. The effect is always CMS.INITBYDIM, because a replica with another math library might
+ * derive other dimensions from the arguments of CMS.INITBYPROB. */
 static void create(struct cmd_sketch *c, int64_t width, int64_t depth) {
     struct sketch_array counters = cmd_sketch_alloc(c, (uint64_t)width, (uint64_t)depth * sizeof(uint32_t));
     if (counters.data == NULL) {
@@ -108,11 +109,12 @@ void cmd_cms_info(struct exec *x) {
 /* ---- merging ---- */
 
 enum {
-    FROZEN_COPIES = 2, /* of each changed page: for a snapshot and for the rollback of a script */
+    FROZEN_COPIES = 2, /* a changed page may be copied for a snapshot and for a script's rollback */
     COUNTER_WORK = 4,  /* estimated nanoseconds for one counter of one source */
 };
 
-/* A merge may change every page. One across shards is propagated as its result. */
+/* Checks that there is memory for the side effects of a merge, or replies with an error. A merge may change every page
+ * of a frozen destination, and a merge across shards is propagated as a copy of its result. */
 static bool probe_memory(const struct cmd_sketch *c) {
     const struct sketch *dest = c->object;
     bool may_cross_shards = c->kv.x->lent != NULL || c->kv.x->engines != NULL;
@@ -136,9 +138,9 @@ static bool read_sources(struct exec *x, const struct cms *dest, struct cms_sour
     return true;
 }
 
-/* Adds the weight of a repeated source to that of its previous occurrence, unless their signs differ or the sum
- * overflows: then a sum in between may overflow, which fails the merge. Returns the new count. *repeats_out is the
- * number of repetitions that remain. */
+/* Combines the sources that name the same key by adding their weights, so that the key is read once. Weights with
+ * different signs, or whose sum overflows, stay separate: an intermediate sum may then overflow, which must still fail
+ * the merge. Returns the new number of sources. *repeats_out is the number of repetitions that were not combined. */
 static size_t fold_repeats(const struct exec *x, struct cms_source *sources, size_t count,
                            size_t *repeats_out) {
     uint32_t *firsts = cmd_find_repeats(x, 3, count);
@@ -154,7 +156,8 @@ static size_t fold_repeats(const struct exec *x, struct cms_source *sources, siz
         }
         *repeats_out += before != NULL;
         firsts[firsts[i]] =
-            (uint32_t)kept; /* the element of a first occurrence now locates the latest one kept */
+            /* The element of a key's first occurrence now holds the index of its last kept source. */
+            (uint32_t)kept;
         sources[kept++] = sources[i];
     }
     mem_free(firsts);

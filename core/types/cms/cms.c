@@ -1,4 +1,19 @@
-/* cms.c: an item's column in a row is its hash, with the row's number as the seed, modulo the width. */
+/* cms.c: counting in a count-min sketch, and merging sketches.
+ *
+ * The sketch estimates how often each item has occurred, in a fixed amount of memory and without storing the items. It
+ * has `depth` rows of `width` counters. An item has one counter in each row: the column is the item's hash, with the
+ * row's number as the seed, modulo the width. Items that share a counter inflate each other's counts, so the smallest
+ * of an item's counters is the best estimate.
+ *
+ * Example: CMS.INITBYDIM hits 4 2, then CMS.INCRBY hits a 5 b 2. Suppose that a and b collide in row 0:
+ *
+ *     row 0   | 0 | 7 | 0 | 0 |     a and b are both in column 1
+ *     row 1   | 2 | 0 | 0 | 5 |     a is in column 3, b in column 0
+ *
+ * CMS.QUERY hits a returns min(7, 5) = 5.
+ *
+ *   I1  The one array holds exactly width x depth counters, and neither dimension is 0. The width is not stored.
+ *   I2  All sketches of a merge have the same dimensions, so an item has the same counters in each. */
 #include "core/types/cms/cms.h"
 
 #include "core/base/digest/murmur.h"
@@ -64,7 +79,8 @@ static inline int64_t weighted_sum(const struct cms_source *sources, size_t coun
     return sum;
 }
 
-/* A page that stays the same is not written, so it is neither copied nor provided by the system. */
+/* Merges one page of counters, from counter `at` on. A page that does not change is not written. That avoids a copy for
+ * a snapshot, and a page of zeros stays unbacked by physical memory. */
 static void merge_page(struct cms *s, const struct cms_source *sources, size_t count, size_t at) {
     uint32_t sums[PAGE_CELLS];
     size_t cells = MIN_OF(cells_of(s) - at, PAGE_CELLS), bytes = cells * sizeof *sums;
@@ -75,6 +91,8 @@ static void merge_page(struct cms *s, const struct cms_source *sources, size_t c
 }
 
 bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count) {
+    for (size_t i = 0; i < count; i++)
+        dcheck(cells_of(sources[i].sketch) == cells_of(s)); /* I2 */
     size_t cells = cells_of(s);
     int64_t total = weighted_sum(sources, count, SIZE_MAX);
     if (total < 0)
@@ -93,7 +111,7 @@ static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
     sketch_check(&s->sketch, 0);
     must(s->sketch.depth != 0);
     must(cms_width(s) != 0);
-    must(sketch_len(&s->sketch) == cms_width(s) * s->sketch.depth * sizeof(uint32_t));
+    must(sketch_len(&s->sketch) == cms_width(s) * s->sketch.depth * sizeof(uint32_t)); /* I1 */
 }
 
 const struct value_ops cms_value_ops = SKETCH_VALUE_OPS(check);

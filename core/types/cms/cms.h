@@ -1,22 +1,22 @@
-/* cms.h: a count-min sketch: rows of 32-bit counters, of which an item has one in each row. The positions are those of
- * RedisBloom 8.8.0. Thread: the value's owner. */
+/* cms.h: a count-min sketch: rows of 32-bit counters, in which each item has one counter per row. The counter positions
+ * are those of RedisBloom 8.8.0. Thread: the value's owner. */
 #pragma once
 
 #include "core/value/sketch.h"
 
 struct cms {
     struct sketch sketch; /* one array: the counters, row by row */
-    uint64_t total;       /* of all increments; it wraps around */
+    uint64_t total;       /* the sum of all increments; it wraps around */
 };
 
-/* Gives a sketch that takes `counters`, which are `depth` rows, at least one. */
+/* Gives a sketch that takes `counters`: `depth` rows of equal width. Neither dimension may be 0. */
 struct cms *cms_new(struct sketch_array counters, uint32_t depth, uint64_t total);
 
 static inline uint64_t cms_width(const struct cms *s) {
     return sketch_array(&s->sketch, 0).len / sizeof(uint32_t) / s->sketch.depth;
 }
 
-/* The least of the item's counters. */
+/* The estimate of the item's count: the smallest of its counters. */
 uint32_t cms_query(const struct cms *s, struct bytes item);
 
 /* Returns the item's new count. Counters stop at UINT32_MAX. */
@@ -27,6 +27,6 @@ struct cms_source {
     int64_t weight;
 };
 
-/* Makes `s` the weighted sum of sketches of its dimensions, which may include it. Returns false, changing nothing, if a
- * counter or the total would be out of range. */
+/* Replaces `s` by the weighted sum of the sources, which must have its dimensions and may include `s` itself. Returns
+ * false, changing nothing, if a counter or the total would be out of range. */
 bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count);

@@ -1,7 +1,7 @@
 /* cmd_cuckoo.c: the commands of cuckoo filters.
  *
  * The creation of a filter is propagated as CF.RESERVE with all its parameters, because a replica may have other
- * defaults. Additions are propagated verbatim, up to an item for which a limit has refused a table. */
+ * defaults. Additions are propagated verbatim, but only the items before the first one that was refused. */
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/cuckoo/cuckoo.h"
@@ -10,8 +10,8 @@
 
 enum {
     CAPACITY_MAX = 1 << 30,
-    /* An item can cost 65,535 evictions in however small a filter. Beyond this many for each item, they count
-     * against the limit on a command's work. */
+    /* One item can cause 65,535 evictions, however small the filter is. Each item may cause this many for free. Further
+     * evictions count against the limit on a command's work. */
     ITEM_EVICTIONS_MAX = 512,
     EVICTION_WORK = 48,     /* estimated nanoseconds */
     REDIS_CHAIN_BYTES = 40, /* CF.INFO reports the size that the filter has in Redis */
@@ -32,7 +32,7 @@ static const struct {
 
 struct settings {
     int64_t capacity;
-    int64_t of[SETTING_COUNT];
+    int64_t of[SETTING_COUNT]; /* indexed by enum setting */
     bool is_nocreate;
 };
 
@@ -47,6 +47,7 @@ static struct settings default_settings(const struct exec *x) {
 
 /* ---- creating ---- */
 
+/* Appends an empty table to c->object. Returns false, with c->refusal set, if a limit forbids it. */
 static bool push_table(struct cmd_sketch *c, uint64_t buckets) {
     const struct exec *x = c->kv.x;
     const struct sketch *tables = c->object;
@@ -86,7 +87,7 @@ static void put_reserve_effect(struct cmd_sketch *c, const struct settings *s) {
     effect_put(&c->kv, COUNT_OF(argv), argv);
 }
 
-/* Redis ignores other words. */
+/* Parses the options of CF.RESERVE. Other words are ignored, as in Redis. */
 static bool parse_reserve_options(struct exec *x, struct settings *s) {
     for (size_t i = 0; i < SETTING_COUNT; i++) {
         int at = cmd_sketch_find_word(x, 3, options[i].word);
@@ -124,9 +125,11 @@ void cmd_cf_reserve(struct exec *x) {
 
 /* ---- adding and removing ---- */
 
+/* Flags. ADD_UNIQUE skips items that are present (the NX commands). ADD_ARRAY replies with an array (CF.INSERT). */
 enum add_mode { ADD_UNIQUE = 1, ADD_ARRAY = 2 };
 
-/* The first three are replies of CF.INSERTNX. */
+/* The result for one item. FULL, PRESENT and ADDED have the values that CF.INSERTNX replies with. REFUSED ends the
+ * command: this item and all later ones get the error c->refusal. */
 enum added { FULL = -1, PRESENT, ADDED, REFUSED };
 
 /* The estimated nanoseconds for looking at an item's buckets in each table. */
@@ -194,7 +197,7 @@ static void add_items(struct exec *x, const struct settings *s, int first, unsig
     cmd_sketch_commit(&c);
     if (is_new) {
         put_reserve_effect(&c, s);
-        --*effect_dirty_counter(&c.kv);
+        --*effect_dirty_counter(&c.kv); /* the two effects count as one change */
     }
     cmd_sketch_effect(&c, end, filter->items != items);
 }
@@ -247,7 +250,8 @@ void cmd_cf_insertnx(struct exec *x) {
     insert(x, ADD_ARRAY | ADD_UNIQUE);
 }
 
-/* Opens a filter. These commands have one error for a missing key and for another type. */
+/* Opens an existing filter for CF.DEL or CF.COMPACT, which reply `missing` both to a missing key and to another
+ * type. */
 static bool open_filter(struct exec *x, enum reply_err missing, struct cmd_sketch *c_out) {
     (void)cmd_sketch_try_open_new(x, VALUE_CUCKOO, c_out);
     return cmd_require(x, c_out->object != NULL, missing);
@@ -330,7 +334,8 @@ void cmd_cf_debug(struct exec *x) {
 
 /* ---- SCANDUMP and LOADCHUNK ---- */
 
-/* The first chunk; little-endian. Source: the replies of RedisBloom 8.8.0. */
+/* The first chunk of CF.SCANDUMP, little-endian. `buckets` is the size of the first table. Source: the replies of
+ * RedisBloom 8.8.0. */
 struct __attribute__((packed)) header {
     uint64_t items, buckets, deletes, tables;
     struct cuckoo_shape shape;
@@ -354,7 +359,8 @@ void cmd_cf_scandump(struct exec *x) {
     }
 }
 
-/* Creates c->object. Returns false, with c->refusal set, if it must not be stored. */
+/* Creates c->object, with empty tables, from the first chunk. Returns false, with c->refusal set, if the chunk is
+ * invalid or a table is refused. */
 static bool load_header(struct cmd_sketch *c, struct bytes text) {
     struct header header;
     c->refusal = REPLY_ERR_CUCKOO_HEADER;

@@ -1,21 +1,39 @@
-/* cuckoo.c: an item may be in two buckets of each table: that of its hash, and one that differs from it by a function
- * of the fingerprint, so that either can be computed from the other. Nothing is random.
+/* cuckoo.c: finding, adding and removing fingerprints in a scalable cuckoo filter.
  *
- *   I1  No table has fewer buckets than an earlier one. A bucket's index thus contains its index in earlier tables. */
+ * Like a Bloom filter, a cuckoo filter tells whether an item has probably been added, but it can also remove items. It
+ * stores a one-byte fingerprint of each item in one of two buckets. The first bucket comes from the item's hash. The
+ * second is the first XOR a function of the fingerprint. So a stored fingerprint can move to its other bucket although
+ * its item is no longer known.
+ *
+ * Example: CF.RESERVE seen 1000 BUCKETSIZE 2 creates one table of 512 buckets, 1,024 bytes in all. Suppose that CF.ADD
+ * brings fingerprint 77, whose buckets 3 and 9 are both full, and that the other bucket of fingerprint 12 is 40:
+ *
+ *     bucket   3         9         40
+ *     before   [12 85]   [31 64]   [50  0]
+ *     after    [77 85]   [31 64]   [50 12]      77 has evicted 12
+ *
+ * An evicted fingerprint may evict another. After shape.iterations evictions the insertion is undone, and the caller
+ * appends a table. Lookups then try every table. After many deletions, a compaction moves fingerprints back to earlier
+ * tables and frees the tables that become empty. No choice is random, so replicas end up with the same bytes.
+ *
+ *   I1  The number of buckets of a table is a power of two, and no table has fewer than an earlier one. The low bits of
+ *       a bucket's index are therefore the index of the matching bucket in an earlier table, which compaction relies
+ *       on.
+ *   I2  A fingerprint is never 0, which marks a free slot. */
 #include "core/types/cuckoo/cuckoo.h"
 
 #include "core/base/digest/murmur.h"
 #include "core/base/min_max.h"
 
-#define BUCKETS_MAX (UINT64_C(1) << 56) /* so that the slots can be counted */
+#define BUCKETS_MAX (UINT64_C(1) << 56) /* keeps the number of slots within 64 bits */
 #define NO_SLOT     SIZE_MAX
 
 enum {
     SHORT_BUCKET_MAX = 8, /* slots; a longer bucket is worth a call of memchr */
-    FEW_TABLES_MAX = 4,
+    FEW_TABLES_MAX = 4,   /* with more tables, compaction remembers which buckets are full */
 };
 
-/* An item, or a fingerprint that was found in a bucket. */
+/* What locates an item in a table. For a stored fingerprint, the index of its bucket serves as the hash. */
 struct probe {
     uint64_t hash;
     uint8_t fingerprint;
@@ -23,7 +41,7 @@ struct probe {
 
 struct table {
     struct sketch_array slots;
-    uint64_t mask; /* its buckets minus 1 */
+    uint64_t mask; /* the number of buckets minus 1 */
 };
 
 static inline struct table table_get(const struct cuckoo *c, size_t index) {
@@ -62,9 +80,10 @@ uint64_t cuckoo_hash(struct bytes item) {
 }
 
 static struct probe probe_of(uint64_t hash) {
-    return (struct probe){hash, (uint8_t)(hash % 255 + 1)};
+    return (struct probe){hash, (uint8_t)(hash % 255 + 1)}; /* I2 */
 }
 
+/* The hash of the probe's other bucket. Applying it twice leads back to the first bucket. */
 static uint64_t other_hash(struct probe p) {
     return p.hash ^ (uint64_t)p.fingerprint * MURMUR_MULTIPLIER_32;
 }
@@ -99,7 +118,7 @@ bool cuckoo_has(const struct cuckoo *c, uint64_t hash) {
     return false;
 }
 
-/* If the two buckets are the same, it counts twice, as in Redis. */
+/* If an item's two buckets are the same bucket, each of its fingerprints counts twice, as in Redis. */
 uint64_t cuckoo_count(const struct cuckoo *c, uint64_t hash) {
     struct probe p = probe_of(hash);
     uint64_t count = 0;
@@ -115,14 +134,14 @@ uint64_t cuckoo_count(const struct cuckoo *c, uint64_t hash) {
 
 /* ---- changing ---- */
 
-/* Returns what the slot held. */
+/* Stores `value` in a slot and returns what the slot held. */
 static uint8_t exchange(struct cuckoo *c, struct table t, size_t slot, uint8_t value) {
     uint8_t *at = sketch_edit(&c->sketch, t.slots, slot, 1), old = *at;
     *at = value;
     return old;
 }
 
-/* Overwrites the first slot that has `old`, if any. */
+/* Stores `value` in the first slot of the probe's two buckets that holds `old`. Returns false if there is none. */
 static inline bool replace(struct cuckoo *c, size_t table, struct probe p, uint8_t old, uint8_t value) {
     struct table t = table_get(c, table);
     size_t slot = find(c, t, p, old);
@@ -131,9 +150,11 @@ static inline bool replace(struct cuckoo *c, size_t table, struct probe p, uint8
     return slot != NO_SLOT;
 }
 
-/* Makes room in the last table by moving fingerprints to their other buckets. On failure it retraces its steps. */
+/* Makes room in the last table by moving fingerprints to their other buckets. On failure it undoes all moves in reverse
+ * order. */
 static bool add_by_eviction(struct cuckoo *c, struct probe p, uint64_t *evictions) {
     struct table t = table_get(c, c->sketch.count - 1);
+    dcheck(p.fingerprint != 0); /* I2 */
     unsigned size = c->shape.bucket_size, step = 0;
     for (; step < c->shape.iterations; step++) {
         ++*evictions;
@@ -162,8 +183,9 @@ bool cuckoo_add(struct cuckoo *c, uint64_t hash, uint64_t *evictions) {
     return is_added;
 }
 
-/* The number of tables before `end` in which a bucket is full, counted from the first. `known` has the earlier result
- * for each bucket, which still holds: those tables have only gained fingerprints since. */
+/* The number of leading tables, up to `end`, in which the bucket of `hash` is full. All tables have the same size here.
+ * `known` caches the result for each bucket. It stays valid during a compaction, because those tables only gain
+ * fingerprints. */
 static size_t count_full(const struct cuckoo *c, uint16_t *known, uint64_t hash, size_t end) {
     uint16_t *count = known + (hash & table_get(c, 0).mask);
     while (*count < end && find_in_bucket(c, table_get(c, *count), hash, 0) == NO_SLOT)
@@ -171,8 +193,9 @@ static size_t count_full(const struct cuckoo *c, uint16_t *known, uint64_t hash,
     return *count;
 }
 
-/* Moves what fits into earlier tables (I1). Returns true if the table is empty then. `known` may be NULL. */
-static bool drain(struct cuckoo *c, size_t table, uint16_t *known) {
+/* Moves the fingerprints of a table into free slots of earlier tables (I1). Returns true if the table is empty
+ * afterwards. `known` is the cache of count_full, or NULL. */
+static bool move_to_earlier_tables(struct cuckoo *c, size_t table, uint16_t *known) {
     struct table t = table_get(c, table);
     bool is_empty = true;
     for (size_t slot = 0; slot < t.slots.len; slot++) {
@@ -194,14 +217,16 @@ static bool drain(struct cuckoo *c, size_t table, uint16_t *known) {
     return is_empty;
 }
 
-/* Unless `is_thorough`, it stops at the first table that it cannot empty. Only tables of equal size can be many; trying
- * them all for each fingerprint would take quadratic time. */
+/* Empties tables from the last to the second. Unless `is_thorough`, it stops at the first table that it cannot free.
+ *
+ * A chain can be long only with an expansion of 1. Trying each of its tables for each fingerprint would take quadratic
+ * time, which the cache `known` avoids. */
 static void compact(struct cuckoo *c, bool is_thorough) {
     uint16_t *known = c->shape.expansion == 1 && c->sketch.count > FEW_TABLES_MAX
                           ? mem_try_zalloc_tight(cuckoo_buckets(c, 0) * sizeof *known)
                           : NULL;
     for (size_t table = c->sketch.count - 1; table > 0; table--) {
-        bool is_empty = drain(c, table, known);
+        bool is_empty = move_to_earlier_tables(c, table, known);
         if (is_empty && table + 1 == c->sketch.count)
             sketch_pop(&c->sketch);
         else if (!is_thorough)

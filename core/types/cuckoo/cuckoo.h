@@ -14,7 +14,7 @@ enum {
 struct cuckoo_shape {
     uint16_t bucket_size; /* in slots */
     uint16_t iterations;  /* evictions before an insertion gives up */
-    uint16_t expansion;   /* the buckets of a table over those of the one before; 0: there is only one */
+    uint16_t expansion;   /* the size factor from one table to the next; 0: the filter cannot grow */
 };
 
 struct cuckoo {
@@ -27,14 +27,15 @@ struct cuckoo {
 /* Gives a chain without tables. */
 struct cuckoo *cuckoo_new(struct cuckoo_shape shape, uint64_t items, uint64_t deletes);
 
-/* The buckets of one table. They are a power of two, which saves a division. */
+/* The number of buckets of one table. It is a power of two, so the lowest set bit of the length gives it without a
+ * division. */
 static inline uint64_t cuckoo_buckets(const struct cuckoo *c, size_t index) {
     size_t slots = sketch_array(&c->sketch, index).len;
     return (slots & -slots) >> __builtin_ctz(c->shape.bucket_size);
 }
 
-/* The tables that a client may give a chain, which bounds the work for each item. As in Redis, cf-max-expansions itself
- * is checked only before a command. */
+/* The most tables that a client may give a filter. This bounds the work for each item. As in Redis, cf-max-expansions
+ * itself is checked only at the start of a command, so one command may exceed it. */
 static inline uint64_t cuckoo_client_tables_max(int64_t max_expansions) {
     return max_expansions > 1024 ? (uint64_t)max_expansions : 1024;
 }
@@ -42,18 +43,19 @@ static inline uint64_t cuckoo_client_tables_max(int64_t max_expansions) {
 /* Validates an untrusted shape and number of buckets of the first table. */
 bool cuckoo_shape_is_valid(struct cuckoo_shape shape, uint64_t buckets);
 
-/* The buckets of the table with which a chain that has one would grow, or 0 if it cannot. */
+/* The number of buckets of the next table, or 0 if the filter cannot grow. The filter must have a table. */
 uint64_t cuckoo_next_buckets(const struct cuckoo *c);
 
 /* Appends a table, and takes its slots. */
 void cuckoo_push(struct cuckoo *c, struct sketch_array slots);
 
-/* The other functions take an item as this hash. */
+/* The hash by which cuckoo_has, cuckoo_count, cuckoo_add and cuckoo_remove identify an item. */
 uint64_t cuckoo_hash(struct bytes item);
 
+/* True if the item is probably in the filter. */
 bool cuckoo_has(const struct cuckoo *c, uint64_t hash);
 
-/* At least the number of times that the item is in the filter. */
+/* An upper bound on the number of times that the item is in the filter. */
 uint64_t cuckoo_count(const struct cuckoo *c, uint64_t hash);
 
 /* Returns false, changing nothing, if there is no room. The caller may then push a table and try again.

@@ -9,6 +9,7 @@
 #include "core/rdb/rdb_types.h"
 #include "core/types/cuckoo/cuckoo.h"
 
+/* Where save_step continues: a table, and a position in its slots. */
 struct cursor {
     size_t table;
     struct rdb_array_cursor slots;

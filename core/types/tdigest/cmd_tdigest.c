@@ -101,7 +101,7 @@ void cmd_tdigest_add(struct exec *x) {
 enum {
     CENTROID_WORK = 10, /* estimated nanoseconds to pass one centroid of the result */
     SORTED_PASSES = 8,  /* a centroid of a source costs as much as this many passes */
-    FREE_PASSES = 32,   /* the first occurrence of a source justifies this many for each of its centroids */
+    FREE_PASSES = 32,   /* passes per centroid of each distinct source that are exempt from the work limit */
 };
 
 struct merge {
@@ -111,7 +111,7 @@ struct merge {
     bool is_override;
 };
 
-/* Redis ignores other words if one of the two is present. */
+/* Parses COMPRESSION and OVERRIDE. If one of them is present, other words are ignored, as in Redis. */
 static bool parse_merge_options(struct exec *x, int from, struct merge *m) {
     int at = cmd_sketch_find_word(x, from, "compression");
     m->is_override = cmd_sketch_find_word(x, from, "override") != 0;
@@ -141,7 +141,8 @@ static bool read_sources(struct exec *x, const struct tdigest *dest, int count, 
     return true;
 }
 
-/* Each source costs a pass over the result, however small it is and however often it has been named before. */
+/* The work that this merge may take: the usual limit, plus an allowance in proportion to each distinct source. The
+ * limit is needed because every source costs a pass over the result, even if it is tiny or a repetition. */
 static int64_t find_work_max(const struct exec *x, const struct merge *m, size_t named_count) {
     size_t skipped = m->count - named_count; /* the destination */
     uint32_t *firsts = cmd_find_repeats(x, 3, named_count);
@@ -212,6 +213,7 @@ void cmd_tdigest_merge(struct exec *x) {
 
 /* ---- estimates for each argument ---- */
 
+/* A command that replies with one estimate for each of its arguments. */
 struct estimate {
     /* Parses argv[i], or replies with an error. */
     bool (*parse)(struct exec *x, int i, double *arg_out);
@@ -270,7 +272,8 @@ static bool parse_value(struct exec *x, int i, double *arg_out) {
     return cmd_require(x, num_parse_double(x->argv[i], arg_out), REPLY_ERR_TDIGEST_VALUE);
 }
 
-/* Halves are rounded down. */
+/* Replies with the rank of a value, rounding halves down. The reply is -2 for an empty digest, and -1 for a value
+ * before the first observation. */
 static void reply_rank(struct resp_out *out, const struct tdigest_query *q, double value, bool is_reversed) {
     const struct tdigest *t = q->digest;
     if (t->weight == 0) {

@@ -6,8 +6,9 @@
  *   double    the mean of each centroid
  *   double    the weight of each centroid
  *
- * Redis leaves a single observation unmerged and does not store it, but it is the minimum. A digest that Redis has
- * loaded in that state later has a centroid without weight, and a total that is too high by 1. */
+ * The loader accepts two quirks of Redis. A digest with a single observation is saved with one unmerged centroid and no
+ * data; the observation is then taken from the minimum. After Redis itself has loaded such a digest, it saves a
+ * centroid of weight 0 and a total that is too high by 1; so the total is recomputed. */
 #include "core/handlers/cmd_sketch.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
@@ -48,7 +49,8 @@ static uint64_t get_whole(struct rdb_reader *r, uint64_t min, uint64_t max) {
     return min;
 }
 
-/* The array grows with the input, because a count is untrusted. Redis can store means that have overflowed. */
+/* Appends a centroid of weight 1. The array grows as the input arrives, because the stored count is untrusted. Redis
+ * can store a mean that has overflowed, which is replaced by the minimum or the maximum. */
 static void push_mean(struct rdb_reader *r, struct tdigest *t, double mean) {
     uint64_t room = tdigest_room_needed(t, 1);
     if (room != 0) {
@@ -64,7 +66,8 @@ static void push_mean(struct rdb_reader *r, struct tdigest *t, double mean) {
     list[t->count++] = (struct tdigest_centroid){isfinite(mean) ? mean : mean > 0 ? t->max : t->min, 1};
 }
 
-/* Rounding in Redis can leave means out of order. Otherwise the order stays, even among equal means. */
+/* Reads the weights and drops centroids of weight 0. Sorts only if rounding in Redis has left the means out of order,
+ * so that centroids with equal means normally keep their order. */
 static void load_weights(struct rdb_reader *r, struct tdigest *t) {
     struct tdigest_centroid *list = (void *)sketch_array(&t->sketch, 0).data;
     uint32_t kept = 0;

@@ -1,8 +1,22 @@
-/* tdigest.c: each addition ends with a compression, instead of waiting in a buffer that a read would have to compress
- * and that the RDB form has no place for. Estimates need it: uncompressed centroids overlap.
+/* tdigest.c: adding observations to a t-digest, and compressing its centroids.
+ *
+ * A t-digest estimates quantiles of a stream of numbers in bounded memory. It replaces neighbouring observations by a
+ * *centroid*: their mean and their number, called the weight. Centroids may be heavy in the middle of the distribution,
+ * but must be light near its ends. That keeps extreme quantiles, such as the 99.9th percentile of a latency, accurate.
+ *
+ * Example: TDIGEST.CREATE latency COMPRESSION 100 allows up to 610 centroids. With 10,000 observations, a centroid at
+ * quantile q may weigh about 5,787 x q (1 - q):
+ *
+ *     quantile         0    0.001   0.01   0.5     0.99   0.999   1
+ *     largest weight   1    5       57     1,446   57     5       1
+ *
+ * Every addition ends with a compression. Observations do not wait in a buffer, because a read would have to compress
+ * that buffer and so change the value, and because the RDB form has no place for it. Estimates need compressed
+ * centroids: uncompressed ones overlap.
  *
  *   I1  The means do not decrease.
- *   I2  A compression leaves room. */
+ *   I2  After a compression, count is below capacity - 1, so at least one more centroid can be inserted.
+ *   I3  `weight` is the sum of the centroids' weights, and at most TDIGEST_WEIGHT_MAX. */
 #include "core/types/tdigest/tdigest.h"
 
 #include "core/base/min_max.h"
@@ -27,6 +41,7 @@ void tdigest_reset(struct tdigest *t) {
         (struct tdigest){.sketch = t->sketch, .min = DBL_MAX, .max = -DBL_MAX, .compression = t->compression};
 }
 
+/* The number of centroids that the current array can hold. */
 static size_t room_of(const struct tdigest *t) {
     return sketch_array(&t->sketch, 0).len / sizeof(struct tdigest_centroid);
 }
@@ -49,6 +64,7 @@ static struct tdigest_centroid *edit(struct tdigest *t, size_t count) {
     return sketch_edit(&t->sketch, sketch_array(&t->sketch, 0), 0, count * sizeof(struct tdigest_centroid));
 }
 
+/* Merges two neighbours. The mean is clamped between theirs, because rounding could otherwise break the order. */
 static struct tdigest_centroid combine(struct tdigest_centroid low, struct tdigest_centroid high) {
     uint64_t weight = low.weight + high.weight;
     double mean = low.mean + (high.mean - low.mean) * (double)high.weight / (double)weight;
@@ -58,7 +74,8 @@ static struct tdigest_centroid combine(struct tdigest_centroid low, struct tdige
     return (struct tdigest_centroid){MAX_OF(low.mean, MIN_OF(high.mean, mean)), weight}; /* I1 */
 }
 
-/* Neighbours merge while weight x scale <= q (1 - q) at both their ends, so the first and last never do. */
+/* Merges neighbours as long as weight x scale <= q (1 - q), where q is the quantile at either end of the merged
+ * centroid. The first and the last centroid never merge, because q (1 - q) is 0 there. */
 static void merge_neighbours(struct tdigest *t, double scale) {
     struct tdigest_centroid *list = edit(t, t->count);
     double total = (double)t->weight, begin = 0;
@@ -78,7 +95,8 @@ static void merge_neighbours(struct tdigest *t, double scale) {
     t->count = last + 1;
 }
 
-/* Only with a tiny compression and an immense weight can one pass leave too many. A scale near 0 leaves three. */
+/* Merges centroids until I2 holds. One pass is enough, except with a tiny compression and an immense weight. The loop
+ * ends, because a scale near 0 leaves three centroids. */
 static void compress(struct tdigest *t) {
     double total = (double)t->weight, scale = t->compression / (2 * M_PI * total * log(total));
     do {
@@ -103,7 +121,7 @@ void tdigest_sort(struct tdigest_centroid *centroids, size_t count) {
         qsort(centroids, count, sizeof *centroids, compare);
 }
 
-/* Merges from the end, so that no centroid moves twice. */
+/* Inserts sorted centroids into the list. It works from the end, so that no centroid moves twice. */
 static void insert_sorted(struct tdigest *t, const struct tdigest_centroid *added, size_t count) {
     struct tdigest_centroid *list = edit(t, t->count + count);
     size_t end = t->count;
@@ -119,13 +137,14 @@ static void insert_sorted(struct tdigest *t, const struct tdigest_centroid *adde
     }
 }
 
-/* The last place stays free, as in Redis. */
+/* Inserts in batches that fit, and compresses in between. As in Redis, the last slot of the array stays free. */
 void tdigest_add(struct tdigest *t, struct tdigest_centroid *added, size_t count) {
     size_t full = tdigest_capacity(t) - 1;
     for (size_t batch; count > 0; added += batch, count -= batch) {
         if (t->count >= full)
             compress(t);
         batch = MIN_OF(count, full - t->count);
+        dcheck(batch > 0); /* I2 */
         tdigest_sort(added, batch);
         insert_sorted(t, added, batch);
     }
@@ -144,7 +163,7 @@ static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
         must(i == 0 || list[i - 1].mean <= list[i].mean); /* I1 */
         weight += list[i].weight;
     }
-    must(weight == t->weight && weight <= TDIGEST_WEIGHT_MAX);
+    must(weight == t->weight && weight <= TDIGEST_WEIGHT_MAX); /* I3 */
 }
 
 const struct value_ops tdigest_value_ops = SKETCH_VALUE_OPS(check);

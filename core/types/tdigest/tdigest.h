@@ -8,7 +8,8 @@
 
 enum {
     TDIGEST_COMPRESSION_MAX = (INT32_MAX - 10) / 6, /* as in Redis */
-    TDIGEST_CLIENT_COMPRESSION_MAX = 100000, /* that a client may create; an addition takes O(compression) */
+    /* The most that a client may ask for; adding takes O(compression). */
+    TDIGEST_CLIENT_COMPRESSION_MAX = 100000,
 };
 
 struct tdigest_centroid {
@@ -17,21 +18,21 @@ struct tdigest_centroid {
 };
 
 struct tdigest {
-    struct sketch sketch; /* one array of centroids, which grows up to the capacity */
-    double min, max;      /* DBL_MAX and -DBL_MAX while it is empty */
-    uint64_t weight;      /* at most TDIGEST_WEIGHT_MAX */
-    uint64_t compressions;
-    uint32_t compression;
-    uint32_t count; /* of centroids */
+    struct sketch sketch;  /* one array of centroids, which grows up to the capacity */
+    double min, max;       /* DBL_MAX and -DBL_MAX while it is empty */
+    uint64_t weight;       /* at most TDIGEST_WEIGHT_MAX */
+    uint64_t compressions; /* how often it was compressed; for TDIGEST.INFO */
+    uint32_t compression;  /* the COMPRESSION option: higher is more accurate */
+    uint32_t count;        /* of centroids */
 };
 
 /* Gives an empty digest. `compression` is 1 to TDIGEST_COMPRESSION_MAX. */
 struct tdigest *tdigest_new(uint32_t compression);
 
-/* Empties it, and keeps its array. */
+/* Empties the digest, but keeps its array. */
 void tdigest_reset(struct tdigest *t);
 
-/* The most centroids that it may have. */
+/* The most centroids that the digest may have. */
 static inline uint64_t tdigest_capacity(const struct tdigest *t) {
     return 6 * (uint64_t)t->compression + 10;
 }
@@ -40,14 +41,15 @@ static inline const struct tdigest_centroid *tdigest_centroids(const struct tdig
     return (const void *)sketch_array(&t->sketch, 0).data;
 }
 
-/* The centroids for which it needs a new array before `more` are added, or 0 if the present one will do. */
+/* The size, in centroids, of the new array that the digest needs before `more` centroids are added. Returns 0 if the
+ * current array is large enough. */
 uint64_t tdigest_room_needed(const struct tdigest *t, uint64_t more);
 
-/* Takes such an array. */
+/* Takes an array of the size that tdigest_room_needed returned, and moves the centroids into it. */
 void tdigest_grow(struct tdigest *t, struct sketch_array array);
 
-/* Adds centroids, whose order it changes, and compresses in O(centroids). The caller has made room, and checked the
- * total weight. */
+/* Adds centroids and compresses, in O(centroids). Reorders `added`. The caller must have made room with tdigest_grow,
+ * and checked that the total weight stays within TDIGEST_WEIGHT_MAX. */
 void tdigest_add(struct tdigest *t, struct tdigest_centroid *added, size_t count);
 
 /* Orders centroids by mean, and equal means by weight. */

@@ -1,5 +1,11 @@
-/* tdigest_query.c: half of a centroid's weight lies on each side of its mean, spread evenly up to its neighbours.
- * A centroid of weight 1 is an exact observation, and is not spread. The first and last are the extremes. */
+/* tdigest_query.c: converting between values and positions by linear interpolation.
+ *
+ * Think of all observations in sorted order. A centroid's mean is the value at the middle of its weight, and the value
+ * rises evenly from there to the middle of the next centroid. For example, if the centroids (mean 10, weight 4) and
+ * (mean 20, weight 4) follow 100 observations, position 102 has the value 10, position 104 has 15, and 106 has 20.
+ *
+ * A centroid of weight 1 is an exact observation, so the value is constant across it. The first and the last centroid
+ * are the minimum and the maximum. */
 #include "core/types/tdigest/tdigest_query.h"
 
 #include "core/base/min_max.h"
@@ -19,6 +25,7 @@ void tdigest_query_deinit(struct tdigest_query *q) {
     mem_free(q->before);
 }
 
+/* The position of the middle of a centroid. */
 static double center(const struct tdigest_query *q, size_t index) {
     return (double)(q->before[index] + q->before[index + 1]) / 2;
 }

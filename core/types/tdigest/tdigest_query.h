@@ -4,10 +4,10 @@
 
 #include "core/types/tdigest/tdigest.h"
 
-/* Valid until the digest changes. */
+/* An index of a digest's cumulative weights. It is valid until the digest changes. */
 struct tdigest_query {
     const struct tdigest *digest;
-    uint64_t *before; /* for each centroid and for the end, the weight of the earlier ones */
+    uint64_t *before; /* count + 1 items: before[i] is the total weight of centroids 0 to i - 1 */
 };
 
 /* O(centroids); each estimate then takes O(log centroids). The digest is borrowed until deinit, and may be empty. */

@@ -48,13 +48,14 @@ void cmd_topk_reserve(struct exec *x) {
 
 /* ---- adding ---- */
 
-enum { FREE_LEADERS = 1000 }; /* the work that an item justifies */
+enum { FREE_LEADERS = 1000 }; /* scanning this many leaders per item is exempt from the work limit */
 
 static void reply_expelled(void *out, struct bytes item) {
     resp_bulk(out, item);
 }
 
-/* With a stride of 2, each item is followed by its increment. As in Redis, the items before an invalid one count. */
+/* Runs TOPK.ADD (stride 1) or TOPK.INCRBY (stride 2: each item is followed by its increment). As in Redis, the items
+ * before an invalid increment are counted. */
 static void add_items(struct exec *x, int stride) {
     struct cmd_sketch c;
     struct topk *t = cmd_sketch_open_existing(x, VALUE_TOPK, REPLY_ERR_TOPK_MISSING, &c);
@@ -128,7 +129,7 @@ static int compare_leaders(const void *left, const void *right) {
     return a->count != b->count ? (a->count < b->count ? 1 : -1) : (a > b) - (a < b);
 }
 
-/* TOPK.LIST key [WITHCOUNT]. Redis accepts any beginning of the word. */
+/* TOPK.LIST key [WITHCOUNT]. Redis accepts any prefix of WITHCOUNT. */
 void cmd_topk_list(struct exec *x) {
     bool has_counts = x->argc == 3;
     if (x->argc > 3) {

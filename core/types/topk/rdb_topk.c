@@ -4,7 +4,7 @@
  *   double    decay
  *   string    the cells, row by row
  *   string    k times struct stored_leader
- *   string    k times: a name and a NUL; only the NUL for a free place
+ *   string    k times: a name and a NUL; only the NUL for a free heap slot
  *
  * Numbers in strings are little-endian. */
 #include "core/handlers/cmd_sketch.h"
@@ -14,15 +14,15 @@
 
 struct stored_leader {
     uint32_t fingerprint, len;
-    uint64_t ignored;
+    uint64_t ignored; /* written as 0 and never read */
     uint32_t count;
     uint32_t draws; /* padding to Redis; the first leader has topk.draws here */
 };
 
 struct cursor {
     struct rdb_array_cursor cells;
-    uint64_t next; /* below k: a stored_leader; then the names */
-    bool has_cells;
+    uint64_t next;  /* 0 to k - 1: the next stored_leader; k to 2k - 1: the next name */
+    bool has_cells; /* all cells have been written */
 };
 
 static void save_leader(struct rdb_writer *w, const struct topk *t, const struct topk_leader *leader,
@@ -72,7 +72,8 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
     return at->next == 2 * (uint64_t)t->k;
 }
 
-/* Only its fingerprint tells the empty item from a free place. */
+/* Reads the name of leader `index` and combines it with its record in `heap`. A free slot and the empty item both have
+ * an empty name, so the count and the fingerprint decide which it is. */
 static void load_leader(struct rdb_reader *r, struct topk *t, uint32_t index, struct bytes heap) {
     struct stored_leader stored;
     struct rdb_string name;

@@ -1,9 +1,23 @@
-/* topk.c: an item's column in a row is its hash, with the row's number as the seed, modulo the width.
+/* topk.c: finding the k most frequent items of a stream in fixed memory.
  *
- * A leader whose estimate falls does not move up, as in Redis, so the heap is only approximately ordered. Nothing but
- * the choice of the item to expel relies on the order.
+ * Two arrays work together. The *cells* estimate counts. They form `depth` rows of `width`, and an item has one cell in
+ * each row: the column is its hash, with the row's number as the seed, modulo the width. A cell counts for only one
+ * item, which it identifies by a fingerprint. Another item that lands on the cell decrements the count with probability
+ * decay^count, and takes the cell over when the count reaches 0. Frequent items therefore keep their cells, and rare
+ * ones lose them. The *leaders* are a min-heap of the k items with the highest estimates, with their names.
  *
- *   I1  Names are constant, so the reader of a frozen value uses them directly. They count in sketch.bytes. */
+ * Example: after TOPK.RESERVE hot 2 8 1 0.9, a cell holds (a, 3). Adding b, which has the same column, lowers that to
+ * (a, 2) with probability 0.9^3 = 73 %. Had the count been 100, the probability would be 0.003 %. Once b has a cell,
+ * and its count there reaches that of the heap's root, b replaces the root. TOPK.ADD then returns the expelled name.
+ *
+ * As in Redis, a leader whose estimate falls does not move up, so the heap is only approximately ordered. The order
+ * only serves to choose the item to expel.
+ *
+ *   I1  A leader's name is replaced but never changed in place, so a snapshot reads it without a copy. The names count
+ *       in sketch.bytes.
+ *   I2  The cells are whole rows, and neither k nor the depth is 0.
+ *   I3  Random numbers depend only on the item and on topk.draws, so a replica that repeats a command gets the same
+ *       value. */
 #include "core/types/topk/topk.h"
 
 #include "core/base/digest/murmur.h"
@@ -12,7 +26,9 @@
 
 enum {
     FINGERPRINT_SEED = 1919,
-    RUN_MIN = 128, /* decrements; with a decay of 0.9 or less, no increment is expected to cause so many */
+    /* The shortest run of decrements that skip_run applies at once. With a decay of 0.9 or less, no increment is
+     * expected to cause so many. */
+    RUN_MIN = 128,
 };
 
 struct topk *topk_new(struct sketch_array cells, struct sketch_array leaders, uint32_t width, double decay) {
@@ -44,14 +60,16 @@ static double power(double base, uint32_t exponent) {
     return result;
 }
 
-/* Uniform in [0, 1). */
+/* The next pseudo-random number, uniform in [0, 1) (I3). */
 static double draw(struct topk *t, uint32_t fingerprint) {
     uint64_t input = (uint64_t)fingerprint << 32 | t->draws++;
     return (double)(murmur_64(bytes_of(&input, sizeof input), 0) >> 11) * 0x1p-53;
 }
 
-/* Makes the longest run of 2^n decrements that *units are expected to suffice for, short of emptying the cell, and
- * charges their expected cost. False if that is not a long run, in which chance averages out. */
+/* A shortcut for a large increment with a decay near 1, which would decrement a cell thousands of times. Applies the
+ * longest run of 2^n decrements that *units is expected to pay for, without emptying the cell, and subtracts the
+ * expected cost from *units. `chance` is the probability of the first decrement. Returns false, changing nothing, if
+ * the run would be too short for randomness to average out. */
 static bool skip_run(double decay, double chance, struct topk_cell *cell, uint32_t *units) {
     double cost = 1, budget = *units * chance; /* in multiples of the cost of the first decrement */
     uint32_t run = 1;
@@ -64,8 +82,9 @@ static bool skip_run(double decay, double chance, struct topk_cell *cell, uint32
     return true;
 }
 
-/* Each unit of the increment may decrement another item's cell. The one that empties it, and the rest, then count for
- * the new item. The number of units without effect is geometric, so it is drawn at once. */
+/* Applies an increment of `units` to a cell that belongs to another item. Each unit decrements the cell with
+ * probability decay^count. The unit that empties the cell, and all remaining units, count for the new item. The number
+ * of units before the next decrement has a geometric distribution, so one random number determines it. */
 static void collide(struct topk *t, struct topk_cell *cell, uint32_t fingerprint, uint32_t units) {
     while (units > 0) {
         double chance = power(t->decay, cell->count);
@@ -110,7 +129,7 @@ static struct topk_leader *edit_leader(struct topk *t, size_t index) {
                        sizeof(struct topk_leader));
 }
 
-/* Returns the item's index, or k. */
+/* Returns the item's index in the heap, or k if it is not a leader. */
 static uint32_t find_leader(const struct topk *t, struct bytes item, uint32_t fingerprint) {
     const struct topk_leader *heap = topk_leaders(t);
     for (uint32_t i = t->k; i-- > 0;) /* the frequent ones are near the end */
@@ -120,7 +139,8 @@ static uint32_t find_leader(const struct topk *t, struct bytes item, uint32_t fi
     return t->k;
 }
 
-/* A leader passes a child with the same count only in the first step. */
+/* Moves the leader at `start` down the heap. It passes a child with an equal count only in the first step, which gives
+ * the same order of ties as Redis. */
 static void sift_down(struct topk *t, size_t start) {
     const struct topk_leader *heap = topk_leaders(t);
     struct topk_leader moving = heap[start];
@@ -168,7 +188,8 @@ bool topk_has(const struct topk *t, struct bytes item) {
     return find_leader(t, item, topk_fingerprint(item)) < t->k;
 }
 
-/* For a leader, cells below the least count in the heap are ignored. */
+/* The estimate is the highest count among the cells that the item owns. If the item is a leader but that count is below
+ * the count of the heap's root, the result is 0. */
 uint32_t topk_count(const struct topk *t, struct bytes item) {
     struct sketch_array cells = sketch_array(&t->sketch, TOPK_CELLS);
     uint32_t fingerprint = topk_fingerprint(item), most = 0;
@@ -180,7 +201,7 @@ uint32_t topk_count(const struct topk *t, struct bytes item) {
     return most < topk_leaders(t)->count && find_leader(t, item, fingerprint) < t->k ? 0 : most;
 }
 
-/* ---- value_ops: those of a sketch, and the names ---- */
+/* ---- value_ops: the operations of a sketch, extended to the leaders' names ---- */
 
 static bool ops_free_step(void *object, uint8_t encoding, struct budget *budget) {
     struct topk *t = object;
@@ -234,8 +255,8 @@ static void ops_check(const void *object, ATTR_UNUSED uint8_t encoding) {
     size_t name_bytes = 0;
     for (uint32_t i = 0; i < t->k; i++)
         name_bytes += topk_leaders(t)[i].name != NULL ? mem_usable(topk_leaders(t)[i].name) : 0;
-    sketch_check(&t->sketch, name_bytes); /* I1 */
-    must(t->k != 0 && t->sketch.depth != 0);
+    sketch_check(&t->sketch, name_bytes);    /* I1 */
+    must(t->k != 0 && t->sketch.depth != 0); /* I2 */
     must(t->decay > 0 && t->decay <= 1);
     must(sketch_array(&t->sketch, TOPK_CELLS).len ==
          (size_t)t->width * t->sketch.depth * sizeof(struct topk_cell));

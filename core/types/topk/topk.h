@@ -5,15 +5,16 @@
 #include "core/ds/flat.h"
 #include "core/value/sketch.h"
 
-enum { TOPK_CLIENT_K_MAX = 1 << 20 }; /* that a client may create; most operations take O(k) */
+enum { TOPK_CLIENT_K_MAX = 1 << 20 }; /* the largest k that a client may ask for; most operations take O(k) */
 
+/* A counter, and the fingerprint of the item that owns it. A count of 0 means that the cell is free. */
 struct topk_cell {
     uint32_t fingerprint, count;
 };
 
 /* An element of the heap. */
 struct topk_leader {
-    struct flat *name; /* constant; NULL if the place is free */
+    struct flat *name; /* never changed in place; NULL if this heap slot is free */
     uint32_t fingerprint, count;
 };
 
@@ -24,7 +25,7 @@ struct topk {
     struct sketch sketch;
     double decay; /* a collision decrements a count c with probability decay^c; above 0 and at most 1 */
     uint32_t k, width;
-    uint32_t draws; /* random numbers used so far; it determines the next, so replicas draw the same */
+    uint32_t draws; /* the random numbers used so far; it seeds the next, so replicas get the same */
 };
 
 /* Gives a value that takes both arrays: whole rows of cells, and zeros for k leaders. Neither is empty. */
@@ -37,14 +38,14 @@ static inline const struct topk_leader *topk_leaders(const struct topk *t) {
 
 uint32_t topk_fingerprint(struct bytes item);
 
-/* Copies an item into a place of the heap, without reordering it, and frees the one that was there. */
+/* Copies an item into slot `index` of the heap and frees the name that was there. Does not reorder the heap. */
 void topk_put_leader(struct topk *t, uint32_t index, struct bytes item, struct topk_cell cell);
 
 /* Counts an item in the cells. Returns the estimate to be passed to topk_rank. */
 uint32_t topk_add(struct topk *t, struct bytes item, uint32_t increment);
 
-/* Updates the heap with the item's estimate. If that expels an item, it first passes it to `on_expel`, and returns
- * true. O(k). */
+/* Updates the heap with the item's estimate `count`. If that expels another item, passes the expelled name to
+ * `on_expel` before freeing it, and returns true. O(k). */
 bool topk_rank(struct topk *t, struct bytes item, uint32_t count,
                void (*on_expel)(void *ctx, struct bytes item), void *ctx);
 
