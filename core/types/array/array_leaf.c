@@ -87,7 +87,7 @@ void array_leaf_prefetch(const struct array_leaf *leaf, uint64_t index) {
 /* ---- building ---- */
 
 static unsigned min_rows(size_t rows) {
-    return rows < ARRAY_LEAF_COUNT_MAX ? (unsigned)rows : ARRAY_LEAF_COUNT_MAX;
+    return (unsigned)MIN_OF(rows, ARRAY_LEAF_COUNT_MAX);
 }
 
 /* The header of a leaf for these elements. */
