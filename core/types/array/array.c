@@ -7,7 +7,7 @@
 
 enum {
     ENCODING = 0,
-    DIGEST_GAPS_MAX = 1 << 16, /* empty positions in an array whose digest equals Redis's */
+    DIGEST_GAPS_MAX = 1 << 16, /* with more empty positions, the digest differs from Redis's */
 };
 
 struct entry *array_new(struct bytes key) {
@@ -141,7 +141,8 @@ static const char *ops_encoding_name(const void *object, uint8_t encoding) {
     return "sliced-array";
 }
 
-/* Redis digests every empty position. If there are many, the indexes of the elements are digested instead. */
+/* Redis digests every empty position, which takes too long for a very sparse array. Beyond DIGEST_GAPS_MAX of them, the
+ * indexes of the elements are digested instead. */
 static void ops_digest(const void *object, uint8_t encoding, struct digest *digest) {
     const struct sparse_array *elements = &((const struct array *)object)->elements;
     bool has_indexes = sparse_array_length(elements) - elements->count > DIGEST_GAPS_MAX;

@@ -8,8 +8,8 @@
 
 struct array {
     struct sparse_array elements;
-    /* Where ARINSERT writes next. 0 also means that there is no most recent element; UINT64_MAX, that no index is
-     * left. */
+    /* The insert position: the index that ARINSERT writes next. 0 also means that there is no most recent element.
+     * UINT64_MAX means that no index is left. */
     uint64_t next;
 };
 
@@ -23,15 +23,16 @@ static inline struct array *array_of(const struct entry *e) {
     return entry_object(e);
 }
 
-/* Parses an index or UINT64_MAX. As in Redis, white space, a plus sign and zeros may come first. */
+/* Parses a number from 0 to UINT64_MAX, which is one more than the greatest index. As in Redis, white space, a plus
+ * sign and zeros may come first. */
 bool array_parse_index(struct bytes text, uint64_t *index_out) ATTR_MUST_USE;
 
 /* ---- rings ----
  *
  * An array is also a ring whose size is its length, and whose most recent element is the one before `next`. */
 
-/* True if the elements must move before the array is written as a ring of `size`: it is longer, or it is shorter and
- * has wrapped around. */
+/* True if array_resize must run before the array is written as a ring of `size` elements. That is the case if the array
+ * is longer than `size`, or if it is shorter and has wrapped around. */
 bool array_needs_resize(const struct array *a, uint64_t size);
 
 /* Keeps the most recent elements, up to `size` of them or the first gap, and moves them to the indexes from 0 on.

@@ -12,10 +12,10 @@ enum {
     TAG_ASCII = 4,
     TAG_DECIMAL = 6,
     DECIMAL_SCALE_MAX = 16,
-    DECIMAL_CHARS_MAX = 19, /* without the sign; so many digits cannot overflow */
+    DECIMAL_CHARS_MAX = 19, /* without the sign; this many digits fit into 64 bits */
     DECIMAL_SIGN = 1 << 7,
     DECIMAL_DIGITS_SHIFT = 8,
-    LONG_TEXT_BYTES = 4096, /* from here on an allocation may fail, and mem_alloc is tight too */
+    LONG_TEXT_BYTES = 4096, /* from this length on, array_cell_try_new may fail */
 };
 
 void array_cell_pool_add(struct array_cell_pool *pool, const void *block) {
@@ -71,6 +71,7 @@ static uint64_t encode_number(struct bytes text) {
     return zigzag >> 63 != 0 ? ARRAY_CELL_EMPTY : zigzag << 1 | 1;
 }
 
+/* Encodes a text of up to 8 bytes. The three shifts at the end squeeze out the high bit of each ASCII character. */
 static uint64_t encode_short(struct bytes text) {
     uint64_t w = 0;
     if (text.len > sizeof w)

@@ -19,20 +19,21 @@ enum {
     ARRAY_CELL_ADDRESS_BYTES = 6, /* user-space addresses have 48 bits */
 };
 
-/* The memory of one array. */
+/* Counts the memory of one array: its tree nodes and the blocks of its long texts. */
 struct array_cell_pool {
     size_t bytes;
     size_t blocks;
     struct cow *cow;
 };
 
-/* Add, allocate and free an accounted block. A snapshot that still needs the block keeps it. */
+/* array_cell_pool_add counts an existing block in the pool, and array_cell_pool_alloc allocates and counts one.
+ * array_cell_pool_free frees one, unless a snapshot still needs it. */
 void array_cell_pool_add(struct array_cell_pool *pool, const void *block);
 void *array_cell_pool_alloc(struct array_cell_pool *pool, size_t bytes);
 void array_cell_pool_free(struct array_cell_pool *pool, void *block);
 
-/* Copy `text` and give a cell that is in no pool yet. The second returns ARRAY_CELL_EMPTY if there is no memory for a
- * long text. */
+/* These copy `text` and give a cell that is in no pool yet. If there is no memory for a long text, array_cell_try_new
+ * returns ARRAY_CELL_EMPTY, whereas array_cell_new aborts. */
 uint64_t array_cell_new(struct bytes text);
 uint64_t array_cell_try_new(struct bytes text) ATTR_MUST_USE;
 
@@ -77,5 +78,5 @@ static inline bool array_cell_is_int(uint64_t cell, int64_t *value_out) {
     return (cell & 1) != 0;
 }
 
-/* As num_parse_longdouble of the text. */
+/* Parses the cell's text as num_parse_longdouble would. Returns false if it is not a number. */
 bool array_cell_number(uint64_t cell, long double *value_out);

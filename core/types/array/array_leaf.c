@@ -13,13 +13,16 @@
 
 #include "core/base/min_max.h"
 
-enum { SHRINK_FACTOR = 8, SHRINK_SLACK = 16 }; /* more spare rows than a newly built leaf can have */
+/* A leaf is rebuilt when it has more than count x SHRINK_FACTOR + SHRINK_SLACK rows allocated. A newly built leaf never
+ * has that many. */
+enum { SHRINK_FACTOR = 8, SHRINK_SLACK = 16 };
 
 struct element {
     uint64_t index;
     uint64_t cell;
 };
 
+/* Writes `value` into the `bytes` bytes before `end`, and leaves the bytes before them unchanged. */
 static void store(unsigned char *end, unsigned bytes, uint64_t value) {
     uint64_t word;
     memcpy(&word, end - sizeof word, sizeof word);
@@ -37,7 +40,8 @@ static uint64_t offset_mask(unsigned offset_bytes) {
 
 /* ---- searching ---- */
 
-/* For an index from `base` to `last`. Exact if the leaf is dense; otherwise assumes evenly spread indexes. */
+/* Guesses the row of an index between `base` and `last`. The guess is exact if the leaf is dense. Otherwise it assumes
+ * that the indexes are spread evenly. */
 static int estimate_row(const struct array_leaf *leaf, uint64_t index) {
     if (leaf->offset_bytes == 0)
         return (int)(index - leaf->base);
@@ -90,7 +94,7 @@ static unsigned min_rows(size_t rows) {
     return (unsigned)MIN_OF(rows, ARRAY_LEAF_COUNT_MAX);
 }
 
-/* The header of a leaf for these elements. */
+/* Chooses the form, the column widths and the capacity of a leaf for these sorted elements. */
 static void choose_layout(const struct element *elements, unsigned count, struct array_leaf *header_out) {
     uint64_t last = elements[count - 1].index;
     unsigned cell_bytes = 1;
@@ -119,7 +123,7 @@ static void choose_layout(const struct element *elements, unsigned count, struct
                                       .cell_bytes = (uint8_t)cell_bytes};
 }
 
-/* Takes the cells. */
+/* Gives a new leaf with these sorted elements, and takes their cells. */
 static struct array_leaf *build(struct array_cell_pool *pool, const struct element *elements,
                                 unsigned count) {
     /* Each store spills zeros into the following rows, which avoids reading back what was just written. */
@@ -155,6 +159,7 @@ static unsigned unpack(const struct array_leaf *leaf, int row, int end, struct e
 
 /* ---- changing ---- */
 
+/* The slow path of array_leaf_put: replaces the leaf by one, or after a split by two, that include `added`. */
 static ATTR_NOINLINE struct array_leaf_change rebuild_with(struct array_cell_pool *pool,
                                                            struct array_leaf *leaf, struct element added) {
     struct element elements[ARRAY_LEAF_COUNT_MAX + 1];

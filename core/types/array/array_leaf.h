@@ -17,17 +17,18 @@ enum {
 };
 
 struct array_leaf {
-    uint64_t base; /* the high bytes that all indexes share */
-    uint64_t last; /* the greatest index */
-    uint16_t count;
-    uint16_t rows; /* up to and including that of `last` */
-    uint16_t row_cap;
-    uint8_t offset_bytes; /* 0: dense */
-    uint8_t cell_bytes;
+    uint64_t base;        /* the high bytes that all indexes share; the other bytes are 0 */
+    uint64_t last;        /* the greatest index */
+    uint16_t count;       /* elements */
+    uint16_t rows;        /* rows in use, up to and including the row of `last` */
+    uint16_t row_cap;     /* rows allocated */
+    uint8_t offset_bytes; /* the width of the offset column; 0 if the leaf is dense */
+    uint8_t cell_bytes;   /* the width of the cell column */
     unsigned char data[];
 };
 
-/* The number in the `bytes` bytes before `end`. The load may start in the header. */
+/* The little-endian number in the `bytes` bytes before `end`. It reads 8 bytes, which may start in the leaf's
+ * header. */
 static inline uint64_t array_leaf__load(const unsigned char *end, unsigned bytes) {
     uint64_t word;
     memcpy(&word, end - sizeof word, sizeof word);
@@ -63,7 +64,7 @@ void array_leaf_prefetch(const struct array_leaf *leaf, uint64_t index);
 struct array_leaf_change {
     struct array_leaf *leaf; /* may be the old one; NULL if no element is left */
     struct array_leaf
-        *upper; /* after a split, the leaf with the indexes from `boundary` on; otherwise NULL */
+        *upper; /* After a split, the leaf with the indexes from `boundary` on. Otherwise NULL. */
     uint64_t boundary;
     unsigned count; /* elements added or removed */
 };

@@ -12,22 +12,23 @@ bool cmd_array_arg_index(struct exec *x, int i, uint64_t *index_out) ATTR_MUST_U
 /* Parses argv[i] as the positive value of a LIMIT option. */
 bool cmd_array_arg_limit(struct exec *x, int i, uint64_t *limit_out) ATTR_MUST_USE;
 
-/* The indexes among a command's arguments. The first few are parsed only once. */
+/* The indexes among a command's arguments. The first CMD_ARRAY_ARGS_KEPT are stored; the others are parsed again. */
 struct cmd_array_indexes {
     const struct exec *x;
-    int step;
+    int step; /* the distance between two indexes in argv */
     int count;
     uint64_t kept[CMD_ARRAY_ARGS_KEPT];
 };
 
 /* Validates argv[2], argv[2 + step] and so on as indexes. */
 bool cmd_array_arg_indexes(struct exec *x, int step, struct cmd_array_indexes *indexes_out) ATTR_MUST_USE;
+/* The value of the validated index number `nth`, counted from 0. */
 uint64_t cmd_array_index(const struct cmd_array_indexes *indexes, int nth);
 
 /* Prefetches the elements at the first few indexes, so that their cache misses overlap. */
 void cmd_array_prefetch(const struct array *a, const struct cmd_array_indexes *indexes);
 
-/* Opens argv[1] for reading. A missing key reads as an empty array. */
+/* Opens argv[1] for reading. A missing key reads as an empty array. Returns NULL if the key has another type. */
 const struct array *cmd_array_open_read(struct exec *x);
 
 /* A command that adds elements. Its values are copied first, so that it changes nothing if memory runs out. */
@@ -42,7 +43,8 @@ struct cmd_array_write {
 /* Opens argv[1], copies argv[first], argv[first + step] and so on, and creates the array if needed. */
 bool cmd_array_write_begin(struct exec *x, int first, int step, struct cmd_array_write *w_out) ATTR_MUST_USE;
 
-/* End a write: with cmd_array_commit, or by discarding all cells. */
+/* cmd_array_write_end commits a write whose cells have been moved into the array. cmd_array_write_cancel discards all
+ * cells instead. */
 void cmd_array_write_end(struct cmd_array_write *w);
 void cmd_array_write_cancel(struct cmd_array_write *w);
 

@@ -9,8 +9,8 @@
 enum {
     PREDICATE_COUNT_MAX = 250,
     REGEX_BYTES_MAX = 2048,
-    STEP_WORK = 20, /* estimated nanoseconds */
-    STEPS_PER_BYTE = 256,
+    STEP_WORK = 20,        /* estimated nanoseconds */
+    STEPS_PER_BYTE = 256,  /* each byte that GLOB or RE searches adds this many steps */
     SHORT_TEXT_BYTES = 24, /* up to here a plain loop is faster than the setup of memmem */
 };
 
@@ -25,10 +25,10 @@ struct predicate {
 struct search {
     uint64_t limit;
     uint64_t steps_left; /* 0: the search has failed */
-    bool needs_all;
-    bool has_values;
+    bool needs_all;      /* AND: every predicate must match */
+    bool has_values;     /* WITHVALUES */
     bool is_caseless;
-    struct buf patterns; /* with NOCASE, those of EXACT and MATCH in lower case */
+    struct buf patterns; /* with NOCASE, the patterns of EXACT and MATCH in lower case */
     struct buf folded;   /* with NOCASE, the current element in lower case */
     int count;
     struct predicate *predicates; /* borrowed; room for PREDICATE_COUNT_MAX */
@@ -89,7 +89,7 @@ static bool parse_search(struct exec *x, struct search *s) {
     return false;
 }
 
-/* Parses an index, "-" for the first or "+" for the last, which is returned as UINT64_MAX. */
+/* Parses an index, "-" or "+". "-" gives 0, and "+" gives UINT64_MAX, which stands for the last index. */
 static bool parse_bound(struct exec *x, int i, uint64_t *index_out) {
     *index_out = bytes_equal(x->argv[i], BYTES_LIT("+")) ? UINT64_MAX : 0;
     return *index_out != 0 || bytes_equal(x->argv[i], BYTES_LIT("-")) || cmd_array_arg_index(x, i, index_out);
@@ -125,7 +125,7 @@ static bool prepare(struct exec *x, struct search *s) {
     }
     if (!s->is_caseless)
         return true;
-    (void)buf_room(&s->patterns, bytes); /* so that it does not move */
+    (void)buf_room(&s->patterns, bytes); /* reserved at once, because the predicates point into it */
     for (struct predicate *p = s->predicates; p < s->predicates + s->count; p++)
         if (p->kind == KIND_EXACT || p->kind == KIND_MATCH)
             p->pattern = fold(&s->patterns, p->pattern);

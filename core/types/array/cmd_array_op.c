@@ -11,12 +11,13 @@ static void reply_number(struct exec *x, long double number) {
     if (isnan(number))
         resp_bulk_cstr(x->out, "nan");
     else if (number != 0 && fabsl(number) < 1e17L && number == (long double)(int64_t)number)
-        resp_bulk_int(x->out, (int64_t)number); /* the same text, much faster */
+        resp_bulk_int(x->out, (int64_t)number); /* gives the text of %.17Lg, but faster */
     else
         resp_bulk(x->out, bytes_of(text, (size_t)snprintf(text, sizeof text, "%.17Lg", number)));
 }
 
-/* Applies the operation to the leading integers while that is exact, and returns how many it has used. */
+/* The fast path of SUM, MIN and MAX: combines the leading integer cells into *result in integer arithmetic, as long as
+ * that is exact. Returns the number of cells that it has used. */
 static size_t combine_integers(const uint64_t *cells, size_t count, enum operation op, long double *result) {
     int64_t value, sum;
     if (!(fabsl(*result) < 0x1p62L) || *result != (long double)(int64_t)*result)
@@ -30,7 +31,7 @@ static size_t combine_integers(const uint64_t *cells, size_t count, enum operati
         for (; i < count && array_cell_is_int(cells[i], &value); i++)
             total = (op == OP_MIN ? value < total : value > total) ? value : total;
     }
-    if ((op == OP_SUM && i != 0) || (long double)total != *result) /* otherwise -0 stays */
+    if ((op == OP_SUM && i != 0) || (long double)total != *result) /* an unchanged -0 keeps its sign */
         *result = (long double)total;
     return i;
 }
@@ -57,7 +58,7 @@ static void reply_arithmetic(struct exec *x, struct sparse_array_iter *it, enum 
         resp_null(x->out);
 }
 
-/* The whole part of a number, if that has 64 bits. */
+/* Truncates a number to an integer. Returns false if the cell is not a number or is outside the range of int64_t. */
 static bool whole_part(uint64_t cell, int64_t *value_out) {
     long double number;
     if (array_cell_is_int(cell, value_out))

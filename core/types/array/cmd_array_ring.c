@@ -1,4 +1,7 @@
-/* cmd_array_ring.c: the commands that use an array's insert position. */
+/* cmd_array_ring.c: the commands that use an array's insert position.
+ *
+ * The insert position is array.next. ARINSERT writes there and advances it without limit. ARRING advances it modulo a
+ * size: `ARRING r 3 a b c d` leaves [d, b, c] with the insert position at 1, and `ARLASTITEMS r 2` returns c and d. */
 #include "core/base/min_max.h"
 #include "core/types/array/cmd_array.h"
 

@@ -51,7 +51,8 @@ static bool covers_all(const struct sparse_array *elements, uint64_t low, uint64
     return sparse_array_iter_next(&it) && it.index >= low;
 }
 
-/* Deletes ranges of `step` arguments each. The last elements go with the key, so that a large array is freed lazily. */
+/* Runs ARDEL (`step` is 1) or ARDELRANGE (`step` is 2). A range that covers all elements deletes the key instead of the
+ * elements one by one, so that a large array can be freed lazily. */
 static void delete_ranges(struct exec *x, int step) {
     struct key_view kv;
     struct cmd_array_indexes indexes;

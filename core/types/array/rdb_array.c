@@ -1,4 +1,4 @@
-/* rdb_array.c: arrays. Source: the output of DUMP in Redis 8.8.0.
+/* rdb_array.c: the RDB form of arrays. Source: the output of DUMP in Redis 8.8.0.
  *
  *   length   number of elements
  *   length   1 if there is a most recent element, else 0
@@ -96,7 +96,8 @@ static uint64_t read_string(struct rdb_reader *r, size_t bytes_max) {
     return cell;
 }
 
-/* Gives a cell, which may be empty if the reader has failed. Otherwise that means that there is no memory. */
+/* Reads one element and gives its cell. ARRAY_CELL_EMPTY means that the reader has failed or, if it has not, that there
+ * is no memory. */
 static uint64_t read_cell(struct rdb_reader *r) {
     char text[NUM_INT_TEXT_MAX];
     switch (rdb_reader_length(r)) {

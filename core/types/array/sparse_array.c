@@ -1,7 +1,20 @@
-/* sparse_array.c: a B+ tree of leaves (array_leaf.h).
+/* sparse_array.c: the B+ tree that holds the elements of an array.
  *
- * An inner node has up to 128 children, each with the least index that belongs to it, and is allocated at its exact
- * size. In an array of consecutive indexes all nodes are full, so a lookup computes the child and only verifies it.
+ * A client may write to any index up to 2^64 - 2, so memory must depend on the number of elements and not on their
+ * indexes. Yet the usual array has consecutive indexes, and should cost little more than a C array. So elements are
+ * packed into leaves of up to 256 (array_leaf.h), which store indexes only if they are scattered. Each element is a
+ * *cell*: a word that holds a number or a short string itself, or else points to a block (array_cell.h).
+ *
+ * Example: `ARSET a 0 10 20 30` creates one dense leaf with one byte per element. `ARSET a 1000000 40` rebuilds it as a
+ * sparse leaf, whose rows have a 3-byte offset and a 1-byte cell. An array with the indexes 0 to 599 looks like this:
+ *
+ *     root      bound 0       | bound 256       | bound 512
+ *                  |               |                 |
+ *     leaves    0 to 255        256 to 511        512 to 599
+ *
+ * An inner node has up to 128 children, each with a *bound*, the least index that belongs to it. The node is allocated
+ * at its exact size. In an array of consecutive indexes all nodes but the last are full, so a lookup computes the child
+ * from the index and only verifies it.
  *
  * Nodes are removed when they become empty, but never merged. At worst an element has a leaf to itself, which costs
  * about 50 bytes.
@@ -16,7 +29,7 @@
 enum { INNER_BITS = 7, INNER_COUNT_MAX = 1 << INNER_BITS, PREFETCH_TEXT_BYTES = 48 };
 
 struct child {
-    uint64_t bound;
+    uint64_t bound; /* the least index that belongs to this child; see I1 for child 0 */
     void *node;
 };
 
@@ -27,8 +40,11 @@ struct inner {
 
 /* ---- searching ---- */
 
+/* The position of the child to which `index` belongs. It tries the last child, then the position that consecutive
+ * indexes would give, and only then a binary search. `height` is that of `inner`; leaves have height 0. */
 static inline size_t child_for(const struct inner *inner, unsigned height, uint64_t index) {
     const struct child *children = inner->children;
+    dcheck(inner->count > 0); /* I2 */
     size_t last = inner->count - 1;
     if (index >= children[last].bound)
         return last;
@@ -134,12 +150,14 @@ static struct inner *inner_new(struct sparse_array *a, const struct child *child
     return inner;
 }
 
-/* What replaces a node, as in struct array_leaf_change. */
+/* What replaces a node after a change: `node`, or nothing if that is NULL. After a split, upper.node is not NULL, and
+ * `upper` becomes the next child of the parent. */
 struct replacement {
     void *node;
     struct child upper;
 };
 
+/* Takes `inner` and gives its replacement, which has `child` at position `at`. */
 static struct replacement inner_insert(struct sparse_array *a, struct inner *inner, size_t at,
                                        struct child child) {
     struct child children[INNER_COUNT_MAX + 1];
@@ -155,7 +173,7 @@ static struct replacement inner_insert(struct sparse_array *a, struct inner *inn
                                 {children[kept].bound, inner_new(a, children + kept, count - kept)}};
 }
 
-/* Returns NULL if that was the only child. */
+/* Takes `inner` and gives a copy without child `at`, or NULL if that was the only child. */
 static struct inner *inner_remove(struct sparse_array *a, struct inner *inner, size_t at) {
     struct inner *rest = NULL;
     if (inner->count > 1) {
@@ -166,7 +184,7 @@ static struct inner *inner_remove(struct sparse_array *a, struct inner *inner, s
     return rest;
 }
 
-/* Replaces the leaf of `index` in a subtree, without reading it. */
+/* Applies `change` to the leaf of `index` in a subtree. It does not read the old leaf, which may have been freed. */
 static struct replacement replace_below(struct sparse_array *a, void *node, unsigned height, uint64_t index,
                                         const struct array_leaf_change *change) {
     if (height == 0)
@@ -267,7 +285,8 @@ struct sparse_array sparse_array_dup(const struct sparse_array *a) {
     return copy;
 }
 
-/* Continues at the leaf of index *cursor. Every call makes progress. */
+/* Defragments a subtree from the leaf of index *cursor on. Returns false, with *cursor set, if the budget ends first.
+ * Every call makes progress. */
 static bool defrag_below(void **ref, unsigned height, uint64_t *cursor, struct mem_defrag *defrag) {
     if (height == 0) {
         *ref = array_leaf_defrag(*ref, defrag);

@@ -3,8 +3,8 @@
  * Time and memory depend on the number of elements, never on their indexes: a lookup, write or removal is O(log n) and
  * an iterator step is O(1). Elements are read as cells (array_cell.h), which stay valid until the next change.
  *
- * A zeroed struct is an empty array, and it may be moved. It supports snapshots through `pool.cow`; the reader uses
- * a copy of the struct. Not thread-safe. */
+ * A zeroed struct is an empty array, and it may be moved. Snapshots use copy-on-write through `pool.cow`
+ * (core/ds/cow.h), and read a copy of the struct. Not thread-safe. */
 #pragma once
 
 #include "core/base/budget.h"
@@ -38,7 +38,7 @@ enum { SPARSE_ARRAY_PREFETCH_STAGES = 3 };
 /* Prefetches for a lookup: in stage 0 the leaf, then the row, then the cell's block. Do other work in between. */
 void sparse_array_prefetch(const struct sparse_array *a, uint64_t index, unsigned stage);
 
-/* Any change invalidates an iterator, as does cow_unlock. */
+/* An iterator over a range of indexes. Any change to the array invalidates it, and so does cow_unlock. */
 struct sparse_array_iter {
     uint64_t index; /* of the current element */
     uint64_t cell;
@@ -46,10 +46,10 @@ struct sparse_array_iter {
     const struct sparse_array *array;
     const struct cow *cow;
     const struct array_leaf *leaf; /* NULL at the end */
-    uint64_t low;
-    uint64_t span;
-    int row; /* the next to read */
-    int step;
+    uint64_t low;                  /* the least index of the range */
+    uint64_t span;                 /* the greatest index of the range, minus `low` */
+    int row;                       /* the next row to read */
+    int step;                      /* 1 forwards, -1 backwards */
 };
 
 /* Starts at `from` and ends at `to`, both inclusive; backwards if `from` is greater. Reads the array as it was frozen
@@ -82,10 +82,10 @@ size_t sparse_array_iter_cells(struct sparse_array_iter *it, uint64_t cells_out[
 
 /* ---- modifying ---- */
 
-/* Takes a new cell for an index up to SPARSE_ARRAY_INDEX_MAX. Returns true if that had no element. */
+/* Stores a new cell, which it takes, at an index up to SPARSE_ARRAY_INDEX_MAX. Returns true if the index was empty. */
 bool sparse_array_put_cell(struct sparse_array *a, uint64_t index, uint64_t cell);
 
-/* The same with a copy of `text`. */
+/* Like sparse_array_put_cell, for a copy of `text`. */
 static inline bool sparse_array_put(struct sparse_array *a, uint64_t index, struct bytes text) {
     return sparse_array_put_cell(a, index, array_cell_new(text));
 }
@@ -102,11 +102,11 @@ struct sparse_array_stats {
     uint64_t leaves;
     uint64_t inner_nodes;
     uint64_t root_children; /* 1 if the root is a leaf */
-    /* Only if the leaves are read: */
+    /* The next four fields are 0 unless sparse_array_stats is called with `has_leaves`. */
     uint64_t dense_leaves;
-    uint64_t dense_rows; /* allocated */
+    uint64_t dense_rows; /* rows allocated in dense leaves */
     uint64_t dense_elements;
-    uint64_t sparse_rows; /* allocated */
+    uint64_t sparse_rows; /* rows allocated in sparse leaves */
 };
 
 /* Reads all inner nodes and, if asked to, all leaves. */
