@@ -6,6 +6,7 @@
 #include "core/types/stream/cmd_stream.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 
 /* ---- lists of IDs ---- */
@@ -193,7 +194,7 @@ void cmd_stream_reply_no_group(struct exec *x, struct bytes key, struct bytes gr
 }
 
 void cmd_stream_reply_subcommand(struct exec *x) {
-    int shown = x->argv[1].len > 128 ? 128 : (int)x->argv[1].len;
+    int shown = (int)MIN_OF(x->argv[1].len, 128);
     bool is_group = bytes_is_word(x->argv[0], "xgroup");
     resp_errorf(x->out, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.", shown,
                 x->argv[1].ptr, is_group ? "XGROUP" : "XINFO");

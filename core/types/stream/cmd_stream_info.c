@@ -58,7 +58,7 @@ static void reply_pending_list(struct exec *x, const struct stream_group *g, con
                                uint64_t max) {
     struct ordset_iter iter;
     const struct ordset *list = c == NULL ? &g->pel : &c->pel;
-    uint64_t count = max == 0 || max > list->count ? list->count : max;
+    uint64_t count = max == 0 ? list->count : MIN_OF(max, list->count);
     resp_bulk_cstr(x->out, "pending");
     resp_array(x->out, count);
     const struct stream_id *at = ordset_seek_first(list, &iter);

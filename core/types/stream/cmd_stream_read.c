@@ -42,7 +42,7 @@ static void range(struct exec *x, bool is_reverse) {
     if (count == 0)
         resp_null_array(x->out);
     else
-        cmd_stream_reply_range(x, cmd_stream(&kv), start, end, count < 0 ? 0 : (uint64_t)count, is_reverse);
+        cmd_stream_reply_range(x, cmd_stream(&kv), start, end, (uint64_t)MAX_OF(count, 0), is_reverse);
 }
 
 /* XRANGE key start end [COUNT count] */
@@ -89,7 +89,7 @@ static bool read_count(struct exec *x, int i, uint64_t *count) {
     int64_t value;
     if (!cmd_arg_int(x, i, &value))
         return false;
-    *count = value < 0 ? 0 : (uint64_t)value;
+    *count = (uint64_t)MAX_OF(value, 0);
     return true;
 }
 
@@ -443,7 +443,7 @@ static void serve_claimable_and_new(struct key_view *kv, const struct read_args 
     begin_stream(x, reply, kv->key);
     size_t mark = resp_defer(x->out);
     uint64_t count = due != NULL ? serve_claimable(kv, args, g, c, due, reply) : 0;
-    uint64_t max = args->count != 0 && args->count - count < fitting ? args->count - count : fitting;
+    uint64_t max = args->count != 0 ? MIN_OF(args->count - count, fitting) : fitting;
     uint64_t new_count = max != 0 ? serve_new(kv, args, g, c, max, reply) : 0;
     take_room(reply, args->is_noack ? 0 : new_count * CMD_STREAM_PENDING_BYTES);
     resp_defer_array(x->out, mark, count + new_count);
@@ -491,10 +491,10 @@ static int64_t next_claimable_ms(struct exec *x, const struct read_args *args) {
             continue;
         struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
         const struct stream_delivery *due = find_claimable(&kv, g, NULL, now_ms);
-        if (due != NULL && (int64_t)due->delivery_ms + args->min_idle_ms < next_ms)
-            next_ms = (int64_t)due->delivery_ms + args->min_idle_ms;
+        if (due != NULL)
+            next_ms = MIN_OF((int64_t)due->delivery_ms + args->min_idle_ms, next_ms);
     }
-    return next_ms > now_ms ? next_ms : now_ms + 1;
+    return MAX_OF(next_ms, now_ms + 1);
 }
 
 static void block_on_streams(struct exec *x, const struct read_args *args, const struct read_from *froms) {

@@ -148,8 +148,7 @@ static void write_producers(const struct entry *e, enum rdb_type type, struct rd
         const struct stream_producer *p = stream_producer_at(item);
         rdb_writer_string(w, p->name);
         rdb_writer_length(w, p->iids.count);
-        for (const struct link *node = p->oldest.next; node != &p->oldest; node = node->next) {
-            const struct stream_iid *iid = CONTAINER_OF(node, const struct stream_iid, link);
+        LINK_FOR_EACH (const struct stream_iid, iid, &p->oldest, link) {
             rdb_writer_string(w, iid->name);
             write_id(w, iid->id);
         }

@@ -14,6 +14,7 @@
 #include "core/types/stream/stream.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/types/stream/stream_group.h"
 #include "core/types/stream/stream_iter.h"
 #include "core/types/stream/stream_node.h"
@@ -95,7 +96,7 @@ static size_t pairs_bytes(const struct bytes *pairs, size_t pair_count) {
 static bool node_has_room(const unsigned char *lp, size_t bytes, struct stream_node_limits limits) {
     struct stream_node_head head;
     uint64_t max =
-        limits.bytes == 0 || limits.bytes > STREAM_NODE_BYTES_LIMIT ? STREAM_NODE_BYTES_LIMIT : limits.bytes;
+        limits.bytes == 0 ? STREAM_NODE_BYTES_LIMIT : MIN_OF(limits.bytes, STREAM_NODE_BYTES_LIMIT);
     if (listpack_bytes(lp) + bytes >= max)
         return false;
     if (limits.entries == 0)

@@ -103,7 +103,7 @@ static void remove_iid(struct stream *s, struct stream_producer *p, struct strea
 }
 
 static void remove_oldest(struct stream *s, struct stream_producer *p) {
-    remove_iid(s, p, CONTAINER_OF(p->oldest.next, struct stream_iid, link));
+    remove_iid(s, p, LINK_FIRST(struct stream_iid, &p->oldest, link));
 }
 
 static void remove_producer(struct stream *s, struct stream_producer *p) {
@@ -115,8 +115,8 @@ static void remove_producer(struct stream *s, struct stream_producer *p) {
 
 /* Drops the producer's expired iids. Returns true if none remained and the producer was freed. */
 static bool expire_iids(struct stream *s, struct stream_producer *p, int64_t now_ms) {
-    while (!link_is_empty(&p->oldest)) {
-        const struct stream_iid *iid = CONTAINER_OF(p->oldest.next, struct stream_iid, link);
+    const struct stream_iid *iid;
+    while ((iid = LINK_FIRST(struct stream_iid, &p->oldest, link)) != NULL) {
         uint64_t limit_ms = (uint64_t)s->idmp->duration_s * MS_PER_S;
         if (iid->id.ms >= (uint64_t)now_ms || (uint64_t)now_ms - iid->id.ms <= limit_ms)
             return false;
@@ -219,10 +219,8 @@ void stream_idmp_dup(const struct stream *from, struct stream *to) {
          item = ordset_next(&pos)) {
         const struct stream_producer *p = stream_producer_at(item);
         struct stream_producer *copy = add_producer(to, p->name);
-        for (const struct link *l = p->oldest.next; l != &p->oldest; l = l->next) {
-            const struct stream_iid *iid = CONTAINER_OF(l, struct stream_iid, link);
+        LINK_FOR_EACH (const struct stream_iid, iid, &p->oldest, link)
             add_iid(to, copy, iid->name, iid->id);
-        }
     }
 }
 
@@ -238,8 +236,7 @@ size_t stream_idmp_check(const struct stream *s) {
         bytes += mem_usable(p) + ordset_check(&p->iids);
         must(p->iids.count > 0);                  /* I2 */
         must(p->iids.count <= s->idmp->max_size); /* I3 */
-        for (const struct link *l = p->oldest.next; l != &p->oldest; l = l->next) {
-            const struct stream_iid *iid = CONTAINER_OF(l, struct stream_iid, link);
+        LINK_FOR_EACH (const struct stream_iid, iid, &p->oldest, link) {
             must(ordset_find(&p->iids, &iid->name) != NULL); /* I1 */
             bytes += mem_usable(iid);
             listed++;
