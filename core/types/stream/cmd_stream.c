@@ -188,9 +188,9 @@ void cmd_stream_reply_range(struct exec *x, const struct stream *s, struct strea
     resp_defer_array(x->out, mark, count);
 }
 
-void cmd_stream_reply_no_group(struct exec *x, struct bytes key, struct bytes group, const char *tail) {
+void cmd_stream_reply_no_group(struct exec *x, struct bytes key, struct bytes group, const char *suffix) {
     resp_errorf(x->out, "NOGROUP No such key '%.*s' or consumer group '%.*s'%s", (int)key.len, key.ptr,
-                (int)group.len, group.ptr, tail);
+                (int)group.len, group.ptr, suffix);
 }
 
 void cmd_stream_reply_subcommand(struct exec *x) {
@@ -218,7 +218,7 @@ struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct st
 
 size_t cmd_stream_new_consumer_bytes(const struct stream *s, const struct stream_group *g,
                                      struct bytes name) {
-    enum { ENTRIES_PER_CONSUMER = 64 }; /* so the exempt consumers are smaller than the entries */
+    enum { ENTRIES_PER_CONSUMER = 64 }; /* keeps the exempt consumers smaller than the entries */
     bool is_exempt = g->consumers.count <= s->length / ENTRIES_PER_CONSUMER / s->groups.count &&
                      name.len <= CMD_MEMORY_SHORT_NAME_BYTES;
     return is_exempt || stream_find_consumer(g, name) != NULL ? 0 : sizeof(struct stream_consumer) + name.len;
@@ -288,7 +288,7 @@ void cmd_stream_claims_init(struct stream_claims *claims, struct key_view *kv, s
     cmd_stream_ids_init(&claims->run);
 }
 
-/* XCLAIM key group consumer 0 id ... TIME t RETRYCOUNT n FORCE JUSTID LASTID id */
+/* Propagates the collected IDs as XCLAIM key group consumer 0 id ... TIME t RETRYCOUNT n FORCE JUSTID LASTID id. */
 static void claims_emit(struct stream_claims *claims) {
     enum { BEFORE = 5, AFTER = 8 };
     char time[NUM_INT_TEXT_MAX];

@@ -35,12 +35,13 @@ bool cmd_stream_arg_id(struct exec *x, int i, uint64_t missing_seq, struct strea
 /* Parses argv[from..to) as IDs and appends them to `list`. */
 bool cmd_stream_arg_ids(struct exec *x, int from, int to, struct stream_ids *list) ATTR_MUST_USE;
 
-/* Parse argv[i] as a range bound (an ID, "-", "+", or the exclusive "(ID") into an inclusive ID. */
+/* These parse argv[i] as the start or the end of a range (an ID, "-", "+", or the exclusive "(ID"), and give an
+ * inclusive ID. */
 bool cmd_stream_arg_start(struct exec *x, int i, struct stream_id *id_out) ATTR_MUST_USE;
 bool cmd_stream_arg_end(struct exec *x, int i, struct stream_id *id_out) ATTR_MUST_USE;
 
-/* Parses [KEEPREF | DELREF | ACKED] IDS numids id ... from argv[from..]. Without `has_target` the IDs are only
- * counted: the list gets 0-0 for each. */
+/* Parses [KEEPREF | DELREF | ACKED] IDS numids id ... from argv[from..]. `has_target` is false if the key or the group
+ * is missing. The IDs are then not parsed, and the list gets 0-0 for each. */
 bool cmd_stream_arg_refs_ids(struct exec *x, int from, bool has_target, enum stream_refs *refs_out,
                              struct stream_ids *list) ATTR_MUST_USE;
 
@@ -100,8 +101,8 @@ bool cmd_stream_reply_one(struct exec *x, const struct stream *s, struct stream_
 void cmd_stream_reply_range(struct exec *x, const struct stream *s, struct stream_id start,
                             struct stream_id end, uint64_t max, bool is_reverse);
 
-/* Replies "NOGROUP No such key 'k' or consumer group 'g'" followed by `tail`. */
-void cmd_stream_reply_no_group(struct exec *x, struct bytes key, struct bytes group, const char *tail);
+/* Replies "NOGROUP No such key 'k' or consumer group 'g'" followed by `suffix`. */
+void cmd_stream_reply_no_group(struct exec *x, struct bytes key, struct bytes group, const char *suffix);
 
 /* Replies "unknown subcommand or wrong number of arguments", for invalid XGROUP and XINFO options. */
 void cmd_stream_reply_subcommand(struct exec *x);
@@ -116,7 +117,7 @@ struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct st
 /* For exec_spend: the estimated nanoseconds to find an ID, which takes a pass over a node. */
 enum { CMD_STREAM_SEEK_WORK = 3000 };
 
-/* For each ID that a write looks up in the stream, and possibly in each group. */
+/* Charges the command for one ID that a write looks up in the stream, and possibly in each group. */
 static inline void cmd_stream_spend_lookup(const struct key_view *kv) {
     const struct stream *s = entry_object(kv->entry);
     exec_spend_unstoppable(kv->x, CMD_STREAM_SEEK_WORK + (int64_t)s->groups.count * CMD_ELEMENT_WORK);
@@ -128,8 +129,9 @@ enum {
         sizeof(struct stream_pending) + sizeof(struct stream_id) + sizeof(struct stream_delivery),
 };
 
-/* The memory that cmd_stream_touch_consumer would add. `g` is a group of `s`. It is also 0 for a short name if the
- * group has few consumers for the length of the stream, so that new workers can drain a full server. */
+/* The memory that cmd_stream_touch_consumer would add to the group `g` of `s`; 0 if the consumer exists. A consumer
+ * with a short name is also free while the group has few consumers for the length of the stream. That lets new workers
+ * start consuming on a server that has reached maxmemory. */
 size_t cmd_stream_new_consumer_bytes(const struct stream *s, const struct stream_group *g, struct bytes name);
 
 /* The memory of the PEL entries that the option FORCE may create for these IDs. */

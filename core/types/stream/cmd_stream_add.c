@@ -1,7 +1,7 @@
 /* cmd_stream_add.c: XADD, XTRIM, XDEL, XDELEX, XLEN and XSETID.
  *
- * XADD is propagated with the ID it assigned. Approximate and ACKED trimming depend on the node layout, so they are
- * propagated as an exact trim that does not. */
+ * XADD is propagated with the ID it assigned. Approximate and ACKED trimming depend on the node layout, which may
+ * differ on a replica. So they are propagated as an exact trim that deletes the same entries. */
 #include "core/base/mem.h"
 #include "core/types/stream/cmd_stream.h"
 #include "core/types/stream/stream_idmp.h"
@@ -17,9 +17,9 @@ enum {
 struct add_args {
     struct stream_trim trim;
     struct stream_id id;
-    int id_at; /* argv index of the ID */
-    bool has_id;
-    bool has_seq;
+    int id_at;    /* argv index of the ID */
+    bool has_id;  /* false for "*" */
+    bool has_seq; /* false for "ms-*" */
     bool has_refs;
     bool is_no_mkstream;
     bool is_limit_given;
@@ -159,7 +159,7 @@ static bool next_id(const struct exec *x, const struct stream *s, const struct a
             stream_id_increment(&id);
         }
     } else if (!args->has_seq && id.ms == last.ms) {
-        id.seq = last.seq + 1; /* wraps to 0, which is rejected below */
+        id.seq = last.seq + 1; /* on overflow it wraps to 0, which the comparison rejects */
     }
     *id_out = id;
     return stream_id_compare(id, last) > 0;
@@ -177,8 +177,8 @@ static bool append(struct exec *x, struct stream *s, struct stream_id id, int fi
     return false;
 }
 
-/* Trims and returns the number of deleted entries. *exact_out deletes the same entries with any node layout, because
- * trimming always removes the oldest eligible ones. */
+/* Trims and returns the number of deleted entries. *exact_out receives the trim to propagate, which deletes the same
+ * entries with any node layout. Such a trim exists because trimming always removes the oldest eligible entries. */
 static uint64_t apply_trim(struct stream *s, struct stream_trim trim, struct stream_trim *exact_out) {
     struct stream_id last = STREAM_ID_MIN;
     *exact_out = trim;
@@ -187,7 +187,7 @@ static uint64_t apply_trim(struct stream *s, struct stream_trim trim, struct str
     trim.last_deleted_out = &last;
     uint64_t trimmed = stream_trim(s, &trim);
     if (trim.refs == STREAM_ACKED) {
-        bool has_next = stream_id_increment(&last); /* otherwise MAXLEN 0 */
+        bool has_next = stream_id_increment(&last); /* after the greatest ID, MAXLEN 0 is used instead */
         *exact_out = (struct stream_trim){
             .by = has_next ? STREAM_TRIM_MINID : STREAM_TRIM_MAXLEN, .min_id = last, .refs = trim.refs};
     } else if (trim.is_approx) {
@@ -220,7 +220,7 @@ static void effect_trim(struct key_view *kv, const struct stream_trim *trim) {
     effect_put(kv, 2 + count, argv);
 }
 
-/* XADD key [trimming] id field value ... */
+/* Propagates XADD key [exact trim] id field value ..., with the ID that was assigned. */
 static void effect_add(struct key_view *kv, const struct add_args *args, const struct stream_trim *trim,
                        struct stream_id id) {
     struct exec *x = kv->x;
@@ -260,7 +260,8 @@ static bool is_duplicate(struct key_view *kv, const struct add_args *args) {
     struct stream_id id;
     char scratch[CMD_STREAM_IID_BYTES];
     if (args->producer_at != 0 && !args->has_id && exec_is_replay(x)) {
-        /* Redis 8.8 leaves the * only in a duplicate. The original may have aged out of the window by now. */
+        /* Redis 8.8 propagates XADD IDMP with "*" only if it was a duplicate. So nothing is added, even if the
+         * original's iid has expired by now. */
         resp_null(x->out);
         return true;
     }

@@ -79,8 +79,9 @@ static bool arg_last_id(struct exec *x, const struct key_view *kv, bool is_bound
     return false;
 }
 
-/* A client cannot set the counter above the number of entries that were ever added. As in Redis, it can still get
- * there, by reading on or through XSETID. So Basalt's effects restore it as it was. */
+/* Limits ENTRIESREAD from a client to the number of entries that were ever added. As in Redis, the counter can still
+ * exceed that number after further reads or XSETID. So an effect that Basalt has propagated is not limited: it must
+ * restore the counter exactly. */
 static int64_t clamp_entries_read(const struct exec *x, const struct stream *s, int64_t entries_read) {
     if (exec_is_basalt_effect(x))
         return entries_read;

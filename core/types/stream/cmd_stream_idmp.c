@@ -26,8 +26,8 @@ static uint64_t rotate_left(uint64_t word) {
     return word << 1 | word >> 63;
 }
 
-/* Independent of the order of the pairs. The result equals the iid in a DUMP by Redis 8.8, so that a retry is still
- * recognized after a migration or failover. */
+/* The digest does not depend on the order of the pairs. It equals the iid in a DUMP by Redis 8.8, so that a retry is
+ * still recognized after a migration or failover. */
 struct bytes cmd_stream_content_iid(const struct bytes *pairs, size_t count,
                                     char scratch[CMD_STREAM_IID_BYTES]) {
     uint64_t sum[2] = {0, 0};

@@ -51,7 +51,7 @@ void cmd_xack(struct exec *x) {
 /* ---- XACKDEL ---- */
 
 enum {
-    ACKDEL_NONE = -1, /* it was not pending in this group */
+    ACKDEL_NONE = -1, /* the ID was not pending in this group */
     ACKDEL_DELETED = 1,
     ACKDEL_REFERENCED = 2, /* acknowledged, but still referenced by another group */
 };

@@ -1,14 +1,15 @@
 /* cmd_stream_read.c: XRANGE, XREVRANGE, XREAD and XREADGROUP.
  *
- * XREADGROUP is a write: it adds PEL entries and advances the group's last delivered ID. It is propagated as XCLAIM
- * and XGROUP SETID, never verbatim.
+ * XREADGROUP is a write: it adds PEL entries and advances the group's last delivered ID. It is propagated as XCLAIM and
+ * XGROUP SETID, never verbatim.
  *
- * XREAD and XREADGROUP validate all streams before serving any, so they open each key twice; only the first time
- * counts a hit or miss. Blocked clients are served by running the same handlers again.
+ * XREAD and XREADGROUP validate all streams before serving any, so they open each key twice; only the first time counts
+ * a hit or miss. Blocked clients are served by running the same handlers again.
  *
- * A full server must let consumers drain a stream, but PEL entries can take many times the memory of their messages.
- * XREADGROUP therefore delivers only as many new messages as fit into the overdraft (cmd_memory.h). A consumer without
- * pending messages always gets one. */
+ * A server at maxmemory must let consumers work off a stream, but the entries of the pending entries list (PEL) can
+ * take many times the memory of their messages. XREADGROUP therefore delivers only as many new messages as fit into the
+ * overdraft, the small amount by which such commands may exceed maxmemory (core/handlers/cmd_memory.h). A consumer
+ * without pending messages always gets one. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
@@ -77,7 +78,7 @@ struct read_args {
 struct read_from {
     struct stream_id after; /* exclusive */
     bool is_new;            /* ">": after the group's last delivered ID */
-    bool is_dollar;
+    bool is_dollar;         /* "$": `after` is the stream's last ID, which is fixed when the client blocks */
 };
 
 static bool read_timeout(struct exec *x, int i, struct read_args *args) {
@@ -93,7 +94,7 @@ static bool read_count(struct exec *x, int i, uint64_t *count) {
     return true;
 }
 
-/* MAXCOUNT and MAXSIZE. */
+/* Parses the positive value of MAXCOUNT or MAXSIZE at argv[i]. */
 static bool read_reply_limit(struct exec *x, int i, const char *keyword, uint64_t *limit) {
     int64_t value;
     if (!cmd_arg_int(x, i, &value))
@@ -236,8 +237,8 @@ struct read_reply {
     size_t mark;
     size_t served;
     uint64_t entries;    /* total over all streams */
-    uint64_t room_bytes; /* XREADGROUP: what new consumers and PEL entries may still take */
-    bool lacks_memory;   /* a stream has been skipped for lack of that */
+    uint64_t room_bytes; /* XREADGROUP: the memory that new consumers and PEL entries may still take */
+    bool lacks_memory;   /* a stream has been skipped because room_bytes was too small */
 };
 
 /* True if MAXCOUNT and MAXSIZE allow another entry. The first entry is always allowed, or a large one could never be
@@ -417,7 +418,8 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
     return count;
 }
 
-/* The number of new messages that may be delivered to the consumer. */
+/* The number of new messages whose PEL entries fit into the remaining memory. It is at least 1 for a consumer without
+ * pending messages. */
 static uint64_t count_fitting(const struct read_args *args, const struct stream_consumer *c,
                               const struct read_reply *reply) {
     uint64_t count = args->is_noack ? UINT64_MAX : reply->room_bytes / CMD_STREAM_PENDING_BYTES;
@@ -474,7 +476,8 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
     }
     cmd_stream_changed(&kv);
     *effect_dirty_counter(&kv) =
-        changes + (from->is_new ? reply->served - served : 0); /* PEL reads do not count */
+        /* Reading the consumer's own PEL is not a change. */
+        changes + (from->is_new ? reply->served - served : 0);
 }
 
 /* ---- blocking ---- */
@@ -497,6 +500,8 @@ static int64_t next_claimable_ms(struct exec *x, const struct read_args *args) {
     return MAX_OF(next_ms, now_ms + 1);
 }
 
+/* Blocks the client until a stream has data. Each "$" is replaced by the ID that it stands for now, so that the retry
+ * returns the entries that were added in the meantime. */
 static void block_on_streams(struct exec *x, const struct read_args *args, const struct read_from *froms) {
     struct bytes *argv = NULL;
     char(*texts)[STREAM_ID_TEXT_MAX] = NULL;

@@ -1,25 +1,26 @@
-/* rdb_stream.c: streams.
+/* rdb_stream.c: the RDB form of streams.
  *
- *   body      count of nodes, nodes; length; last ID; [2: first ID, greatest deleted ID, entries ever added]
- *             count of groups, groups
- *   node      a string of 16 bytes, the ID that its entries are relative to; a string, the listpack
- *             [4: producers]
- *   group     name; last ID; [2: entries read, or -1 as 64 bits]
- *             count, (16 bytes of ID, time of delivery, deliveries): all pending messages count of consumers,
- *             consumers [5: count, (16 bytes of ID): those pending messages that have no consumer, because it gave
- *             them back (XNACK)]
- *   consumer  name; time when seen; [3: time when active]; count, (16 bytes of ID): its pending messages
- *   producers duration in seconds; how many messages of each are remembered;
- *             count, (name; count, (name of a message; ID of its entry)), the oldest message first;
- *             messages and duplicates ever (XADD IDMP)
+ * The fields are listed in the order in which they are stored. [n: ...] is present from RDB_STREAM_LISTPACKS_n on, and
+ * `n x item` is a count followed by that many items. An ID is two lengths; a raw ID is two big-endian 64-bit numbers.
  *
- * An ID is two lengths, in 16 bytes two big-endian numbers; [n] is there from RDB_STREAM_LISTPACKS_n on. Nodes,
- * pending messages and what belongs to consumers are in ascending order.
+ *   stream    n x node; length; last ID; [2: first ID, greatest deleted ID, entries ever added];
+ *             n x group; [4: producers]
+ *   node      a string with the raw ID that its entries are relative to; a string with the listpack
+ *   group     name; last delivered ID; [2: entries read, or -1 as 64 bits];
+ *             n x (raw ID, delivery time, delivery count) for all pending messages;
+ *             n x consumer;
+ *             [5: n x raw ID for the pending messages that XNACK has released]
+ *   consumer  name; time when seen; [3: time when active]; n x raw ID for its pending messages
+ *   producers duration in seconds; the most iids (idempotent IDs) that a producer keeps;
+ *             n x (name; n x (iid, ID of its entry), oldest first);
+ *             iids ever added; duplicates ever detected
  *
- * The Redis 7.0 encoding is written unless it would lose data.
+ * Nodes and all lists of pending messages are in ascending order.
  *
- * Loading checks that each pending entry has one owner, that consumer PELs match the group PEL, and that
- * redundant lengths and IDs agree. Every loaded stream passes stream_check. */
+ * Output for other servers uses the Redis 7.0 encoding unless that would lose released messages or producers.
+ *
+ * Loading checks that each pending message has one owner, that the consumers' pending entries lists (PELs) match the
+ * group's, and that redundant lengths and IDs agree. Every loaded stream passes stream_check. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/ds/listpack.h"
@@ -88,7 +89,8 @@ static void write_counts(struct rdb_writer *w, const struct stream *s) {
 }
 
 static void write_group_head(struct rdb_writer *w, const struct stream_group *g) {
-    rdb_writer_string(w, bytes_of(g->name_text, g->name.len)); /* `g` may be a copy */
+    /* `g` may be the snapshot's copy, whose name.ptr points into the original. */
+    rdb_writer_string(w, bytes_of(g->name_text, g->name.len));
     write_id(w, g->last_id);
     rdb_writer_length(w, (uint64_t)g->entries_read);
     rdb_writer_length(w, g->pel.count);
@@ -181,12 +183,12 @@ static void put_pending(struct rdb_stream_cursor *at, struct rdb_writer *w) {
     at->stage = STAGE_CONSUMERS;
 }
 
-/* All consumers of the group have been written. */
+/* Starts the list of released messages, after the group's last consumer. */
 static void begin_released(struct rdb_stream_cursor *at, struct rdb_saver *saver, struct rdb_writer *w) {
     const struct stream_group *g = current_group(at);
     if (saver->type == RDB_STREAM_LISTPACKS_5)
         rdb_writer_length(w, g->released_count);
-    if (g->released_count > 0) /* otherwise the reader stays at its end */
+    if (g->released_count > 0) /* otherwise at->middle stays at its end, so the stage writes nothing */
         ordset_reader_begin(&at->middle, &g->pel, saver->cow);
     at->stage = STAGE_RELEASED;
 }
@@ -225,7 +227,7 @@ static void put_of_consumer(struct rdb_stream_cursor *at, struct rdb_writer *w) 
     ordset_reader_next(&at->inner);
 }
 
-/* Writes one piece. */
+/* Writes the next node, pending message or header, and advances the cursor. */
 static void advance(struct rdb_saver *saver, struct rdb_writer *w) {
     struct rdb_stream_cursor *at = RDB_SAVER_CURSOR(saver, struct rdb_stream_cursor);
     const struct stream *s = stream_of(saver->entry);
@@ -312,7 +314,8 @@ static int64_t read_number(struct rdb_reader *r) {
     return rdb_reader_has_failed(r) ? 0 : (int64_t)n;
 }
 
-/* For entries_added, entries_read and deliveries, which the peers or Basalt 0.1.0 can increment beyond their limit. */
+/* Limits a loaded entries_added, entries_read or delivery count. Other servers and Basalt 0.1.0 can increment these
+ * beyond STREAM_COUNTER_MAX. */
 static uint64_t saturate(uint64_t counter) {
     return MIN_OF(counter, STREAM_COUNTER_MAX);
 }
@@ -422,7 +425,8 @@ static void load_consumer(struct rdb_reader *r, struct stream *s, struct stream_
     }
 }
 
-/* Reads the group PEL. The caller frees the result, also on failure. */
+/* Reads the group's PEL. The array grows as the input arrives, because the count is untrusted, but never beyond that
+ * count. The caller frees the result, also on failure. */
 static struct pending_list load_pending(struct rdb_reader *r) {
     uint64_t count = rdb_reader_count(r, PENDING_BYTES_MIN), cap = 1;
     struct pending_list list = {.items = mem_alloc(sizeof *list.items)};
@@ -440,7 +444,7 @@ static struct pending_list load_pending(struct rdb_reader *r) {
     return list;
 }
 
-/* -1 for unknown is written as the largest length. */
+/* Reads a group's entries_read. The value -1 (unknown) is stored as the largest length. */
 static int64_t read_entries_read(struct rdb_reader *r) {
     uint64_t n = rdb_reader_length(r);
     return n == UINT64_MAX ? STREAM_ENTRIES_READ_UNKNOWN : (int64_t)saturate(n);

@@ -1,7 +1,16 @@
 /* stream.c: appending, deleting and trimming stream entries.
  *
- * Entries are small, so they are packed into nodes (stream_node.c), which an ordset indexes by first ID. An append
- * touches only the last node, and trimming frees whole nodes.
+ * A stream is a log: entries are appended with ascending IDs, read by ID range, and usually deleted from the front.
+ * Entries are small, so they are packed into nodes (stream_node.c), which a B+ tree (core/ds/ordset.h) indexes by first
+ * ID. An append touches only the last node, and trimming frees whole nodes.
+ *
+ * Example: with stream-node-max-entries 3, XADD adds the IDs 1-0 to 5-0, and XDEL then deletes 1-0 and 4-0.
+ *
+ *     log      key 1-0                    key 4-0
+ *                |                          |
+ *     nodes    [ (1-0)  2-0  3-0 ]        [ (4-0)  5-0 ]         (x) is a tombstone
+ *
+ *     length 3, entries_added 5, first_id 2-0, last_id 5-0, max_deleted_id 4-0
  *
  *   I1  s->length is the number of live entries. Every node has at least one.
  *   I2  IDs are strictly ascending and at most last_id. That includes the IDs of tombstones.
@@ -45,7 +54,8 @@ struct stream *stream_new(void) {
 
 /* ---- nodes ---- */
 
-/* Prepares a node for a change, which may move its listpack, and returns its old usable size. Call node_put next. */
+/* Prepares a node for a change, and returns the usable size of its listpack. If a snapshot still needs that listpack,
+ * node->lp becomes a copy. Call node_put after the change. */
 static size_t node_edit(struct stream *s, struct stream_node *node) {
     size_t before = mem_usable(node->lp);
     if (UNLIKELY(s->cow != NULL)) {
@@ -152,7 +162,8 @@ bool stream_delete(struct stream *s, struct stream_id id) {
     struct stream_node_head head;
     stream_node_head(node->lp, &head);
     if (head.live == 1) {
-        node_remove(s, node); /* I1 */
+        dcheck(s->length >= head.live); /* I1 */
+        node_remove(s, node);           /* I1 */
     } else {
         ptrdiff_t offset = it.flags - node->lp;
         size_t before = node_edit(s, node);
@@ -258,7 +269,7 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
         } else if (how->refs != STREAM_KEEPREF || !how->is_approx) {
             deleted += trim_node(s, node, how);
         }
-        if (!is_whole && !how->is_exhaustive) /* as in Redis, even if ACKED has kept entries of this node */
+        if (!is_whole && !how->is_exhaustive) /* as in Redis, stop even if ACKED has kept entries */
             break;
         node = ordset_seek_ge(&s->log, &first, &pos);
         if (node != NULL && stream_id_compare(node->first, first) == 0)
@@ -298,6 +309,8 @@ bool stream_has_tombstones_from(const struct stream *s, struct stream_id from) {
            stream_id_compare(from, s->max_deleted_id) <= 0;
 }
 
+/* The count is known at the last ID. It is also known up to the first entry, if no entry after that was deleted.
+ * Elsewhere it would take a scan, or depend on deleted entries. */
 int64_t stream_count_until(const struct stream *s, struct stream_id id) {
     int64_t added = (int64_t)s->entries_added;
     if (s->entries_added == 0)

@@ -21,21 +21,24 @@ struct stream_idmp;
 
 /* One node of the log: an item of stream->log. */
 struct stream_node {
-    struct stream_id first; /* ID of its first entry, deleted or not: entries are stored relative to it */
+    /* The ID of the node's first entry, even if deleted; IDs are stored relative to it. */
+    struct stream_id first;
     unsigned char *lp;
 };
 
 struct stream {
-    struct ordset log; /* struct stream_node */
-    uint64_t length;   /* live entries */
-    uint64_t entries_added;
-    struct stream_id last_id;
+    struct ordset log;               /* struct stream_node */
+    uint64_t length;                 /* live entries */
+    uint64_t entries_added;          /* ever, including deleted entries */
+    struct stream_id last_id;        /* the greatest ID ever added, unless XSETID has changed it */
     struct stream_id first_id;       /* first live entry; 0-0 if empty */
     struct stream_id max_deleted_id; /* 0-0: none was deleted */
     struct ordset groups;            /* struct stream_group *, by name */
     struct stream_idmp *idmp;        /* XADD IDMP state, or NULL */
     size_t bytes;
-    struct cow *cow; /* a reader gets everything except `idmp` and the indexes by time */
+    /* Copy-on-write state while a snapshot reads the stream (core/ds/cow.h), or NULL. The snapshot's steps do not read
+     * `idmp` or the groups' indexes by time. */
+    struct cow *cow;
 };
 
 /* entries_added and the entries_read of a group stop here, because commands and RDB files take no larger number. */
@@ -85,8 +88,9 @@ bool stream_delete(struct stream *s, struct stream_id id);
 struct stream_trim {
     enum { STREAM_TRIM_NONE, STREAM_TRIM_MAXLEN, STREAM_TRIM_MINID } by;
     enum stream_refs refs;
-    bool is_approx; /* with KEEPREF, remove whole nodes only */
-    /* MAXLEN with ACKED continues in later nodes until the length is reached. AOFs of earlier builds rely on this. */
+    bool is_approx; /* "~": with KEEPREF, only whole nodes are removed */
+    /* If set, MAXLEN with ACKED continues in later nodes until the length is reached. Only the replay of Basalt's own
+     * AOF sets it, because older AOFs can contain such trims. */
     bool is_exhaustive;
     /* With ACKED, receives the highest deleted ID, if any. May be NULL. */
     struct stream_id *last_deleted_out;
@@ -98,8 +102,8 @@ struct stream_trim {
 /* Deletes entries from the front; returns how many. */
 uint64_t stream_trim(struct stream *s, const struct stream_trim *how);
 
-/* Removes what is left of deleted entries after `id`, so that last_id can be lowered to it and their IDs used again.
- * No live entry may follow `id`. */
+/* Removes the tombstones after `id`, so that last_id can be lowered to `id` and their IDs used again. No live entry may
+ * follow `id`. */
 void stream_drop_tombstones_after(struct stream *s, struct stream_id id);
 
 /* ---- reading ---- */
@@ -117,12 +121,12 @@ int64_t stream_count_until(const struct stream *s, struct stream_id id);
 
 /* ---- loading ---- */
 
-/* What stream_node_is_valid finds. */
+/* What stream_node_is_valid has found in a node. */
 struct stream_node_summary {
-    uint64_t live; /* entries; 0 if it has only tombstones, and then it must not be stored */
+    uint64_t live; /* live entries; a node without any must not be stored */
     struct stream_id last_live;
-    struct stream_id last; /* deleted or not */
-    bool is_ordered; /* the IDs of the tombstones are ascending too; else it needs stream_node_compact */
+    struct stream_id last; /* the ID of the last entry, deleted or not */
+    bool is_ordered;       /* tombstones are in order too; if not, call stream_node_compact */
 };
 
 /* Validates `size` untrusted bytes as a node that starts at `first` and whose live entries have ascending IDs. */

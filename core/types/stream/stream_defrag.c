@@ -1,10 +1,12 @@
-/* stream_defrag.c: moves the blocks of a stream, its groups, consumers and producers.
+/* stream_defrag.c: active defragmentation of a stream, its groups, consumers and producers.
  *
- * Each ordset on the way has its own position in the cursor. An item with nested sets is finished when they are, and
- * then resets their positions for the next item.
+ * The work is done in steps, and the cursor records where to continue. It has one position for each kind of ordset
+ * (enum position). An item that contains further sets, such as a group, is finished when those are. It then resets
+ * their positions for the next item.
  *
- * Every set points to the stream's byte counter, and every pending message to its consumer. A stream or consumer with
- * many such references stays in place: its block is then a negligible part of the value. */
+ * Every set points to the stream's byte counter, and every pending message to its consumer, so moving these means
+ * updating many pointers. A stream or consumer with more than REFERENCES_MAX such references stays in place: its block
+ * is then a negligible part of the value. */
 #include "core/types/stream/stream_ops.h"
 
 #include "core/base/mem.h"
@@ -49,7 +51,7 @@ static void *move_named(struct walk *w, void *item, size_t name_offset) {
     return name;
 }
 
-/* Repairs a list with at least one other link after `link` has moved. */
+/* Points the neighbours of a list node that has moved to its new address. The list must have another node or a head. */
 static void relink(struct link *link) {
     link->prev->next = link->next->prev = link;
 }
@@ -109,6 +111,7 @@ static bool visit_producer(void *ctx, void *item) {
     return true;
 }
 
+/* True if the stream has few enough groups, consumers and producers for rebind_sets to update them all. */
 static bool has_few_sets(const struct stream *s) {
     size_t count = s->idmp ? s->idmp->producers.count : 0;
     struct ordset_iter iter;

@@ -1,7 +1,15 @@
 /* stream_group.c: consumer group state.
  *
  * A pending message is in up to three ordsets: the group's PEL (the full record), its consumer's PEL (the ID only) and
- * the optional index by time. That takes about 70 bytes and no separate allocation.
+ * the optional index by time. That takes about 70 bytes and no separate allocation. The PEL is the pending entries
+ * list: the messages that were delivered but not yet acknowledged.
+ *
+ * Example: alice reads 1-0 and 2-0 with XREADGROUP, and bob reads 3-0. Then XNACK releases 2-0.
+ *
+ *     group's PEL    1-0 (alice)   2-0 (no consumer)   3-0 (bob)
+ *     alice's PEL    1-0
+ *     bob's PEL      3-0
+ *     by time        2-0, 1-0, 3-0
  *
  *   I1  A consumer's PEL holds exactly the IDs that the group's PEL assigns to it.
  *   I2  If has_by_time, by_time holds exactly the pending messages, keyed by time and serial.
@@ -212,7 +220,8 @@ void stream_set_pending(struct stream_group *g, struct stream_id id, struct stre
                         int64_t delivery_ms, int64_t deliveries) {
     struct stream_pending now = {id, delivery_ms, deliveries, c, g->next_serial++};
     struct stream_pending *p = g->pel.count == 0 ? NULL : ordset_find(&g->pel, &id);
-    bool has_id = p != NULL && p->consumer == c && c != NULL;
+    bool has_id = p != NULL && p->consumer == c && c != NULL; /* c->pel already has the ID */
+    dcheck(c != NULL || delivery_ms == STREAM_RELEASED_MS);   /* I3 */
     if (p != NULL)
         ordset_preserve_item(&g->pel, &id);
     if (p == NULL) {

@@ -25,12 +25,12 @@ enum {
 struct stream_consumer {
     struct bytes name;
     int64_t seen_ms;   /* last attempted read or claim */
-    int64_t active_ms; /* last successful one, or STREAM_NEVER_ACTIVE */
-    struct ordset pel; /* struct stream_id: its pending messages */
+    int64_t active_ms; /* last successful read or claim, or STREAM_NEVER_ACTIVE */
+    struct ordset pel; /* struct stream_id: the consumer's pending messages */
     char name_text[];
 };
 
-/* An item of group->pel. Change it through the functions below. */
+/* An item of group->pel. Change it only with stream_set_pending and stream_ack. */
 struct stream_pending {
     struct stream_id id;
     int64_t delivery_ms;
@@ -49,19 +49,20 @@ struct stream_delivery {
 struct stream_group {
     struct bytes name;
     struct stream_id last_id;
-    int64_t entries_read;    /* logical read counter, or STREAM_ENTRIES_READ_UNKNOWN */
+    int64_t entries_read;    /* entries_added as of last_id, or STREAM_ENTRIES_READ_UNKNOWN */
     struct ordset pel;       /* struct stream_pending */
     struct ordset consumers; /* struct stream_consumer *, by name */
     struct ordset by_time;   /* struct stream_delivery; only if has_by_time */
     bool has_by_time;
-    uint64_t next_serial;
-    size_t released_count;
-    struct cow **cow; /* the stream's slot */
+    uint64_t next_serial;  /* the serial for the next new or updated pending message */
+    size_t released_count; /* pending messages without a consumer */
+    struct cow **cow;      /* points to stream.cow */
     char name_text[];
 };
 
 /* ---- groups ---- */
 
+/* Returns the group, or NULL. The caller may change its fields. */
 struct stream_group *stream_find_group(const struct stream *s, struct bytes name);
 
 /* Adds a group that is not present yet; copies the name. */
@@ -84,6 +85,7 @@ struct stream_consumer *stream_consumer_at(const void *item);
 
 /* ---- consumers ---- */
 
+/* Returns the consumer, or NULL. The caller may change its fields. */
 struct stream_consumer *stream_find_consumer(const struct stream_group *g, struct bytes name);
 
 /* Adds a consumer that is not present yet; copies the name. */

@@ -14,7 +14,7 @@ enum { STREAM_ID_TEXT_MAX = 41 }; /* two 64-bit numbers and a dash */
 #define STREAM_ID_MIN ((struct stream_id){0, 0})
 #define STREAM_ID_MAX ((struct stream_id){UINT64_MAX, UINT64_MAX})
 
-/* <0, 0, >0 */
+/* Returns -1, 0 or 1 if `a` is before, equal to or after `b`. */
 static inline int stream_id_compare(struct stream_id a, struct stream_id b) {
     if (a.ms != b.ms)
         return a.ms < b.ms ? -1 : 1;

@@ -1,13 +1,13 @@
-/* stream_idmp.c: tracks the recent iids of each producer.
+/* stream_idmp.c: tracks the recent idempotent IDs (iids) of each producer, so that a retried XADD IDMP adds nothing.
  *
  * An iid is one allocation, indexed by name in its producer's ordset and by age in its producer's list.
  *
- *   I1  Each iid is in both; iids_count is the total.
+ *   I1  Each iid is in both the ordset and the list; iids_count is the total.
  *   I2  Every producer has at least one iid.
  *   I3  No producer has more than max_size iids.
  *
- * Expired iids are dropped when their producer is looked up. Each new message also sweeps one more producer, round
- * robin, so inactive producers are cleaned up too.
+ * Expired iids are dropped when their producer is looked up. Each new message also sweeps one more producer, taking
+ * them in rotation, so inactive producers are cleaned up too.
  *
  * Age is measured from the entry ID rather than the command's time, so that AOF replay expires the same iids. */
 #include "core/types/stream/stream_idmp.h"
@@ -73,7 +73,8 @@ static struct stream_producer *add_producer(struct stream *s, struct bytes name)
     return p;
 }
 
-/* Call before changing a producer and one link of its list. */
+/* Preserves a producer, and the iid that holds one node of its list, for a snapshot or a rollback (core/ds/cow.h). Call
+ * it before changing them. `link` may be the list's head. */
 static void preserve(struct stream *s, const struct stream_producer *p, const struct link *link) {
     cow_preserve(&s->cow, p);
     if (link != &p->oldest)
@@ -126,7 +127,7 @@ static bool expire_iids(struct stream *s, struct stream_producer *p, int64_t now
     return true;
 }
 
-/* Expires the iids of the next producer, round robin. */
+/* Expires the iids of one more producer, taking the producers in rotation. */
 static void sweep(struct stream *s, int64_t now_ms) {
     struct stream_idmp *idmp = s->idmp;
     struct ordset_iter pos;

@@ -12,8 +12,8 @@
 #include "core/types/stream/stream.h"
 
 enum {
-    STREAM_IDMP_DURATION_S = 100, /* default */
-    STREAM_IDMP_MAX_SIZE = 100,
+    STREAM_IDMP_DURATION_S = 100, /* the default of duration_s */
+    STREAM_IDMP_MAX_SIZE = 100,   /* the default of max_size */
     STREAM_IDMP_DURATION_S_MAX = 86400,
     STREAM_IDMP_MAX_SIZE_MAX = 10000,
 };
@@ -22,14 +22,14 @@ enum {
 struct stream_iid {
     struct bytes name;
     struct stream_id id;
-    struct link link; /* in its producer's list, oldest first */
+    struct link link; /* the list node in producer->oldest */
     char name_text[];
 };
 
 struct stream_producer {
     struct bytes name;
     struct ordset iids; /* struct stream_iid *, by name */
-    struct link oldest; /* head of the list */
+    struct link oldest; /* the list of the producer's iids, oldest first */
     char name_text[];
 };
 
@@ -54,7 +54,7 @@ bool stream_idmp_find(struct stream *s, struct bytes producer, struct bytes iid,
 void stream_idmp_put(struct stream *s, struct bytes producer, struct bytes iid, struct stream_id id,
                      int64_t now_ms);
 
-/* The producer or iid that an item of the sets above points to. */
+/* These dereference an item of stream_idmp.producers and of stream_producer.iids. */
 struct stream_producer *stream_producer_at(const void *item);
 struct stream_iid *stream_iid_at(const void *item);
 

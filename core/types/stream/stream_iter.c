@@ -52,12 +52,12 @@ static const unsigned char *find_next(struct stream_iter *it) {
     }
     if (it->flags == NULL)
         return it->ahead;
-    for (size_t i = 0; i <= it->unread; i++) /* and the count */
+    for (size_t i = 0; i <= it->unread; i++) /* also skips the entry's trailing count */
         it->at = listpack_next(it->lp, it->at);
     return it->at;
 }
 
-/* Parses the entry at `flags`; false: it is deleted. */
+/* Makes the entry at `flags` the current one. Returns false if it is a tombstone. */
 static bool parse(struct stream_iter *it, const unsigned char *flags) {
     struct stream_node_head head = {.field_count = it->master_count};
     struct stream_node_entry entry;

@@ -32,9 +32,9 @@ struct stream_iter {
     const unsigned char *at;     /* next element of the entry */
     const unsigned char *ahead;  /* where iteration enters the node */
     const unsigned char *fields; /* first field of the master entry */
-    const unsigned char *field;  /* next field of it */
-    size_t master_count;
-    size_t unread; /* elements of the entry after `at` that were not read yet */
+    const unsigned char *field;  /* the next field of the master entry */
+    size_t master_count;         /* the number of fields of the master entry */
+    size_t unread;               /* elements of the entry after `at` that were not read yet */
     char field_text[NUM_INT_TEXT_MAX];
     char value_text[NUM_INT_TEXT_MAX];
 };
@@ -46,5 +46,6 @@ void stream_iter_init(struct stream_iter *it, const struct stream *s, struct str
 /* Advances to the next entry; returns false at the end. */
 bool stream_iter_next(struct stream_iter *it);
 
-/* The next pair of the entry; call it at most pair_count times. Both are valid until the next call. */
+/* The next pair of the entry; call it at most pair_count times. The field and the value are valid until the next
+ * call. */
 void stream_iter_pair(struct stream_iter *it, struct bytes *field_out, struct bytes *value_out);

@@ -17,7 +17,12 @@
  *   I2  IDs are strictly ascending, and the first entry's deltas are 0.
  *   I3  Each entry's count is correct.
  *
- * An append is O(entry size); other operations scan the node. The caller limits the node size. */
+ * Example: the entries 1000-1 (temp 20), 1000-2 (temp 21, deleted) and 1005-0 (temp 19) are stored as
+ *
+ *     2 1 1 "temp" 0 | 2 0 0 20 4 | 3 0 1 21 4 | 2 5 -1 19 4
+ *
+ * An append is
+ * O(entry size); other operations scan the node. The caller limits the node size. */
 #include "core/types/stream/stream_node.h"
 
 #include "core/types/stream/stream.h"

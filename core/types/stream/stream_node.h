@@ -11,8 +11,8 @@
 struct stream_node_head {
     size_t live;
     size_t deleted;
-    size_t field_count;          /* of the master entry */
-    const unsigned char *fields; /* its first field, or the element after when it has none */
+    size_t field_count;          /* the number of field names in the master entry */
+    const unsigned char *fields; /* the first field name, or the element after the count if there is none */
 };
 
 /* A decoded entry. */
@@ -22,7 +22,7 @@ struct stream_node_entry {
     bool is_shared; /* same fields as the master entry, so the body has only values */
     size_t pair_count;
     size_t body_count;          /* body elements, excluding the trailing count */
-    const unsigned char *flags; /* its first element */
+    const unsigned char *flags; /* the entry's first element */
     const unsigned char *body;  /* first field or value, or the count when there are no pairs */
 };
 
@@ -48,13 +48,14 @@ unsigned char *stream_node_new(const struct bytes *pairs, size_t pair_count);
 unsigned char *stream_node_append(unsigned char *lp, struct stream_id first, struct stream_id id,
                                   const struct bytes *pairs, size_t pair_count) ATTR_MUST_USE;
 
-/* Marks the entry that begins at *flags as deleted; *flags is then the same element. Counters are left alone. */
+/* Marks the entry that begins at *flags as deleted; *flags then points to that element in the new listpack. The caller
+ * updates the counters. */
 unsigned char *stream_node_mark_deleted(unsigned char *lp, unsigned char **flags) ATTR_MUST_USE;
 
 /* Writes the counters of the master entry. */
 unsigned char *stream_node_set_counts(unsigned char *lp, size_t live, size_t deleted) ATTR_MUST_USE;
 
-/* Gives a copy without tombstones. Only the first entry stays in any case, because its ID is the node's. */
+/* Gives a copy without tombstones. The first entry stays even if it is a tombstone, because its ID is the node's ID. */
 unsigned char *stream_node_compact(const unsigned char *lp) ATTR_MUST_USE;
 
 /* stream_node.c also defines stream_node_is_valid (stream.h). */
