@@ -21,8 +21,7 @@
  *
  *     2 1 1 "temp" 0 | 2 0 0 20 4 | 3 0 1 21 4 | 2 5 -1 19 4
  *
- * An append is
- * O(entry size); other operations scan the node. The caller limits the node size. */
+ * An append is O(entry size); other operations scan the node. The caller limits the node size. */
 #include "core/types/stream/stream_node.h"
 
 #include "core/types/stream/stream.h"
