@@ -10,14 +10,12 @@
  *   I3  engine_indexes.bytes is the sum of the handles' bytes. */
 #include "core/search/catalog/search_catalog_internal.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/exec/key_view.h"
 
 enum { DELETE_SCAN_KEYS = 256, DELETE_KEY_WORK = 1000 };
-
-struct prefix_length {
-    size_t len, count;
-};
 
 /* ---- handles ---- */
 
@@ -34,19 +32,17 @@ void search_catalog__settle(struct search_handle *handle) {
     search_changes__settle(handle);
 }
 
-static void count_length(struct buf *all, size_t len, bool is_added) {
-    struct prefix_length *lengths = (void *)all->ptr;
-    size_t count = all->len / sizeof *lengths, i = 0;
+static void count_length(struct search_catalog *catalog, size_t len, bool is_added) {
+    struct search_prefix_length *lengths = catalog->prefix_lengths.items;
+    size_t count = catalog->prefix_lengths.count, i = 0;
     while (i < count && lengths[i].len != len)
         i++;
-    if (i == count) {
-        buf_put(all, &(struct prefix_length){len, 1}, sizeof *lengths);
-    } else if (is_added) {
+    if (i == count)
+        DYNARRAY_PUSH(&catalog->prefix_lengths, (struct search_prefix_length){len, 1});
+    else if (is_added)
         lengths[i].count++;
-    } else if (--lengths[i].count == 0) {
-        lengths[i] = lengths[count - 1];
-        all->len -= sizeof *lengths;
-    }
+    else if (--lengths[i].count == 0)
+        lengths[i] = DYNARRAY_POP(&catalog->prefix_lengths);
 }
 
 struct search_handle *search_catalog__open(struct search_catalog *catalog, struct search_schema *schema,
@@ -63,7 +59,7 @@ struct search_handle *search_catalog__open(struct search_catalog *catalog, struc
         handle->prefixes[i] =
             (struct search_prefix){{.hash = keyhash_hash(schema->prefixes[i], seed)}, handle};
         hashtable_add(&catalog->prefixes, &handle->prefixes[i].node);
-        count_length(&catalog->prefix_lengths, schema->prefixes[i].len, true);
+        count_length(catalog, schema->prefixes[i].len, true);
     }
     handle->is_loaded = catalog->engine->is_replaying;
     search_changes__init(&handle->changes);
@@ -76,7 +72,7 @@ void search_catalog__retire(struct search_handle *handle, enum search_catalog_st
     struct search_catalog *catalog = handle->catalog;
     for (unsigned i = handle->schema->prefix_count; i-- > 0;) {
         hashtable_remove(&catalog->prefixes, &handle->prefixes[i].node);
-        count_length(&catalog->prefix_lengths, handle->schema->prefixes[i].len, false);
+        count_length(catalog, handle->schema->prefixes[i].len, false);
     }
     handle->state = state;
     search_scan__leave(handle);
@@ -103,7 +99,7 @@ void search_catalog__free_step(struct search_catalog *catalog, struct budget *bu
         search_changes__evict_step(catalog, budget);
         return;
     }
-    struct search_handle *handle = CONTAINER_OF(catalog->dropped.next, struct search_handle, link);
+    struct search_handle *handle = LINK_FIRST(struct search_handle, &catalog->dropped, link);
     if (!search_changes__free_step(handle, budget) || !search_index_free_step(handle->index, budget)) {
         account(handle);
         return;
@@ -138,8 +134,8 @@ struct search_document search_catalog_find_document(void *engine, struct bytes k
 
 void search_catalog__visit_handles(struct search_catalog *catalog, struct bytes key, uint64_t hash,
                                    search_handle_visitor *visit, void *ctx) {
-    const struct prefix_length *lengths = (const void *)catalog->prefix_lengths.ptr;
-    for (size_t i = 0; i < catalog->prefix_lengths.len / sizeof *lengths; i++) {
+    const struct search_prefix_length *lengths = catalog->prefix_lengths.items;
+    for (size_t i = 0; i < catalog->prefix_lengths.count; i++) {
         if (lengths[i].len > key.len)
             continue;
         struct bytes start = bytes_of(key.ptr, lengths[i].len);
@@ -158,7 +154,7 @@ void search_catalog__visit_handles(struct search_catalog *catalog, struct bytes 
 uint64_t search_catalog__count_documents(const struct search_handle *handle) {
     uint64_t count =
         search_index_info(handle->index).documents + (uint64_t)search_changes__count_added(handle);
-    return handle->scan != NULL && count < handle->former_documents ? handle->former_documents : count;
+    return handle->scan != NULL ? MAX_OF(count, handle->former_documents) : count;
 }
 
 /* ---- catching up ---- */
@@ -179,8 +175,7 @@ bool search_catalog_has_backlog(const struct search_catalog *catalog) {
 
 /* An index with an update in progress is also `changed`, and links again after that. */
 static void link_step(struct search_catalog *catalog, struct budget *budget) {
-    struct search_handle *handle =
-        CONTAINER_OF(link_pop_front(&catalog->linking), struct search_handle, link);
+    struct search_handle *handle = LINK_POP(struct search_handle, &catalog->linking, link);
     if (!search_index_is_updating(handle->index))
         (void)search_index_link_step(handle->index, budget);
     search_catalog__settle(handle);
@@ -214,7 +209,7 @@ static void delete_key(struct exec *x, struct bytes key) {
 
 struct deletion {
     const struct search_handle *handle;
-    struct buf keys; /* array of struct bytes, which point into `names` */
+    struct DYNARRAY(struct bytes) keys; /* point into `names` */
     struct arena names;
 };
 
@@ -228,8 +223,7 @@ static void collect_key(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
     struct deletion *deletion = ctx;
     if (!search_schema_has_prefix_of(deletion->handle->schema, entry_key(e)))
         return;
-    struct bytes key = arena_copy(&deletion->names, entry_key(e));
-    buf_put(&deletion->keys, &key, sizeof key);
+    DYNARRAY_PUSH(&deletion->keys, arena_copy(&deletion->names, entry_key(e)));
 }
 
 static void delete_unscanned(struct exec *x, const struct search_handle *handle, uint64_t position) {
@@ -238,14 +232,13 @@ static void delete_unscanned(struct exec *x, const struct search_handle *handle,
     while (ks != NULL && position != KEYSPACE_POSITION_END) {
         position =
             keyspace_scan(ks, position, DELETE_SCAN_KEYS, (struct keyspace_visitor){collect_key, &deletion});
-        const struct bytes *keys = (const void *)deletion.keys.ptr;
-        for (size_t i = 0; i < deletion.keys.len / sizeof *keys; i++)
-            delete_if_accepted(x, handle, keys[i]);
-        deletion.keys.len = 0;
+        for (size_t i = 0; i < deletion.keys.count; i++)
+            delete_if_accepted(x, handle, deletion.keys.items[i]);
+        deletion.keys.count = 0;
         arena_clear(&deletion.names);
         exec_spend_unstoppable(x, DELETE_SCAN_KEYS * SEARCH_KEY_WORK);
     }
-    buf_deinit(&deletion.keys);
+    DYNARRAY_DEINIT(&deletion.keys);
     arena_deinit(&deletion.names);
 }
 

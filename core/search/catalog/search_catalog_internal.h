@@ -1,6 +1,7 @@
 /* search_catalog_internal.h: the structures of a catalog, and the life of a handle. Thread: the engine's. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/base/link.h"
 #include "core/ds/hashtable.h"
 #include "core/search/catalog/search_catalog.h"
@@ -68,13 +69,18 @@ struct search_handle {
     } prefixes[]; /* one for each of the schema's */
 };
 
+/* A length that `count` of the prefixes in a catalog have. */
+struct search_prefix_length {
+    size_t len, count;
+};
+
 struct search_catalog {
     struct engine *engine;
 
     /* search_catalog.c */
-    struct hashtable prefixes;    /* of the handles that are not retired */
-    struct buf prefix_lengths;    /* the distinct ones */
-    struct link linking, dropped; /* handles */
+    struct hashtable prefixes;                                   /* of the handles that are not retired */
+    struct DYNARRAY(struct search_prefix_length) prefix_lengths; /* the distinct ones */
+    struct link linking, dropped;                                /* handles */
 
     /* search_changes.c */
     struct link changed; /* handles that have changes to read */

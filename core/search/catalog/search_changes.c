@@ -240,14 +240,13 @@ static void advance(struct search_handle *handle, const struct search_catalog_op
         link_is_empty(&changes->written) || (changes->is_other_next && !link_is_empty(&changes->other));
     changes->is_other_next = !is_other;
     struct link *queue = is_other ? &changes->other : &changes->written;
-    read_change(CONTAINER_OF(queue->next, struct search_change, in_queue), ops, budget);
+    read_change(LINK_FIRST(struct search_change, queue, in_queue), ops, budget);
 }
 
 void search_catalog_read_changes(struct search_catalog *catalog, struct budget *budget) {
     link_move_all(&catalog->changed, &catalog->stalled);
     while (!link_is_empty(&catalog->changed) && budget_has_left(budget)) {
-        struct search_handle *handle =
-            CONTAINER_OF(catalog->changed.next, struct search_handle, changes.link);
+        struct search_handle *handle = LINK_FIRST(struct search_handle, &catalog->changed, changes.link);
         if (!can_advance(handle))
             link_move_all(&handle->changes.written, &handle->changes.lent);
         do
@@ -310,7 +309,7 @@ void search_changes__read_found(struct search_change *change, struct budget *bud
 
 /* This may run inside a script, so it removes the document without reading the key. The change stays in its queue. */
 void search_changes__evict_step(struct search_catalog *catalog, struct budget *budget) {
-    struct search_change *change = CONTAINER_OF(catalog->evicted.next, struct search_change, in_awaited);
+    struct search_change *change = LINK_FIRST(struct search_change, &catalog->evicted, in_awaited);
     struct search_handle *handle = change->handle;
     budget_charge(budget, SEARCH_KEY_WORK);
     if (is_retired(handle) || (make_room(handle, budget) &&
@@ -350,8 +349,11 @@ static int count_added(const struct search_change *change) {
 
 static int64_t count_added_in(const struct link *queue, size_t count_max) {
     int64_t added = 0;
-    for (const struct link *at = queue->next; at != queue && count_max-- != 0; at = at->next)
-        added += count_added(CONTAINER_OF(at, const struct search_change, in_queue));
+    LINK_FOR_EACH (const struct search_change, change, queue, in_queue) {
+        if (count_max-- == 0)
+            break;
+        added += count_added(change);
+    }
     return added;
 }
 
@@ -372,8 +374,7 @@ bool search_changes__free_step(struct search_handle *handle, struct budget *budg
     end_reading(changes);
     link_move_all(&changes->other, &changes->written);
     link_move_all(&changes->other, &changes->lent);
-    while (!link_is_empty(&changes->other)) {
-        struct search_change *change = CONTAINER_OF(changes->other.next, struct search_change, in_queue);
+    LINK_POP_EACH (struct search_change, change, &changes->other, in_queue) {
         take_change(change);
         free_change(change);
         if (!budget_spend(budget, SEARCH_KEY_WORK))

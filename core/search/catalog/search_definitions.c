@@ -54,8 +54,8 @@ struct search_definition *search_definitions_next(const struct engine *engine,
     if (engine->indexes.count == 0)
         return NULL;
     const struct link *head = &engine->indexes.catalog->definitions;
-    struct link *node = previous != NULL ? previous->link.next : head->next;
-    return node != head ? CONTAINER_OF(node, struct search_definition, link) : NULL;
+    return previous != NULL ? LINK_NEXT(struct search_definition, previous, head, link)
+                            : LINK_FIRST(struct search_definition, head, link);
 }
 
 bool search_definitions_may_use(const struct exec *x, const struct search_schema *schema, bool is_write) {
@@ -141,9 +141,8 @@ void search_definitions_put_alias(struct search_definition *definition, struct b
 static struct search_handle *take_handle(struct search_definition *definition) {
     struct search_handle *handle = definition->handle;
     struct search_catalog *catalog = handle->catalog;
-    while (!link_is_empty(&definition->aliases))
-        search_definitions_remove_alias(
-            CONTAINER_OF(link_pop_front(&definition->aliases), struct search_alias, link));
+    LINK_POP_EACH (struct search_alias, alias, &definition->aliases, link)
+        search_definitions_remove_alias(alias);
     hashtable_remove(&catalog->by_name, &definition->name_node); /* I1 */
     hashtable_remove(&catalog->by_id, &definition->id_node);
     if (catalog->last_turn == &definition->link)
@@ -187,7 +186,7 @@ static void free_catalog(struct search_catalog *catalog) {
     hashtable_deinit(&catalog->by_name);
     hashtable_deinit(&catalog->by_id);
     hashtable_deinit(&catalog->aliases);
-    buf_deinit(&catalog->prefix_lengths);
+    DYNARRAY_DEINIT(&catalog->prefix_lengths);
     mem_free(catalog);
 }
 
@@ -312,12 +311,9 @@ void search_definitions_describe(const struct search_definition *definition, sea
     struct search_schema schema = *definition->handle->schema;
     schema.flags &= ~(unsigned)SEARCH_SKIPINITIALSCAN;
     search_definitions_describe_schema(&schema, sink, ctx);
-    for (const struct link *node = definition->aliases.next; node != &definition->aliases;
-         node = node->next) {
-        struct bytes alias = CONTAINER_OF(node, const struct search_alias, link)->name;
+    LINK_FOR_EACH (const struct search_alias, alias, &definition->aliases, link)
         sink(ctx, command_get(COMMAND_FT_ALIASUPDATE), 3,
-             (struct bytes[]){BYTES_LIT("FT.ALIASUPDATE"), alias, schema.name});
-    }
+             (struct bytes[]){BYTES_LIT("FT.ALIASUPDATE"), alias->name, schema.name});
 }
 
 void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why) {

@@ -15,13 +15,13 @@ void search_persist_save(const struct engine *engine, struct buf *record) {
     struct arena arena = {0};
     struct search_rdb_index *indexes = arena_alloc(&arena, engine->indexes.count * sizeof *indexes),
                             *index = indexes;
-    struct bytes *alias = arena_alloc(&arena, engine->indexes.catalog->aliases.count * sizeof *alias);
+    struct bytes *names = arena_alloc(&arena, engine->indexes.catalog->aliases.count * sizeof *names);
     for (const struct search_definition *d = NULL; (d = search_definitions_next(engine, d)) != NULL;
          index++) {
-        *index = (struct search_rdb_index){.schema = d->handle->schema, .aliases = alias};
-        for (const struct link *node = d->aliases.next; node != &d->aliases; node = node->next)
-            alias[index->alias_count++] = CONTAINER_OF(node, const struct search_alias, link)->name;
-        alias += index->alias_count;
+        *index = (struct search_rdb_index){.schema = d->handle->schema, .aliases = names};
+        LINK_FOR_EACH (const struct search_alias, alias, &d->aliases, link)
+            names[index->alias_count++] = alias->name;
+        names += index->alias_count;
     }
     struct rdb_writer w;
     rdb_writer_init(&w, record, false);

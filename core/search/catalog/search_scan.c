@@ -11,8 +11,8 @@
 
 enum { BATCH_KEYS = 4 }; /* between two checks of maxmemory */
 
-static struct search_handle *member_at(const struct link *node) {
-    return CONTAINER_OF(node, struct search_handle, in_scan);
+static struct search_handle *first_member(const struct search_scan *scan) {
+    return LINK_FIRST(struct search_handle, &scan->members, in_scan);
 }
 
 /* A scan that has not begun is the last one, unless the others have taken turns since. */
@@ -83,8 +83,7 @@ bool search_scan__step(struct search_handle *handle, struct budget *budget) {
     const struct engine_ops *ops = &handle->catalog->engine->ops;
     do {
         if (!link_is_empty(&scan->found))
-            search_changes__read_found(CONTAINER_OF(scan->found.next, struct search_change, in_awaited),
-                                       budget);
+            search_changes__read_found(LINK_FIRST(struct search_change, &scan->found, in_awaited), budget);
         else if (scan->position == KEYSPACE_POSITION_END)
             break;
         else if (ops->search == NULL || ops->search->may_scan(ops->ctx, handle->is_loaded))
@@ -95,8 +94,8 @@ bool search_scan__step(struct search_handle *handle, struct budget *budget) {
     if (scan->position != KEYSPACE_POSITION_END || !link_is_empty(&scan->found))
         return true;
     while (scan->members.next != scan->members.prev)
-        search_scan__leave(member_at(scan->members.next));
-    search_scan__leave(member_at(scan->members.next));
+        search_scan__leave(first_member(scan));
+    search_scan__leave(first_member(scan));
     return true;
 }
 
@@ -112,21 +111,19 @@ bool search_catalog_has_scans(const struct search_catalog *catalog) {
 }
 
 void search_catalog_scan_step(struct search_catalog *catalog, struct budget *budget) {
-    struct search_scan *scan = CONTAINER_OF(link_pop_front(&catalog->scans), struct search_scan, link);
+    struct search_scan *scan = LINK_POP(struct search_scan, &catalog->scans, link);
     link_push_back(&catalog->scans, &scan->link);
-    if (search_scan__step(member_at(scan->members.next), budget))
+    if (search_scan__step(first_member(scan), budget))
         return;
     link_remove(&scan->link);
     link_push_back(&catalog->paused_scans, &scan->link);
 }
 
 bool search_catalog_is_rebuilding(const struct search_catalog *catalog) {
-    for (const struct link *at = catalog->scans.next; at != &catalog->scans; at = at->next) {
-        const struct link *members = &CONTAINER_OF(at, const struct search_scan, link)->members;
-        for (const struct link *node = members->next; node != members; node = node->next)
-            if (member_at(node)->is_loaded)
+    LINK_FOR_EACH (const struct search_scan, scan, &catalog->scans, link)
+        LINK_FOR_EACH (const struct search_handle, handle, &scan->members, in_scan)
+            if (handle->is_loaded)
                 return true;
-    }
     return false;
 }
 

@@ -2,6 +2,7 @@
  *
  * An evaluation cannot pause. Its time is bounded by the number of nodes, and by an allowance of bytes that every
  * operation on strings and arrays draws on. */
+#include "core/base/min_max.h"
 #include "core/search/expr/search_expr_internal.h"
 
 #include <math.h>
@@ -180,8 +181,7 @@ static bool evaluate(struct search_evaluation *evaluation, const struct search_e
     case SEARCH_EXPR_PROPERTY:
         *result_out = context->row[node->column];
         /* Any use of a string may parse it as a number. */
-        budget_charge(context->budget,
-                      result_out->len < NUM_DOUBLE_TEXT_MAX ? result_out->len : NUM_DOUBLE_TEXT_MAX);
+        budget_charge(context->budget, MIN_OF(result_out->len, NUM_DOUBLE_TEXT_MAX));
         return result_out->kind != SEARCH_VALUE_ABSENT || context->allows_absent ||
                search_expr__fail(context->why,
                                  "SEARCH_VALUE_NOT_FOUND Could not find the value for a parameter name, "

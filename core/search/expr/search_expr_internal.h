@@ -1,6 +1,7 @@
 /* search_expr_internal.h: the tree of an expression, and its operators and functions. Private to this directory. */
 #pragma once
 
+#include "core/base/min_max.h"
 #include "core/search/expr/search_expr.h"
 
 enum search_expr_kind {
@@ -38,7 +39,7 @@ bool search_expr__fail(struct buf *why, const char *format, ...) ATTR_PRINTF(2, 
 
 /* The precision for quoting a client's text in an error. */
 static inline int search_expr__quoted_len(size_t len) {
-    return len < 128 ? (int)len : 128;
+    return (int)MIN_OF(len, 128);
 }
 
 /* ---- operators ---- */

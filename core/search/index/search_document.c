@@ -6,6 +6,7 @@
  * path can match the same value many times. */
 #include "core/search/index/search_document.h"
 
+#include "core/base/min_max.h"
 #include "core/json/json_path.h"
 #include "core/json/json_write.h"
 #include "core/search/index/search_reader.h"
@@ -37,8 +38,7 @@ static bool is_live(struct search_reader *reader, struct search_document documen
         return true;
     if (item->expire_ms <= document.now_ms)
         return false;
-    if (item->expire_ms < reader->due_ms)
-        reader->due_ms = item->expire_ms;
+    reader->due_ms = MIN_OF(reader->due_ms, item->expire_ms);
     return true;
 }
 
@@ -170,7 +170,7 @@ static bool put_string(struct search_reader *reader, const struct search_field *
         if (num_parse_double(text, &number))
             return put_code(reader, search_reader_encode(number));
         return fail(reader, "SEARCH_NUMERIC_VALUE_INVALID Invalid numeric value: '%.*s'",
-                    text.len < QUOTED_BYTES_MAX ? (int)text.len : QUOTED_BYTES_MAX, text.ptr);
+                    (int)MIN_OF(text.len, QUOTED_BYTES_MAX), text.ptr);
     case SEARCH_GEO: return put_point(reader, text);
     case SEARCH_VECTOR:
         if (text.len != field->vector.blob_bytes)

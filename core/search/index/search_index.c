@@ -7,6 +7,7 @@
  *       INDEXMISSING and for each due time, and no other.
  *   I2  A stem lists exactly the words that name it.
  *   I3  `length` is the sum over all documents, and each byte counter that of its allocations. */
+#include "core/base/min_max.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"
 
@@ -14,7 +15,7 @@ enum { FREE_DOCUMENT_WORK = 150, FREQUENCY_MAX = 1 << 20, STEM_WEIGHT_DIVISOR = 
 
 /* As in RediSearch, a weight counts in whole occurrences. */
 static uint32_t frequency_of_weight(double weight) {
-    return weight >= FREQUENCY_MAX ? FREQUENCY_MAX : weight >= 1 ? (uint32_t)weight : 1;
+    return (uint32_t)CLAMP(weight, 1, FREQUENCY_MAX);
 }
 
 static void init_field(struct search_index *index, unsigned nth) {

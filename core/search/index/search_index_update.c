@@ -8,6 +8,7 @@
  * and does not need the key afterwards. The rest is a list of stages (STAGES). Most stages go through the fields and
  * make passes over their slots; struct search_update holds the position in these three loops. Each function that
  * returns bool returns true when its part is complete, and false if the budget has ended first. */
+#include "core/base/min_max.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"
 
@@ -79,8 +80,7 @@ static inline void count_term(struct search_word_counter *counter, struct search
     term->visit = counter->visit;
     term->document_count += is_first ? (uint32_t)counter->change : 0;
     term->frequency = saturating_add(is_first ? 0 : term->frequency, frequency);
-    if (term->frequency > counter->counts.frequency_max)
-        counter->counts.frequency_max = term->frequency;
+    counter->counts.frequency_max = MAX_OF(counter->counts.frequency_max, term->frequency);
 }
 
 /* Takes the words from `rest`, which is a part of the slot of a TEXT field. */
@@ -136,7 +136,7 @@ static bool draft_fits(struct search_index *index) {
     size_t record_bytes = index->draft.len + index->slot.len,
            old_bytes = update->old ? mem_usable(update->old) : 0;
     size_t growth = record_bytes > old_bytes ? record_bytes - old_bytes : 0;
-    size_t repeated = update->repeated_bytes < growth ? update->repeated_bytes : growth;
+    size_t repeated = MIN_OF(update->repeated_bytes, growth);
     size_t posting_bytes = repeated + (growth - repeated) * POSTING_BYTES_PER_BYTE;
     update->is_too_large =
         update->is_too_large ||
@@ -295,8 +295,8 @@ static struct search_record *finish_draft(struct search_index *index) {
         search_varint_put(&index->slot, __builtin_bswap64((uint64_t)index->reader.due_ms));
     put_slot(index, buf_bytes(&index->slot));
     size_t size = offsetof(struct search_record, data) + index->draft.len;
-    struct search_record *record = search_memory_count(
-        &index->document_bytes, mem_alloc_tight(size > sizeof *record ? size : sizeof *record));
+    struct search_record *record =
+        search_memory_count(&index->document_bytes, mem_alloc_tight(MAX_OF(size, sizeof *record)));
     *record = (struct search_record){.node.hash = index->update.hash, .score = index->reader.score};
     memcpy(record->data, index->draft.ptr, index->draft.len);
     return record;
@@ -528,7 +528,7 @@ static bool free_old_terms(struct search_index *index, struct budget *budget) {
 static void note_failure(struct search_index *index, struct bytes key) {
     index->failures++;
     index->error_key.len = 0;
-    buf_put(&index->error_key, key.ptr, key.len < ERROR_KEY_BYTES_MAX ? key.len : ERROR_KEY_BYTES_MAX);
+    buf_put(&index->error_key, key.ptr, MIN_OF(key.len, ERROR_KEY_BYTES_MAX));
 }
 
 /* Turns the update into a removal if its draft is too large. */
@@ -547,8 +547,7 @@ static bool discard_large_draft(struct search_index *index, struct budget *budge
 }
 
 static void tell_watches(struct search_index *index, uint32_t number, bool is_added) {
-    for (struct link *at = index->watches.next; at != &index->watches; at = at->next) {
-        struct search_watch *watch = CONTAINER_OF(at, struct search_watch, link);
+    LINK_FOR_EACH (struct search_watch, watch, &index->watches, link) {
         if (number >= watch->end)
             continue;
         search_bitmap_put(&watch->changed, number);

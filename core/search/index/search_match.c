@@ -59,10 +59,12 @@ void search_match_free(struct search_match *match) {
     search_bitmap_clear(&match->visible);
     search_bitmap_clear(&match->watch.changed);
     search_bitmap_clear(&match->watch.added);
-    struct buf *bufs[] = {&match->expansions, &match->resume,      &match->always,
-                          &match->sightings,  &match->occurrences, &match->chains};
-    for (size_t i = 0; i < COUNT_OF(bufs); i++)
-        buf_deinit(bufs[i]);
+    buf_deinit(&match->resume);
+    DYNARRAY_DEINIT(&match->expansions);
+    DYNARRAY_DEINIT(&match->always);
+    DYNARRAY_DEINIT(&match->sightings);
+    DYNARRAY_DEINIT(&match->occurrences);
+    DYNARRAY_DEINIT(&match->chains);
     if (match->stemmer != NULL)
         search_stemmer_free(match->stemmer);
     search_statistics_free(match->own);
@@ -73,8 +75,12 @@ void search_match_free(struct search_match *match) {
 
 size_t search_match_bytes(const struct search_match *match) {
     size_t bytes = sizeof *match + match->arena.bytes + match->bitmap_bytes +
-                   hashtable_bytes(&match->leaves) + match->expansions.cap + match->resume.cap +
-                   match->always.cap + match->sightings.cap + match->occurrences.cap + match->chains.cap;
+                   hashtable_bytes(&match->leaves) + match->resume.cap;
+    bytes += match->expansions.capacity * sizeof *match->expansions.items +
+             match->always.capacity * sizeof *match->always.items +
+             match->sightings.capacity * sizeof *match->sightings.items +
+             match->occurrences.capacity * sizeof *match->occurrences.items +
+             match->chains.capacity * sizeof *match->chains.items;
     if (match->own != NULL)
         bytes += sizeof *match->own + match->own->arena.bytes + hashtable_bytes(&match->own->terms);
     for (unsigned i = 0; i < match->options.query->vector_count && match->probes[i] != NULL; i++)
@@ -184,7 +190,7 @@ bool search_match_prepare(struct search_match *match, struct budget *budget) {
         return true;
     if (!search_match_select(match, budget) || (!search_match__plan(match, budget) && !match->has_failed))
         return false;
-    match->active = arena_alloc(&match->arena, match->always.len);
+    match->active = arena_alloc(&match->arena, match->always.count * sizeof *match->active);
     match->frames = arena_alloc(&match->arena, match->depth * sizeof *match->frames);
     for (unsigned i = 0; i < match->depth; i++)
         match->frames[i] =

@@ -6,6 +6,7 @@
  *
  * Every function returns true when it is done, and otherwise leaves its progress in the frame of its level. Frames hold
  * numbers and no pointers into the index. */
+#include "core/base/min_max.h"
 #include "core/search/index/search_match_internal.h"
 
 enum { PAGE_WORK = 400, PREFETCH_COUNT = 32, WORD_WORK = 4 };
@@ -55,7 +56,7 @@ static bool collect_leaf(const struct task *task) {
     const struct search_leaf *leaf = &task->clause->leaf;
     const struct search_terms *terms =
         task->clause->kind == SEARCH_NODE_TAG ? leaf->terms : &match->index->words;
-    const uint32_t *expansions = (const void *)match->expansions.ptr;
+    const uint32_t *expansions = match->expansions.items;
     while (frame->part < leaf->count) {
         const struct search_term *term = search_terms_at(terms, expansions[leaf->first + frame->part]);
         for (const struct search_list *list = term ? &term->list : NULL; list != NULL; list = list->next) {
@@ -79,8 +80,7 @@ static bool collect_ranges(const struct task *task) {
     struct search_frame *frame = task->frame;
     for (; frame->part < task->clause->range_count; frame->part++) {
         struct geohash_range range = task->clause->ranges[frame->part];
-        if (frame->cursor.value < range.from)
-            frame->cursor.value = range.from;
+        frame->cursor.value = MAX_OF(frame->cursor.value, range.from);
         if (!collect_postings(task, task->clause->postings, range.to))
             return false;
         frame->cursor = (struct search_posting){0};

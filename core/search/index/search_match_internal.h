@@ -1,6 +1,7 @@
 /* search_match_internal.h: the state of a matcher, for the files that search_match.c describes. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_needle.h"
 #include "core/search/index/search_score.h"
@@ -89,6 +90,21 @@ struct search_frame {
     uint32_t page, number;
 };
 
+/* Occurrences of a term in one field. It is hashed, and so has no padding. */
+struct search_sighting {
+    uint32_t number; /* of the term; with few terms, its place among them */
+    uint32_t field;
+    int64_t amount; /* with few terms, their count; otherwise the position, or 0 if that is not wanted */
+};
+
+/* The state of one child of a phrase. Positions begin at 1, so 0 means none. */
+struct search_chain {
+    int64_t position;      /* its latest */
+    int64_t start;         /* of the latest ordered choice that ends there */
+    int64_t earlier_start; /* the same for its position before */
+    int64_t gap;           /* the least distance to the child before */
+};
+
 /* A word of the current document that a leaf matches. */
 struct search_occurrence {
     struct search_clause *clause;
@@ -132,9 +148,9 @@ struct search_match {
     struct search_stemmer *stemmer; /* NULL: the index's */
     struct hashtable leaves;
     struct search_clause *patterns, *keys;
-    struct buf expansions;                  /* uint32_t numbers of terms */
+    struct DYNARRAY(uint32_t) expansions;   /* numbers of terms */
     struct buf resume;                      /* the term at which a pattern goes on */
-    struct buf always;                      /* a bit for each clause, set unless it needs a term */
+    struct DYNARRAY(uint64_t) always;       /* a bit for each clause, set unless it needs a term */
     struct search_code_filter *word_filter; /* NULL without WORD clauses */
     bool *is_scanned;                       /* for each field */
     unsigned slot_count;                    /* that the query reads */
@@ -158,7 +174,9 @@ struct search_match {
     bool
         is_read_by_text; /* the plan does not have its terms: it has changed, or the query has a key filter */
     bool wants_score, wants_positions;
-    struct buf sightings, occurrences, chains;
+    struct DYNARRAY(struct search_sighting) sightings;
+    struct DYNARRAY(struct search_occurrence) occurrences;
+    struct DYNARRAY(struct search_chain) chains;
     int64_t work, work_max;
 
     /* the matches */

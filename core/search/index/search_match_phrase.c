@@ -4,22 +4,15 @@
  * each word that it has matched; a child without words, such as a tag, is ignored. The slop of a choice of one position
  * for each child is the number of other positions between the first and the last. The occurrences are in ascending
  * order, and one pass keeps the latest, and so the best, choice that ends at each. */
+#include "core/base/min_max.h"
 #include "core/search/index/search_match_internal.h"
 
 #include <math.h>
 
-/* The state of one child. Positions begin at 1, so 0 means none. */
-struct chain {
-    int64_t position;      /* its latest */
-    int64_t start;         /* of the latest ordered choice that ends there */
-    int64_t earlier_start; /* the same for its position before */
-    int64_t gap;           /* the least distance to the child before */
-};
-
 struct walk {
     struct search_match *match;
     const struct search_clause *clause;
-    size_t offset;
+    size_t next;
     /* the current occurrence */
     struct search_clause *child;
     int64_t position;
@@ -28,9 +21,8 @@ struct walk {
 /* Moves to the next occurrence that is part of a child's match. */
 static inline bool walk_next(struct walk *walk) {
     struct search_match *match = walk->match;
-    while (walk->offset < match->occurrences.len) {
-        const struct search_occurrence *occurrence = (const void *)(match->occurrences.ptr + walk->offset);
-        walk->offset += sizeof *occurrence;
+    while (walk->next < match->occurrences.count) {
+        const struct search_occurrence *occurrence = &match->occurrences.items[walk->next++];
         for (struct search_clause *at = occurrence->clause; at != NULL; at = at->parent) {
             if (!search_match__spend(match, SEARCH_POSTING_WORK))
                 return false;
@@ -47,8 +39,8 @@ static inline bool walk_next(struct walk *walk) {
 }
 
 /* Ranks the children that have words, and gives each a zeroed chain. */
-static struct chain *rank_children(struct search_match *match, struct search_clause *clause,
-                                   uint32_t *count_out) {
+static struct search_chain *rank_children(struct search_match *match, struct search_clause *clause,
+                                          uint32_t *count_out) {
     uint32_t count = 0;
     for (uint32_t i = 0; i < clause->child_count; i++)
         clause->children[i].rank = 0;
@@ -59,13 +51,13 @@ static struct chain *rank_children(struct search_match *match, struct search_cla
             clause->children[i].rank = count++;
     match->work += (int64_t)clause->child_count * SEARCH_POSTING_WORK;
     *count_out = count;
-    size_t bytes = (count + 1) * sizeof(struct chain);
-    return memset(buf_room(&match->chains, bytes), 0, bytes);
+    match->chains.count = 0;
+    return memset(DYNARRAY_EXTEND(&match->chains, count + 1), 0, (count + 1) * sizeof(struct search_chain));
 }
 
-static bool is_in_order(struct walk walk, struct chain *chains, uint32_t count, int64_t span_max) {
+static bool is_in_order(struct walk walk, struct search_chain *chains, uint32_t count, int64_t span_max) {
     while (walk_next(&walk)) {
-        struct chain *chain = &chains[walk.child->rank];
+        struct search_chain *chain = &chains[walk.child->rank];
         if (chain->position == walk.position)
             continue;
         chain->earlier_start = chain->start;
@@ -79,7 +71,7 @@ static bool is_in_order(struct walk walk, struct chain *chains, uint32_t count, 
 }
 
 /* Children may share a position, but not all of them. */
-static bool is_close(struct walk walk, struct chain *chains, uint32_t count, int64_t span_max) {
+static bool is_close(struct walk walk, struct search_chain *chains, uint32_t count, int64_t span_max) {
     int64_t latest = 0;
     int64_t earlier = 0;
     while (walk_next(&walk) && search_match__spend(walk.match, count)) {
@@ -88,7 +80,7 @@ static bool is_close(struct walk walk, struct chain *chains, uint32_t count, int
         latest = chains[walk.child->rank].position = walk.position;
         int64_t start = earlier;
         for (uint32_t i = 0; i < count; i++)
-            start = chains[i].position < start ? chains[i].position : start;
+            start = MIN_OF(chains[i].position, start);
         if (start > 0 && latest - start <= span_max)
             return true;
     }
@@ -97,7 +89,7 @@ static bool is_close(struct walk walk, struct chain *chains, uint32_t count, int
 
 bool search_match__is_phrase(struct search_match *match, struct search_clause *clause) {
     uint32_t count;
-    struct chain *chains = rank_children(match, clause, &count);
+    struct search_chain *chains = rank_children(match, clause, &count);
     int64_t slop = clause->node->phrase.slop;
     struct walk walk = {.match = match, .clause = clause};
     return count < 2 || (clause->node->phrase.is_in_order ? is_in_order : is_close)(
@@ -109,16 +101,16 @@ double search_match__distance(struct search_match *match, struct search_clause *
     if (clause->kind != SEARCH_NODE_AND && clause->kind != SEARCH_NODE_OR)
         return 1;
     uint32_t count;
-    struct chain *chains = rank_children(match, clause, &count);
+    struct search_chain *chains = rank_children(match, clause, &count);
     for (uint32_t i = 1; i < count; i++)
         chains[i].gap = INT64_MAX;
     for (struct walk walk = {.match = match, .clause = clause}; walk_next(&walk);) {
         uint32_t rank = walk.child->rank;
         chains[rank].position = walk.position;
-        for (uint32_t i = rank ? rank : 1; i <= rank + 1 && i < count; i++) {
+        for (uint32_t i = MAX_OF(rank, 1); i <= rank + 1 && i < count; i++) {
             int64_t other = chains[i == rank ? i - 1 : i].position;
-            if (other > 0 && walk.position - other < chains[i].gap)
-                chains[i].gap = walk.position - other;
+            if (other > 0)
+                chains[i].gap = MIN_OF(chains[i].gap, walk.position - other);
         }
     }
     double squares = 0;

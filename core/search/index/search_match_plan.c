@@ -1,6 +1,7 @@
 /* search_match_plan.c: turns the nodes of a query into clauses: finds their terms, and estimates their cost.
  *
  * The tree is walked depth first. Each clause remembers how far it is, so a step resumes by descending again. */
+#include "core/base/min_max.h"
 #include "core/ds/glob.h"
 #include "core/search/index/search_match_internal.h"
 
@@ -18,8 +19,7 @@ enum {
 };
 
 static void mark_field_read(struct search_match *match, unsigned field) {
-    if (field >= match->slot_count)
-        match->slot_count = field + 1;
+    match->slot_count = MAX_OF(match->slot_count, field + 1);
 }
 
 /* ---- leaves ---- */
@@ -74,7 +74,7 @@ static void add_expansion(struct search_match *match, struct search_clause *clau
     }
     if (clause->kind == SEARCH_NODE_WORD)
         search_code_filter_add(match->word_filter, term->number + 1);
-    buf_put(&match->expansions, &term->number, sizeof term->number);
+    DYNARRAY_PUSH(&match->expansions, term->number);
     match->term_count++;
     clause->leaf.count++;
     for (const struct search_list *list = &term->list; list != NULL; list = list->next) {
@@ -197,14 +197,14 @@ static bool prepare_keys(struct search_match *match, struct search_clause *claus
 
 static uint32_t add_ids(struct search_match *match, uint32_t count) {
     match->clause_count += count;
-    while (match->always.len * 8 < match->clause_count)
-        buf_put(&match->always, &(uint64_t){0}, sizeof(uint64_t));
+    while (match->always.count * 64 < match->clause_count)
+        DYNARRAY_PUSH(&match->always, 0);
     return match->clause_count - count;
 }
 
 static void add_children(struct search_match *match, struct search_clause *clause, uint32_t count) {
     clause->child_count = count;
-    clause->children = arena_alloc(&match->arena, (count ? count : 1) * sizeof *clause->children);
+    clause->children = arena_alloc(&match->arena, MAX_OF(count, 1) * sizeof *clause->children);
     clause->children[0] = (struct search_clause){.id = add_ids(match, count)};
     clause->needs_term = clause->kind == SEARCH_NODE_OR;
 }
@@ -222,7 +222,7 @@ static void adopt(struct search_match *match, struct search_clause *clause) {
         clause->needs_term &= child->needs_term;
     }
     if (!child->needs_term)
-        ((uint64_t *)(void *)match->always.ptr)[child->id / 64] |= UINT64_C(1) << child->id % 64;
+        match->always.items[child->id / 64] |= UINT64_C(1) << child->id % 64;
     if (clause->kind != SEARCH_NODE_OPTIONAL)
         clause->collect_work += child->collect_work;
     if (clause->kind != SEARCH_NODE_OR || !child->needs_term)
@@ -340,7 +340,7 @@ static void init_clause(struct search_match *match, struct search_clause *clause
 }
 
 static void prepare_pair(struct search_match *match, struct search_clause *clause) {
-    const uint32_t *expansions = (const void *)match->expansions.ptr;
+    const uint32_t *expansions = match->expansions.items;
     if (!clause->is_phrase || clause->node->phrase.slop != 0 || !clause->node->phrase.is_in_order ||
         clause->child_count < 2)
         return;
@@ -355,8 +355,7 @@ static void prepare_pair(struct search_match *match, struct search_clause *claus
 
 static bool prepare(struct search_match *match, struct search_clause *clause, unsigned depth,
                     struct budget *budget) {
-    if (depth > match->depth)
-        match->depth = depth;
+    match->depth = MAX_OF(match->depth, depth);
     if (clause->kind == SEARCH_NODE_WORD || clause->kind == SEARCH_NODE_TAG)
         return prepare_leaf(match, clause, budget);
     if (clause->kind == SEARCH_NODE_KEYS)

@@ -10,6 +10,7 @@
  * Many matches have the same terms equally often, and the same length. A small cache of scores saves them all but the
  * scan. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/search/index/search_match_internal.h"
 
 #include <math.h>
@@ -42,16 +43,9 @@ static inline struct search_cached_score *cache_slot(struct search_match *match,
 
 /* ---- scanning ---- */
 
-/* Occurrences of a term in one field. It is hashed, and so has no padding. */
-struct sighting {
-    uint32_t number; /* of the term; with few terms, its place among them */
-    uint32_t field;
-    int64_t amount; /* with few terms, their count; otherwise the position, or 0 if that is not wanted */
-};
-
-static inline void put_sighting(struct search_match *match, struct sighting sighting, bool is_kept) {
-    memcpy(buf_room(&match->sightings, sizeof sighting), &sighting, sizeof sighting);
-    match->sightings.len += is_kept * sizeof sighting;
+static inline void put_sighting(struct search_match *match, struct search_sighting sighting, bool is_kept) {
+    DYNARRAY_PUSH(&match->sightings, sighting);
+    match->sightings.count -= !is_kept;
 }
 
 /* The size that the work on a slot is counted by. How many bytes the number of a term takes depends on the other
@@ -73,7 +67,7 @@ static void scan_for_few(struct search_match *match, unsigned field) {
         if (match->few[i].terms != match->index->fields[field].terms)
             continue;
         uint32_t count = search_needle_count(&match->few[i].needle, slot);
-        put_sighting(match, (struct sighting){i, field, count}, count > 0);
+        put_sighting(match, (struct search_sighting){i, field, count}, count > 0);
         match->work += SEARCH_POSTING_WORK + (int64_t)slot.len / 4;
     }
 }
@@ -91,7 +85,7 @@ static int64_t scan_words(struct search_match *match, unsigned field, int64_t po
         while (match->wants_positions && from < at)
             position += *from++ < SEARCH_VARINT_MORE;
         if (is_found && code != 0)
-            put_sighting(match, (struct sighting){code - 1, field, position}, true);
+            put_sighting(match, (struct search_sighting){code - 1, field, position}, true);
         else if (is_found && match->wants_positions)
             position += VALUE_GAP - 1;
     }
@@ -114,7 +108,7 @@ static void scan_record(struct search_match *match) {
             position = scan_words(match, field, position);
         else
             for (uint32_t tag; search_record_take_term(&slot, &tag); match->work += SEARCH_POSTING_WORK)
-                put_sighting(match, (struct sighting){tag, field, 0}, true);
+                put_sighting(match, (struct search_sighting){tag, field, 0}, true);
     }
 }
 
@@ -128,7 +122,7 @@ static inline void open_record(struct search_match *match, const struct search_r
     match->record = record;
     match->is_read_by_text =
         search_match__is_filtered(match) || search_bitmap_has(&match->watch.changed, record->number);
-    match->sightings.len = 0;
+    match->sightings.count = 0;
     search_match__allow(match, size);
     match->work = SEARCH_RECORD_WORK + match->slot_count * RECORD_BYTE_WORK;
 }
@@ -141,9 +135,9 @@ static inline bool is_active(const struct search_match *match, const struct sear
 
 /* A query that repeats a word multiplies its occurrences, so their memory needs a limit. */
 static void put_occurrence(struct search_match *match, struct search_occurrence occurrence) {
-    enum { BYTES_MIN = 4 << 20, PER_SIGHTING = 4 };
-    if (match->occurrences.len < BYTES_MIN + PER_SIGHTING * match->sightings.len)
-        buf_put(&match->occurrences, &occurrence, sizeof occurrence);
+    enum { COUNT_MIN = (4 << 20) / sizeof occurrence, PER_SIGHTING = 4 };
+    if (match->occurrences.count < COUNT_MIN + PER_SIGHTING * match->sightings.count)
+        DYNARRAY_PUSH(&match->occurrences, occurrence);
     else
         match->has_failed = true;
 }
@@ -151,14 +145,14 @@ static void put_occurrence(struct search_match *match, struct search_occurrence 
 static bool is_less(struct search_match *match, const struct search_term *a, const struct search_term *b) {
     if (a == b)
         return false;
-    match->work += (a->len < b->len ? a->len : b->len) / COMPARED_BYTES_PER_WORK;
+    match->work += MIN_OF(a->len, b->len) / COMPARED_BYTES_PER_WORK;
     return bytes_compare(search_term_text(a), search_term_text(b)) < 0;
 }
 
 /* As in RediSearch, a word's frequency counts all fields, and a pattern is scored by one of its terms: the least
  * that is in one of the clause's fields. */
 static inline void note(struct search_match *match, struct search_clause *clause,
-                        const struct search_term *term, const struct sighting *seen) {
+                        const struct search_term *term, const struct search_sighting *seen) {
     struct search_leaf *leaf = &clause->leaf;
     const struct search_index_field *field = &match->index->fields[seen->field];
     bool has_field = search_match__has_field(match, clause, seen->field);
@@ -184,7 +178,7 @@ static inline void note(struct search_match *match, struct search_clause *clause
 }
 
 static void note_equal(struct search_match *match, const struct search_terms *terms,
-                       const struct search_term *term, const struct sighting *seen) {
+                       const struct search_term *term, const struct search_sighting *seen) {
     struct hashtable_node *node = hashtable_find(&match->leaves, term->node.hash);
     for (; search_match__spend(match, LEAF_LOOKUP_WORK) && node != NULL; node = hashtable_find_next(node)) {
         struct search_clause *clause = CONTAINER_OF(node, struct search_clause, leaf.node);
@@ -194,7 +188,7 @@ static void note_equal(struct search_match *match, const struct search_terms *te
     }
 }
 
-static void look_up(struct search_match *match, const struct sighting *seen) {
+static void look_up(struct search_match *match, const struct search_sighting *seen) {
     const struct search_terms *terms = match->index->fields[seen->field].terms;
     const struct search_terms *stems = &match->index->stems;
     const struct search_term *term = search_terms_at(terms, seen->number);
@@ -209,11 +203,12 @@ static void look_up(struct search_match *match, const struct sighting *seen) {
 
 static void mark_active(struct search_match *match) {
     match->visit++;
-    match->occurrences.len = 0;
+    match->occurrences.count = 0;
     match->work += match->clause_count / 32;
-    bytes_copy_short((char *)match->active, buf_bytes(&match->always));
-    for (size_t at = 0; at < match->sightings.len; at += sizeof(struct sighting)) {
-        const struct sighting *seen = (const void *)(match->sightings.ptr + at);
+    bytes_copy_short((char *)match->active,
+                     bytes_of(match->always.items, match->always.count * sizeof *match->active));
+    for (size_t i = 0; i < match->sightings.count; i++) {
+        const struct search_sighting *seen = &match->sightings.items[i];
         const struct search_target *target = has_few_terms(match) ? &match->few[seen->number] : NULL;
         if (target != NULL)
             note(match, target->clause, search_terms_at(target->terms, target->number), seen);
@@ -232,7 +227,7 @@ static double idf_of(struct search_match *match, uint64_t hash) {
     uint64_t documents = match->statistics->documents;
     count += count == 0;
     match->work += 4 * LEAF_LOOKUP_WORK;
-    return match->options.scorer->idf(documents > count ? documents : count, count);
+    return match->options.scorer->idf(MAX_OF(documents, count), count);
 }
 
 static double score_term(const struct search_match *match, const struct search_clause *clause, double idf,
@@ -245,9 +240,8 @@ static double score_term(const struct search_match *match, const struct search_c
 static uint64_t clause_frequency(struct search_match *match, const struct search_clause *clause) {
     uint64_t frequency = 0;
     bool has_few = has_few_terms(match);
-    for (size_t at = 0; at < match->sightings.len;
-         at += sizeof(struct sighting), match->work += RECORD_BYTE_WORK) {
-        const struct sighting *seen = (const void *)(match->sightings.ptr + at);
+    for (size_t i = 0; i < match->sightings.count; i++, match->work += RECORD_BYTE_WORK) {
+        const struct search_sighting *seen = &match->sightings.items[i];
         uint32_t number = has_few ? match->few[seen->number].number : seen->number;
         if (number == clause->leaf.term->number && (!has_few || match->few[seen->number].clause == clause))
             frequency += (has_few ? (uint64_t)seen->amount : 1) * match->index->fields[seen->field].frequency;
@@ -418,7 +412,8 @@ static inline double cached_sum(struct search_match *match, const struct search_
         scan_to_score(match, record);
         if (!match->is_scored_by_terms || match->is_read_by_text)
             return sum_clauses(match);
-        key ^= keyhash_hash(buf_bytes(&match->sightings), match->index->seed);
+        size_t bytes = match->sightings.count * sizeof *match->sightings.items;
+        key ^= keyhash_hash(bytes_of(match->sightings.items, bytes), match->index->seed);
     }
     struct search_cached_score *cached = cache_slot(match, &match->score_cache, key);
     if (cached->key != key) {

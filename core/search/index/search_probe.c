@@ -11,7 +11,9 @@
  * have changed since it began are candidates too.
  *
  *   I1  A round yields nothing beyond its *horizon*, the distance up to which it has seen all documents. */
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/search/index/search_vectors_internal.h"
 
 #include <math.h>
@@ -51,8 +53,8 @@ struct search_probe {
     uint64_t *yielded; /* a bitmap of numbers */
     uint64_t wanted;   /* documents in this round; 0 before the first */
     double horizon;
-    size_t next;     /* number, result of the search, or neighbor, by phase */
-    struct buf best; /* struct search_neighbor: a heap with the farthest on top, and then sorted */
+    size_t next;                                  /* number, result of the search, or neighbor, by phase */
+    struct DYNARRAY(struct search_neighbor) best; /* a heap with the farthest on top, and then sorted */
     size_t heap_count;
 
     struct link in_queue;
@@ -105,14 +107,6 @@ double search_probe_distance(const struct search_probe *probe, uint32_t number, 
 
 /* ---- the nearest documents ---- */
 
-static struct search_neighbor *best_of(const struct search_probe *probe) {
-    return (void *)probe->best.ptr;
-}
-
-static size_t best_count(const struct search_probe *probe) {
-    return probe->best.len / sizeof(struct search_neighbor);
-}
-
 static struct bytes key_of_vector(const struct search_probe *probe, uint32_t number) {
     bool has_vector = search_vectors__slot(probe->vectors, number).uses != NULL;
     return has_vector ? probe->options.key_of(probe->options.ctx, number) : BYTES_NONE;
@@ -127,7 +121,7 @@ static bool is_nearer(const struct search_probe *probe, struct search_neighbor a
 }
 
 static void replace_top(struct search_probe *probe, struct search_neighbor neighbor, struct budget *budget) {
-    struct search_neighbor *heap = best_of(probe);
+    struct search_neighbor *heap = probe->best.items;
     size_t at = 0;
     for (size_t child = 1; child < probe->heap_count; at = child, child = 2 * child + 1) {
         child += child + 1 < probe->heap_count && is_nearer(probe, heap[child], heap[child + 1], budget);
@@ -143,17 +137,17 @@ static void offer(struct search_probe *probe, uint32_t number, struct budget *bu
     if (!(neighbor.distance <= probe->horizon))
         return;
     if (probe->heap_count < probe->wanted) {
-        buf_put(&probe->best, &neighbor, sizeof neighbor);
-        struct search_neighbor *heap = best_of(probe);
+        DYNARRAY_PUSH(&probe->best, neighbor);
+        struct search_neighbor *heap = probe->best.items;
         size_t at = probe->heap_count++;
         for (; at > 0 && is_nearer(probe, heap[(at - 1) / 2], neighbor, budget); at = (at - 1) / 2)
             heap[at] = heap[(at - 1) / 2];
         heap[at] = neighbor;
-    } else if (is_nearer(probe, neighbor, best_of(probe)[0], budget)) {
+    } else if (is_nearer(probe, neighbor, probe->best.items[0], budget)) {
         replace_top(probe, neighbor, budget);
     }
     if (probe->heap_count == probe->wanted)
-        probe->horizon = best_of(probe)[0].distance;
+        probe->horizon = probe->best.items[0].distance;
 }
 
 /* One step of heapsort. */
@@ -163,7 +157,7 @@ static void sort(struct search_probe *probe, struct budget *budget) {
         probe->phase = YIELDING;
         return;
     }
-    struct search_neighbor *heap = best_of(probe), last = heap[--probe->heap_count];
+    struct search_neighbor *heap = probe->best.items, last = heap[--probe->heap_count];
     heap[probe->heap_count] = heap[0];
     replace_top(probe, last, budget);
 }
@@ -196,7 +190,7 @@ static void scan_vectors(struct search_probe *probe, struct budget *budget) {
     }
     for (size_t i = 0; i < count + AHEAD; i++) {
         if (i < count && ahead[i] != NULL)
-            prefetch_lines(ahead[i], bytes < AHEAD_BYTES ? bytes : AHEAD_BYTES);
+            prefetch_lines(ahead[i], MIN_OF(bytes, AHEAD_BYTES));
         if (i >= AHEAD)
             offer(probe, numbers[i - AHEAD], budget);
     }
@@ -206,19 +200,15 @@ static void scan_vectors(struct search_probe *probe, struct budget *budget) {
 
 /* ---- the graph ---- */
 
-static uint32_t number_of(struct link *use) {
-    return CONTAINER_OF(use, struct search_point_use, in_point)->number;
-}
-
 static enum hnsw_verdict accepts(void *ctx, const void *item, struct budget *budget) {
     budget_charge(budget, PROBE_STEP_WORK);
     if ((uintptr_t)item % 2 == 1)
         return is_eligible(ctx, (uint32_t)((uintptr_t)item / 2)) ? HNSW_ACCEPTED : HNSW_REJECTED;
     const struct search_point *point = item;
     unsigned tested = 0;
-    for (struct link *use = point->uses.next; use != &point->uses; use = use->next) {
+    LINK_FOR_EACH (const struct search_point_use, use, &point->uses, in_point) {
         budget_charge(budget, 2 * PROBE_STEP_WORK);
-        if (tested++ == USES_TESTED_MAX || is_eligible(ctx, number_of(use)))
+        if (tested++ == USES_TESTED_MAX || is_eligible(ctx, use->number))
             return HNSW_ACCEPTED;
     }
     return HNSW_REJECTED;
@@ -226,7 +216,7 @@ static enum hnsw_verdict accepts(void *ctx, const void *item, struct budget *bud
 
 static size_t breadth_of(const struct search_probe *probe) {
     size_t least = (size_t)(probe->query->ef_runtime * fmax(probe->options.oversampling, 1));
-    return probe->is_range || probe->wanted > least ? probe->wanted : least;
+    return probe->is_range ? probe->wanted : MAX_OF(probe->wanted, least);
 }
 
 static void leave_queue(struct search_probe *probe, enum phase phase) {
@@ -301,7 +291,7 @@ static void collect_graph_results(struct search_probe *probe, struct budget *bud
         vectors->next_use = probe->point != NULL ? probe->point->uses.next : NULL;
         return;
     }
-    uint32_t number = number_of(vectors->next_use);
+    uint32_t number = CONTAINER_OF(vectors->next_use, struct search_point_use, in_point)->number;
     vectors->next_use = vectors->next_use->next;
     if (!is_eligible(probe, number) || has_bit(probe->collected, number))
         return;
@@ -311,7 +301,7 @@ static void collect_graph_results(struct search_probe *probe, struct budget *bud
 }
 
 void search_probe__advance(struct search_vectors *vectors, struct budget *budget) {
-    struct search_probe *probe = CONTAINER_OF(vectors->probes.next, struct search_probe, in_queue);
+    struct search_probe *probe = LINK_FIRST(struct search_probe, &vectors->probes, in_queue);
     if (probe->phase == WAITING) {
         struct hnsw_query query = {
             .vector = probe->vector, .count = breadth_of(probe), .accepts = accepts, .ctx = probe};
@@ -338,7 +328,7 @@ static void plan(struct search_probe *probe) {
     struct search_vectors *vectors = probe->vectors;
     uint64_t first = probe->is_range ? RANGE_BREADTH : first_count(probe);
     probe->wanted = probe->wanted == 0 ? first : GROWTH * probe->wanted;
-    probe->next = probe->heap_count = probe->best.len = 0;
+    probe->next = probe->heap_count = probe->best.count = 0;
     probe->horizon = INFINITY;
     double documents = fmax(vectors->document_count, 1);
     double share =
@@ -371,7 +361,7 @@ struct search_probe *search_probe_new(struct search_vectors *vectors,
         .vectors = vectors,
         .query = query,
         .vector = search_vectors__from_blob(&vectors->space, query->blob.ptr, 0),
-        .options.number_end = (uint32_t)search_vectors__page_count(vectors) * SEARCH_VECTOR_PAGE_SLOTS,
+        .options.number_end = (uint32_t)vectors->pages.count * SEARCH_VECTOR_PAGE_SLOTS,
         .is_range = true,
         .is_exact = query->is_exact || !vectors->space.options->is_hnsw,
         .version = vectors->version,
@@ -384,7 +374,7 @@ void search_probe_free(struct search_probe *probe) {
         return;
     leave_queue(probe, PLANNING);
     hnsw_search_deinit(&probe->search);
-    buf_deinit(&probe->best);
+    DYNARRAY_DEINIT(&probe->best);
     mem_free(probe->collected);
     mem_free(probe->yielded);
     mem_free(probe->vector);
@@ -393,8 +383,9 @@ void search_probe_free(struct search_probe *probe) {
 
 size_t search_probe_bytes(const struct search_probe *probe) {
     size_t bitmaps = (size_t)(probe->yielded != NULL) + (probe->collected != NULL);
-    return sizeof *probe + search_vectors__size(&probe->vectors->space) + probe->best.cap +
-           bitmaps * bitmap_bytes(probe) + hnsw_search_bytes(&probe->search);
+    return sizeof *probe + search_vectors__size(&probe->vectors->space) +
+           probe->best.capacity * sizeof *probe->best.items + bitmaps * bitmap_bytes(probe) +
+           hnsw_search_bytes(&probe->search);
 }
 
 uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_knn_options *options) {
@@ -410,11 +401,11 @@ uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_
 /* Yields the next of the sorted documents, unless it has moved behind others since. It then gets its new place. */
 static bool try_yield(struct search_probe *probe, struct budget *budget,
                       struct search_neighbor *neighbor_out) {
-    struct search_neighbor *best = best_of(probe), neighbor = best[probe->next];
+    struct search_neighbor *best = probe->best.items, neighbor = best[probe->next];
     size_t at = probe->next;
     neighbor.distance = search_probe_distance(probe, neighbor.number, budget);
     bool is_within = neighbor.distance <= probe->horizon; /* I1 */
-    for (; is_within && at + 1 < best_count(probe) && best[at + 1].distance < neighbor.distance; at++)
+    for (; is_within && at + 1 < probe->best.count && best[at + 1].distance < neighbor.distance; at++)
         best[at] = best[at + 1];
     *neighbor_out = best[at] = neighbor;
     budget_charge(budget, PROBE_STEP_WORK + (int64_t)(at - probe->next));
@@ -430,10 +421,10 @@ enum search_knn_result search_probe_next(struct search_probe *probe, struct budg
                                          struct search_neighbor *neighbor_out) {
     *neighbor_out = (struct search_neighbor){0};
     do {
-        if (probe->phase == YIELDING && probe->next < best_count(probe)) {
+        if (probe->phase == YIELDING && probe->next < probe->best.count) {
             if (try_yield(probe, budget, neighbor_out))
                 return SEARCH_KNN_FOUND;
-        } else if (probe->phase == YIELDING && probe->is_exact && best_count(probe) < probe->wanted) {
+        } else if (probe->phase == YIELDING && probe->is_exact && probe->best.count < probe->wanted) {
             return SEARCH_KNN_END;
         } else {
             advance(probe, budget);

@@ -6,6 +6,7 @@
  *   I2  open_pages lists the pages below page_count that have a free number. */
 #include "core/search/index/search_table.h"
 
+#include "core/base/min_max.h"
 #include "core/search/index/search_defrag.h"
 #include "core/search/index/search_memory.h"
 
@@ -53,8 +54,7 @@ uint32_t search_table_add(struct search_table *table, struct hashtable_node *nod
         search_postings_remove(&table->open_pages, open, table->bytes); /* I2 */
     rehash(table, hashtable_add, node);
     uint32_t number = open.number * SEARCH_TABLE_PAGE_SLOTS + slot;
-    if (number >= table->end)
-        table->end = number + 1;
+    table->end = MAX_OF(table->end, number + 1);
     return number;
 }
 

@@ -7,6 +7,7 @@
  *   I2  Between updates of the index, no list is empty. A term's lists ascend by field. */
 #include "core/search/index/search_terms.h"
 
+#include "core/base/min_max.h"
 #include "core/search/index/search_defrag.h"
 #include "core/search/index/search_memory.h"
 
@@ -65,7 +66,7 @@ struct search_term *search_terms_find(const struct search_terms *terms, struct b
 struct search_term *search_terms_add(struct search_terms *terms, struct bytes text, uint64_t hash) {
     size_t size = offsetof(struct search_term, text) + text.len;
     struct search_term *term =
-        search_memory_count(terms->table.bytes, mem_alloc_tight(size > sizeof *term ? size : sizeof *term));
+        search_memory_count(terms->table.bytes, mem_alloc_tight(MAX_OF(size, sizeof *term)));
     *term = (struct search_term){.node.hash = hash, .stem = SEARCH_NO_STEM, .len = (uint32_t)text.len};
     bytes_copy_short(term->text, text);
     term->number = search_table_add(&terms->table, &term->node);

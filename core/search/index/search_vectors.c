@@ -23,7 +23,8 @@
 enum { POINT_WORK = 150 };
 
 static void report_bytes(struct search_vectors *vectors) {
-    size_t bytes = sizeof *vectors + vectors->block_bytes + vectors->space.graph.bytes + vectors->pages.cap +
+    size_t bytes = sizeof *vectors + vectors->block_bytes + vectors->space.graph.bytes +
+                   vectors->pages.capacity * sizeof(struct search_vector_page *) +
                    hashtable_bytes(&vectors->points);
     *vectors->total_bytes += bytes - vectors->reported_bytes;
     vectors->reported_bytes = bytes;
@@ -34,8 +35,7 @@ static void report_bytes(struct search_vectors *vectors) {
 static void *item_of(struct search_point *point) { /* I3 */
     if (link_is_empty(&point->uses) || point->uses.next != point->uses.prev)
         return point;
-    return (void *)(2 * (uintptr_t)CONTAINER_OF(point->uses.next, struct search_point_use, in_point)->number +
-                    1);
+    return (void *)(2 * (uintptr_t)LINK_FIRST(struct search_point_use, &point->uses, in_point)->number + 1);
 }
 
 static struct search_point *find_or_add_point(struct search_vectors *vectors, const char *blob) {
@@ -78,7 +78,7 @@ static void settle(struct search_vectors *vectors, struct search_point *point) {
 
 static struct search_point *pop_backlog(struct search_vectors *vectors) {
     vectors->backlog_count--;
-    return CONTAINER_OF(link_pop_front(&vectors->backlog), struct search_point, in_backlog);
+    return LINK_POP(struct search_point, &vectors->backlog, in_backlog);
 }
 
 /* ---- the graph ---- */
@@ -171,9 +171,9 @@ static bool has_blobs(struct search_vector_slot slot, struct bytes blobs, size_t
 
 static struct search_vector_slot *edit_slot(struct search_vectors *vectors, uint32_t number) {
     size_t nth = number / SEARCH_VECTOR_PAGE_SLOTS;
-    while (search_vectors__page_count(vectors) <= nth)
-        buf_put(&vectors->pages, &(void *){NULL}, sizeof(void *));
-    struct search_vector_page **pages = (void *)vectors->pages.ptr;
+    while (vectors->pages.count <= nth)
+        DYNARRAY_PUSH(&vectors->pages, NULL);
+    struct search_vector_page **pages = vectors->pages.items;
     if (pages[nth] == NULL)
         pages[nth] = search_memory_count(&vectors->block_bytes, mem_zalloc(sizeof **pages));
     pages[nth]->version = ++vectors->version;
@@ -262,10 +262,10 @@ static void relink(struct link *link, struct move move) {
 
 static bool has_few_uses(const struct search_point *point) {
     size_t count = 0;
-    for (const struct link *at = point->uses.next; at != &point->uses && count <= MOVED_USES_MAX;
-         at = at->next)
-        count++;
-    return count <= MOVED_USES_MAX;
+    LINK_FOR_EACH (const struct search_point_use, use, &point->uses, in_point)
+        if (++count > MOVED_USES_MAX)
+            return false;
+    return true;
 }
 
 static void defrag_point(struct search_vectors *vectors, struct vector *vector, struct mem_defrag *mem) {
@@ -282,8 +282,7 @@ static void defrag_point(struct search_vectors *vectors, struct vector *vector, 
     hashtable_note_moved(&vectors->points, old_node, &point->by_content);
     relink(&point->uses, move);
     relink(&point->in_backlog, move);
-    for (struct link *at = point->uses.next; at != &point->uses; at = at->next) {
-        struct search_point_use *use = CONTAINER_OF(at, struct search_point_use, in_point);
+    LINK_FOR_EACH (struct search_point_use, use, &point->uses, in_point) {
         use->vector = vector;
         if (use->count == 1)
             search_vectors__page(vectors, use->number / SEARCH_VECTOR_PAGE_SLOTS)
@@ -316,9 +315,8 @@ bool search_vectors_is_busy(const struct search_vectors *vectors) {
 
 bool search_vectors_defrag(struct search_vectors *vectors, struct search_defrag *defrag) {
     dcheck(!search_vectors_is_busy(vectors));
-    while (defrag->stage == 0 &&
-           defrag->item / SEARCH_VECTOR_PAGE_SLOTS < search_vectors__page_count(vectors)) {
-        struct search_vector_page **pages = (void *)vectors->pages.ptr;
+    while (defrag->stage == 0 && defrag->item / SEARCH_VECTOR_PAGE_SLOTS < vectors->pages.count) {
+        struct search_vector_page **pages = vectors->pages.items;
         size_t nth = defrag->item / SEARCH_VECTOR_PAGE_SLOTS, slot = defrag->item % SEARCH_VECTOR_PAGE_SLOTS;
         if (slot == 0)
             pages[nth] = mem_defrag(defrag->mem, pages[nth]);
@@ -329,7 +327,7 @@ bool search_vectors_defrag(struct search_vectors *vectors, struct search_defrag 
             return false;
     }
     if (defrag->stage == 0) {
-        vectors->pages.ptr = mem_defrag(defrag->mem, vectors->pages.ptr);
+        vectors->pages.items = mem_defrag(defrag->mem, vectors->pages.items);
         hashtable_defrag(&vectors->points, defrag->mem);
         defrag->stage = 1;
         defrag->item = 0;
@@ -356,19 +354,18 @@ struct search_vectors *search_vectors_new(const struct search_vector_options *op
 /* Frees a page, a point or a node. Returns false if none is left. */
 static bool free_next(struct search_vectors *vectors, struct budget *budget) {
     budget_charge(budget, POINT_WORK);
-    if (vectors->backlog_count != 0 && vectors->pages.len == 0) {
+    if (vectors->backlog_count != 0 && vectors->pages.count == 0) {
         struct search_point *point = pop_backlog(vectors);
         if (!point->is_in_graph)
             free_point(vectors, point);
         return true;
     }
-    if (vectors->pages.len == 0)
+    if (vectors->pages.count == 0)
         return !hnsw_free_step(&vectors->space.graph, 1);
-    struct search_vector_page *page = search_vectors__page(vectors, search_vectors__page_count(vectors) - 1);
+    struct search_vector_page *page = DYNARRAY_POP(&vectors->pages);
     for (size_t i = 0; page != NULL && i < SEARCH_VECTOR_PAGE_SLOTS; i++)
         budget_charge(budget, remove_uses(vectors, page->slots[i]));
     search_memory_free(&vectors->block_bytes, page);
-    vectors->pages.len -= sizeof(void *);
     return true;
 }
 
@@ -383,7 +380,7 @@ bool search_vectors_free_step(struct search_vectors *vectors, struct budget *bud
     *vectors->total_bytes -= vectors->reported_bytes;
     end_graph_update(vectors);
     hashtable_deinit(&vectors->points);
-    buf_deinit(&vectors->pages);
+    DYNARRAY_DEINIT(&vectors->pages);
     mem_free(vectors);
     return true;
 }
@@ -392,8 +389,8 @@ bool search_vectors_free_step(struct search_vectors *vectors, struct budget *bud
 static size_t check_point(const struct search_vectors *vectors, struct search_point *point) {
     const struct vector *vector = search_vectors__vector(vectors, point);
     size_t count = 0;
-    for (struct link *at = point->uses.next; at != &point->uses; at = at->next, count++) {
-        const struct search_point_use *use = CONTAINER_OF(at, struct search_point_use, in_point);
+    LINK_FOR_EACH (const struct search_point_use, use, &point->uses, in_point) {
+        count++;
         must(use->vector == vector);
         must(search_vectors__slot(vectors, use->number).only == (use->count == 1 ? vector : NULL));
     }
@@ -418,8 +415,7 @@ void search_vectors_check(const struct search_vectors *vectors) {
         nodes += point->is_in_graph;
         backlog += link_is_linked(&point->in_backlog);
     }
-    for (uint32_t number = 0; number < search_vectors__page_count(vectors) * SEARCH_VECTOR_PAGE_SLOTS;
-         number++) {
+    for (uint32_t number = 0; number < vectors->pages.count * SEARCH_VECTOR_PAGE_SLOTS; number++) {
         uint32_t count = use_count(search_vectors__slot(vectors, number));
         uses -= count;
         documents += count != 0;

@@ -1,6 +1,7 @@
 /* search_vectors_internal.h: what search_vectors.c and search_probe.c share. The former describes the design. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/base/link.h"
 #include "core/ds/hashtable.h"
 #include "core/search/index/search_vectors.h"
@@ -38,7 +39,7 @@ struct search_vector_page {
 
 struct search_vectors {
     struct search_space space;
-    struct buf pages; /* pointers, which may be NULL */
+    struct DYNARRAY(struct search_vector_page *) pages; /* each may be NULL */
     struct hashtable points;
     uint64_t hash_seed;
     uint64_t version; /* counts changes */
@@ -67,15 +68,10 @@ static inline struct vector *search_vectors__vector(const struct search_vectors 
     return (void *)((char *)point - search_vectors__size(&vectors->space));
 }
 
-static inline size_t search_vectors__page_count(const struct search_vectors *vectors) {
-    return vectors->pages.len / sizeof(void *);
-}
-
 /* May be NULL. */
 static inline struct search_vector_page *search_vectors__page(const struct search_vectors *vectors,
                                                               size_t nth) {
-    struct search_vector_page **pages = (void *)vectors->pages.ptr;
-    return nth < search_vectors__page_count(vectors) ? pages[nth] : NULL;
+    return nth < vectors->pages.count ? vectors->pages.items[nth] : NULL;
 }
 
 static inline struct search_vector_slot search_vectors__slot(const struct search_vectors *vectors,

@@ -6,6 +6,7 @@
 #include "core/search/index/search_vectors_space.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/search/index/search_vectors.h"
 
 #include <float.h>
@@ -36,11 +37,10 @@ static uint64_t infinity_bits(const struct component *type) {
 /* Rounds a finite number to nearest, ties to even. A carry goes from the fraction into the exponent. */
 static uint64_t float_bits(const struct component *type, double number) {
     int exponent_min = 1 - (int)(infinity_bits(type) >> type->fraction_bits) / 2;
-    int exponent = ilogb(number);
-    exponent = exponent > exponent_min ? exponent : exponent_min;
+    int exponent = MAX_OF(ilogb(number), exponent_min);
     uint64_t bits = ((uint64_t)(exponent - exponent_min) << type->fraction_bits) +
                     (uint64_t)rint(ldexp(fabs(number), type->fraction_bits - exponent));
-    return (bits < infinity_bits(type) ? bits : infinity_bits(type)) | (signbit(number) ? sign_bit(type) : 0);
+    return MIN_OF(bits, infinity_bits(type)) | (signbit(number) ? sign_bit(type) : 0);
 }
 
 bool search_vectors_put_component(const struct search_vector_options *options, double number,
@@ -120,7 +120,7 @@ static float distance_in_graph(const struct vector_space *inner, const struct ve
 void search_vectors__init_space(struct search_space *space, const struct search_vector_options *options) {
     struct vector_space inner = {
         .distance = distance_in_graph, .kernels = simd(), .data_bytes = (options->blob_bytes + 7) / 8 * 8};
-    hnsw_init(&space->graph, inner, options->degree > HNSW_DEGREE_MIN ? options->degree : HNSW_DEGREE_MIN);
+    hnsw_init(&space->graph, inner, MAX_OF(options->degree, HNSW_DEGREE_MIN));
     space->graph.choices_max = space->graph.degree;
     space->options = options;
 }

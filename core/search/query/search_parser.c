@@ -7,6 +7,7 @@
  * I2. `height` is the number of nodes on the longest path down from a clause. */
 #include "core/search/query/search_parser.h"
 
+#include "core/base/min_max.h"
 #include "core/search/schema/search_field.h"
 
 #include <stdio.h>
@@ -200,8 +201,7 @@ static struct clause *add_child(struct search_parser *p, struct clause *parent, 
         parent->last_child->node.next_sibling = first;
     parent->last_child = is_merged ? child->last_child : child;
     unsigned height = child->height + !is_merged; /* I2 */
-    if (height > parent->height)
-        parent->height = height;
+    parent->height = MAX_OF(parent->height, height);
     query__check_limit(p, height, SEARCH_QUERY_DEPTH_MAX, "levels of operators");
     return parent;
 }

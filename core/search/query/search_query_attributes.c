@@ -2,6 +2,7 @@
  *
  * KNN takes the same attributes inside its brackets and after them. BATCH_SIZE and SHARD_K_RATIO are checked and
  * then ignored: they tune algorithms that are not used here. */
+#include "core/base/min_max.h"
 #include "core/search/query/search_parser.h"
 
 #include <float.h>
@@ -51,7 +52,7 @@ static void set_ef_runtime(struct search_parser *p, struct vector_clause *vector
     if (!vector->is_knn || !is_hnsw(p, vector))
         fail_vector(p, bad_option);
     uint64_t count = to_count(p, value);
-    vector->query.ef_runtime = count < SEARCH_EF_MAX ? (uint32_t)count : SEARCH_EF_MAX;
+    vector->query.ef_runtime = (uint32_t)MIN_OF(count, SEARCH_EF_MAX);
 }
 
 static void set_epsilon(struct search_parser *p, struct vector_clause *vector, struct bytes value) {

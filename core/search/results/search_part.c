@@ -7,6 +7,7 @@
  * I1 A row's mark is 1 + its position in `pending`, or else 0. No row is pending between steps. */
 #include "core/search/results/search_part.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/search/results/search_rows_internal.h"
 #include "core/value/hash.h"
@@ -33,14 +34,15 @@ struct search_part {
     unsigned width;
     bool is_prepared;
     bool has_late_columns;
-    struct buf pending;
+    struct DYNARRAY(struct pending) pending;
     int64_t load_work; /* of a pending row, on average, in the last step that had any */
     double score_min;  /* a hit with a lower score is beyond the limit */
     /* Of the current hit: */
     struct search_hit hit;
     struct search_loader loader; /* a NULL entry until it is needed */
     struct arena scratch;
-    struct buf list; /* its content or its tags */
+    struct buf list; /* its content */
+    struct DYNARRAY(struct search_value) tags;
 };
 
 static bool is_late(const struct search_source *source) {
@@ -56,8 +58,8 @@ struct search_part *search_part_new(const struct search_part_options *options, s
         return NULL;
     }
     part->match = search_match_new(options->index, &part->input.match);
-    part->sources = (const void *)part->input.sources.ptr;
-    part->width = (unsigned)(part->input.sources.len / sizeof *part->sources);
+    part->sources = part->input.sources.items;
+    part->width = (unsigned)part->input.sources.count;
     for (unsigned i = 0; i < part->width; i++)
         part->has_late_columns |= is_late(&part->sources[i]);
     return part;
@@ -69,7 +71,8 @@ void search_part_free(struct search_part *part) {
     if (part->rows != NULL)
         search_rows_free(part->rows);
     search_plan_input_deinit(&part->input);
-    buf_deinit(&part->pending);
+    DYNARRAY_DEINIT(&part->pending);
+    DYNARRAY_DEINIT(&part->tags);
     buf_deinit(&part->list);
     arena_deinit(&part->scratch);
     mem_free(part);
@@ -81,12 +84,14 @@ int64_t search_part_timeout_ms(const struct search_part *part) {
 
 /* What can grow while a row is read. */
 static size_t current_row_bytes(const struct search_part *part) {
-    return part->scratch.bytes + part->list.cap + (part->rows != NULL ? search_rows_bytes(part->rows) : 0);
+    return part->scratch.bytes + part->list.cap + part->tags.capacity * sizeof *part->tags.items +
+           (part->rows != NULL ? search_rows_bytes(part->rows) : 0);
 }
 
 size_t search_part_bytes(const struct search_part *part) {
-    return sizeof *part + part->input.arena.bytes + part->input.sources.cap + part->pending.cap +
-           search_match_bytes(part->match) + current_row_bytes(part);
+    return sizeof *part + part->input.arena.bytes + part->input.sources.capacity * sizeof *part->sources +
+           part->pending.capacity * sizeof *part->pending.items + search_match_bytes(part->match) +
+           current_row_bytes(part);
 }
 
 struct search_match *search_part_match(struct search_part *part) {
@@ -163,17 +168,15 @@ static struct search_value read_content(struct search_part *part) {
 
 static void add_tag(void *ctx, struct bytes tag) {
     struct search_part *part = ctx;
-    struct search_value value = search_value_of_string(arena_copy(&part->scratch, tag));
-    buf_put(&part->list, &value, sizeof value);
+    DYNARRAY_PUSH(&part->tags, search_value_of_string(arena_copy(&part->scratch, tag)));
 }
 
 static struct search_value read_tags(struct search_part *part, unsigned field) {
-    part->list.len = 0;
+    part->tags.count = 0;
     search_index_visit_tags(part->options.index, part->hit.number, field, add_tag, part);
     spend(part, FIND_WORK);
-    return (struct search_value){.kind = SEARCH_VALUE_ARRAY,
-                                 .len = (uint32_t)(part->list.len / sizeof(struct search_value)),
-                                 .items = (const void *)part->list.ptr};
+    return (struct search_value){
+        .kind = SEARCH_VALUE_ARRAY, .len = (uint32_t)part->tags.count, .items = part->tags.items};
 }
 
 /* Valid until forget_document, or the end of the step. */
@@ -203,11 +206,11 @@ ATTR_HOT_INLINE struct search_value read_column(struct search_part *part,
 static void add_pending(struct search_part *part, struct search_row *row) {
     struct pending pending = {row, part->hit.number};
     if (row->mark != 0) { /* it has displaced a pending row */
-        memcpy(part->pending.ptr + (row->mark - 1) * sizeof pending, &pending, sizeof pending);
+        part->pending.items[row->mark - 1] = pending;
         return;
     }
-    buf_put(&part->pending, &pending, sizeof pending);
-    row->mark = (uint32_t)(part->pending.len / sizeof pending);
+    DYNARRAY_PUSH(&part->pending, pending);
+    row->mark = (uint32_t)part->pending.count;
     if (row->mark > PENDING_UNRESERVED) /* so that the step ends early enough to load them */
         spend(part, part->load_work);
 }
@@ -230,15 +233,14 @@ static bool load_row(struct search_part *part, struct pending pending, struct bu
 }
 
 static bool load_pending(struct search_part *part, struct budget *budget, struct buf *why) {
-    const struct pending *pending = (const void *)part->pending.ptr;
-    size_t count = part->pending.len / sizeof *pending;
+    size_t count = part->pending.count;
     int64_t work_before = budget_spent(budget);
     for (size_t i = 0; i < count; i++)
-        if (!load_row(part, pending[i], why))
+        if (!load_row(part, part->pending.items[i], why))
             return false;
     if (count != 0)
         part->load_work = (budget_spent(budget) - work_before) / (int64_t)count;
-    part->pending.len = 0;
+    part->pending.count = 0;
     return true;
 }
 

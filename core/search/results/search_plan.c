@@ -10,6 +10,8 @@
  *    and results do not depend on the shards. */
 #include "core/search/results/search_plan.h"
 
+#include "core/base/dynarray.h"
+#include "core/base/min_max.h"
 #include "core/json/json_path.h"
 
 #include <ctype.h>
@@ -22,8 +24,8 @@ struct builder {
     struct buf *why;
     bool has_blocking, has_group, loads_all;
     /* Of the rows since the last GROUP: */
-    struct buf properties;
-    struct buf names; /* struct search_name, for each property */
+    struct DYNARRAY(struct search_property) properties;
+    struct DYNARRAY(struct search_name) names; /* one for each property */
     unsigned width;
     unsigned first_stage;
     const struct search_sort_key *order;
@@ -34,12 +36,12 @@ struct builder {
 /* ---- columns and properties ---- */
 
 static struct search_source *source_of(const struct builder *b, unsigned column) {
-    return (struct search_source *)(void *)b->input->sources.ptr + column;
+    return &b->input->sources.items[column];
 }
 
 static unsigned add_column(struct builder *b, struct search_source source) {
     if (!b->has_group)
-        buf_put(&b->input->sources, &source, sizeof source);
+        DYNARRAY_PUSH(&b->input->sources, source);
     return b->width++;
 }
 
@@ -62,36 +64,24 @@ static unsigned score_column(struct builder *b) {
     return (unsigned)b->plan->score_column;
 }
 
-static size_t property_count(const struct builder *b) {
-    return b->properties.len / sizeof(struct search_property);
-}
-
-static struct search_property *property_at(const struct builder *b, size_t nth) {
-    return (struct search_property *)(void *)b->properties.ptr + nth;
-}
-
-static struct search_name *names_of(const struct builder *b) {
-    return (void *)b->names.ptr;
-}
-
 static struct search_property *find_property(const struct builder *b, struct bytes name) {
     size_t at;
-    bool is_found = search_plan_find_name(names_of(b), property_count(b), name, &at);
-    return is_found ? property_at(b, names_of(b)[at].nth) : NULL;
+    bool is_found = search_plan_find_name(b->names.items, b->names.count, name, &at);
+    return is_found ? &b->properties.items[b->names.items[at].nth] : NULL;
 }
 
 static unsigned put_property(struct builder *b, struct bytes name, unsigned column) {
     struct search_property property = {arena_copy(b->arena, name), column, true};
-    size_t count = property_count(b), at;
-    if (search_plan_find_name(names_of(b), count, name, &at)) {
-        *property_at(b, names_of(b)[at].nth) = property;
+    size_t count = b->properties.count, at;
+    if (search_plan_find_name(b->names.items, count, name, &at)) {
+        b->properties.items[b->names.items[at].nth] = property;
         return column;
     }
     struct search_name added = {property.name, count};
-    buf_put(&b->properties, &property, sizeof property);
-    buf_put(&b->names, &added, sizeof added);
-    memmove(names_of(b) + at + 1, names_of(b) + at, (count - at) * sizeof added);
-    names_of(b)[at] = added;
+    DYNARRAY_PUSH(&b->properties, property);
+    DYNARRAY_PUSH(&b->names, added);
+    memmove(b->names.items + at + 1, b->names.items + at, (count - at) * sizeof added);
+    b->names.items[at] = added;
     return column;
 }
 
@@ -143,7 +133,7 @@ static struct json_path *compile_path(struct builder *b, struct bytes text) {
     if (text.len == 0 || text.ptr[0] != '$')
         return NULL;
     struct json_path *path = arena_zalloc(&b->input->arena, sizeof *path);
-    buf_put(&b->input->paths, &path, sizeof(struct json_path *));
+    DYNARRAY_PUSH(&b->input->paths, path);
     return search_schema_init_path(path, text) ? path : NULL;
 }
 
@@ -205,8 +195,8 @@ static void load_content(struct builder *b) {
         load(b, BYTES_LIT("$"), BYTES_LIT("$"));
         return;
     }
-    for (size_t i = 0; i < property_count(b); i++) {
-        struct search_property *property = property_at(b, i);
+    for (size_t i = 0; i < b->properties.count; i++) {
+        struct search_property *property = &b->properties.items[i];
         const struct search_source *source = source_of(b, property->column);
         if ((source->kind == SEARCH_SOURCE_SORT_VALUE || source->kind == SEARCH_SOURCE_NUMBER) &&
             bytes_equal(source->identifier, property->name))
@@ -251,8 +241,7 @@ static struct search_stage *add_sort(struct builder *b, uint64_t offset, uint64_
 static void end_rows(struct builder *b) {
     for (unsigned i = b->first_stage; i < b->plan->stage_count; i++)
         b->plan->stages[i].layout.width = b->width;
-    if (b->width > b->plan->width_max)
-        b->plan->width_max = b->width;
+    b->plan->width_max = MAX_OF(b->plan->width_max, b->width);
 }
 
 /* Begins new rows, which have a column for each input and no properties yet. */
@@ -261,7 +250,7 @@ static struct search_stage *add_group(struct builder *b, const unsigned *inputs,
     struct search_stage *stage = add_stage(b, SEARCH_STAGE_GROUP);
     b->has_group = true;
     b->loads_all = false;
-    b->properties.len = b->names.len = 0;
+    b->properties.count = b->names.count = 0;
     b->width = b->identity_count = count;
     b->first_stage = b->plan->stage_count;
     b->plan->score_column = b->plan->sort_column = -1;
@@ -437,8 +426,8 @@ static bool build_query(struct builder *b, const struct search_request *request)
 
     bool has_content = !(request->flags & SEARCH_NOCONTENT);
     if (!has_content || request->returned.count != 0) {
-        for (size_t i = 0; i < property_count(b); i++)
-            property_at(b, i)->is_shown = false;
+        for (size_t i = 0; i < b->properties.count; i++)
+            b->properties.items[i].is_shown = false;
         return !has_content || load_list(b, request->returned);
     }
     if (b->loads_all || b->plan->command == SEARCH_COMMAND_SEARCH)
@@ -470,16 +459,16 @@ static void finish(struct builder *b) {
     b->input->match.is_reversed = first->key_count != 0 && first->keys[0].is_descending &&
                                   source_of(b, first->keys[0].column)->kind != SEARCH_SOURCE_SCORE;
     b->input->match.is_counting = plan->first_blocking == 0 && first->rows_max == 0;
-    struct search_property *shown = arena_alloc(b->arena, b->properties.len);
-    for (size_t i = 0; i < property_count(b); i++)
-        if (property_at(b, i)->is_shown)
-            shown[plan->shown_count++] = *property_at(b, i);
+    struct search_property *shown = arena_alloc(b->arena, b->properties.count * sizeof *shown);
+    for (size_t i = 0; i < b->properties.count; i++)
+        if (b->properties.items[i].is_shown)
+            shown[plan->shown_count++] = b->properties.items[i];
     plan->shown = shown;
     struct search_name *names = arena_alloc(b->arena, plan->shown_count * sizeof *names);
     plan->shown_names = names;
-    for (size_t i = 0; i < property_count(b); i++)
-        if (property_at(b, names_of(b)[i].nth)->is_shown)
-            *names++ = (struct search_name){.text = names_of(b)[i].text};
+    for (size_t i = 0; i < b->names.count; i++)
+        if (b->properties.items[b->names.items[i].nth].is_shown)
+            *names++ = (struct search_name){.text = b->names.items[i].text};
 }
 
 bool search_plan_build(const struct search_part_options *options, struct arena *arena, struct buf *why,
@@ -514,16 +503,15 @@ bool search_plan_build(const struct search_part_options *options, struct arena *
     bool is_built = is_tag_values ? build_tag_values(&b, options->argv[2]) : build_query(&b, &request);
     if (is_built)
         finish(&b);
-    buf_deinit(&b.properties);
-    buf_deinit(&b.names);
+    DYNARRAY_DEINIT(&b.properties);
+    DYNARRAY_DEINIT(&b.names);
     return is_built;
 }
 
 void search_plan_input_deinit(struct search_plan_input *input) {
-    struct json_path **paths = (void *)input->paths.ptr;
-    for (size_t i = 0; i < input->paths.len / sizeof(struct json_path *); i++)
-        json_path_deinit(paths[i]);
-    buf_deinit(&input->paths);
-    buf_deinit(&input->sources);
+    for (size_t i = 0; i < input->paths.count; i++)
+        json_path_deinit(input->paths.items[i]);
+    DYNARRAY_DEINIT(&input->paths);
+    DYNARRAY_DEINIT(&input->sources);
     arena_deinit(&input->arena);
 }

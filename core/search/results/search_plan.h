@@ -7,6 +7,7 @@
  * any. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/search/results/search_reducer.h"
 #include "core/search/results/search_request.h"
 
@@ -102,8 +103,8 @@ struct search_plan {
 struct search_plan_input {
     struct search_match_options match;
     int64_t timeout_ms;
-    struct buf sources; /* struct search_source, for each column */
-    struct buf paths;   /* struct json_path *, owned */
+    struct DYNARRAY(struct search_source) sources; /* one for each column */
+    struct DYNARRAY(struct json_path *) paths;     /* owned */
     struct arena arena;
 };
 

@@ -1,6 +1,8 @@
 /* search_request.c: one table of keywords for both commands. What it lacks is offered to search_query_options_add. */
 #include "core/search/results/search_request.h"
 
+#include "core/base/min_max.h"
+
 #include <inttypes.h>
 
 enum { QUERY_AT = 2, DEFAULT_CURSOR_COUNT = 1000 };
@@ -250,8 +252,8 @@ bool search_request_parse(const struct search_part_options *options, struct aren
                             .arena = arena,
                             .is_search = options->command == SEARCH_COMMAND_SEARCH,
                             .end = &request_out->clauses};
-    if (parser.is_search && sort_clause(&parser)->count > options->limits.search_rows_max)
-        parser.sort->count = options->limits.search_rows_max;
+    if (parser.is_search)
+        sort_clause(&parser)->count = MIN_OF(SEARCH_DEFAULT_LIMIT, options->limits.search_rows_max);
     while (parser.args.count != 0)
         if (!parse_option(&parser, options->argv + QUERY_AT) || !check_clause_count(&parser))
             return false;

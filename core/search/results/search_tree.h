@@ -5,6 +5,7 @@
 #pragma once
 
 #include "core/base/budget.h"
+#include "core/base/min_max.h"
 #include "core/base/rng.h"
 #include "core/search/expr/search_value.h"
 
@@ -54,7 +55,7 @@ struct search_value search_tree_keep(struct search_pool *pool, struct search_val
 
 /* bytes_compare, without a call for texts that are short or differ early. */
 ATTR_HOT_INLINE int search_tree__compare_texts(struct bytes a, struct bytes b) {
-    size_t common = a.len < b.len ? a.len : b.len, at = 0;
+    size_t common = MIN_OF(a.len, b.len), at = 0;
     for (; at + 8 <= common && memcmp(a.ptr + at, b.ptr + at, 8) == 0; at += 8)
         if (at == 32)
             return bytes_compare(a, b);

@@ -1,6 +1,7 @@
 /* search_args.h: reads the arguments of FT.* commands from left to right, with RediSearch's errors. Thread: any. */
 #pragma once
 
+#include "core/base/min_max.h"
 #include "core/search/text/search_text.h"
 
 /* The arguments that are left, borrowed. */
@@ -11,7 +12,7 @@ struct search_args {
 };
 
 /* For "%.*s": a client's text in an error, cut to a sensible length. */
-#define SEARCH_SHOWN(text) (int)((text).len < 256 ? (text).len : 256), ((text).len != 0 ? (text).ptr : "")
+#define SEARCH_SHOWN(text) (int)MIN_OF((text).len, 256), ((text).len != 0 ? (text).ptr : "")
 
 /* These fail with false. */
 bool search_fail(struct buf *why, const char *format, ...) ATTR_PRINTF(2, 3);

@@ -5,6 +5,7 @@
  * not its compiled paths or filter, so search_rdb.c can describe a schema that has not been checked yet. */
 #include "core/search/schema/search_describe.h"
 
+#include "core/base/dynarray.h"
 #include "core/search/schema/search_field.h"
 
 static const char *key_type(const struct search_schema *schema) {
@@ -14,12 +15,12 @@ static const char *key_type(const struct search_schema *schema) {
 /* ---- arguments ---- */
 
 struct arguments {
-    struct buf list; /* of struct bytes */
+    struct DYNARRAY(struct bytes) list;
     struct arena *arena;
 };
 
 static void put(struct arguments *args, struct bytes text) {
-    buf_put(&args->list, &text, sizeof text);
+    DYNARRAY_PUSH(&args->list, text);
 }
 
 static void put_option(struct arguments *args, const char *word, struct bytes value) {
@@ -101,9 +102,10 @@ const struct bytes *search_describe_arguments(const struct search_schema *schema
     put(&args, BYTES_LIT("SCHEMA"));
     for (unsigned i = 0; i < schema->field_count; i++)
         put_field(&args, &schema->fields[i], schema->is_json);
-    const struct bytes *argv = (const void *)arena_copy(arena, buf_bytes(&args.list)).ptr;
-    *argc_out = (int)(args.list.len / sizeof *argv);
-    buf_deinit(&args.list);
+    const struct bytes *argv =
+        (const void *)arena_copy(arena, bytes_of(args.list.items, args.list.count * sizeof *argv)).ptr;
+    *argc_out = (int)args.list.count;
+    DYNARRAY_DEINIT(&args.list);
     return argv;
 }
 

@@ -18,6 +18,8 @@
  * An index is read into a draft, which is described as FT.CREATE and parsed, so it passes the same checks. */
 #include "core/search/schema/search_rdb.h"
 
+#include "core/base/dynarray.h"
+#include "core/base/min_max.h"
 #include "core/json/json_path.h"
 #include "core/rdb/rdb_module.h"
 #include "core/search/schema/search_describe.h"
@@ -231,7 +233,7 @@ static uint64_t get_number(struct draft *d) {
 /* A value that is too large stays so. */
 static uint32_t get_size(struct draft *d) {
     uint64_t value = get_number(d);
-    return value < UINT32_MAX ? (uint32_t)value : UINT32_MAX;
+    return (uint32_t)MIN_OF(value, UINT32_MAX);
 }
 
 static struct bytes get_string(struct draft *d) {
@@ -254,15 +256,14 @@ static struct bytes get_optional(struct draft *d, struct bytes fallback) {
 
 static const struct bytes *get_list(struct draft *d, struct bytes (*get)(struct draft *d),
                                     size_t *count_out) {
-    struct buf list = {0};
+    struct DYNARRAY(struct bytes) list = {0};
     for (uint64_t left = rdb_module_get_uint(d->r, LIST_MAX); left > 0 && !rdb_reader_has_failed(d->r);
-         left--) {
-        struct bytes text = get(d);
-        buf_put(&list, &text, sizeof text);
-    }
-    const struct bytes *texts = (const void *)arena_copy(&d->schema.arena, buf_bytes(&list)).ptr;
-    *count_out = list.len / sizeof *texts;
-    buf_deinit(&list);
+         left--)
+        DYNARRAY_PUSH(&list, get(d));
+    const struct bytes *texts =
+        (const void *)arena_copy(&d->schema.arena, bytes_of(list.items, list.count * sizeof *texts)).ptr;
+    *count_out = list.count;
+    DYNARRAY_DEINIT(&list);
     return texts;
 }
 

@@ -6,6 +6,7 @@
  * I1. A schema under construction can be freed at any point. */
 #include "core/search/schema/search_schema.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/json/json_path.h"
 #include "core/search/schema/search_describe.h"
@@ -51,23 +52,21 @@ static bool parse_prefix(struct search_schema *schema, struct search_args *args)
 }
 
 struct filter_columns {
-    struct buf names; /* of struct bytes */
+    struct DYNARRAY(struct bytes) names;
     struct arena *arena;
 };
 
 static int find_filter_column(void *ctx, struct bytes name, struct buf *why) {
     struct filter_columns *columns = ctx;
-    const struct bytes *names = (const void *)columns->names.ptr;
-    int count = (int)(columns->names.len / sizeof name);
+    int count = (int)columns->names.count;
     for (int i = 0; i < count; i++)
-        if (bytes_equal(names[i], name))
+        if (bytes_equal(columns->names.items[i], name))
             return i;
     if (count == SEARCH_FIELDS_MAX) {
         search_fail(why, "SEARCH_LIMIT_OVER FILTER is limited to %d fields", SEARCH_FIELDS_MAX);
         return -1;
     }
-    name = arena_copy(columns->arena, name);
-    buf_put(&columns->names, &name, sizeof name);
+    DYNARRAY_PUSH(&columns->names, arena_copy(columns->arena, name));
     return count;
 }
 
@@ -78,9 +77,10 @@ static bool parse_filter(struct search_schema *schema, struct search_args *args)
     schema->filter =
         search_expr_parse(schema->filter_text, (struct search_columns){find_filter_column, &columns},
                           &schema->arena, args->why);
-    schema->filter_names = (const void *)arena_copy(&schema->arena, buf_bytes(&columns.names)).ptr;
-    schema->filter_name_count = (unsigned)(columns.names.len / sizeof(struct bytes));
-    buf_deinit(&columns.names);
+    struct bytes names = bytes_of(columns.names.items, columns.names.count * sizeof *columns.names.items);
+    schema->filter_names = (const void *)arena_copy(&schema->arena, names).ptr;
+    schema->filter_name_count = (unsigned)columns.names.count;
+    DYNARRAY_DEINIT(&columns.names);
     return schema->filter != NULL;
 }
 
@@ -199,8 +199,10 @@ static bool compile_path(struct search_schema *schema, struct search_field *fiel
                        SEARCH_SHOWN(schema->name));
 }
 
+struct field_array DYNARRAY(struct search_field);
+
 /* Takes one field, and appends it to `fields`, which the schema points to. */
-static bool add_field(struct search_schema *schema, struct search_args *args, struct buf *fields) {
+static bool add_field(struct search_schema *schema, struct search_args *args, struct field_array *fields) {
     struct search_field field;
     if (schema->field_count == SEARCH_FIELDS_MAX)
         return search_fail(args->why, "SEARCH_LIMIT_OVER Schema is limited to %d fields", SEARCH_FIELDS_MAX);
@@ -218,8 +220,8 @@ static bool add_field(struct search_schema *schema, struct search_args *args, st
             schema->flags |= SEARCH_MAXTEXTFIELDS;
     }
     bool is_valid = compile_path(schema, &field, args->why);
-    buf_put(fields, &field, sizeof field); /* I1: also with an invalid path */
-    schema->fields = (const void *)fields->ptr;
+    DYNARRAY_PUSH(fields, field); /* I1: also with an invalid path */
+    schema->fields = fields->items;
     schema->field_count++;
     return is_valid;
 }
@@ -227,13 +229,16 @@ static bool add_field(struct search_schema *schema, struct search_args *args, st
 static bool add_fields(struct search_schema *schema, struct search_args *args) {
     if (args->count == 0)
         return search_fail(args->why, "SEARCH_PARSE_ARGS Fields arguments are missing");
-    struct buf fields = {0};
-    buf_put(&fields, schema->fields, schema->field_count * sizeof *schema->fields);
+    struct field_array fields = {0};
+    for (unsigned i = 0; i < schema->field_count; i++)
+        DYNARRAY_PUSH(&fields, schema->fields[i]);
     bool is_valid = true;
     while (is_valid && args->count > 0)
         is_valid = add_field(schema, args, &fields);
-    schema->fields = (const void *)arena_copy(&schema->arena, buf_bytes(&fields)).ptr;
-    buf_deinit(&fields);
+    schema->fields =
+        (const void *)arena_copy(&schema->arena, bytes_of(fields.items, fields.count * sizeof *fields.items))
+            .ptr;
+    DYNARRAY_DEINIT(&fields);
     return is_valid;
 }
 

@@ -4,6 +4,7 @@
  * I1. The words are folded, not empty, and strictly ascending. */
 #include "core/base/arena.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/search/text/search_text.h"
 
 #include <stdlib.h>
@@ -53,8 +54,7 @@ struct search_stop_words *search_stop_words_new(const struct bytes *words, size_
     buf_deinit(&scratch);
     qsort(folded, folded_count, sizeof *folded, compare_words);
     for (size_t i = 0; i < folded_count; i++) {
-        if (folded[i].len > set->len_max)
-            set->len_max = folded[i].len;
+        set->len_max = MAX_OF(set->len_max, folded[i].len);
         if (i == 0 || !bytes_equal(folded[i], folded[set->count - 1])) /* I1 */
             folded[set->count++] = folded[i];
     }
