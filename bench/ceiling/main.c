@@ -7,6 +7,7 @@
 #include "bench/wire/outbox.h"
 #include "bench/wire/ring.h"
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -106,7 +107,7 @@ static long carry_finish(struct ceiling *c, struct conn *conn, const char *ptr, 
             conn->carry_len = 0;
             return (long)taken;
         }
-        size_t more = request.need < len - taken ? request.need : len - taken;
+        size_t more = MIN_OF(request.need, len - taken);
         if (more == 0)
             return (long)taken;
         if (conn->carry_len + more > CARRY_BYTES_MAX)

@@ -7,6 +7,7 @@
 #include "bench/load/worker.h"
 #include "core/base/attr.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <errno.h>
 #include <math.h>
@@ -64,12 +65,10 @@ static void result_add(struct result *r, const struct worker *w) {
     r->closed += w->closed_count;
     r->latency = histogram_sum(r->latency, w->latency);
     r->latency_sum_ns += w->latency_sum_ns;
-    if (w->latency_max_ns > r->latency_max_ns)
-        r->latency_max_ns = w->latency_max_ns;
+    r->latency_max_ns = MAX_OF(r->latency_max_ns, w->latency_max_ns);
     if (r->counts.first_error_len == 0)
         memcpy(r->counts.first_error, w->counts.first_error, sizeof r->counts.first_error);
-    if (w->counts.first_error_len > r->counts.first_error_len)
-        r->counts.first_error_len = w->counts.first_error_len;
+    r->counts.first_error_len = MAX_OF(r->counts.first_error_len, w->counts.first_error_len);
     r->counts.replies += w->counts.replies;
     r->counts.errors += w->counts.errors;
     r->counts.nils += w->counts.nils;
@@ -88,7 +87,7 @@ static void result_span(struct result *r, const struct sample *begin, const stru
 
 static double us(const struct result *r, double fraction) {
     uint64_t ns = histogram_percentile(r->latency, 100 * fraction);
-    return (double)(ns < r->latency_max_ns ? ns : r->latency_max_ns) / 1000;
+    return (double)MIN_OF(ns, r->latency_max_ns) / 1000;
 }
 
 static void print_json(const struct result *r, const struct options *o) {
@@ -173,7 +172,7 @@ int main(int argc, char **argv) {
         end = sample_take(&o);
         end.time_ns = 0; /* stop at the last reply, excluding disconnects */
         for (uint32_t i = 0; i < o.threads; i++)
-            end.time_ns = workers[i].finished_ns > end.time_ns ? workers[i].finished_ns : end.time_ns;
+            end.time_ns = MAX_OF(workers[i].finished_ns, end.time_ns);
     }
     result_span(result, &begin, &end);
     (o.is_json ? print_json : print_line)(result, &o);

@@ -5,6 +5,7 @@
 #include "bench/load/reply.h"
 
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 
 #include <string.h>
 
@@ -75,7 +76,7 @@ uint64_t reply_feed(struct reply_state *s, const char *ptr, size_t len, struct r
     uint64_t before = counts->replies;
     while (p < end) {
         if (s->skip > 0) {
-            uint64_t step = s->skip < (uint64_t)(end - p) ? s->skip : (uint64_t)(end - p);
+            uint64_t step = MIN_OF(s->skip, (uint64_t)(end - p));
             p += step;
             s->skip -= step;
             if (s->skip == 0)

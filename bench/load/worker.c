@@ -13,6 +13,7 @@
 #include "bench/load/connect.h"
 #include "core/base/attr.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <errno.h>
 #include <sched.h>
@@ -135,7 +136,7 @@ static bool may_issue(const struct worker *w, uint64_t now_ns) {
 static void batch_send(struct worker *w, struct load_conn *c, uint64_t start_ns) {
     struct template_source source = {.key = key_draw, .owner = w, .rng = &w->keys.rng};
     uint64_t left = w->requests - w->issued;
-    uint32_t count = left < w->options->pipeline ? (uint32_t)left : w->options->pipeline;
+    uint32_t count = (uint32_t)MIN_OF(left, w->options->pipeline);
     w->key_endpoint = c->endpoint;
     for (uint32_t i = 0; i < count; i++) {
         const struct template *t = template_choose(w);
@@ -202,8 +203,7 @@ static void on_done(struct worker *w, struct load_conn *c, uint64_t count) {
         uint64_t ns = now_ns - c->start_ns;
         histogram_add(w->latency, ns, (uint32_t)count);
         w->latency_sum_ns += (double)ns * (double)count;
-        if (ns > w->latency_max_ns)
-            w->latency_max_ns = ns;
+        w->latency_max_ns = MAX_OF(w->latency_max_ns, ns);
         if (w->window != NULL)
             add_to_window(w, now_ns, ns, (uint32_t)count);
     }

@@ -9,6 +9,7 @@
  * growth of the resident set per key since the start. Times are of a single thread with random keys. */
 #include "bench/micro/measure.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/keyspace/keyspace.h"
 
 #include <inttypes.h>
@@ -89,8 +90,7 @@ static uint64_t time_puts(struct keyspace *ks, size_t count, uint32_t *took_ns) 
         keyspace_put(ks, keyspace_hash(ks, key), e);
         uint64_t took = now_ns() - begin;
         total += took;
-        if (took_ns[n] > took)
-            took_ns[n] = (uint32_t)took;
+        took_ns[n] = (uint32_t)MIN_OF(took_ns[n], took);
     }
     return total;
 }
@@ -103,13 +103,13 @@ static void pauses(size_t count) {
     for (int run = 0; run < 3; run++) {
         struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 42});
         uint64_t total = time_puts(ks, count, took_ns);
-        best = total < best ? total : best;
+        best = MIN_OF(total, best);
         keyspace_free(ks);
     }
     uint32_t longest = 0;
     uint32_t over[3] = {0};
     for (size_t n = 0; n < count; n++) {
-        longest = took_ns[n] > longest ? took_ns[n] : longest;
+        longest = MAX_OF(took_ns[n], longest);
         over[0] += took_ns[n] > 10000;
         over[1] += took_ns[n] > 50000;
         over[2] += took_ns[n] > 100000;

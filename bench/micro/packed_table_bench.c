@@ -8,6 +8,7 @@
  * growth of the resident set, both per item. Times are CPU time of a single thread, with random fields. */
 #include "bench/micro/measure.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/ds/intset.h"
 #include "core/ds/packed_table.h"
 
@@ -62,7 +63,7 @@ static void bench_table(uint64_t count, bool has_values) {
         sum +=
             packed_table_add(t, make_field(buffer, count + i, has_values), BYTES_LIT("a value of some"), &at);
         one = thread_cpu_ns() - one;
-        longest = one > longest ? one : longest;
+        longest = MAX_OF(one, longest);
     }
     uint64_t remove_started = thread_cpu_ns();
     for (uint64_t i = 0; i < 2 * count; i++)

@@ -6,6 +6,7 @@
  * cache. The best of several rounds is printed, because every disturbance only adds time. For instruction counts run it
  * under `valgrind --tool=callgrind` with a small number of seconds. */
 #include "core/base/buf.h"
+#include "core/base/min_max.h"
 #include "core/resp/resp_parse.h"
 #include "core/resp/resp_write.h"
 
@@ -54,7 +55,7 @@ static void bench_parse(const char *name, struct bytes command, double seconds) 
             end = now_ns();
         } while (end - begin < seconds * 1e9 / ROUNDS);
         double each = (end - begin) / (double)commands;
-        best = each < best ? each : best;
+        best = MIN_OF(each, best);
     }
     (void)sink; /* Prevents the compiler from removing the parser. */
     printf("%-28s %8.1f ns per command  %7zu bytes\n", name, best, command.len);
@@ -97,7 +98,7 @@ static void bench_write(const char *name, void (*write)(struct resp_out *), doub
             end = now_ns();
         } while (end - begin < seconds * 1e9 / ROUNDS);
         double each = (end - begin) / (double)replies;
-        best = each < best ? each : best;
+        best = MIN_OF(each, best);
     }
     printf("%-28s %8.1f ns per reply\n", name, best);
     buf_deinit(&b);

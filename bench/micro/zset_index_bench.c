@@ -7,6 +7,7 @@
  * earlier, freed one has left behind. "pause" is the longest single add. Times are CPU times, with random
  * names. "Rank+" is a find and rank with prefetching, sixteen at a time (zset_dict_prefetch). */
 #include "bench/micro/measure.h"
+#include "core/base/min_max.h"
 #include "core/base/rng.h"
 #include "core/ds/zset_index.h"
 
@@ -35,8 +36,8 @@ static struct zset_index *fill(size_t count, uint64_t *longest_out) {
         if (zset_index_find(r, name) == NULL && !zset_index_add(r, name, score))
             abort();
         uint64_t took = longest_out != NULL ? thread_cpu_ns() - begin : 0;
-        if (longest_out != NULL && took > *longest_out)
-            *longest_out = took;
+        if (longest_out != NULL)
+            *longest_out = MAX_OF(*longest_out, took);
     }
     return r;
 }
@@ -126,7 +127,7 @@ static void measure(size_t count) {
         uint64_t step = thread_cpu_ns();
         is_gone = zset_index_free_step(r, BUDGET_FIXED(1000 * BUDGET_BLOCK_WORK));
         uint64_t took = thread_cpu_ns() - step;
-        longest = took > longest ? took : longest;
+        longest = MAX_OF(took, longest);
     } while (!is_gone);
     printf("  free %.1f ns per element, longest step of 1000 %.0f us\n",
            (double)(thread_cpu_ns() - begin) / n, (double)longest / 1000);

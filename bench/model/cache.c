@@ -7,6 +7,7 @@
 #include "bench/model/costs.h"
 #include "bench/model/profile.h"
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 
 #include <string.h>
 #include <sys/mman.h>
@@ -84,7 +85,7 @@ ATTR_NOINLINE static int64_t fetch(struct core *core, struct line *line, enum ca
         return core->now;
     core->transfers++;
     profile_add(site, 1, 0);
-    return (line->busy_until > core->now ? line->busy_until : core->now) + machine.transfer;
+    return MAX_OF(line->busy_until, core->now) + machine.transfer;
 }
 
 static inline void await_prefetch(struct core *core, uintptr_t number, const void *site) {
@@ -94,8 +95,7 @@ static inline void await_prefetch(struct core *core, uintptr_t number, const voi
 }
 
 static void note_store(struct core *core, int64_t done) {
-    if (done > core->stores_done)
-        core->stores_done = done;
+    core->stores_done = MAX_OF(core->stores_done, done);
 }
 
 static inline void access_line(struct core *core, enum cache_access access, uintptr_t number,
@@ -174,6 +174,5 @@ void cache_prefetch(struct core *core, enum cache_access access, const void *add
     int64_t arrives = fetch(core, line, access, site);
     core->prefetches[number_of(address) % MACHINE_PREFETCHES] =
         (struct prefetch_slot){number_of(address), arrives};
-    if (arrives > core->prefetches_done)
-        core->prefetches_done = arrives;
+    core->prefetches_done = MAX_OF(core->prefetches_done, arrives);
 }

@@ -7,6 +7,8 @@
 #include "bench/model/costs.h"
 #include "bench/model/kernel.h"
 #include "bench/model/machine.h"
+#include "core/base/dynarray.h"
+#include "core/base/min_max.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/shard_ports.h"
@@ -19,8 +21,7 @@ enum { KEY_BYTES = 16, FILL_PIPELINE = 32 };
 enum phase { PHASE_FILL, PHASE_LIMIT, PHASE_WARM_UP, PHASE_MEASURE };
 
 struct key_group {
-    struct buf numbers; /* of uint32_t */
-    size_t count;
+    struct DYNARRAY(uint32_t) numbers;
     size_t filled, fill_count;
     struct keys zipf; /* indexes into `numbers`; only with is_zipf */
 };
@@ -58,8 +59,8 @@ static uint64_t next_key(void *owner) {
     struct client *client = owner;
     size_t index = client->is_filling      ? client->keys->filled++
                    : run.settings->is_zipf ? keys_next(&client->keys->zipf)
-                                           : rng_below(&run.rng, client->keys->count);
-    return ((const uint32_t *)(const void *)client->keys->numbers.ptr)[index];
+                                           : rng_below(&run.rng, client->keys->numbers.count);
+    return client->keys->numbers.items[index];
 }
 
 static void send_request(struct client *client, int64_t now) {
@@ -70,9 +71,7 @@ static void send_request(struct client *client, int64_t now) {
         return; /* until on_limit_set */
     client->is_filling = unfilled != 0;
     const struct template *template = client->is_filling ? &run.fill : &run.workload;
-    uint64_t count = unfilled == 0              ? run.settings->pipeline
-                     : unfilled < FILL_PIPELINE ? unfilled
-                                                : FILL_PIPELINE;
+    uint64_t count = unfilled == 0 ? run.settings->pipeline : MIN_OF(unfilled, FILL_PIPELINE);
     for (uint64_t i = 0; i < count; i++)
         request->len += template_render(template, buf_room(request, template->bytes_max), &source);
     client->awaited = count * template->reply_count;
@@ -163,14 +162,14 @@ static void make_key_groups(const struct server *server, bool is_by_shard) {
         key_format_write(&run.format, key, number);
         struct key_group *group =
             &run.groups[is_by_shard ? shard_of_key(server, bytes_of(key, sizeof key)) : 0];
-        buf_put(&group->numbers, &number, sizeof number);
-        group->count++;
+        DYNARRAY_PUSH(&group->numbers, number);
         bool is_filled = !run.settings->is_cache_full || number < run.settings->keys / 2;
         group->fill_count += is_filled;
         run.fill_count += is_filled;
     }
     for (unsigned i = 0; run.settings->is_zipf && i < (is_by_shard ? server->shard_count : 1); i++) {
-        struct options load = {.key_dist = KEY_ZIPF, .keys = run.groups[i].count, .zipf_exponent = 0.99};
+        struct options load = {
+            .key_dist = KEY_ZIPF, .keys = run.groups[i].numbers.count, .zipf_exponent = 0.99};
         keys_init(&run.groups[i].zipf, &load, 0, rng_next(&run.rng));
     }
 }

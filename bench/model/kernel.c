@@ -4,7 +4,9 @@
 
 #include "bench/model/cache.h"
 #include "bench/model/costs.h"
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/io/io_fs_ops.h"
 #include "core/io/io_reaped.h"
 #include "core/io/io_sim.h"
@@ -32,8 +34,8 @@ struct kernel_io {
     struct link streams;
     struct io_listener *listener; /* the first, for connections from a modelled server */
     bool may_accept;
-    struct buf sends;     /* of struct io_stream *, in the order of submission */
-    struct link file_ops; /* they complete together, at files_done */
+    struct DYNARRAY(struct io_stream *) sends; /* in the order of submission */
+    struct link file_ops;                      /* they complete together, at files_done */
     int64_t files_done;
     int64_t next_arrival; /* no stream has data before this time */
     bool is_woken;
@@ -58,10 +60,6 @@ static struct peer *peer_of(const struct io_stream *stream) {
     return kernel.peers[stream->fd - PEER_FD_BASE];
 }
 
-static int64_t earlier(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
-
 /* ---- the client's side ---- */
 
 void kernel_connect(struct peer *peer, int port) {
@@ -76,7 +74,7 @@ void kernel_deliver(struct peer *peer, int64_t arrives) {
     if (peer->stream == NULL)
         return;
     struct kernel_io *k = kernel_of(peer->stream->backend);
-    k->next_arrival = earlier(k->next_arrival, arrives);
+    k->next_arrival = MIN_OF(k->next_arrival, arrives);
     machine_wake(k->core, arrives);
 }
 
@@ -90,7 +88,7 @@ struct end {
 static void pass_on(struct peer *peer, struct bytes data, int64_t now) {
     struct peer *to = &CONTAINER_OF(peer, struct end, peer)->other->peer;
     buf_put_bytes(&to->request, data);
-    kernel_deliver(to, earlier(to->arrives, now + DELAY_ROUND_TRIP / 2));
+    kernel_deliver(to, MIN_OF(to->arrives, now + DELAY_ROUND_TRIP / 2));
 }
 
 int __wrap_io_sim_connect(struct io_sim *sim, int port) {
@@ -147,13 +145,12 @@ static struct iovec piece_of(struct bytes data) {
 }
 
 static void submit_sends(struct kernel_io *k) {
-    for (size_t at = 0; at < k->sends.len; at += sizeof(struct io_stream *)) {
-        struct io_stream *stream;
-        memcpy(&stream, k->sends.ptr + at, sizeof stream);
+    for (size_t i = 0; i < k->sends.count; i++) {
+        struct io_stream *stream = k->sends.items[i];
         struct iovec piece = piece_of(stream->sending);
         transmit(k->core, stream->fd, &piece, 1);
     }
-    k->sends.len = 0;
+    k->sends.count = 0;
 }
 
 size_t __wrap_io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec *pieces,
@@ -186,7 +183,7 @@ static void receive(struct kernel_io *k, struct io_stream *stream) {
     if (len == 0)
         return;
     to = io_reaped__follow_plan(stream, to, &len);
-    len = len < peer->request.len ? len : peer->request.len;
+    len = MIN_OF(len, peer->request.len);
     memcpy(to, peer->request.ptr, len);
     buf_consume(&peer->request, len);
     if (peer->request.len == 0)
@@ -198,27 +195,27 @@ static void receive(struct kernel_io *k, struct io_stream *stream) {
 static void reap(struct kernel_io *k) {
     int64_t now = k->core->now;
     struct suspension suspension = machine_suspend();
-    for (struct link *node; k->files_done <= now && (node = link_pop_front(&k->file_ops)) != NULL;)
-        io_reaped__file(&k->reaped, CONTAINER_OF(node, struct io_file_op, link));
+    if (k->files_done <= now)
+        LINK_POP_EACH (struct io_file_op, op, &k->file_ops, link)
+            io_reaped__file(&k->reaped, op);
     if (link_is_empty(&k->file_ops))
         k->files_done = NEVER;
     if (k->may_accept)
         accept_waiting(k, k->listener);
     k->may_accept = false;
     k->next_arrival = NEVER;
-    for (struct link *node = k->streams.next; node != &k->streams; node = node->next) {
-        struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
+    LINK_FOR_EACH (struct io_stream, stream, &k->streams, link) {
         if (stream->flags & IO_STREAM_PAUSED)
             continue;
         if (peer_of(stream)->arrives <= now)
             receive(k, stream);
-        k->next_arrival = earlier(k->next_arrival, peer_of(stream)->arrives);
+        k->next_arrival = MIN_OF(k->next_arrival, peer_of(stream)->arrives);
     }
     machine_resume(suspension);
 }
 
 static int64_t next_event(const struct kernel_io *k) {
-    return k->is_woken || io_reaped__waiting(&k->reaped) ? 0 : earlier(k->next_arrival, k->files_done);
+    return k->is_woken || io_reaped__waiting(&k->reaped) ? 0 : MIN_OF(k->next_arrival, k->files_done);
 }
 
 static void update_clock(struct kernel_io *k, int64_t now) {
@@ -232,13 +229,13 @@ static unsigned kernel_poll(struct io *io, int64_t timeout_ns) {
     io->iteration++;
     machine_spend(core, SPENT_WORK, 2 * COST_CLOCK);
     machine_sync(core, machine.transfer);
-    if (timeout_ns != 0 || k->sends.len != 0 || next_event(k) <= core->now) {
+    if (timeout_ns != 0 || k->sends.count != 0 || next_event(k) <= core->now) {
         io->syscalls++;
         machine_spend(core, SPENT_KERNEL, COST_ENTER);
         submit_sends(k);
         machine_sync(core, 0);
         if (timeout_ns != 0 && next_event(k) > core->now) {
-            machine_sleep(core, earlier(next_event(k), timeout_ns < 0 ? NEVER : core->now + timeout_ns * NS));
+            machine_sleep(core, MIN_OF(next_event(k), timeout_ns < 0 ? NEVER : core->now + timeout_ns * NS));
             machine_spend(core, SPENT_KERNEL, COST_WOKEN);
             machine_sync(core, 0);
         }
@@ -298,7 +295,7 @@ static enum err kernel_listener_start(struct io *io, struct io_listener *listene
 }
 
 static void kernel_stream_resume(struct io *io, struct io_stream *stream) {
-    kernel_of(io)->next_arrival = earlier(kernel_of(io)->next_arrival, peer_of(stream)->arrives);
+    kernel_of(io)->next_arrival = MIN_OF(kernel_of(io)->next_arrival, peer_of(stream)->arrives);
 }
 
 static enum err kernel_stream_start(struct io *io, struct io_stream *stream) {
@@ -314,7 +311,7 @@ static void kernel_stream_pause(struct io *io, struct io_stream *stream) {
 
 static void kernel_stream_send(struct io *io, struct io_stream *stream) {
     struct suspension suspension = machine_suspend();
-    buf_put(&kernel_of(io)->sends, &stream, sizeof stream);
+    DYNARRAY_PUSH(&kernel_of(io)->sends, stream);
     machine_resume(suspension);
 }
 

@@ -5,6 +5,7 @@
 
 #include "core/base/attr.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <link.h>
 #include <string.h>
@@ -95,7 +96,7 @@ void machine_sync(struct core *core, int64_t slack) {
 void machine_sleep(struct core *core, int64_t until) {
     core->is_asleep = true;
     core->asleep_since = core->now;
-    core->now = until > core->now ? until : core->now;
+    core->now = MAX_OF(until, core->now);
     machine_sync(core, 0);
     core->is_asleep = false;
 }
@@ -103,7 +104,7 @@ void machine_sleep(struct core *core, int64_t until) {
 void machine_wake(struct core *core, int64_t at) {
     if (!core->is_asleep || at >= core->now)
         return;
-    core->now = at > core->asleep_since ? at : core->asleep_since;
+    core->now = MAX_OF(at, core->asleep_since);
     sift_up(core, core->position);
 }
 

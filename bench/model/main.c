@@ -5,6 +5,7 @@
 #include "bench/model/kernel.h"
 #include "bench/model/profile.h"
 #include "core/base/heap.h"
+#include "core/base/min_max.h"
 #include "core/io/io_sim.h"
 #include "shards/clients/listeners.h"
 #include "shards/recovery/recovery.h"
@@ -171,7 +172,7 @@ static void report(const struct settings *s) {
         {"transfer_percent", CHANGE(spent[SPENT_TRANSFER]) * percent},
         {"spin_percent", CHANGE(spent[SPENT_SPIN]) * percent},
         {"kernel_percent", CHANGE(spent[SPENT_KERNEL]) * percent},
-        {"sleep_percent", busy * percent < 100 ? 100 - busy * percent : 0},
+        {"sleep_percent", MAX_OF(100 - busy * percent, 0)},
         {"transfers_per_op", CHANGE(transfers) / operations},
         {"messages_per_op", CHANGE(messages) / operations},
         {"sends_per_op", CHANGE(sends) / operations},

@@ -2,6 +2,7 @@
 #include "bench/model/settings.h"
 
 #include "bench/model/machine.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 
 #include <stddef.h>
@@ -85,5 +86,5 @@ void settings_read(struct settings *s, int argc, char **argv) {
         usage();
     uint64_t rounds = OPERATIONS_ROUNDS * s->shards * s->connections * s->pipeline;
     if (s->operations == 0)
-        s->operations = rounds > OPERATIONS_MIN ? rounds : OPERATIONS_MIN;
+        s->operations = MAX_OF(rounds, OPERATIONS_MIN);
 }

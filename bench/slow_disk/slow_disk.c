@@ -7,6 +7,8 @@
  * bandwidth, the writes first queue for it. FILE stays mounted until the process is terminated. */
 #define FUSE_USE_VERSION 31
 
+#include "core/base/min_max.h"
+
 #include <errno.h>
 #include <fuse.h>
 #include <pthread.h>
@@ -35,7 +37,7 @@ static struct timespec disk_schedule(struct disk *disk, size_t len) {
     long ns = now.tv_sec * SECOND_NS + now.tv_nsec;
     if (disk->megabytes_per_s > 0) {
         pthread_mutex_lock(&disk->mutex);
-        ns = (ns > disk->busy_until_ns ? ns : disk->busy_until_ns) + (long)len * 1000 / disk->megabytes_per_s;
+        ns = MAX_OF(ns, disk->busy_until_ns) + (long)len * 1000 / disk->megabytes_per_s;
         disk->busy_until_ns = ns;
         pthread_mutex_unlock(&disk->mutex);
     }

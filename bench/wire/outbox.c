@@ -31,16 +31,11 @@ void outbox_init(struct outbox *o, void *owner, struct out_conn *(*conn_find)(vo
 
 void outbox_deinit(struct outbox *o) {
     munmap(o->arena, arena_bytes);
-    free(o->dirty);
+    DYNARRAY_DEINIT(&o->dirty);
 }
 
 static void dirty_push(struct outbox *o, struct out_conn *c) {
-    if (o->dirty_count == o->dirty_cap) {
-        o->dirty_cap = o->dirty_cap ? o->dirty_cap * 2 : 256;
-        o->dirty = realloc(o->dirty, o->dirty_cap * sizeof(struct out_conn *));
-        must(o->dirty != NULL);
-    }
-    o->dirty[o->dirty_count++] = c;
+    DYNARRAY_PUSH(&o->dirty, c);
     c->is_dirty = true;
 }
 
@@ -83,8 +78,8 @@ static void rest_send(struct ring *r, struct out_conn *c) {
 }
 
 void outbox_flush(struct outbox *o, struct ring *r) {
-    for (size_t i = 0; i < o->dirty_count; i++) {
-        struct out_conn *c = o->dirty[i];
+    for (size_t i = 0; i < o->dirty.count; i++) {
+        struct out_conn *c = o->dirty.items[i];
         if (c == NULL)
             continue;
         c->is_dirty = false;
@@ -103,7 +98,7 @@ void outbox_flush(struct outbox *o, struct ring *r) {
         sqe->msg_flags = MSG_DONTWAIT | MSG_WAITALL | MSG_NOSIGNAL;
         sqe->flags = IOSQE_CQE_SKIP_SUCCESS; /* I1 */
     }
-    o->dirty_count = 0;
+    o->dirty.count = 0;
 }
 
 static void requeue_remainder(struct outbox *o, struct ring *r, struct out_conn *c, int32_t res) {
@@ -148,9 +143,9 @@ void outbox_rest_sent(struct outbox *o, struct ring *r, struct out_conn *c, int3
 }
 
 void outbox_conn_deinit(struct outbox *o, struct out_conn *c) {
-    for (size_t i = 0; c->is_dirty && i < o->dirty_count; i++)
-        if (o->dirty[i] == c)
-            o->dirty[i] = NULL;
+    for (size_t i = 0; c->is_dirty && i < o->dirty.count; i++)
+        if (o->dirty.items[i] == c)
+            o->dirty.items[i] = NULL;
     free(c->queued);
     /* The kernel may still be reading `rest`: it is left to the end of the program. Connections that die with a
      * send in flight are rare in a benchmark. */

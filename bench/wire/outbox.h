@@ -8,6 +8,7 @@
 #pragma once
 
 #include "bench/wire/ring.h"
+#include "core/base/dynarray.h"
 
 enum {
     OUTBOX_SOFT_BYTES = 512 << 10, /* flush once this much is buffered */
@@ -32,9 +33,7 @@ struct outbox {
     char *arena;
     size_t used;
     uint32_t seen_tail; /* events up to here have been inspected for short sends */
-    struct out_conn **dirty;
-    size_t dirty_count;
-    size_t dirty_cap;
+    struct DYNARRAY(struct out_conn *) dirty;
     struct out_conn *(*conn_find)(void *owner, uint32_t gen, uint32_t id); /* NULL when it is gone */
     void *owner;
 };
