@@ -4,6 +4,7 @@
 #include "core/rdb/rdb_dump.h"
 
 #include "core/base/digest/crc64.h"
+#include "core/base/min_max.h"
 
 #include <endian.h>
 
@@ -44,7 +45,7 @@ void rdb_dump(const struct entry *e, enum rdb_target target, bool is_compressing
     while (!rdb_saver_step(&saver, &w, SIZE_MAX)) {
     }
     unsigned needed = rdb_version_of(saver.type);
-    rdb_dump_put_footer(out, from, needed > RDB_VERSION_COMMON ? needed : RDB_VERSION_COMMON);
+    rdb_dump_put_footer(out, from, MAX_OF(needed, RDB_VERSION_COMMON));
 }
 
 bool rdb_dump_has_min_length(struct bytes dump) {

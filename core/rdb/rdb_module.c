@@ -1,6 +1,7 @@
 /* rdb_module.c: the fields and IDs of module values. There are few types, so an ID is found by comparing names. */
 #include "core/rdb/rdb_module.h"
 
+#include "core/base/min_max.h"
 #include "core/ds/compress.h"
 #include "core/rdb/rdb_types.h"
 
@@ -67,7 +68,7 @@ static void measure_array(const struct cow *cow, struct rdb_writer *w, struct by
 
 bool rdb_module_put_array(const struct rdb_saver *saver, struct rdb_writer *w, struct bytes array,
                           struct rdb_array_cursor *at, size_t bytes_max) {
-    bytes_max = bytes_max < ARRAY_STEP_BYTES_MAX ? bytes_max : ARRAY_STEP_BYTES_MAX;
+    bytes_max = MIN_OF(bytes_max, ARRAY_STEP_BYTES_MAX);
     if (!at->is_begun) {
         bool may_pack = w->is_compressing && array.len > bytes_max && array.len <= UINT32_MAX;
         *at = (struct rdb_array_cursor){.is_begun = true,

@@ -8,6 +8,7 @@
 #include "core/rdb/rdb_reader.h"
 
 #include "core/base/blob.h"
+#include "core/base/min_max.h"
 #include "core/ds/compress.h"
 
 #include <endian.h>
@@ -139,8 +140,7 @@ static bool copy_pieces(struct rdb_reader *r, char *to, size_t len) {
     for (size_t done = 0, piece; done < len; done += piece) {
         if (!rdb_reader_ensure(r, 1))
             return false;
-        piece = rdb_reader_left(r) < len - done ? rdb_reader_left(r) : len - done;
-        piece = piece < RDB_PIECE_BYTES ? piece : RDB_PIECE_BYTES;
+        piece = MIN_OF(MIN_OF(rdb_reader_left(r), len - done), RDB_PIECE_BYTES);
         const unsigned char *at = take(r, piece);
         if (at == NULL)
             return false;
@@ -175,7 +175,7 @@ static bool unpack(struct rdb_reader *r, size_t packed_len, char *to, size_t len
     }
     size_t done = 0;
     while (packed_len != 0) {
-        size_t piece = packed_len < PACKED_PIECE_BYTES ? packed_len : PACKED_PIECE_BYTES, before = done;
+        size_t piece = MIN_OF(packed_len, PACKED_PIECE_BYTES), before = done;
         size_t used =
             rdb_reader_ensure(r, piece) ? compress_unpack_piece(bytes_of(r->at, piece), to, len, &done) : 0;
         if (used == 0 || take(r, used) == NULL || !rdb_meter_spend(r->meter, done - before, 0))

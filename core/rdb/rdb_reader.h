@@ -8,6 +8,7 @@
 
 #include "core/base/budget.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/rdb/rdb_format.h"
 
@@ -36,7 +37,7 @@ static inline bool rdb_meter_spend(struct rdb_meter *meter, size_t bytes, size_t
 static inline void rdb_meter_copy(struct rdb_meter *meter, void *to, const void *from, size_t len,
                                   bool is_input) {
     for (size_t at = 0, piece; at < len; at += piece) {
-        piece = len - at < RDB_PIECE_BYTES ? len - at : RDB_PIECE_BYTES;
+        piece = MIN_OF(len - at, RDB_PIECE_BYTES);
         memcpy((char *)to + at, (const char *)from + at, piece);
         (void)rdb_meter_spend(meter, piece, is_input ? piece : 0);
     }

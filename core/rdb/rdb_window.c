@@ -11,6 +11,7 @@
 
 #include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 enum { READ_BYTES = 128 << 10, CHUNK_BYTES = READ_BYTES + RDB_READER_REFILL_BYTES_MAX };
 
@@ -52,7 +53,7 @@ static void window_refill(struct rdb_reader *r) {
     struct rdb_window *w = CONTAINER_OF(r, struct rdb_window, reader);
     uint64_t at = rdb_window_tell(w);
     size_t kept = w->kept_bytes_max != 0 ? (size_t)(at - w->mark) : 0, used = kept + rdb_reader_left(r);
-    size_t wanted = r->unread_bytes < READ_BYTES ? (size_t)r->unread_bytes : READ_BYTES, got = 0;
+    size_t wanted = (size_t)MIN_OF(r->unread_bytes, READ_BYTES), got = 0;
     w->has_kept_too_much = kept > w->kept_bytes_max;
     if (w->has_kept_too_much)
         return;

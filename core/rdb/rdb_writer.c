@@ -4,6 +4,7 @@
  * if it saves four bytes. Output is therefore identical except for the LZF bytes. */
 #include "core/rdb/rdb_writer.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/ds/compress.h"
 #include "core/ds/cow.h"
@@ -120,8 +121,8 @@ bool rdb_writer_string_step(struct rdb_writer *w, struct bytes text, const struc
     if (*done == 0)
         rdb_writer_length(w, text.len);
     size_t left = text.len - *done;
-    struct bytes piece = cow ? cow_read_page(cow, text, *done)
-                             : bytes_of(text.ptr + *done, left < bytes_max ? left : bytes_max);
+    struct bytes piece =
+        cow ? cow_read_page(cow, text, *done) : bytes_of(text.ptr + *done, MIN_OF(left, bytes_max));
     rdb_writer_raw(w, piece.ptr, piece.len);
     *done = piece.len == left ? 0 : *done + piece.len;
     return piece.len == left;
