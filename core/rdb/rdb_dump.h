@@ -12,9 +12,11 @@
 /* Appends the payload of the entry's value, with the lowest RDB version that can hold it, at least 10. */
 void rdb_dump(const struct entry *e, enum rdb_target target, bool is_compressing, struct buf *out);
 
-/* The footer alone, also used by FUNCTION DUMP. The first appends it for the bytes of `out` from offset
- * `from`. The second returns false if it is invalid; *rest_out borrows the bytes before it and may be empty. */
+/* Appends a footer (version and CRC64) for the bytes of `out` from offset `from` on. FUNCTION DUMP uses it too. */
 void rdb_dump_put_footer(struct buf *out, size_t from, unsigned version);
+
+/* Returns false if the footer is missing or its checksum is wrong. *rest_out borrows the bytes before the footer, and
+ * may be empty. */
 bool rdb_dump_strip_footer(struct bytes dump, struct bytes *rest_out);
 
 /* True if length and checksum are valid. Any version is accepted: unknown types are rejected when loaded. */
@@ -23,8 +25,8 @@ bool rdb_dump_is_valid(struct bytes dump);
 /* Checks only the length, for DEBUG SET-SKIP-CHECKSUM-VALIDATION. */
 bool rdb_dump_has_min_length(struct bytes dump);
 
-/* Gives the entry for a payload that passed either check; NULL unless *result_out is RDB_LOADED. Trailing
- * bytes are ignored, as in Redis. */
+/* Gives the entry for a payload that has passed rdb_dump_is_valid or rdb_dump_has_min_length. The result is NULL unless
+ * *result_out is RDB_LOADED. Bytes between the value and the footer are ignored, as in Redis. */
 struct entry *rdb_dump_load(struct bytes dump, const struct rdb_load *how, enum rdb_loaded *result_out);
 
 /* The RDB version of a payload, which must have the minimum length. */

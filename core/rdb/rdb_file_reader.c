@@ -214,7 +214,7 @@ static bool file_read_attribute(struct rdb_file_reader *f, unsigned opcode) {
     }
 }
 
-/* An item that ends a call of rdb_file_next. */
+/* Reads one of the items that rdb_file_next returns to its caller. */
 static enum rdb_item file_read_item(struct rdb_file_reader *f, unsigned opcode, uint64_t at) {
     switch (opcode) {
     case RDB_OP_AUX: return file_read_aux(f, at);
@@ -266,7 +266,7 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
 
 /* ---- values ---- */
 
-/* Looks at the ID of a module value without consuming it. A damaged ID is left to whoever reads the value. */
+/* Looks at the ID of a module value without consuming it. A damaged ID is reported later, when the value is read. */
 bool rdb_file_is_value_supported(struct rdb_file_reader *f) {
     struct rdb_reader *r = &f->window.reader;
     struct rdb_reader ahead;

@@ -15,11 +15,12 @@
 #include "core/rdb/rdb_file_writer.h"
 #include "core/rdb/rdb_window.h"
 
+/* What rdb_file_next has found. Each comment names the fields of struct rdb_file_reader that the item sets. */
 enum rdb_item {
     RDB_ITEM_ENTRY,      /* key, type, db, expire_ms, access: a value may be loaded now */
     RDB_ITEM_AUX,        /* name, value */
     RDB_ITEM_FUNCTION,   /* value: the source text of a library */
-    RDB_ITEM_MODULE_AUX, /* name: a module type; value: the record from its ID on, or empty if huge */
+    RDB_ITEM_MODULE_AUX, /* name: a module type; value: the record from its ID on, or empty above 256 MiB */
     RDB_ITEM_END,        /* checksum_stored, checksum_computed; nothing may be read any more */
     RDB_ITEM_BAD,        /* why */
 };
@@ -31,36 +32,38 @@ struct rdb_file_reader {
     bool is_strict;          /* set by the caller: an unknown version is an error */
     struct rdb_meter *meter; /* optional, set by the caller: for decoding values */
     unsigned version;        /* of the file */
-    uint64_t db;             /* of the last entry */
+    uint64_t db;             /* the database of the last entry */
     uint64_t db_keys;        /* untrusted key count of that database; 0: unknown */
-    unsigned type;
-    int64_t expire_ms; /* unix time, or ENTRY_NO_EXPIRE */
+    unsigned type;           /* the last entry's enum rdb_type */
+    int64_t expire_ms;       /* unix time, or ENTRY_NO_EXPIRE */
     struct rdb_access access;
     struct rdb_string key;
-    uint64_t key_at; /* offset of the key */
+    uint64_t key_at; /* file offset of the key */
     struct rdb_string name;
     struct rdb_string value;
     uint64_t checksum_offset;   /* at the end: offset of the checksum */
     uint64_t end;               /* at the end: offset after the checksum */
     uint64_t checksum_stored;   /* at the end: the stored checksum; 0: none */
     uint64_t checksum_computed; /* at the end: the checksum computed */
-    char why[RDB_FILE_WHY_MAX];
-    bool
-        is_at_limit; /* with RDB_ITEM_BAD: nothing is wrong, except that the limit comes before the next record */
+    char why[RDB_FILE_WHY_MAX]; /* after a failure: the message for the log */
+    /* With RDB_ITEM_BAD: the file is intact, and the reader has reached the limit of rdb_file_jump between two
+     * records. */
+    bool is_at_limit;
 
     /* Private. */
-    bool has_value; /* of the last entry, unread */
+    bool has_value; /* the last entry's value has not been read yet */
     uint64_t limit;
 };
 
-/* Reads nothing yet. */
+/* Prepares to read from `source`. The first rdb_file_next reads the signature. */
 void rdb_file_open(struct rdb_file_reader *f, struct rdb_source source);
 void rdb_file_close(struct rdb_file_reader *f);
 
-/* Reads only from offset `from` to `limit`, as rdb_window_jump does. Unless `from` is 0, `version` must be set, and
- * `db` is UINT64_MAX until the file selects one. */
+/* Reads only from offset `from` to `limit`, as rdb_window_jump does, so that several readers can share a file. Unless
+ * `from` is 0, the caller must have set f->version, and f->db is UINT64_MAX until the file selects a database. */
 void rdb_file_jump(struct rdb_file_reader *f, uint64_t from, uint64_t limit);
 
+/* Reads up to the next item. If the caller has not read the previous entry's value, that value is skipped. */
 enum rdb_item rdb_file_next(struct rdb_file_reader *f);
 
 /* After RDB_ITEM_ENTRY: false, with `why` set, if the value belongs to an unknown module type or encoding version.
@@ -78,10 +81,11 @@ bool rdb_file_skip_value(struct rdb_file_reader *f) ATTR_MUST_USE;
 enum rdb_taken {
     RDB_TAKEN,
     RDB_TAKE_TOO_LARGE, /* nothing has been consumed; the value may still be loaded or skipped */
-    RDB_TAKE_BAD,       /* why */
+    RDB_TAKE_BAD,       /* the value is corrupt or unsupported; `why` is set */
 };
 
-/* Likewise, but borrows the encoded value, for rdb_load_value, unless it has far more than `bytes_max` (not 0). */
+/* Instead of rdb_file_load: checks the value's structure, and borrows its encoded bytes for a later rdb_load_value.
+ * Gives up with RDB_TAKE_TOO_LARGE if the value has far more than `bytes_max` bytes, which must not be 0. */
 enum rdb_taken rdb_file_take_value(struct rdb_file_reader *f, size_t bytes_max, struct bytes *value_out);
 
 /* Writes the message, of at most RDB_FILE_WHY_MAX bytes, for a value that rdb_load_value has rejected. */

@@ -21,13 +21,13 @@ enum { RDB_FILE_MAGIC_BYTES = 9, RDB_FILE_END_BYTES = 9 };
 
 /* The AUX fields of the header. */
 struct rdb_file_info {
-    const char *redis_version; /* the Redis that we are compatible with */
+    const char *redis_version; /* the version of Redis that Basalt is compatible with */
     int64_t created_s;         /* unix time */
     uint64_t used_bytes;       /* memory in use */
     bool is_aof_base;          /* the file is the base of an AOF */
     int stream_db;             /* the database in which a replication stream continues after the file */
-    const char *repl_id;       /* of that stream; NULL: unknown */
-    int64_t repl_offset;       /* -1: the caller writes this field later */
+    const char *repl_id;       /* the ID of that replication stream; NULL if unknown */
+    int64_t repl_offset;       /* the offset in that stream; -1 if the caller writes this AUX field later */
     struct bytes indexes;      /* the record of search indexes, without its opcode; empty if there are none */
 };
 
@@ -38,13 +38,13 @@ struct rdb_access {
     bool has_idle, has_frequency;
 };
 
-/* RDB_FILE_MAGIC_BYTES bytes. */
+/* Writes the signature, such as REDIS0010, in RDB_FILE_MAGIC_BYTES bytes. */
 void rdb_file_put_magic(struct rdb_writer *w, unsigned version);
 
 void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info);
 void rdb_file_put_aux(struct rdb_writer *w, const char *name, struct bytes value);
 
-/* The AUX fields of a position in a replication stream. An `offset` of -1 is left out. */
+/* Writes the AUX fields for a position in a replication stream. An `offset` of -1 is left out. */
 void rdb_file_put_position(struct rdb_writer *w, const char *id, int64_t offset, int db);
 
 void rdb_file_put_db(struct rdb_writer *w, int db);
@@ -54,11 +54,11 @@ void rdb_file_put_sizes(struct rdb_writer *w, uint64_t keys, uint64_t expiring);
 void rdb_file_begin_entry(struct rdb_writer *w, struct rdb_saver *saver, const struct entry *e,
                           struct rdb_access access);
 
-/* The same for a saver that is already started. */
+/* Writes expiry, access metadata, type and key for a saver that the caller has already started. */
 void rdb_file_put_head(struct rdb_writer *w, const struct rdb_saver *saver, struct rdb_access access);
 
-/* Ends the file; RDB_FILE_END_BYTES bytes. `crc` covers everything before. */
+/* Ends the file with RDB_FILE_END_BYTES bytes. `crc` is the CRC64 of everything written before. */
 void rdb_file_put_end(struct rdb_writer *w, uint64_t crc);
 
-/* The same without a checksum (rdbchecksum no). */
+/* Ends the file with a checksum of 0, which readers do not verify (rdbchecksum no). */
 void rdb_file_put_end_no_checksum(struct rdb_writer *w);

@@ -15,8 +15,8 @@
  *            infinity and minus infinity
  *   time     8 bytes, little endian: unix milliseconds
  *
- * Type numbers are those of Redis. Valkey has gone other ways since version 9 of its own (RDB version 80): see
- * rdb_type_in. */
+ * Type numbers are those of Redis. Valkey 9 and later (RDB version 80) number the types from 22 on differently;
+ * rdb_type_in translates them. */
 #pragma once
 
 enum rdb_type {
@@ -41,7 +41,7 @@ enum rdb_type {
     RDB_SET_LISTPACK = 20,        /* one string: a listpack of members */
     RDB_STREAM_LISTPACKS_3 = 21,  /* adds when a consumer was last active */
     RDB_HASH_METADATA_RC = 22,    /* Redis 7.4 release candidates: count, (expiry or 0, field, value) */
-    RDB_HASH_LISTPACK_EX_RC = 23, /* likewise: type 25 without the earliest expiry */
+    RDB_HASH_LISTPACK_EX_RC = 23, /* Redis 7.4 release candidates: type 25 without the earliest time */
     RDB_HASH_METADATA = 24,       /* earliest time, count, (time to live, field, value) */
     RDB_HASH_LISTPACK_EX = 25,    /* earliest time, one string: a listpack of field, value, time */
     RDB_STREAM_LISTPACKS_4 = 26,  /* adds the state of XADD IDMP */
@@ -53,10 +53,10 @@ enum rdb_type {
 
 enum {
     RDB_VERSION_OLDEST = 6,
-    RDB_VERSION_COMMON = 10,    /* what Redis 7.0 reads: written unless a value needs more */
+    RDB_VERSION_COMMON = 10,    /* written unless a value needs more; Redis 7.0 reads it */
     RDB_VERSION_FIELD_TTL = 12, /* the first with hash field TTLs */
-    RDB_VERSION_NEWEST = 14,    /* that of Redis 8.8 */
-    RDB_VERSION_VALKEY = 80,    /* from here on the numbers are Valkey's */
+    RDB_VERSION_NEWEST = 14,    /* the version of Redis 8.8 */
+    RDB_VERSION_VALKEY = 80,    /* from this version on, the type numbers are Valkey's */
 
     RDB_LENGTH_32 = 0x80,
     RDB_LENGTH_64 = 0x81,

@@ -59,7 +59,7 @@ static void begin_hash_walk(struct rdb_saver *saver, struct rdb_writer *w) {
     struct rdb_hash_cursor *at = &saver->at.hash;
     at->walk = hash_iter_begin(saver->entry);
     if (saver->type == RDB_HASH_METADATA) {
-        /* Any lower bound will do, and spares a large hash one pass. */
+        /* Any lower bound of the expiries is valid here. A frozen hash uses the stored bound, which saves a pass. */
         int64_t earliest_ms = saver->cow ? entry_field_expire_ms(saver->entry) : earliest_of(saver->entry);
         at->earliest_ms = earliest_ms == ENTRY_NO_EXPIRE ? 0 : earliest_ms;
         rdb_writer_time(w, at->earliest_ms);
@@ -116,7 +116,7 @@ static void put_pair(struct rdb_reader *r, struct hash_batch *batch, const struc
     }
 }
 
-/* Reads the time to live of a field. */
+/* Reads the stored TTL of a field, and returns the field's absolute expiry or HASH_NO_EXPIRE. */
 static int64_t read_time(struct rdb_reader *r, int64_t earliest_ms) {
     uint64_t left = rdb_reader_length(r);
     if (left == 0)
@@ -206,7 +206,8 @@ static void put_row(struct rdb_reader *r, struct hash_batch *batch, const unsign
     put_pair(r, batch, &item, result_out);
 }
 
-/* A row is inserted before those with the same expiry, so expiring rows keep their order if the last is put first. */
+/* Puts the fields that expire, from the last to the first. A hash inserts a field before those with the same expiry, so
+ * going backwards keeps the order of the file. */
 static void put_expiring_rows(struct rdb_reader *r, struct hash_batch *batch, const unsigned char *lp,
                               enum rdb_loaded *result_out) {
     const unsigned char *at = listpack_last(lp);

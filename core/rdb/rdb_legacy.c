@@ -46,7 +46,7 @@ static uint64_t read_le(struct rdb_reader *r, unsigned width) {
     return value;
 }
 
-/* One byte below 0xfe, or 0xfe and four. 0xff is no length. */
+/* Reads a length: one byte below 0xfe, or 0xfe and four more bytes. The byte 0xff is not a valid length. */
 static uint64_t read_length(struct rdb_reader *r) {
     unsigned first = rdb_reader_byte(r);
     if (first == BLOCK_END)

@@ -5,8 +5,8 @@
  *   RDB_LIST_QUICKLIST    count, strings that are ziplists
  *   RDB_LIST_QUICKLIST_2  count, (kind of node, a string: one element, or a listpack)
  *
- * The last one is written, a listpack as its one node. A node that is compressed in memory is written as it is: RDB
- * packs strings the same way. */
+ * Lists are always saved as RDB_LIST_QUICKLIST_2, and a list that is one listpack has one node. A node that is
+ * compressed in memory is written as it is, because RDB compresses strings in the same way. */
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_legacy.h"
 #include "core/rdb/rdb_types.h"
@@ -46,7 +46,7 @@ static bool list_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
 
 /* ---- loading ---- */
 
-/* Plain nodes hold only large elements. */
+/* Reads one element and appends it. A plain node holds a large element, so an empty one is corrupt. */
 static void push_element(struct rdb_reader *r, struct list *list, const struct rdb_load *how,
                          bool is_plain_node, enum rdb_loaded *result_out) {
     struct rdb_string text;

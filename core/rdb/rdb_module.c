@@ -50,8 +50,9 @@ static size_t pack_pages(const struct cow *cow, struct buf *out, struct bytes ar
     return packed;
 }
 
-/* The compressed length comes first, so it takes a pass of its own. Hashes fill an array evenly: if the beginning does
- * not shrink by an eighth, the rest is not tried. */
+/* One step of measuring the compressed size. RDB stores that size before the data, so it takes a pass of its own. The
+ * arrays are indexed by hashes and so filled evenly: if the beginning does not shrink by an eighth, the array is
+ * written uncompressed without trying the rest. */
 static void measure_array(const struct cow *cow, struct rdb_writer *w, struct bytes array,
                           struct rdb_array_cursor *at, size_t bytes_max) {
     at->packed += pack_pages(cow, NULL, array, &at->done, bytes_max);

@@ -30,30 +30,32 @@ void rdb_module_put_string(struct rdb_writer *w, struct bytes text);
 /* Begins a string whose `len` bytes the caller then writes, with rdb_writer_raw. */
 void rdb_module_begin_string(struct rdb_writer *w, uint64_t len);
 
-/* Part of a type's cursor. It is zero before the first step of an array, and again after the last. */
+/* The progress of rdb_module_put_array, which a type keeps in its RDB_SAVER_CURSOR. It is zero before the first step of
+ * an array, and again after the last. */
 struct rdb_array_cursor {
     bool is_begun;
     enum { RDB_ARRAY_MEASURING, RDB_ARRAY_PACKED, RDB_ARRAY_PLAIN } stage;
-    size_t done;   /* bytes of the array, in this stage */
-    size_t packed; /* what they have been measured to shrink to */
+    size_t done;   /* bytes of the array that this stage has handled */
+    size_t packed; /* while measuring: the compressed size of those bytes */
 };
 
-/* Writes an array of the saver's value, which is copied on write in pages, as a string. Each step covers about
- * `bytes_max` of it, and may write nothing; true after the last. A large array is compressed if it has many zeros. */
+/* Writes an array of the saver's value as a string field. The array must be one that is copied on write in pages
+ * (cow_preserve_pages). Each call covers about `bytes_max` bytes of the array, and may write nothing. Returns true when
+ * the array is complete. A large array is compressed if it has many zeros. */
 bool rdb_module_put_array(const struct rdb_saver *saver, struct rdb_writer *w, struct bytes array,
                           struct rdb_array_cursor *at, size_t bytes_max);
 
-/* Fails the reader, and returns 0, if the number is above `max`. */
+/* Reads an unsigned field. If the number is above `max`, fails the reader and returns 0. */
 uint64_t rdb_module_get_uint(struct rdb_reader *r, uint64_t max);
 
-/* May be NaN or infinite. */
+/* Reads a double field, which may be NaN or infinite. */
 double rdb_module_get_double(struct rdb_reader *r);
 
-/* As rdb_reader_string. */
+/* Reads a string field as rdb_reader_string does. Free it with rdb_string_deinit. */
 void rdb_module_get_string(struct rdb_reader *r, struct rdb_string *text_out);
 
-/* Each gives a string of exactly `len` bytes, or fails the reader and gives a NULL pointer. They allocate only what the
- * input holds, so `len` may be untrusted. */
+/* These two functions read a string field of exactly `len` bytes into a new block, which they give. On failure they
+ * fail the reader and give a NULL pointer. They allocate only what the input holds, so `len` may be untrusted. */
 struct flat *rdb_module_get_flat(struct rdb_reader *r, uint64_t len);
 struct sketch_array rdb_module_get_array(struct rdb_reader *r, uint64_t len);
 
@@ -75,8 +77,9 @@ static inline unsigned rdb_module_version(uint64_t id) {
 /* The module type with the name in this ID, or VALUE_TYPE_COUNT. */
 enum value_type rdb_module_find(uint64_t id);
 
-/* True if values with this ID can be loaded. Otherwise writes why not, in words that follow "the value". */
+/* True if values with this ID can be loaded. Otherwise writes the reason, as the rest of a sentence that begins with
+ * "the value". */
 bool rdb_module_can_load(uint64_t id, char why_out[RDB_MODULE_WHY_MAX]);
 
-/* True if a DUMP payload, which may be invalid, begins like a module value. */
+/* True if a DUMP payload, which may be invalid, begins like a module value. Then *id_out is its ID. */
 bool rdb_module_id_of_payload(struct bytes dump, uint64_t *id_out);

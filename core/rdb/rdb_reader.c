@@ -32,7 +32,8 @@ void rdb_reader_fail(struct rdb_reader *r) {
     r->at = r->end; /* I2 */
 }
 
-/* The next `len` bytes, or NULL after failing the reader (I1). Whoever copies a long string reports its bytes. */
+/* Consumes and returns the next `len` bytes, or fails the reader and returns NULL (I1). A read above RDB_PIECE_BYTES is
+ * not counted as progress here, because the caller reports it while copying. */
 static const unsigned char *take(struct rdb_reader *r, size_t len) {
     if (UNLIKELY(!rdb_reader_ensure(r, len) || r->has_failed ||
                  !rdb_meter_spend(r->meter, len, len <= RDB_PIECE_BYTES ? len : 0))) {
@@ -40,6 +41,7 @@ static const unsigned char *take(struct rdb_reader *r, size_t len) {
         return NULL;
     }
     r->at += len;
+    dcheck(r->at <= r->end); /* I1 */
     return r->at - len;
 }
 
@@ -121,7 +123,8 @@ struct target {
     char *block;
 };
 
-/* Returns room for the text: in the target, or without one in a blob. NULL on failure. */
+/* Allocates room for a string of `len` bytes: in the target's block, or in a blob if `target` is NULL. Returns NULL on
+ * failure. */
 static char *alloc_block(struct rdb_reader *r, uint64_t len, struct rdb_string *text, struct target *target) {
     if (target == NULL) {
         text->block = blob_try_new((size_t)len);
@@ -135,7 +138,7 @@ static char *alloc_block(struct rdb_reader *r, uint64_t len, struct rdb_string *
     return target->block != NULL ? target->block + target->offset : NULL;
 }
 
-/* Reads into a block of its own, which a string value then keeps. */
+/* Copies the next `len` bytes of the input to `to`, a piece at a time. */
 static bool copy_pieces(struct rdb_reader *r, char *to, size_t len) {
     for (size_t done = 0, piece; done < len; done += piece) {
         if (!rdb_reader_ensure(r, 1))

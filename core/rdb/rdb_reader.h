@@ -15,17 +15,19 @@
 enum {
     RDB_PIECE_BYTES = 64 << 10,                    /* a longer copy is made in pieces */
     RDB_READER_REFILL_BYTES_MAX = RDB_PIECE_BYTES, /* a longer string is read in pieces */
-    RDB_READ_WORK = 32,                            /* of a read of any size; each byte adds 1 */
+    /* The budget work of one read, to which each byte adds 1. */
+    RDB_READ_WORK = 32,
     RDB_METER_ALLOWANCE = 16 << 10,
 };
 
 /* Lets a loader serve clients, report progress and give up in the middle of one huge value. */
 struct rdb_meter {
     struct budget budget;
-    uint64_t input_bytes; /* consumed of the current record; the loader resets it */
+    uint64_t input_bytes; /* input consumed of the current record; the loader resets it */
 };
 
-/* Records work on `bytes` bytes, of which `input_bytes` are progress. False: give up. `meter` may be NULL. */
+/* Charges the meter, which may be NULL, for handling `bytes` bytes. Of these, `input_bytes` count as progress through
+ * the input. Returns false if the loader must give up. */
 static inline bool rdb_meter_spend(struct rdb_meter *meter, size_t bytes, size_t input_bytes) {
     if (LIKELY(meter == NULL))
         return true;
@@ -33,7 +35,8 @@ static inline bool rdb_meter_spend(struct rdb_meter *meter, size_t bytes, size_t
     return budget_spend(&meter->budget, (int64_t)bytes + RDB_READ_WORK);
 }
 
-/* memcpy in pieces; always completes. With `is_input` the bytes count as progress. `meter` may be NULL. */
+/* A memcpy that charges the meter, which may be NULL, after each piece. It always completes. With `is_input` the bytes
+ * count as progress through the input. */
 static inline void rdb_meter_copy(struct rdb_meter *meter, void *to, const void *from, size_t len,
                                   bool is_input) {
     for (size_t at = 0, piece; at < len; at += piece) {
@@ -62,20 +65,20 @@ struct rdb_reader {
     const unsigned char *end;
     struct rdb_meter *meter; /* optional; set it after init. The reader fails when its budget ends */
     bool has_failed;
-    bool is_out_of_memory; /* the reason of the failure */
+    bool is_out_of_memory; /* the failure was a lack of memory, not corrupt input */
 
-    /* Zero unless it reads a file. */
+    /* These fields are zero unless the reader belongs to a struct rdb_window. */
     struct rdb_chunk *chunk;              /* holds `at` and `end` */
-    uint64_t unread_bytes;                /* at most so many follow `end` */
-    void (*refill)(struct rdb_reader *r); /* buffers more of them, if it can */
+    uint64_t unread_bytes;                /* at most this many bytes of the file follow `end` */
+    void (*refill)(struct rdb_reader *r); /* buffers more of the file, if possible */
 };
 
 /* A decoded string. `bytes` points into the input, `block` or `scratch`, so the struct must not be copied.
  * It stays valid during later reads. Free it with rdb_string_deinit. */
 struct rdb_string {
     struct bytes bytes;
-    struct blob *block;      /* may be NULL */
-    struct rdb_chunk *chunk; /* likewise */
+    struct blob *block;      /* an allocation that holds `bytes`, or NULL */
+    struct rdb_chunk *chunk; /* the file buffer that holds `bytes`, or NULL */
     char scratch[NUM_INT_TEXT_MAX];
 };
 
@@ -105,15 +108,16 @@ void rdb_reader_fail(struct rdb_reader *r);
 uint8_t rdb_reader_byte(struct rdb_reader *r);
 uint64_t rdb_reader_length(struct rdb_reader *r);
 
-/* Reads an element count; fails unless `part_bytes` bytes per element may remain. Do not allocate by it. */
+/* Reads an element count. Fails the reader unless the rest of the input could hold `part_bytes` bytes for each element.
+ * Do not size an allocation by the count, because the input's length may be unknown. */
 uint64_t rdb_reader_count(struct rdb_reader *r, size_t part_bytes);
 
 /* Reads a string; empty on failure. */
 void rdb_reader_string(struct rdb_reader *r, struct rdb_string *text_out);
 void rdb_string_deinit(struct rdb_string *text);
 
-/* Reads a string of exactly `len` bytes, which is not 0, without a second copy of a large one. Gives a block from mem.h
- * that has it at `offset`, or NULL on failure. */
+/* Reads a string of exactly `len` bytes, which must not be 0. Gives a block from mem.h that holds the string at
+ * `offset`, or NULL on failure. A large string is read straight into the block. */
 void *rdb_reader_block(struct rdb_reader *r, size_t offset, uint64_t len);
 
 /* Reads a string header and returns the number of payload bytes that follow. */

@@ -112,7 +112,7 @@ static struct set load_intset(struct rdb_reader *r, const struct rdb_load *how, 
 
 static struct set load_listpack(struct rdb_reader *r, const struct rdb_load *how,
                                 enum rdb_loaded *result_out) {
-    /* Keep it from becoming an intset, even if all members are integers. */
+    /* With a first member that is no number, set_new does not choose an intset, even if all members are integers. */
     const struct set_member no_number = set_member_text(BYTES_LIT("-"));
     struct set set = {NULL, SET_INTSET};
     struct rdb_string block;

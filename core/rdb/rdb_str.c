@@ -1,8 +1,8 @@
-/* rdb_str.c: strings. A body is one string.
+/* rdb_str.c: strings. The body of a string value is one RDB string.
  *
- * A string that fits a step is written in one go, compressed where that pays. A longer one is written as it is, a
- * piece at a time: LZF takes about 2 ms for a mebibyte, which is more than one step of a shard's background work may
- * take. */
+ * A string that fits into one step is written whole, and compressed if that makes it smaller. A longer one is written
+ * uncompressed, a piece at a time: LZF takes about 2 ms for a mebibyte, which is more than one step of a shard's
+ * background work may take. */
 #include "core/rdb/rdb_types.h"
 #include "core/value/str.h"
 

@@ -10,45 +10,48 @@ struct rdb_window;
 /* One RDB type in which a data type can be stored. */
 struct rdb_form {
     enum rdb_type type;
-    unsigned version;      /* the first RDB version that has it; 0 ends a list of forms */
-    const char *layout;    /* of the body, see rdb_skip.h; NULL: rdb_type_ops.skip knows it */
-    const char *container; /* its name in log messages; NULL if the body has none */
+    unsigned version;      /* the first RDB version that has the type; 0 ends a list of forms */
+    const char *layout;    /* the body's fields (rdb_skip.h); if NULL, rdb_type_ops.skip is used */
+    const char *container; /* such as "Intset", for log messages; NULL if the body is not a container */
 };
 
 /* Encoding versions of a module type, each below 1024. */
 struct rdb_module_versions {
-    uint16_t oldest, newest; /* that are loaded */
-    uint16_t written;
+    uint16_t oldest, newest; /* the range of versions that can be loaded */
+    uint16_t written;        /* the version that is saved */
 };
 
 /* A module type (rdb_module.h) sets only `module_versions`, `save_step`, `load` and `find_excess`. */
 struct rdb_type_ops {
-    const struct rdb_form *forms;
+    const struct rdb_form *forms; /* the RDB types of this data type */
     struct rdb_module_versions module_versions;
 
     /* The RDB type to write for this value. */
     enum rdb_type (*type_of)(const struct entry *e, enum rdb_target target);
 
-    /* As rdb_saver_step. If saver->cow is set, the object is a copy of its own block, and any other block that may have
-     * changed must be read through cow_read. */
+    /* Writes the next part of the body, as rdb_saver_step describes. If saver->cow is set, the value is frozen: the
+     * entry's object is a copy of the top-level block, and any other block that may have changed must be read through
+     * cow_read. */
     bool (*save_step)(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max);
 
-    /* Writes the end of the body, after the last save_step. It never sees a frozen value. May be NULL. */
+    /* Optional. Writes the end of the body, which follows the output of the last save_step. For a frozen value it is
+     * called at the moment of freezing, so it never needs copy-on-write. */
     void (*save_tail)(const struct entry *e, enum rdb_type type, struct rdb_writer *w);
 
-    /* Decodes a body of any RDB type of this data type, and gives the entry with its expiry. Failure is a failed reader
-     * or a changed *result_out; the caller then frees the result, which may be NULL. */
+    /* Decodes a body of any RDB type of this data type, and gives the entry with its expiry. To fail, it fails the
+     * reader or changes *result_out. The caller then frees the result, which may be NULL. */
     struct entry *(*load)(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
                           enum rdb_loaded *result_out);
 
-    /* `load` accepts whatever Redis may have saved. This names a limit of the type's commands that a loaded object
-     * exceeds, or returns NULL. A client may not RESTORE such a value (ADR 178). May be NULL. */
+    /* Optional. Returns the name of a limit of the type's commands that a loaded object exceeds, or NULL. `load`
+     * accepts whatever Redis may have saved, but a client may not RESTORE a value beyond these limits (ADR 178). */
     const char *(*find_excess)(const void *object, const struct config *config);
 
-    /* As rdb_skip, for a form without a layout. */
+    /* Skips a body as rdb_skip does, for a form whose `layout` is NULL. */
     void (*skip)(struct rdb_window *w);
 };
 
-/* Where a type with its own directory keeps its position between calls of save_step: a `type *`, initially zero. */
+/* Evaluates to a `type *` in the saver, initially zero. A data type from core/types keeps its position there between
+ * calls of save_step. */
 #define RDB_SAVER_CURSOR(saver, type)                                                                        \
     ((void)sizeof(char[sizeof(type) <= sizeof(saver)->at.own ? 1 : -1]), (type *)(void *)(saver)->at.own)

@@ -14,7 +14,8 @@ static const struct rdb_type_ops *ops_of(const struct entry *e) {
     return data_type_get(entry_type(e))->rdb;
 }
 
-/* Returns NULL if the RDB type is unknown. *ops_out is NULL then, and for RDB_MODULE. Strings are found first. */
+/* Finds the form of an RDB type and the operations of its data type. Returns NULL if the RDB type is unknown. *ops_out
+ * is NULL for an unknown type and for RDB_MODULE. The search is linear, and tries strings first. */
 static const struct rdb_form *find_form(unsigned type, const struct rdb_type_ops **ops_out) {
     for (enum value_type i = 0; i < VALUE_TYPE_COUNT; i++) {
         *ops_out = data_type_get(i)->rdb;
@@ -156,6 +157,6 @@ struct entry *rdb_load_value(struct rdb_reader *r, unsigned type, const struct r
         entry_free(e);
         return NULL;
     }
-    must(e != NULL);
+    must(e != NULL); /* I3 of rdb_value.h */
     return e;
 }

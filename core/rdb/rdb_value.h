@@ -1,9 +1,20 @@
 /* rdb_value.h: serializes and deserializes values of every type.
  *
- * Saving is incremental, so a large value neither fills a buffer nor blocks a shard. The value must not change
- * between steps, unless it is frozen. A saver owns nothing and can be abandoned at any time.
+ * Snapshots, DUMP and RESTORE all carry values in Redis's RDB format: a type byte and a *body* (rdb_format.h). After
+ * `SET k hello` the type is 00 and the body is 05 'h' 'e' 'l' 'l' 'o'. After `SET k 300` the body is c1 2c 01.
  *
- * Loading accepts untrusted bytes and yields a valid value or an error. Thread: the value's owner. */
+ * Saving is incremental, so a large value neither fills a buffer nor blocks a shard:
+ *
+ *     rdb_saver_begin(&saver, e, RDB_TARGET_PORTABLE);
+ *     rdb_writer_byte(&w, saver.type);
+ *     while (!rdb_saver_step(&saver, &w, 64 << 10))
+ *         ... drain w.out, and let the shard do other work ...
+ *
+ *   I1  The value does not change between the steps, unless it is frozen (rdb_freeze).
+ *   I2  A saver owns nothing, so it can be abandoned at any time.
+ *   I3  Loading accepts untrusted bytes, and yields either a valid entry or an error and no entry.
+ *
+ * Thread: the value's owner. */
 #pragma once
 
 #include "core/rdb/rdb_reader.h"
@@ -16,7 +27,7 @@
 
 struct rdb_window;
 
-/* The intended reader. */
+/* Who will read the saved value. This decides which RDB types may be used. */
 enum rdb_target {
     RDB_TARGET_PORTABLE, /* Redis 7.0 and later, unless the value uses newer features */
     RDB_TARGET_BASALT,   /* Basalt's own AOF: lossless */
@@ -25,13 +36,13 @@ enum rdb_target {
 };
 
 struct rdb_hash_cursor {
-    struct hash_iter walk; /* in a listpack */
-    struct packed_at table;
-    int64_t earliest_ms;
+    struct hash_iter walk;  /* the position in a small hash */
+    struct packed_at table; /* the position in a table */
+    int64_t earliest_ms;    /* the base of the relative TTLs of RDB_HASH_METADATA */
 };
 
 struct rdb_list_cursor {
-    size_t done; /* nodes */
+    size_t done; /* nodes written so far */
     struct qlist_reader reader;
 };
 
@@ -39,18 +50,18 @@ struct rdb_list_cursor {
 struct rdb_frozen {
     struct frozen_entry value;
     enum rdb_type type;
-    struct buf tail; /* the end of the body, if copy-on-write does not cover it */
+    struct buf tail; /* the output of rdb_type_ops.save_tail at the moment of freezing */
 };
 
 enum { RDB_CURSOR_WORDS = 82 };
 
 struct rdb_saver {
     const struct entry *entry; /* borrowed */
-    struct cow *cow;           /* of a frozen value, else NULL */
-    struct bytes tail;         /* of a frozen value */
+    struct cow *cow;           /* for reading a frozen value; NULL for any other */
+    struct bytes tail;         /* rdb_frozen.tail of a frozen value */
     enum rdb_type type;
-    bool is_begun; /* the header has been written */
-    bool has_module_id;
+    bool is_begun;      /* the header has been written */
+    bool has_module_id; /* the ID of a module value has been written */
     union {
         size_t bytes; /* string: bytes written */
         struct rdb_list_cursor list;
@@ -67,26 +78,28 @@ unsigned rdb_version_of(enum rdb_type type);
 /* Maps a type byte to enum rdb_type; Redis and Valkey assign numbers from 22 differently. */
 unsigned rdb_type_in(unsigned version, unsigned type);
 
-/* The inverse: the byte that is written for a type. */
+/* The byte that is written for a type: the inverse of rdb_type_in. */
 unsigned rdb_type_out(enum rdb_type type);
 
-/* Name of the type's container encoding, for log messages. Static string. */
+/* The name of the type's container, such as "Intset", for log messages. For a type without one it is the word "its". A
+ * static string. */
 const char *rdb_container_name(unsigned type);
 
 /* True if a body of this type can be skipped, and loaded unless it belongs to an unknown module. */
 bool rdb_type_is_known(unsigned type);
 
-/* As rdb_skip, for a body of a known type. */
+/* Skips a body without decoding it, as rdb_skip does. rdb_type_is_known must be true for the type. */
 void rdb_value_skip(struct rdb_window *w, unsigned type);
 
 /* Starts saving the entry's value, which it borrows. The caller writes saver->type before the body. */
 void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target);
 
-/* Freezes the entry as frozen_entry_begin does. Afterwards the caller frees both `value` and `tail`. */
+/* Freezes the entry's value, or returns false, as frozen_entry_begin does. After success the caller must free both
+ * frozen->value and frozen->tail. */
 bool rdb_freeze(struct rdb_frozen *frozen, const struct entry *e, enum rdb_target target,
                 struct cow_account *account) ATTR_MUST_USE;
 
-/* Like rdb_saver_begin. Every saver of the same frozen value writes the same bytes. */
+/* Starts saving a frozen value, which it borrows. Every saver of the same frozen value writes the same bytes. */
 void rdb_saver_begin_frozen(struct rdb_saver *saver, const struct rdb_frozen *frozen);
 
 /* Appends about `bytes_max` more bytes; true when the body is complete. Strings longer than that are not compressed. */
@@ -116,6 +129,6 @@ enum rdb_loaded {
     RDB_LOAD_NO_MEMORY, /* allocation failed */
 };
 
-/* Reads one body of the type. Gives the entry, NULL unless RDB_LOADED. */
+/* Reads one body of the type. Gives the entry if *result_out is RDB_LOADED, and otherwise returns NULL. */
 struct entry *rdb_load_value(struct rdb_reader *r, unsigned type, const struct rdb_load *how,
                              enum rdb_loaded *result_out);

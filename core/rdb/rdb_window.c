@@ -3,8 +3,8 @@
  *   I1  reader.at and reader.end lie in reader.chunk; `offset` is the chunk's file offset.
  *   I2  The checksum covers exactly the bytes before `checksummed`, so rewinding counts nothing twice.
  *   I3  The reader sees an I/O error as end of file; `fault` distinguishes them.
- *   I4  A chunk to which a string refers is never overwritten. The window moves on to another one; usually two take
- *       turns.
+ *   I4  A chunk to which a string refers is never overwritten. The window moves on to another chunk; usually it
+ *       alternates between two.
  *
  * The file is read rather than mapped, like AOF segments. */
 #include "core/rdb/rdb_window.h"
@@ -23,7 +23,8 @@ static struct rdb_chunk *chunk_init(struct rdb_chunk *chunk, size_t cap) {
     return chunk;
 }
 
-/* A chunk that has grown for kept bytes is not used for less. */
+/* True if the chunk can be reused for `bytes`. A chunk that was enlarged for kept bytes is not reused for an ordinary
+ * read, so that it gets freed. */
 static bool chunk_suits(const struct rdb_chunk *chunk, size_t bytes) {
     return chunk != NULL && chunk->refs == 1 /* I4 */ && bytes <= chunk->cap &&
            (chunk->cap == CHUNK_BYTES || bytes > CHUNK_BYTES);
@@ -70,6 +71,7 @@ static void window_refill(struct rdb_reader *r) {
     r->unread_bytes = got < wanted ? 0 : r->unread_bytes - got;
     r->at = r->chunk->data + kept;
     r->end = r->chunk->data + used + got;
+    dcheck(used + got <= r->chunk->cap); /* I1 */
 }
 
 void rdb_window_init(struct rdb_window *w, struct rdb_source source) {

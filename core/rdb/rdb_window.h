@@ -16,7 +16,7 @@ struct rdb_source {
 #define RDB_WINDOW_NO_LIMIT ((uint64_t)INT64_MAX)
 
 struct rdb_window {
-    struct rdb_reader reader; /* from the position to the window's end */
+    struct rdb_reader reader; /* reads from the current position to the end of the buffer */
     struct rdb_source source;
     uint64_t crc;   /* see rdb_window_update_checksum */
     enum err fault; /* I/O error of the source, or ERR_NOMEM */
@@ -46,7 +46,8 @@ static inline uint64_t rdb_window_tell(const struct rdb_window *w) {
 /* Skips `bytes` bytes; fails the reader if the file is shorter. */
 void rdb_window_skip(struct rdb_window *w, uint64_t bytes);
 
-/* Keeps what is read from now on in one piece; the reader fails if that grows far beyond `bytes_max`. */
+/* Keeps everything that is read from now on contiguous in memory, until rdb_window_end_keeping. The reader fails if
+ * that grows far beyond `bytes_max`. */
 static inline void rdb_window_begin_keeping(struct rdb_window *w, size_t bytes_max) {
     w->mark = rdb_window_tell(w);
     w->kept_bytes_max = bytes_max;

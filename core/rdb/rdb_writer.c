@@ -97,7 +97,8 @@ void rdb_writer_string(struct rdb_writer *w, struct bytes text) {
     rdb_writer_raw(w, text.ptr, text.len);
 }
 
-/* Compression needs the pages of a frozen string in one piece. */
+/* Writes a frozen string in one step. Its pages are first copied together, because compression needs contiguous
+ * input. */
 static void write_frozen_whole(struct rdb_writer *w, struct bytes text, const struct cow *cow) {
     struct buf whole = {0};
     buf_reserve(&whole, text.len);

@@ -26,16 +26,16 @@ void rdb_writer_length(struct rdb_writer *w, uint64_t length);
 /* Writes a string as a 32-bit integer if possible, else compressed if that is smaller, else raw. */
 void rdb_writer_string(struct rdb_writer *w, struct bytes text);
 
-/* Writes a string in steps of about `bytes_max`, and returns true after the last. If it takes several, it is not
- * compressed. *done is 0 before the first step, and again after the last. `cow` is NULL, or has the pages of a frozen
- * `text` (cow_preserve_pages). */
+/* Writes a string in steps of about `bytes_max`, and returns true after the last. A string that takes several steps is
+ * not compressed. *done is 0 before the first step, and again after the last. If `text` is frozen, `cow` has its
+ * preserved pages (cow_preserve_pages); otherwise `cow` is NULL. */
 bool rdb_writer_string_step(struct rdb_writer *w, struct bytes text, const struct cow *cow, size_t *done,
                             size_t bytes_max);
 
 /* Writes LZF data whose uncompressed size is `len` bytes. */
 void rdb_writer_compressed(struct rdb_writer *w, struct bytes packed, size_t len);
 
-/* The string that is the decimal text of `value`. */
+/* Writes the string that is the decimal text of `value`. */
 void rdb_writer_int(struct rdb_writer *w, int64_t value);
 
 /* Writes bytes without a length prefix. */

@@ -73,7 +73,9 @@ static struct zset load_elements(struct rdb_reader *r, enum rdb_type type, const
         struct rdb_string name;
         rdb_reader_string(r, &name);
         double score = type == RDB_ZSET ? rdb_reader_double_text(r) : rdb_reader_double(r);
-        if (score == 0 && signbit(score)) /* a listpack would turn it into 0, and a long name may follow */
+        /* The score -0 keeps its sign only if the result is too large for a listpack, which is not yet known. So the
+         * set becomes a zset index now, and zset_compact decides at the end. */
+        if (score == 0 && signbit(score))
             zset_reserve(&zset, &how->rules->zset, SIZE_MAX);
         add_element(r, &zset, how, name.bytes, score, result_out);
         rdb_string_deinit(&name);
