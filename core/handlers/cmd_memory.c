@@ -2,6 +2,7 @@
 #include "core/handlers/cmd_memory.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 enum {
     UNCHECKED_BYTES_MAX = 64 << 10, /* a command may pass maxmemory by this much, as any write may */
@@ -58,9 +59,7 @@ bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {
 }
 
 uint64_t cmd_memory_room_with_overdraft(const struct exec *x) {
-    uint64_t overdraft = x->engine->config->maxmemory / OVERDRAFT_DIVISOR;
-    if (overdraft < OVERDRAFT_BYTES_MIN)
-        overdraft = OVERDRAFT_BYTES_MIN;
+    uint64_t overdraft = MAX_OF(x->engine->config->maxmemory / OVERDRAFT_DIVISOR, OVERDRAFT_BYTES_MIN);
     return exec_is_replay(x) ? UINT64_MAX : engine_room_bytes(x->engine, overdraft);
 }
 

@@ -1,6 +1,7 @@
 /* cmd_sketch.c: a short command can ask for gigabytes, so unlike other writes these check the limits first. */
 #include "core/handlers/cmd_sketch.h"
 
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 
 enum { CHUNK_BYTES_MAX = 16 << 20 }; /* as in Redis */
@@ -141,7 +142,7 @@ bool cmd_sketch_try_reply_chunk(struct exec *x, const struct sketch *s, int64_t 
     const struct sketch_array *array = sketch_locate(s, &offset);
     if (array == NULL)
         return false;
-    size_t len = array->len - offset < CHUNK_BYTES_MAX ? array->len - offset : CHUNK_BYTES_MAX;
+    size_t len = MIN_OF(array->len - offset, CHUNK_BYTES_MAX);
     reply_chunk(x, iterator + (int64_t)len, bytes_of(array->data + offset, len));
     return true;
 }

@@ -4,6 +4,8 @@
  * and propagate DEL if the time has passed. During AOF replay the key is kept, since the AOF records its deletion. */
 #include "core/handlers/opts.h"
 
+#include "core/base/min_max.h"
+
 /* Evaluates NX, XX, GT and LT. A key without a TTL counts as having an infinite one. */
 static bool is_condition_met(uint32_t seen, int64_t old_ms, int64_t new_ms) {
     bool has_old = old_ms != ENTRY_NO_EXPIRE;
@@ -30,7 +32,7 @@ static bool read_conditions(struct exec *x, uint32_t *seen_out) {
     *seen_out = 0;
     if (!opts_parse(x, 3, options, COUNT_OF(options), &opts)) {
         struct bytes arg = x->argv[opts.stopped_at];
-        resp_errorf(x->out, "ERR Unsupported option %.*s", arg.len > 256 ? 256 : (int)arg.len, arg.ptr);
+        resp_errorf(x->out, "ERR Unsupported option %.*s", (int)MIN_OF(arg.len, 256), arg.ptr);
         return false;
     }
     *seen_out = opts.seen;
@@ -50,7 +52,7 @@ static void set_expire_time(struct key_view *kv, int64_t when_ms) {
         cmd_delete(kv);
         return;
     }
-    when_ms = when_ms < 0 ? 0 : when_ms; /* -1 would mean no TTL */
+    when_ms = MAX_OF(when_ms, 0); /* -1 would mean no TTL */
     cmd_set_expire(kv, when_ms);
     cmd_effect_expire(kv, when_ms);
     exec_event(kv, EVENT_GENERIC, "expire");

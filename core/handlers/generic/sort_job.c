@@ -13,6 +13,7 @@
 #include "core/handlers/generic/sort_job.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/generic/sort_elements.h"
 #include "core/value/hash.h"
@@ -115,11 +116,10 @@ static void add_element(void *ctx, struct bytes text) {
 /* Applies LIMIT to `count` elements, setting job->from and job->to. */
 static void find_range(struct sort_job *job, size_t count) {
     const struct sort_plan *plan = &job->plan;
-    uint64_t from = plan->limit_start < 0 ? 0 : (uint64_t)plan->limit_start;
+    uint64_t from = (uint64_t)MAX_OF(plan->limit_start, 0);
     uint64_t left = from < count ? count - from : 0;
-    uint64_t wanted =
-        plan->limit_count < 0 || (uint64_t)plan->limit_count > left ? left : (uint64_t)plan->limit_count;
-    job->from = (size_t)(from < count ? from : count);
+    uint64_t wanted = plan->limit_count < 0 ? left : MIN_OF((uint64_t)plan->limit_count, left);
+    job->from = (size_t)MIN_OF(from, count);
     job->to = job->from + (size_t)wanted;
 }
 

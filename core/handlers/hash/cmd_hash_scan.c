@@ -2,6 +2,7 @@
  *
  * Iteration skips expired fields, so a hash with field TTLs needs a deferred reply length. As in Redis, HRANDFIELD
  * removes expired fields first, so that every sample is a live field. */
+#include "core/base/min_max.h"
 #include "core/handlers/hash/cmd_hash.h"
 #include "core/handlers/scan_args.h"
 
@@ -175,8 +176,8 @@ static void reply_samples(struct exec *x, const struct entry *hash, int64_t coun
         return;
     size_t wanted = (size_t)(count < 0 ? -count : count);
     bool is_distinct = count > 0;
-    if (is_distinct && wanted > hash_count(hash))
-        wanted = hash_count(hash);
+    if (is_distinct)
+        wanted = MIN_OF(wanted, hash_count(hash));
     struct sample_reply reply = {x->out, has_values};
     struct hash_visitor visitor = {reply_sampled_item, &reply};
     resp_array(x->out, has_values && x->out->proto < 3 ? 2 * wanted : wanted);
@@ -185,7 +186,7 @@ static void reply_samples(struct exec *x, const struct entry *hash, int64_t coun
         return;
     }
     for (size_t batch; wanted > 0; wanted -= batch) {
-        batch = wanted < SAMPLE_BATCH ? wanted : SAMPLE_BATCH;
+        batch = MIN_OF(wanted, SAMPLE_BATCH);
         if (!exec_spend(x, (int64_t)batch * CMD_ELEMENT_WORK))
             return;
         hash_sample(hash, batch, &x->engine->rng, visitor);

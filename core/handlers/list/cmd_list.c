@@ -4,6 +4,8 @@
  * lazily. The commands in this file are deterministic and are propagated verbatim. */
 #include "core/handlers/list/cmd_list.h"
 
+#include "core/base/min_max.h"
+
 struct list_rules cmd_list_rules(const struct exec *x) {
     const struct config *config = x->engine->config;
     return (struct list_rules){config->list_max_listpack_size, config->list_compress_depth,
@@ -121,8 +123,7 @@ static void reply_range(struct exec *x, const struct list *l, size_t index, size
 size_t cmd_list_reply_ends(struct key_view *kv, enum list_end end, size_t count) {
     struct list l = list_of(kv->entry);
     size_t total = list_count(&l);
-    if (count > total)
-        count = total;
+    count = MIN_OF(count, total);
     reply_range(kv->x, &l, end == LIST_HEAD ? 0 : total - 1, count, end == LIST_TAIL);
     return count;
 }
@@ -246,10 +247,8 @@ static bool clamp_range(int64_t *start, int64_t *stop, int64_t count) {
         *start += count;
     if (*stop < 0)
         *stop += count;
-    if (*start < 0)
-        *start = 0;
-    if (*stop >= count)
-        *stop = count - 1;
+    *start = MAX_OF(*start, 0);
+    *stop = MIN_OF(*stop, count - 1);
     return *start <= *stop;
 }
 

@@ -2,6 +2,7 @@
  *
  * All but LSET scan the list. The search value is compared in the stored encoding, so integer elements need no
  * conversion to strings. */
+#include "core/base/min_max.h"
 #include "core/handlers/list/cmd_list.h"
 #include "core/handlers/opts.h"
 
@@ -183,7 +184,7 @@ static size_t lpos_reply(struct exec *x, const struct list *l, const struct lpos
     struct list_iter it;
     int64_t total = (int64_t)list_count(l);
     int64_t wanted = !args->has_count ? 1 : args->count == 0 ? INT64_MAX : args->count;
-    int64_t scan_max = args->maxlen == 0 || args->maxlen > total ? total : args->maxlen;
+    int64_t scan_max = args->maxlen == 0 ? total : MIN_OF(args->maxlen, total);
     int64_t matches = 0;
     int64_t returned = 0;
     list_iter_init(&it, l, args->is_backward ? (size_t)total - 1 : 0, args->is_backward);

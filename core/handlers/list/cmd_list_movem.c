@@ -7,6 +7,7 @@
  * popping from and pushing to the same side: OBO then reverses the elements or, within one list, moves the same
  * element repeatedly. The reply lists the elements in destination order. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/list/cmd_list.h"
 
 struct movem {
@@ -131,7 +132,7 @@ static bool movem_try(struct exec *x, const struct movem *args) {
         return true;
     struct list l = list_of(source.entry);
     size_t total = list_count(&l);
-    size_t count = args->count < total ? args->count : total;
+    size_t count = MIN_OF(args->count, total);
     if (bytes_equal(x->argv[1], x->argv[2])) {
         if (args->is_exact && count < args->count)
             return false;

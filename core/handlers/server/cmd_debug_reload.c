@@ -3,12 +3,12 @@
  * Redis saves and reloads an RDB file, which tests serialization and leaves each value in the encoding that the
  * loader chooses. This does the same key by key in memory. The data does not change, so nothing is propagated. A
  * value that fails the round trip is left as it was and reported as an error. */
-#include "core/base/mem.h"
+#include "core/base/dynarray.h"
 #include "core/handlers/cmd.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/rdb/rdb_dump.h"
 
-enum { RELOAD_SCAN_KEYS = 256, RELOAD_KEYS_MIN = 64 };
+enum { RELOAD_SCAN_KEYS = 256 };
 
 struct reload_key {
     struct entry *entry;
@@ -16,19 +16,11 @@ struct reload_key {
 };
 
 /* The keys of one scan step, collected first because the scan callback must not modify the table. */
-struct reload_step {
-    struct reload_key *keys;
-    size_t count;
-    size_t cap;
-};
+struct reload_key_array DYNARRAY(struct reload_key);
 
 static void collect_key(void *ctx, struct entry *e, uint64_t hash) {
-    struct reload_step *step = ctx;
-    if (step->count == step->cap) {
-        step->cap = step->cap ? step->cap * 2 : RELOAD_KEYS_MIN;
-        step->keys = mem_realloc(step->keys, step->cap * sizeof *step->keys);
-    }
-    step->keys[step->count++] = (struct reload_key){e, hash};
+    struct reload_key_array *keys = ctx;
+    DYNARRAY_PUSH(keys, (struct reload_key){e, hash});
 }
 
 static bool reload_key(struct exec *x, struct keyspace *ks, const struct reload_key *key, struct buf *dump) {
@@ -51,18 +43,18 @@ static bool reload_key(struct exec *x, struct keyspace *ks, const struct reload_
 
 /* Returns the number of keys that failed the round trip. */
 static size_t reload_db(struct exec *x, struct keyspace *ks) {
-    struct reload_step step = {0};
+    struct reload_key_array keys = {0};
     struct buf dump;
     size_t failed = 0;
     buf_init(&dump);
     for (uint64_t at = 0; at != KEYSPACE_POSITION_END;) {
-        step.count = 0;
-        at = keyspace_scan(ks, at, RELOAD_SCAN_KEYS, (struct keyspace_visitor){collect_key, &step});
-        for (size_t i = 0; i < step.count; i++)
-            failed += reload_key(x, ks, &step.keys[i], &dump) ? 0 : 1;
+        keys.count = 0;
+        at = keyspace_scan(ks, at, RELOAD_SCAN_KEYS, (struct keyspace_visitor){collect_key, &keys});
+        for (size_t i = 0; i < keys.count; i++)
+            failed += reload_key(x, ks, &keys.items[i], &dump) ? 0 : 1;
     }
     buf_deinit(&dump);
-    mem_free(step.keys);
+    DYNARRAY_DEINIT(&keys);
     return failed;
 }
 

@@ -17,6 +17,7 @@
  * A key that is named again changes no result, so it is left out. The work is then linear in the sizes of the sets.
  *
  * The destination is opened after all reads, because it may also be a source. */
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/set/cmd_set.h"
 
@@ -501,7 +502,7 @@ static void reply_card(struct exec *x, enum set_op op) {
     if (operands_open(x, op, 2, (size_t)keys, &operands)) {
         if (is_approximate) {
             size_t count = approximate_union(&operands);
-            resp_int(x->out, (int64_t)(sink.limit != 0 && count > sink.limit ? sink.limit : count));
+            resp_int(x->out, (int64_t)(sink.limit != 0 ? MIN_OF(count, sink.limit) : count));
         } else if (compute(op, &operands, &sink)) {
             resp_int(x->out, (int64_t)sink.found);
         } else {

@@ -6,6 +6,7 @@
 
 #include "core/base/copy.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/ds/bitops.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
@@ -120,8 +121,7 @@ static bool range_bits(struct bytes s, int64_t unit, int64_t start, int64_t end,
         start = start < -total ? 0 : start + total;
     if (end < 0)
         end = end < -total ? 0 : end + total;
-    if (end >= total)
-        end = total - 1;
+    end = MIN_OF(end, total - 1);
     if (start > end)
         return false;
     *first_out = (uint64_t)(start * unit);
@@ -257,8 +257,7 @@ static struct source *open_sources(struct exec *x, struct bytes **views_out, siz
             return NULL;
         }
         views[i] = str_view(kv.entry, sources[i].scratch);
-        if (views[i].len > *max_len_out)
-            *max_len_out = views[i].len;
+        *max_len_out = MAX_OF(*max_len_out, views[i].len);
     }
     return sources;
 }

@@ -5,6 +5,7 @@
  * recent OVERFLOW mode.
  *
  * Sums are computed in 128 bits, where they cannot overflow, and then reduced to the field's range. */
+#include "core/base/min_max.h"
 #include "core/ds/bitops.h"
 #include "core/handlers/string/cmd_bit.h"
 
@@ -166,8 +167,7 @@ static void bitfield(struct exec *x, bool is_ro) {
             break;
         count++;
         if (op.verb != FIELD_GET) {
-            uint64_t last = op.offset + op.width - 1;
-            last_bit = !has_write || last > last_bit ? last : last_bit;
+            last_bit = MAX_OF(last_bit, op.offset + op.width - 1);
             has_write = true;
         }
     }

@@ -6,6 +6,7 @@
  * Single-key PFCOUNT caches its estimate in the value. That modifies the string, so the PFCOUNT is propagated.
  * PFMERGE across shards is propagated as the resulting string. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/ds/hll.h"
 #include "core/handlers/cmd.h"
 
@@ -275,8 +276,8 @@ void cmd_pfdebug(struct exec *x) {
     else if (bytes_is_word(x->argv[1], "encoding"))
         resp_simple(x->out, is_dense ? BYTES_LIT("dense") : BYTES_LIT("sparse"));
     else if (!bytes_is_word(x->argv[1], "todense"))
-        resp_errorf(x->out, "ERR Unknown PFDEBUG subcommand '%.*s'",
-                    x->argv[1].len > 128 ? 128 : (int)x->argv[1].len, x->argv[1].ptr);
+        resp_errorf(x->out, "ERR Unknown PFDEBUG subcommand '%.*s'", (int)MIN_OF(x->argv[1].len, 128),
+                    x->argv[1].ptr);
     else if (is_dense || debug_make_dense(&kv, hll))
         resp_int(x->out, !is_dense);
 }

@@ -7,6 +7,8 @@
  * The result is propagated as SET key value [PXAT ms | KEEPTTL]. */
 #include "core/handlers/opts.h"
 
+#include "core/base/min_max.h"
+
 #include <float.h>
 #include <math.h>
 
@@ -123,7 +125,7 @@ static enum outcome add_ints(struct exec *x, const struct increx *r, int64_t old
     if (has_overflowed || sum < r->low_int || sum > r->high_int) {
         if (!(r->seen & INCREX_SATURATE))
             return OUTCOME_REFUSED;
-        sum = sum < r->low_int ? r->low_int : sum > r->high_int ? r->high_int : sum;
+        sum = CLAMP(sum, r->low_int, r->high_int);
     }
     if (__builtin_sub_overflow(sum, old, applied_out)) {
         reply_text(x, "applied increment would overflow");

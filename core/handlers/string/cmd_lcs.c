@@ -10,6 +10,7 @@
  *
  * Cost: O(a.len * b.len) time and memory. The table is limited to proto-max-bulk-len bytes. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
@@ -46,7 +47,7 @@ static bool fill(struct exec *x, struct lcs *l) {
             if (l->a.ptr[i - 1] == l->b.ptr[j - 1])
                 row[j] = above[j - 1] + 1;
             else
-                row[j] = above[j] > row[j - 1] ? above[j] : row[j - 1];
+                row[j] = MAX_OF(above[j], row[j - 1]);
         }
     }
     return true;

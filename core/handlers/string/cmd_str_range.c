@@ -2,6 +2,7 @@
  *
  * Clients may send any 64-bit offset, so offsets are clamped or checked before any arithmetic. As in Redis,
  * modifying an int or embstr value changes its OBJECT ENCODING to raw. */
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
@@ -90,8 +91,7 @@ void cmd_getrange(struct exec *x) {
         start = start < -len ? 0 : start + len;
     if (end < 0)
         end = end < -len ? 0 : end + len;
-    if (end >= len)
-        end = len - 1;
+    end = MIN_OF(end, len - 1);
     if (is_backwards || start > end)
         resp_bulk(x->out, BYTES_NONE);
     else

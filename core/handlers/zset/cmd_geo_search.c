@@ -1,7 +1,9 @@
 /* cmd_geo_search.c: GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS family, which share one implementation. */
 #include "core/handlers/zset/cmd_geo.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 #include <stdlib.h>
 
@@ -48,14 +50,9 @@ struct geo_point {
 };
 
 struct geo_list {
-    struct buf points;
+    struct DYNARRAY(struct geo_point) points;
     struct buf names;
-    size_t count;
 };
-
-static struct geo_point *geo_points(const struct geo_list *list) {
-    return (struct geo_point *)(void *)list->points.ptr;
-}
 
 /* ---- arguments ---- */
 
@@ -248,9 +245,9 @@ enum { VERTEX_WORK = 3 }; /* estimated nanoseconds to test a point against one e
 static void list_add(struct geo_list *list, struct geo_point *point, struct bytes name) {
     point->name_at = list->names.len;
     point->name_len = name.len;
-    point->number = list->count++;
+    point->number = list->points.count;
     buf_put_bytes(&list->names, name);
-    buf_put(&list->points, point, sizeof(*point));
+    DYNARRAY_PUSH(&list->points, *point);
 }
 
 /* Collects up to `max` members that lie inside the shape. Ends early if the command must stop. */
@@ -261,11 +258,11 @@ static void search(struct exec *x, const struct geo_query *q, size_t max, struct
     shape.width *= q->metres;
     shape.height *= q->metres;
     unsigned count = geohash_cover(&shape, ranges);
-    for (unsigned i = 0; i < count && list->count < max; i++) {
+    for (unsigned i = 0; i < count && list->points.count < max; i++) {
         struct rank_probe from = {.side = RANK_BEFORE_SCORE, .score = (double)ranges[i].from};
         struct zset_iter it;
         zset_iter_begin(&it, q->z, zset_find(q->z, &from), false);
-        while (list->count < max && zset_iter_next(&it) && it.score < (double)ranges[i].to) {
+        while (list->points.count < max && zset_iter_next(&it) && it.score < (double)ranges[i].to) {
             if (!exec_spend(x, CMD_ELEMENT_WORK + VERTEX_WORK * (int64_t)shape.vertex_count))
                 return;
             struct geo_point point = {.coords = cmd_geo_decode(it.score), .score = it.score};
@@ -293,7 +290,7 @@ static int compare_descending(const void *a, const void *b) {
 
 static void reply_points(struct exec *x, const struct geo_query *q, const struct geo_list *list,
                          size_t count) {
-    const struct geo_point *points = geo_points(list);
+    const struct geo_point *points = list->points.items;
     size_t extras = (size_t)q->with_dist + q->with_hash + q->with_coord;
     resp_array(x->out, count);
     for (size_t i = 0; i < count; i++) {
@@ -311,15 +308,15 @@ static void reply_points(struct exec *x, const struct geo_query *q, const struct
 
 /* False if COUNT has chosen by the order of the search, which is unspecified: with ANY, or between equal distances. */
 static bool is_reproducible(const struct geo_query *q, const struct geo_list *list, size_t count) {
-    const struct geo_point *points = geo_points(list);
+    const struct geo_point *points = list->points.items;
     if (q->is_any)
         return count < (uint64_t)q->count;
-    return count == list->count || points[count - 1].distance != points[count].distance;
+    return count == list->points.count || points[count - 1].distance != points[count].distance;
 }
 
 static void store_points(struct exec *x, const struct geo_query *q, const struct geo_list *list,
                          size_t count) {
-    const struct geo_point *points = geo_points(list);
+    const struct geo_point *points = list->points.items;
     struct zset_limits limits = cmd_zset_limits(x);
     struct zset result = zset_new(&limits, count, 0);
     bool ok = true;
@@ -352,20 +349,18 @@ static void run_geo_search(struct exec *x, const struct geo_variant *variant) {
         mem_free(q.vertices);
         return;
     }
-    struct geo_list list = {.count = 0};
-    buf_init(&list.points);
-    buf_init(&list.names);
+    struct geo_list list = {0};
     if (q.z != NULL)
         search(x, &q, q.is_any ? (size_t)q.count : SIZE_MAX, &list);
     if (q.count != 0 && q.order == GEO_UNSORTED && !q.is_any)
         q.order = GEO_ASC; /* COUNT without ANY returns the nearest */
-    if (q.order != GEO_UNSORTED && list.count > 0)
-        qsort(list.points.ptr, list.count, sizeof(struct geo_point),
+    if (q.order != GEO_UNSORTED && list.points.count > 0)
+        qsort(list.points.items, list.points.count, sizeof(struct geo_point),
               q.order == GEO_ASC ? compare_ascending : compare_descending);
-    size_t count = q.count != 0 && (uint64_t)q.count < list.count ? (size_t)q.count : list.count;
+    size_t count = q.count != 0 ? MIN_OF((size_t)q.count, list.points.count) : list.points.count;
     if (!exec_is_stopped(x))
         (q.store_at != 0 ? store_points : reply_points)(x, &q, &list, count);
-    buf_deinit(&list.points);
+    DYNARRAY_DEINIT(&list.points);
     buf_deinit(&list.names);
     mem_free(q.vertices);
 }

@@ -4,6 +4,7 @@
  * work on ranks only. */
 #include "core/handlers/zset/cmd_zset.h"
 
+#include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 
 #include <math.h>
@@ -117,7 +118,7 @@ bool cmd_zset_arg_range(struct exec *x, enum cmd_zset_by by, int low, int high,
     *range = (struct cmd_zset_range){.by = by};
     switch (by) {
     case CMD_ZSET_BY_RANK: {
-        int earlier = low < high ? low : high; /* report errors in argument order */
+        int earlier = MIN_OF(low, high); /* report errors in argument order */
         int64_t value[2];
         if (!cmd_arg_int(x, earlier, &value[0]) || !cmd_arg_int(x, low + high - earlier, &value[1]))
             return false;
@@ -147,8 +148,7 @@ static size_t clamp_ranks(size_t count, int64_t first, int64_t last, size_t *fro
         first = first < -len ? 0 : first + len;
     if (last < 0)
         last = last < -len ? -1 : last + len;
-    if (last >= len)
-        last = len - 1;
+    last = MIN_OF(last, len - 1);
     *from_out = first < len ? (size_t)first : count;
     return first > last ? 0 : (size_t)(last - first + 1);
 }

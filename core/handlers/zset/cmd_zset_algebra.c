@@ -4,6 +4,7 @@
  * smallest to largest, so an intersection iterates over the smallest input only.
  *
  * The result is built separately and stored when complete, so the destination may also be an input. */
+#include "core/base/min_max.h"
 #include "core/handlers/zset/cmd_zset.h"
 #include "core/value/set.h"
 
@@ -252,8 +253,8 @@ static double aggregate(const struct zalgebra *a, double sum, double score) {
     switch (a->aggregate) {
     case ZAGGREGATE_SUM:
     case ZAGGREGATE_COUNT: return isnan(sum + score) ? 0 : sum + score;
-    case ZAGGREGATE_MIN: return score < sum ? score : sum;
-    case ZAGGREGATE_MAX: return score > sum ? score : sum;
+    case ZAGGREGATE_MIN: return MIN_OF(score, sum);
+    case ZAGGREGATE_MAX: return MAX_OF(score, sum);
     }
     must(false);
 }

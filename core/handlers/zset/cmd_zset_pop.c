@@ -1,6 +1,7 @@
 /* cmd_zset_pop.c: ZPOPMIN, ZPOPMAX, ZMPOP and their blocking variants.
  *
  * All are propagated as ZPOPMIN or ZPOPMAX with the key and the number of members popped. */
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/handlers/opts.h"
 #include "core/handlers/zset/cmd_zset.h"
@@ -37,8 +38,7 @@ static void zpop_reply_header(struct exec *x, struct bytes key, size_t count, en
 static void zpop(struct exec *x, struct key_view *kv, struct zset *z, enum zpop_end end, uint64_t count,
                  enum zpop_style style) {
     size_t size = zset_count(z);
-    if (count > size)
-        count = size;
+    count = MIN_OF(count, size);
     zpop_reply_header(x, kv->key, (size_t)count, style);
     struct zset_iter it;
     zset_iter_begin(&it, z, end == ZPOP_MIN ? 0 : size - 1, end == ZPOP_MAX);

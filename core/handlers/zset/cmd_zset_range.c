@@ -1,6 +1,8 @@
 /* cmd_zset_range.c: ZRANGE, its legacy variants, and ZRANGESTORE. */
 #include "core/handlers/zset/cmd_zset.h"
 
+#include "core/base/min_max.h"
+
 /* Parsed arguments. */
 struct zrange {
     struct cmd_zset_range range;
@@ -83,11 +85,11 @@ static size_t limited_ranks(const struct zset *z, const struct zrange *r, size_t
         *first_out = r->is_reverse ? from + count - 1 : from;
         return count;
     }
-    size_t skip = r->offset < 0 || (uint64_t)r->offset > count ? count : (size_t)r->offset;
+    size_t skip = r->offset < 0 ? count : MIN_OF((size_t)r->offset, count);
     size_t last = from + count; /* exclusive */
     count -= skip;
-    if (r->limit >= 0 && (uint64_t)r->limit < count)
-        count = (size_t)r->limit;
+    if (r->limit >= 0)
+        count = MIN_OF(count, (size_t)r->limit);
     *first_out = r->is_reverse ? last - 1 - skip : from + skip;
     return count;
 }
