@@ -106,7 +106,8 @@ bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) {
     return true;
 }
 
-/* A small part is copied: referencing it would make the next write copy the whole value. */
+/* A large reply references the value's blob instead of copying it. Less than half of the value is always copied,
+ * because a reference would make the next write copy the whole value. */
 ATTR_LINK_INLINE void cmd_reply_substr(struct exec *x, const struct entry *e, struct bytes part) {
     if (UNLIKELY(part.len >= BLOB_SHARE_MIN_BYTES) && x->out->client != NULL && x->out->client->takes_blobs &&
         part.len >= str_len(e) / 2)
@@ -163,7 +164,7 @@ void cmd_prefetch_key_batch(struct exec *x, const struct bytes *at, size_t count
     keyspace_plan_init(&plan);
     for (size_t i = 0; i < count && i < KEYSPACE_PLAN_MAX; i++)
         keyspace_plan_add(&plan, keyhash_hash(at[i * stride], x->engine->hash_seed),
-                          x->command->group == GROUP_STRING); /* the others do not touch the value */
+                          x->command->group == GROUP_STRING); /* other commands do not read the value */
     keyspace_prefetch_batch(ks, &plan);
 }
 
@@ -175,11 +176,12 @@ bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out
     return exists;
 }
 
-/* Stores a value without copying if it is an argument in a blob of its own. */
+/* Stores `value` without copying it, if it is an argument that was received into a blob of its own. Otherwise returns
+ * false. */
 ATTR_NOINLINE static bool str_try_adopt(struct key_view *kv, struct bytes value, int64_t expire_ms) {
     const struct engine_ops *ops = &kv->x->engine->ops;
     struct blob *blob = ops->find_arg_blob ? ops->find_arg_blob(ops->ctx, value) : NULL;
-    if (blob == NULL || mem_is_foreign(blob)) /* it would pin a slab of another shard */
+    if (blob == NULL || mem_is_foreign(blob)) /* a blob from another shard's heap would pin a slab there */
         return false;
     if (kv->entry != NULL && entry_type(kv->entry) == VALUE_STRING)
         key_swap(kv, entry_set_expire(str_replace_blob(kv->entry, blob_retain(blob), value.len), expire_ms));
@@ -210,7 +212,8 @@ ATTR_LINK_INLINE bool cmd_str_try_store(struct key_view *kv, struct bytes value,
 
 ATTR_NOINLINE static bool str_try_store_and_publish(struct key_view *kv, struct bytes value,
                                                     int64_t expire_ms) {
-    bool must_publish = kv->entry != NULL && entry_type(kv->entry) == VALUE_STRING; /* else key_put does it */
+    /* Otherwise key_put publishes the events. */
+    bool must_publish = kv->entry != NULL && entry_type(kv->entry) == VALUE_STRING;
     bool is_stored = cmd_str_try_store(kv, value, expire_ms);
     if (must_publish && is_stored)
         key_publish_overwrite(kv, KEY_OVERWRITTEN);
@@ -311,7 +314,7 @@ void cmd_effect_full_value(struct key_view *kv) {
     struct buf dump;
     char time[NUM_INT_TEXT_MAX];
     buf_init(&dump);
-    if (has_aof(kv)) /* replicas get a payload of their own */
+    if (has_aof(kv)) /* for replicas, on_effect serializes the entry itself */
         rdb_dump(kv->entry, RDB_TARGET_BASALT, true, &dump);
     struct bytes argv[6] = {BYTES_LIT("RESTORE"),
                             kv->key,

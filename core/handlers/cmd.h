@@ -1,5 +1,28 @@
 /* cmd.h: helpers for all command handlers: argument parsing, replies, storing strings, and common effects.
  *
+ * Most write commands have the same six steps. This is INCRBY, with its helpers written out:
+ *
+ *     if (!cmd_arg_int(x, 2, &by))                         1. parse the arguments
+ *         return;
+ *     key_open_write(x, x->argv[1], &kv);                  2. open the key, and check its type
+ *     if (!key_check_type(&kv, VALUE_STRING))
+ *         return;
+ *     ... read the value, add, and check for overflow ...
+ *     key_swap(&kv, str_set_int(kv.entry, value));         3. change the value (key_put for a new key)
+ *     resp_int(x->out, value);                             4. reply
+ *     effect_put_verbatim(&kv);                            5. propagate the change to the AOF and replicas
+ *     exec_event(&kv, EVENT_STRING, "incrby");             6. publish the keyspace notification
+ *
+ * Besides the invariants of core/exec/exec.h, handlers keep these:
+ *
+ *   I1  A handler validates its arguments before it changes anything, so a rejected command has no effect or event.
+ *       Only a failed allocation may stop a command halfway, and the part that was done is then propagated.
+ *   I2  An effect depends neither on the clock nor on chance. README.md has the rules for effects.
+ *   I3  A list, set, hash or sorted set that becomes empty is deleted by the same command.
+ *
+ * Each effect adds one to the dirty counter, which drives the save points. Where Redis counts a change per element,
+ * the handler adds the rest, as in `*effect_dirty_counter(&kv) += added - 1`.
+ *
  * Unless noted, a function that parses, validates or stores writes the error reply itself and returns false. The
  * handler must then return without replying again. */
 #pragma once
@@ -44,8 +67,9 @@ bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) ATTR_MUS
 /* For exec_spend: the estimated nanoseconds to look up one element, or to reply with it. */
 enum { CMD_ELEMENT_WORK = 50 };
 
-/* For the `count` arguments from argv[first] on, gives an array with the position of the first one that has the same
- * text, counted from `first`. So an argument is a repetition if its element is not its own position. */
+/* Finds repeated arguments among the `count` from argv[first] on. Gives an array, to be freed with mem_free, whose
+ * element i is the position of the first argument with the same text as argument i. Positions count from `first`. For
+ * `a b a` the array is {0, 1, 0}, so argument i is a repetition if element i is not i. */
 uint32_t *cmd_find_repeats(const struct exec *x, int first, size_t count);
 
 enum { CMD_SAMPLE_COUNT_MAX = 1 << 28 };
@@ -74,10 +98,10 @@ void cmd_reply_help(struct exec *x, const char *name, const char *const *lines, 
 
 /* ---- keys ---- */
 
-/* Prefetches the first KEYSPACE_PLAN_MAX keys from `at` on, of `count` that are `stride` apart. */
+/* Prefetches the keys at[0], at[stride] and so on: `count` of them, but at most KEYSPACE_PLAN_MAX. */
 void cmd_prefetch_key_batch(struct exec *x, const struct bytes *at, size_t count, size_t stride);
 
-/* Call before opening each of a command's keys, with its number. Prefetches a batch at a time. */
+/* Call before opening the nth of a command's keys. Prefetches the following keys, a batch at a time. */
 static inline void cmd_prefetch_keys(struct exec *x, struct value_elements keys, size_t nth) {
     if (UNLIKELY(keys.count - nth > 2) && nth % KEYSPACE_PLAN_MAX == 0)
         cmd_prefetch_key_batch(x, keys.at + nth * keys.stride, keys.count - nth, keys.stride);
@@ -136,9 +160,9 @@ bool cmd_effect_is_recorded(const struct key_view *kv);
 /* Propagates the key's complete value and TTL: SET for a string, otherwise RESTORE. */
 void cmd_effect_full_value(struct key_view *kv);
 
-/* Propagates a value computed from other keys (COPY, the STORE commands): as the command where possible (see
- * effect_try_put_command), otherwise in full. `is_reproducible`: given equal sources, this call has the same result
- * with any encoding limits, and in every Redis version that has the command and its options. */
+/* Propagates a value computed from other keys (COPY, the STORE commands): as the command itself where possible (see
+ * effect_try_put_command), otherwise as the full value. Pass `is_reproducible` only if this call, given equal sources,
+ * has the same result with any encoding limits, and in every Redis version that has the command and its options. */
 void cmd_effect_store(struct key_view *kv, bool is_reproducible);
 
 /* ---- called by handlers in upper layers ---- */

@@ -1,4 +1,6 @@
-/* cmd_memory.c: a probe does not touch its pages, so it takes little time compared with the work that follows. */
+/* cmd_memory.c: compares sizes with maxmemory, and tries large allocations in advance.
+ *
+ * A trial allocation does not touch its pages, so it takes little time compared with the work that follows. */
 #include "core/handlers/cmd_memory.h"
 
 #include "core/base/mem.h"
@@ -34,8 +36,9 @@ bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) {
     return may_replace(kv, new_bytes, 0);
 }
 
-/* A transaction goes on after an error, and a script keeps its earlier writes. If they move data, as with SUNIONSTORE
- * and then DEL, a refusal would lose it. So they get room for a second copy of all data. */
+/* How far a copy may exceed maxmemory. A transaction goes on after an error, and a script keeps its earlier writes. If
+ * one of them moves data, as with SUNIONSTORE and then DEL, refusing the copy would lose the data. So transactions and
+ * scripts get room for a second copy of all data. */
 static uint64_t copy_overdraft_bytes(const struct exec *x) {
     return x->is_in_exec || x->is_in_script ? x->engine->config->maxmemory : 0;
 }

@@ -1,44 +1,56 @@
-/* cmd_memory.h: checks for a command that is about to need much more memory than its arguments take. */
+/* cmd_memory.h: checks for a command that is about to need much more memory than its arguments take.
+ *
+ * Before an ordinary write, the server only checks that it is within maxmemory. That is enough if a command adds about
+ * as much as the client has sent. But `SETRANGE k 500000000 x` allocates 500 MB, and SUNIONSTORE can double the data.
+ * The handlers of such commands check the size that they are about to allocate.
+ *
+ *   may_resize, may_copy, may_store   does a new value fit into maxmemory?
+ *   may_grow, may_overdraw            may a command that also runs on a full server add memory?
+ *   probe                             can the allocator provide the memory at all?
+ *
+ * A *replay* is a command from the AOF or the primary (exec_is_replay). No limit applies to it. */
 #pragma once
 
 #include "core/handlers/cmd.h"
 
-/* True if maxmemory allows `bytes` more. A small amount and a replay always pass. Does not reply. */
+/* True if maxmemory allows `bytes` more. Up to 64 KiB always pass. Does not reply. */
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes);
 
-/* The same before an open key, which need not exist, gets a value of `new_bytes`. The size of its present value is
- * subtracted. Returns false after replying with the OOM error. */
+/* Checks that maxmemory allows an open key, which need not exist, to get a value of `new_bytes`. The size of the
+ * present value is subtracted. Returns false after replying with the OOM error. */
 bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) ATTR_MUST_USE;
 
-/* Like cmd_memory_may_resize, for a value that is made from existing data. Inside a transaction or script, the total
- * may grow by another maxmemory. */
+/* Like cmd_memory_may_resize, for a value that is made from existing data. Inside a transaction or script, the limit is
+ * twice maxmemory. */
 bool cmd_memory_may_copy(const struct key_view *kv, uint64_t new_bytes) ATTR_MUST_USE;
 
-/* Like cmd_memory_may_copy, for a value whose size is known only after it has been built. The client has sent
- * `sent_bytes` of it, which are subtracted. Frees `e` if it returns false. */
+/* Like cmd_memory_may_copy, for the entry `e`, whose size is known only now that it has been built. `sent_bytes` is the
+ * part of the value that the client has sent, and is not counted. If the result is false, `e` has been freed. */
 bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t sent_bytes) ATTR_MUST_USE;
 
-/* For a command without CMD_DENYOOM, which also runs on a full server, before it makes a value larger by `bytes`.
- * Returns false after replying with the OOM error. Unlike above, small amounts are checked too, because nothing else
- * stops a series of such commands. A replay always passes. */
+/* For a command without CMD_DENYOOM, which also runs on a full server: checks that maxmemory allows a value to grow by
+ * `bytes`. Returns false after replying with the OOM error. Even a small amount is checked, because nothing else stops
+ * a series of such commands. */
 bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
 
 /* Some work needs a little memory before it can free any: a consumer reads a message before it deletes it. Such work
- * may take the server above maxmemory by the *overdraft*, which is 1/32 of it and at least 128 KiB, for all clients
- * together. Returns the bytes that it may still add; UINT64_MAX without a limit and in a replay. */
+ * may take the server above maxmemory by the *overdraft*, for all clients together. The overdraft is 1/32 of maxmemory,
+ * and at least 128 KiB. Returns the bytes that such work may still add, or UINT64_MAX without a limit and in a
+ * replay. */
 uint64_t cmd_memory_room_with_overdraft(const struct exec *x);
 
-/* Like cmd_memory_may_grow, for such work. */
+/* Like cmd_memory_may_grow, for work that may use the overdraft (cmd_memory_room_with_overdraft). */
 bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
 
-/* Where a full server must accept a new name, such as that of a renamed key, it accepts one of this length. */
+/* A full server accepts a new name of up to this length, such as that of a renamed key, without a check. */
 enum { CMD_MEMORY_SHORT_NAME_BYTES = 128 };
 
-/* For work whose allocations abort if they fail: tries to allocate their total first. Reserves nothing, so another
- * shard may still take it. Returns false after replying with an error. */
+/* Call before work whose allocations abort the process if they fail. Allocates their total, `bytes`, as a trial and
+ * frees it again. This reserves nothing, so another shard may still take the memory. Returns false after replying with
+ * an error. */
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
 
-/* The same for a new value of `new_bytes`, which may be 0, and the copies that it takes to propagate the key as a
- * payload of `payload_bytes`. */
+/* Calls cmd_memory_probe for a new value of `new_bytes`, which may be 0. If effects are recorded, it adds the copies
+ * needed to propagate the key as a payload of `payload_bytes`. */
 bool cmd_memory_probe_store(const struct key_view *kv, uint64_t new_bytes,
                             uint64_t payload_bytes) ATTR_MUST_USE;

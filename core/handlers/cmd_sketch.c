@@ -1,4 +1,7 @@
-/* cmd_sketch.c: a short command can ask for gigabytes, so unlike other writes these check the limits first. */
+/* cmd_sketch.c: opens, allocates and propagates for the probabilistic types.
+ *
+ * A short command such as BF.RESERVE can ask for gigabytes, so every array is checked against the limits before it is
+ * allocated. */
 #include "core/handlers/cmd_sketch.h"
 
 #include "core/base/min_max.h"
@@ -155,7 +158,8 @@ void cmd_sketch_load_chunk(struct cmd_sketch *c, int64_t iterator, enum reply_er
                            enum reply_err too_long) {
     struct sketch *s = c->object;
     struct bytes chunk = c->kv.x->argv[3];
-    uint64_t offset = (uint64_t)iterator - 1 - chunk.len; /* one that is negative is past the end */
+    /* A negative offset wraps around, and is then past the end. */
+    uint64_t offset = (uint64_t)iterator - 1 - chunk.len;
     const struct sketch_array *array = sketch_locate(s, &offset);
     if (array == NULL || chunk.len > array->len - offset) {
         resp_err(c->kv.x->out, array == NULL ? outside : too_long);

@@ -1,7 +1,10 @@
 /* opts.h: table-driven parsing of command options.
  *
- * Options are case-insensitive and may appear in any order. If an option is repeated, its last value wins, unless
- * its row lists its own bit in `excludes`. */
+ * A handler describes its options in a table of struct opt. For `SET k v NX EX 60`, opts_parse sets OPT_NX and OPT_EX
+ * in opts.seen, and opts_value(x, &opts, OPT_EX) is "60".
+ *
+ * Options are case-insensitive and may appear in any order. If an option is repeated, its last value wins, unless its
+ * row lists its own bit in `excludes`. */
 #pragma once
 
 #include "core/handlers/cmd.h"
@@ -33,7 +36,7 @@ enum {
 };
 
 struct opt {
-    const char *word;
+    const char *word; /* matched without regard to case */
     uint32_t bit;
     uint32_t excludes; /* options that must not precede this one */
     bool has_value;
@@ -47,11 +50,12 @@ struct opt {
         "pxat", OPT_PXAT, (OPT_TIMES & ~OPT_PXAT) | (others), true                                           \
     }
 
+/* The result of opts_parse. */
 struct opts {
-    const struct opt *table; /* this and the next two: as given to opts_parse */
+    const struct opt *table; /* `table`, `count` and `from` are the arguments of opts_parse */
     size_t count;
     int from;
-    uint32_t seen;
+    uint32_t seen;          /* the bits of the options that are present */
     int stopped_at;         /* after a failure, argv index of the offending argument */
     int value_at[OPTS_MAX]; /* argv index of each option's value, by bit position */
 };

@@ -10,7 +10,7 @@ struct scan_args {
     size_t count;
     struct bytes pattern;  /* a NULL ptr matches everything */
     struct bytes type;     /* SCAN TYPE; a NULL ptr matches everything */
-    struct budget *budget; /* the command's, which matching spends */
+    struct budget *budget; /* the command's budget, which pattern matching spends */
     bool has_no_values;    /* HSCAN NOVALUES, ZSCAN NOSCORES */
 };
 
@@ -24,7 +24,8 @@ bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) ATTR_MUST_USE
 /* Parses the options of the running command from argv[from..]. Does not set args->cursor. */
 bool scan_args_options(struct exec *x, int from, struct scan_args *args) ATTR_MUST_USE;
 
-/* True if `text` matches the MATCH pattern, or there is none. The result means nothing once the command must stop. */
+/* True if `text` matches the MATCH pattern, or there is no pattern. The result is meaningless once the command has been
+ * told to stop (exec_spend). */
 bool scan_args_match(const struct scan_args *args, struct bytes text);
 
 /* Normalizes a MATCH pattern: "*" becomes BYTES_NONE, which skips matching. */

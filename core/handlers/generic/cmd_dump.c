@@ -14,7 +14,7 @@
 
 enum { DUMP_COPIES = 3 }; /* the payload, the reply, and room for their buffers to grow */
 
-/* DUMP key. As in Redis, the payload has no links to other keys. */
+/* DUMP key. As in Redis, the payload does not name the value's linked keys (core/exec/key_links.h). */
 void cmd_dump(struct exec *x) {
     struct key_view kv;
     struct buf dump;
@@ -124,7 +124,8 @@ static void reply_corrupt(struct exec *x) {
             ops->ctx, x->argv[3].len > 0 ? rdb_container_name((unsigned char)x->argv[3].ptr[0]) : "");
 }
 
-/* Replies that the payload has a module type, or a version of one, that cannot be loaded. False if it does not. */
+/* If the payload has a module type, or a version of one, that cannot be loaded: replies with that error and returns
+ * true. */
 static bool reply_module(struct exec *x) {
     char why[RDB_MODULE_WHY_MAX];
     uint64_t id;
@@ -134,7 +135,8 @@ static bool reply_module(struct exec *x) {
     return true;
 }
 
-/* Replies that the value exceeds a limit of its type's commands. False if it does not, and in a replay. */
+/* If the value exceeds a limit of its type's commands: replies with that error and returns true. A replayed RESTORE is
+ * exempt. */
 static bool reply_excess(struct exec *x, const struct entry *e) {
     const struct rdb_type_ops *ops = data_type_get(entry_type(e))->rdb;
     if (ops->find_excess == NULL || exec_is_replay(x))
@@ -201,8 +203,9 @@ static void put_effect(struct key_view *kv, const struct restore *args) {
     effect_put(kv, argc, argv);
 }
 
-/* A payload of MIGRATE has links. They are kept in cluster mode, where they stay in one slot. Elsewhere the commands in
- * flight would not be routed for them. Returns true if there were any to drop. */
+/* A payload from MIGRATE names the value's linked keys. In cluster mode the value keeps them, because linked keys share
+ * a slot. Elsewhere they are dropped, because commands that are already in flight have been routed without knowing of
+ * them. Returns true if any were dropped. */
 static bool drop_links(const struct exec *x, struct entry *e) {
     if (!key_links_has_any(e) || !key_links_are_followed(x) || x->engine->is_replaying ||
         x->engine->config->cluster_enabled)
@@ -241,7 +244,8 @@ void cmd_restore(struct exec *x) {
     bool is_unlinked = drop_links(x, e);
     enum key_overwrite overwrite = key_put_as_new(&kv, e);
     cmd_dump_set_access(x->engine, kv.entry, args.idle_seconds, args.frequency);
-    if (is_unlinked || x->engine->is_checksum_skipped) /* a replay would check the checksum */
+    /* A replay of the original payload would verify its checksum. */
+    if (is_unlinked || x->engine->is_checksum_skipped)
         cmd_effect_full_value(&kv);
     else
         put_effect(&kv, &args);

@@ -81,6 +81,8 @@ void cmd_type(struct exec *x) {
 
 /* ---- renaming ---- */
 
+/* Propagates a RENAME or MOVE: as the command itself if one shard has both keys, otherwise as a DEL and the full
+ * value. */
 static void effect_move(struct key_view *from, struct key_view *to) {
     effect_signal_modified(from);
     if (effect_try_put_command(to))
@@ -90,8 +92,8 @@ static void effect_move(struct key_view *from, struct key_view *to) {
     cmd_effect_full_value(to);
 }
 
-/* A full server allows RENAME. The new name is stored for the key, and again in each key that is linked to it. Returns
- * false after replying with the OOM error if a long one does not fit. */
+/* Checks that there is memory for a longer key name, because a full server allows RENAME. The new name is stored in the
+ * key's entry, and again in each of its linked keys. Returns false after replying with the OOM error. */
 static bool check_room_for_name(const struct key_view *from, struct bytes name) {
     return name.len <= from->key.len || name.len <= CMD_MEMORY_SHORT_NAME_BYTES ||
            cmd_memory_may_overdraw(from->x, (name.len - from->key.len) * (1 + key_links_count(from->entry)));
@@ -165,8 +167,8 @@ void cmd_copy(struct exec *x) {
         return;
     }
     size_t bytes = entry_bytes(from.entry);
-    bool is_module =
-        data_type_get(entry_type(from.entry))->module != NULL; /* Redis cannot copy most of them */
+    /* Redis cannot copy most module types, so their copies are propagated as the full value. */
+    bool is_module = data_type_get(entry_type(from.entry))->module != NULL;
     if (!cmd_memory_may_copy(&to, bytes) || !cmd_memory_probe_store(&to, bytes, is_module ? bytes : 0))
         return;
     struct entry *e = entry_dup(from.entry, x->argv[2]);

@@ -4,8 +4,8 @@
  * the shards in turn. Resizing a table does not change positions, so a key that exists throughout is returned exactly
  * once, without server state.
  *
- * A cursor is (position with its bits reversed) * shard count + shard. A scan stops at positions with few leading bits,
- * so cursors are about as large as the number of buckets, and always below 2^30 * shard count.
+ * A cursor is (position with its bits reversed) * shard count + shard. A scan stops only at positions whose low bits
+ * are zero, so cursors are about as large as the number of buckets, and always below 2^30 * shard count.
  *
  * Expired keys are skipped. SCAN and RANDOMKEY delete them afterwards, because the scan callback must not modify the
  * table.
@@ -34,7 +34,7 @@ struct scan {
     size_t visited;
     size_t found;
     struct buf *expired;    /* collects expired key names, length-prefixed; may be NULL */
-    struct exec_part *part; /* records keys that are about to expire; may be NULL */
+    struct exec_part *part; /* records the keys that have a TTL; may be NULL */
 };
 
 static void scan_record_expired(struct buf *expired, struct bytes key) {
@@ -77,7 +77,7 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     scan->found++;
 }
 
-/* Converts a position to the cursor's quotient and back. */
+/* Converts a position to cursor / shard count, and back: the function is its own inverse. */
 static uint64_t scan_reverse(uint64_t bits) {
     return num_reverse_bits(bits) >> (64 - KEYSPACE_POSITION_BITS);
 }
@@ -99,8 +99,8 @@ static uint64_t scan_shard(struct exec *x, struct scan *scan, uint64_t position,
     return exec_is_shard_only(x) ? 0 : (engine->shard_index + 1) % engine->shard_count;
 }
 
-/* Scans the shards that `x` can reach. Sets args->cursor to the next cursor and args->count to the part of it that is
- * left for the next shard. */
+/* Scans the shards that `x` can access: all in a global transaction, otherwise one. Sets args->cursor to the next
+ * cursor, and args->count to the part of COUNT that is left for the next shard. */
 static void scan_shards(struct exec *x, struct scan *scan, struct scan_args *args) {
     unsigned shard_count = x->engine->shard_count;
     bool has_all_shards = x->engines != NULL && !exec_is_shard_only(x);
@@ -200,8 +200,8 @@ void cmd_keys(struct exec *x) {
 
 /* ---- RANDOMKEY ---- */
 
-/* `e` is NULL if there is no key. With several shards, each replies [key count, key], so that the coordinator can
- * weight its choice and all keys are equally likely. */
+/* Replies with the key of `e`, or null if `e` is NULL. With several shards (`is_part`), each replies [key count, key],
+ * so that the coordinator can weight its choice and all keys are equally likely. */
 static void reply_random(const struct engine *engine, int db, bool is_part, const struct entry *e,
                          struct resp_out *out) {
     if (is_part) {
@@ -218,14 +218,15 @@ static bool is_visible(const struct engine *engine, const struct entry *e) {
     return !entry_is_expired(e, exec_local_ms(engine)) && !hidden_slots_has_entry(engine, e);
 }
 
-/* If nearly all keys are expired or hidden, drawing does not find the others. This task then takes the first visible
- * key after a random position, going around the table once. */
+/* If nearly all keys are expired or hidden, random sampling does not find the others. This task then takes the first
+ * visible key after a random position. It scans from that position to the end of the table, and then from the beginning
+ * to that position. */
 struct random_task {
     struct exec_task task;
     int db;
     bool is_part;
-    uint64_t position, end; /* what is left of the current half of the round */
-    uint64_t start;         /* the end of the second half; 0 once that has begun */
+    uint64_t position, end; /* what is left of the range being scanned */
+    uint64_t start;         /* the end of the second range; 0 once its scan has begun */
 };
 
 struct random_visit {

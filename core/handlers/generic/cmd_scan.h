@@ -1,7 +1,8 @@
 /* cmd_scan.h: what the router knows about SCAN.
  *
- * The cursor that starts the scan of shard n is n. As a part of a fan-out, SCAN covers one shard and replies
- * [count left, cursor, keys]. The count is 0 unless the same call should go on to the next shard. */
+ * The cursor that starts the scan of shard n is n. When the router sends SCAN to one shard after another, each scans
+ * only its own keys and replies [count left, cursor, keys]. The count left is the part of COUNT that the next shard
+ * should scan for the same client call, or 0 if the call is complete. */
 #pragma once
 
 #include "core/base/bytes.h"

@@ -30,7 +30,7 @@ struct sort_item {
     bool has_weight;
 };
 
-/* What the sort moves. Most comparisons need only the prefix. */
+/* The unit that the sort moves. `prefix` (see prefix_of) decides most comparisons without reading the item. */
 struct sort_key {
     uint64_t prefix;
     const struct sort_item *item;
@@ -74,7 +74,8 @@ static bool read_lookup(struct exec *x, const struct sort_lookup *lookup, char s
     return true;
 }
 
-/* The same for what `pattern` names for `element`. Notes whether the effect of STORE can be the command itself. */
+/* Looks up the key or field that `pattern` names for `element`, as read_lookup does. Sets x->has_remote_source if that
+ * key is on another shard than the destination of STORE, so that the result is propagated instead of the command. */
 static bool run_lookup(struct sort_job *job, struct exec *x, const struct sort_pattern *pattern,
                        struct bytes element, char scratch[NUM_INT_TEXT_MAX], struct bytes *text_out) {
     const struct placement *placement = &x->engine->placement;
@@ -197,7 +198,8 @@ static int compare_items(const struct sort_plan *plan, const struct sort_item *a
     return plan->is_desc ? -order : order;
 }
 
-/* Items with different prefixes are in the order of their prefixes. */
+/* Encodes the start of an item's weight as an integer. Items with different prefixes sort in the order of their
+ * prefixes. */
 static uint64_t prefix_of(const struct sort_plan *plan, const struct sort_item *item) {
     uint64_t bits = 0;
     if (!plan->is_alpha) {
@@ -211,7 +213,8 @@ static uint64_t prefix_of(const struct sort_plan *plan, const struct sort_item *
     return plan->is_desc ? ~bits : bits;
 }
 
-/* Always true once the command must stop, which ends the sort soon. */
+/* True if `a` may stay before `b`. Always true for equal prefixes once the command must stop, which ends the sort
+ * soon. */
 static bool is_in_order(const struct sort_plan *plan, struct exec *x, const struct sort_key *a,
                         const struct sort_key *b) {
     if (a->prefix != b->prefix)
@@ -331,7 +334,8 @@ static bool put_stored(void *ctx, bool exists, struct bytes text) {
     return !stored->is_too_large;
 }
 
-/* Redis 7.0 refuses a subnormal weight, and Valkey 9.1 a hexadecimal one. */
+/* True if every supported server accepts the item's numeric weight. Redis 7.0 refuses a subnormal weight, and Valkey
+ * 9.1 a hexadecimal one. */
 static bool is_portable(const struct sort_item *item) {
     if (!item->has_weight)
         return true;
@@ -346,6 +350,7 @@ static bool is_tied(const struct sort_plan *plan, const struct sort_item *a, con
     return compare_items(plan, a, b) == 0 && !bytes_equal(a->text, b->text);
 }
 
+/* True if any replica would compute the same list from the command; see cmd_effect_store. */
 static bool is_reproducible(const struct sort_job *job) {
     for (size_t i = 0; i < job->item_count && !job->plan.is_unsorted; i++) {
         const struct sort_item *item = &job->items[i];

@@ -20,7 +20,7 @@ struct sort_job {
     size_t item_count;
     size_t from; /* LIMIT selects the sorted items[from..to) */
     size_t to;
-    struct buf key; /* of the pattern that is being looked up */
+    struct buf key; /* scratch space for the key name of a pattern lookup */
 };
 
 bool sort_job_begin(struct sort_job *job, struct exec *x) ATTR_MUST_USE;

@@ -1,7 +1,10 @@
 /* cmd_hash.h: helpers shared by the hash commands.
  *
- * Looking up an expired field by name deletes it (core/exec/field_expiry.h). If it was the last field, the key is
- * deleted too and kv->entry becomes NULL. Commands that iterate over a hash skip expired fields. */
+ * A field can have a TTL of its own, so any lookup may find an expired field. Looking up such a field by name deletes
+ * it (core/exec/field_expiry.h). After `HSET h a 1` and `HPEXPIRE h 10 FIELDS 1 a`, a later `HGET h a` replies null and
+ * propagates `HDEL h a`. If that was the last field, the key is deleted too and kv->entry becomes NULL.
+ *
+ * Commands that iterate over a hash skip expired fields. */
 #pragma once
 
 #include "core/exec/field_expiry.h"
@@ -14,7 +17,7 @@ struct hash_limits cmd_hash_limits(const struct key_view *kv);
 /* How cmd_hash_find treats a field that has expired. */
 enum cmd_hash_access {
     CMD_HASH_READ,  /* the key was opened for reading */
-    CMD_HASH_WRITE, /* it was opened for writing */
+    CMD_HASH_WRITE, /* the key was opened for writing */
 };
 
 /* Looks up a field and returns whether it exists; kv->entry may be NULL. An expired field counts as missing and,
@@ -30,7 +33,7 @@ bool cmd_hash_find(struct key_view *kv, struct bytes field, enum cmd_hash_access
 struct cmd_hash_batch {
     struct key_view *kv;
     enum cmd_hash_access access;
-    struct field_event expired;
+    struct field_event expired; /* the fields that were found expired and deleted */
     struct hash_limits limits;
     struct hash_batch hash;
 };
@@ -40,8 +43,8 @@ void cmd_hash_batch_begin(struct cmd_hash_batch *batch, struct key_view *kv, enu
 
 void cmd_hash__batch_expire(struct cmd_hash_batch *batch, struct bytes field);
 
-/* cmd_hash_find for the field with this index. Adds an expired field to batch->expired instead of publishing events,
- * and may leave the hash empty. item_out->field is the argument itself. */
+/* Looks up the field with this index, as cmd_hash_find does. An expired field is added to batch->expired instead of
+ * being published, and its deletion may leave the hash empty. item_out->field is the argument itself. */
 static inline bool cmd_hash_batch_find(struct cmd_hash_batch *batch, size_t index,
                                        struct hash_item *item_out) {
     struct bytes field = hash_batch_field(&batch->hash, index);

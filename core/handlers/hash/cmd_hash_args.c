@@ -1,5 +1,6 @@
-/* cmd_hash_args.c: one pass over the arguments. numfields delimits the FIELDS block, so a field may have the name of an
- * option. */
+/* cmd_hash_args.c: parses the arguments of HSETEX, HGETEX and the HEXPIRE family in one pass.
+ *
+ * The count `numfields` delimits the FIELDS block, so a field may have the name of an option. */
 #include "core/handlers/hash/cmd_hash_ttl.h"
 
 #include <limits.h>

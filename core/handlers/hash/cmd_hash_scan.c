@@ -115,7 +115,7 @@ void cmd_hscan(struct exec *x) {
 
 /* ---- HRANDFIELD ---- */
 
-enum { SAMPLE_BATCH = 4096 }; /* each batch reads a small hash once */
+enum { SAMPLE_BATCH = 4096 }; /* samples per call of hash_sample, each of which reads a small hash once */
 
 struct sample_reply {
     struct resp_out *out;

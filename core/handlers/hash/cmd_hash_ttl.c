@@ -11,8 +11,8 @@
 enum { EFFECT_EXTRA_ARGS = 3 /* time, FIELDS, the number of fields */ };
 enum { HASH_TTL_NONE = -1, HASH_TTL_NO_FIELD = -2 };
 
-/* The latest time that a client may give a field: Redis reserves two of its 48 bits. RESTORE and RDB files may use all
- * of them, and such a time is then repeated in effects. */
+/* The latest time that a client may give a field: Redis reserves two of the time's 48 bits. RESTORE and RDB files may
+ * use all 48, so a replayed effect may too. */
 #define CLIENT_EXPIRE_MS_MAX (HASH_EXPIRE_MS_MAX >> 2)
 
 /* ---- arguments ---- */
@@ -77,7 +77,7 @@ void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_vi
     update->is_past = has_ttl && expire_ms <= exec_now_ms(kv->x) && !exec_is_replay(kv->x);
     const char *name = update->is_past ? "HDEL" : has_ttl ? "HPEXPIREAT" : "HPERSIST";
     cmd_hash_effect_begin(&update->effect, kv, name, fields.count + EFFECT_EXTRA_ARGS);
-    /* As in Redis, a time in the past changes the encoding too, but not if that needs memory that is not there. */
+    /* As in Redis, a time in the past also switches the hash to a TTL encoding, unless there is no memory for that. */
     if (has_ttl &&
         (!update->is_past || hash_shared_name_bytes(kv->entry) <= engine_room_bytes(kv->x->engine, 0)))
         hash_enable_ttls(kv->entry);

@@ -30,9 +30,9 @@ bool cmd_hash_args_parse(struct exec *x, const struct cmd_hash_grammar *grammar,
  * false after replying with an error. */
 bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) ATTR_MUST_USE;
 
-/* Call before replying. A TTL in the future gives a hash its own copy of the names that it shares, which can
- * multiply its size. Returns false after replying with the OOM error if there is no room for that.
- * The key may be missing. */
+/* Checks that there is memory for giving fields this expiry. Call it before replying. A TTL in the future gives a hash
+ * a private copy of the field names that it shares (core/value/hash_names.h), which can multiply its size. Returns
+ * false after replying with the OOM error. The key may be missing. */
 bool cmd_hash_ttl_check_room(const struct key_view *kv, int64_t expire_ms) ATTR_MUST_USE;
 
 /* Sets or removes the TTL of several fields of an open hash, with one effect and its events:

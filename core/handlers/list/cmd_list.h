@@ -1,4 +1,8 @@
-/* cmd_list.h: helpers shared by the list commands. */
+/* cmd_list.h: helpers shared by the list commands.
+ *
+ * The blocking, moving and multi-key commands are all built from the same pushes and pops. A helper changes the list
+ * and publishes the events, and its caller chooses the effect. For example, BLPOP calls cmd_list_reply_end and
+ * cmd_list_pop, and then propagates a plain LPOP with cmd_list_effect_pop. */
 #pragma once
 
 #include "core/handlers/cmd.h"

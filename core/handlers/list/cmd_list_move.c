@@ -1,7 +1,8 @@
 /* cmd_list_move.c: LMOVE, RPOPLPUSH and LMPOP.
  *
- * Source and destination may be on different shards, whose AOF segments must replay independently. The AOF
- * then gets a push and a pop of the element. Otherwise a move is propagated as LMOVE (see effect_try_put). */
+ * Source and destination may be on different shards, whose AOF segments must replay independently. The AOF then gets a
+ * push of the element in one segment and a pop in the other. Otherwise a move is propagated as LMOVE (see
+ * effect_try_put). */
 #include "core/handlers/list/cmd_list.h"
 
 static struct bytes end_keyword(enum list_end end) {

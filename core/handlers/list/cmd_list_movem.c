@@ -53,7 +53,7 @@ struct batch {
     struct buf text;
 };
 
-/* Copies the elements out. */
+/* Copies the `count` elements that will move, in the order in which they must be pushed. */
 static void batch_init(struct batch *b, const struct list *l, const struct movem *args, size_t count) {
     size_t total = list_count(l);
     size_t first = args->from == LIST_HEAD ? 0 : total - count;

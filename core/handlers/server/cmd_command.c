@@ -170,8 +170,9 @@ static void reply_unknown_keyspec(struct exec *x, uint32_t flags) {
     reply_typed(x, "find_keys", "unknown", 0);
 }
 
-/* A client cannot find the keys of SORT's BY and GET patterns, nor tell STORE from a pattern of that name. Their
- * specifications are "unknown", which makes it ask COMMAND GETKEYS. */
+/* Writes the key specifications. A client cannot find the keys of SORT's BY and GET patterns, nor tell the option STORE
+ * from a pattern of that name. These specifications are therefore "unknown", which makes the client ask COMMAND
+ * GETKEYS. */
 static void reply_keyspecs(struct exec *x, const struct command *c) {
     bool is_sort = c->id == COMMAND_SORT || c->id == COMMAND_SORT_RO;
     resp_set(x->out, (size_t)c->keyspec_count + is_sort);

@@ -39,7 +39,8 @@ static void report_deleted(void *ctx, struct entry *e, uint64_t hash) {
         ops->on_changed(ops->ctx, report->db, argv[1], hash);
 }
 
-/* The AOF can record the flush of one shard, but replicas and tracking clients must be told each key. */
+/* Reports each key of databases first..last as deleted, for a flush of this shard only. The AOF can record such a flush
+ * in the shard's segment, but replicas and tracking clients must be told each key. */
 static void report_shard_flush(struct exec *x, int first, int last) {
     const struct engine_ops *ops = &x->engine->ops;
     for (int db = first; db <= last && (ops->on_effect != NULL || ops->on_changed != NULL); db++) {
@@ -51,8 +52,9 @@ static void report_shard_flush(struct exec *x, int first, int last) {
     x->is_replicated = true;
 }
 
-/* The drops have effects of their own, because the AOF does not tell the flush of one shard from that of all. A flush
- * that was routed to one shard, just before the first index was defined, leaves that index. */
+/* Drops the search indexes. The drops have effects of their own, because the AOF does not distinguish the flush of one
+ * shard from that of all shards. A flush that was routed to one shard just before the first index was defined leaves
+ * that index alone. */
 static void drop_indexes(struct exec *x) {
     if (x->engine->indexes.count != 0 && !x->is_own_effect && (x->part != NULL || !exec_is_shard_only(x)))
         x->engine->indexes.ops->drop_all(x);

@@ -168,8 +168,8 @@ static void take_member(struct key_view *kv, const struct set_member *member) {
         exec_event(kv, EVENT_GENERIC, "del");
 }
 
-/* A full server allows SMOVE, and workers use it to take jobs from a set. Returns false after replying with the OOM
- * error if the destination needs memory that is not there. */
+/* Checks that there is memory for adding the member to the destination of SMOVE. A full server allows SMOVE, because
+ * workers use it to take jobs from a set. Returns false after replying with the OOM error. */
 static bool check_room(const struct key_view *to, const struct set_member *member) {
     enum { KEY_BYTES = 64 }; /* of a small set, without its name */
     if (to->entry == NULL)

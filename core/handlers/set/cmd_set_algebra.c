@@ -14,7 +14,8 @@
  * Probing a large table misses the CPU cache. Members are therefore read in batches, and their lookups in the first
  * probed set are prefetched. If that set is a listpack, a finder reads it once for all lookups.
  *
- * A key that is named again changes no result, so it is left out. The work is then linear in the sizes of the sets.
+ * Naming a key again changes no result, so a long list of keys is cleared of repetitions. The work is then linear in
+ * the sizes of the sets.
  *
  * The destination is opened after all reads, because it may also be a source. */
 #include "core/base/min_max.h"
@@ -35,10 +36,11 @@ enum set_op {
 };
 
 enum {
-    UNION_PROBE_MAX = 4,   /* a union of more sets deduplicates with a temporary set */
-    REPEATS_KEPT_MAX = 4,  /* among this many operands, repeated keys are not looked for */
-    MEMBER_ADD_COST = 3,   /* cost of an insert relative to a lookup */
-    NUMBERS_MAX = 1 << 16, /* members of an array; a union counts all its inputs, once for each merge */
+    UNION_PROBE_MAX = 4,  /* a union of more sets deduplicates with a temporary set */
+    REPEATS_KEPT_MAX = 4, /* with at most this many operands, repeated keys are not looked for */
+    MEMBER_ADD_COST = 3,  /* cost of an insert relative to a lookup */
+    /* Most values that compute_numbers handles; a union counts them again for each merge. */
+    NUMBERS_MAX = 1 << 16,
 };
 
 /* The input sets. A missing key has a NULL object. */
@@ -47,6 +49,7 @@ struct operands {
     size_t count;
 };
 
+/* Receives the members of the result. */
 struct sink {
     bool (*put)(struct sink *sink, const struct set_member *member); /* returns false to stop */
     struct exec *x;
@@ -61,7 +64,8 @@ struct sink {
 
 /* ---- operands ---- */
 
-/* A difference keeps the repetitions of its first key, which make it empty. */
+/* Removes the operands whose key was named before. A difference keeps the repetitions of its first key, because they
+ * make the result empty. */
 static void operands_drop_repeats(const struct exec *x, enum set_op op, int first,
                                   struct operands *operands) {
     uint32_t *firsts = cmd_find_repeats(x, first, operands->count);
@@ -167,7 +171,7 @@ static const struct set_member *cursor_next(struct cursor *cursor) {
 
 /* ---- operations; each returns false if a temporary set runs out of memory ---- */
 
-/* The sets are in ascending order of size. */
+/* The caller has sorted the sets in ascending order of size. */
 static bool compute_inter(struct operands *operands, struct sink *sink) {
     struct set *sets = operands->sets;
     const struct set_member *member;
@@ -219,8 +223,8 @@ static bool compute_diff(struct operands *operands, struct sink *sink) {
     qsort(others, other_count, sizeof *others, compare_descending);
     while (other_count > 0 && count_of(&others[other_count - 1]) == 0)
         other_count--;
-    if (other_count > 1 && set_count(*first) * (other_count - 1) / 2 >
-                               others_total * MEMBER_ADD_COST) { /* a hit probes half the sets */
+    /* Merge the others if that is cheaper than probing each. On average, a hit probes half of them. */
+    if (other_count > 1 && set_count(*first) * (other_count - 1) / 2 > others_total * MEMBER_ADD_COST) {
         ok = merge_sets(others, other_count, &sink->rules, &merged);
         others = &merged;
         other_count = 1;
@@ -278,7 +282,8 @@ static bool compute_union(struct operands *operands, struct sink *sink) {
 
 /* ---- intsets ---- */
 
-/* The most values that compute_numbers would hold, or 0 if it does not apply. */
+/* The most values that compute_numbers would hold, or 0 if it cannot be used: an operand is no intset, or there are too
+ * many values. */
 static size_t numbers_room(enum set_op op, const struct operands *operands) {
     size_t total = 0;
     size_t merged = 0;
@@ -292,6 +297,7 @@ static size_t numbers_room(enum set_op op, const struct operands *operands) {
     return (op == OP_UNION ? merged : first) > NUMBERS_MAX ? 0 : op == OP_UNION ? total : first;
 }
 
+/* Computes the result from intsets as a sorted array of at most `room` values, and passes it to the sink. */
 static void compute_numbers(enum set_op op, const struct operands *operands, size_t room, struct sink *sink) {
     int64_t *block = mem_alloc((op == OP_UNION ? 2 : 1) * room * sizeof *block);
     int64_t *values = block;

@@ -239,8 +239,8 @@ static bool read_op(struct exec *x, enum bitops_op *op_out) {
     return false;
 }
 
-/* Opens the sources and outputs their strings and maximum length. Gives one allocation that backs *views_out, or
- * returns NULL after replying with an error. */
+/* Opens the source keys, and outputs their strings and the greatest length. Gives one allocation that backs *views_out,
+ * or returns NULL after replying with an error. */
 static struct source *open_sources(struct exec *x, struct bytes **views_out, size_t *max_len_out) {
     size_t count = (size_t)x->argc - 3;
     struct source *sources = mem_alloc(count * (sizeof(struct source) + sizeof(struct bytes)));

@@ -170,7 +170,8 @@ void cmd_pfcount(struct exec *x) {
 
 /* ---- PFMERGE ---- */
 
-/* The two functions below store the merged registers in the key. They return false after replying with an error. */
+/* store_dense and store_copied store the merged registers in the key. They return false after replying with an
+ * error. */
 
 static bool store_dense(struct key_view *kv, const uint8_t *registers) {
     struct entry *e;

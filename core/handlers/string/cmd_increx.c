@@ -154,7 +154,7 @@ static enum outcome add_floats(struct exec *x, const struct increx *r, long doub
     return OUTCOME_DONE;
 }
 
-/* RESP3 gets a double with the digits of the stored value. */
+/* Replies with a float. RESP3 gets a double with the same digits as the stored value. */
 static void reply_float(struct exec *x, long double value) {
     char text[NUM_DOUBLE_TEXT_MAX];
     if (x->out->proto < 3) {

@@ -152,7 +152,7 @@ static bool make_table(struct exec *x, struct lcs *l) {
                                      "proto-max-bulk-len"));
         return false;
     }
-    /* A full server must still serve reads, so the table need not fit into the free memory. */
+    /* A full server must still serve reads, so the table is refused only if it is larger than maxmemory itself. */
     if (bytes > x->engine->config->maxmemory && !cmd_memory_fits_limit(x, bytes)) {
         resp_error(x->out, BYTES_LIT("ERR Insufficient memory, transient memory for LCS exceeds maxmemory"));
         return false;

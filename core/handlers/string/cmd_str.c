@@ -1,8 +1,13 @@
 /* cmd_str.c: SET, GET and their single-key variants, DIGEST, and conditional deletes.
  *
- * All SET variants go through set_key, which checks the conditions, replies, stores the value, propagates `SET key
- * value [PXAT ms|KEEPTTL]`, and publishes "set" and "expire". An expire time in the past deletes the key
- * instead. */
+ * All SET variants go through set_key, which checks the conditions, replies, stores the value, propagates the result,
+ * and publishes "set" and "expire". The effect is always a plain SET:
+ *
+ *     SETNX k v              SET k v
+ *     SET k v XX GET EX 60   SET k v PXAT <time>
+ *     SET k v KEEPTTL        SET k v KEEPTTL
+ *
+ * An expire time in the past deletes the key instead. */
 #include "core/base/keyhash.h"
 #include "core/handlers/opts.h"
 
@@ -68,7 +73,7 @@ static enum set_verdict set_check(struct key_view *kv, uint32_t seen, struct byt
     return is_met ? SET_ALLOWED : SET_DENIED;
 }
 
-/* Inlined, so that each command loses the cases that it cannot have. */
+/* Implements all SET variants. It is inlined, so that the compiler removes the cases that a command cannot have. */
 ATTR_HOT_INLINE void set_key(struct exec *x, const struct set_request *r) {
     struct key_view kv;
     if (r->reply == SET_REPLY_OLD) {

@@ -80,7 +80,7 @@ void cmd_geoadd(struct exec *x) {
     char(*texts)[NUM_INT_TEXT_MAX] = mem_alloc((size_t)(point_count + 1) * sizeof(*texts));
     if (build_zadd_argv(x, at, point_count, argv, texts)) {
         struct exec zadd = *x;
-        zadd.command = command_get(COMMAND_ZADD); /* which names the effect */
+        zadd.command = command_get(COMMAND_ZADD); /* the effect takes its name from the command */
         zadd.argc = at + 2 * point_count;
         zadd.argv = argv;
         cmd_zadd(&zadd);

@@ -1,4 +1,8 @@
-/* cmd_geo_search.c: GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS family, which share one implementation. */
+/* cmd_geo_search.c: GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS family, which share one implementation.
+ *
+ * A member's score is the geohash of its position, so the members in one geohash cell have a contiguous range of
+ * scores. A search covers its shape with a few cells (geohash_cover), reads those ranges, and keeps the members that
+ * really lie inside the shape. It then sorts them by distance, applies COUNT, and replies or stores. */
 #include "core/handlers/zset/cmd_geo.h"
 
 #include "core/base/dynarray.h"
@@ -306,7 +310,8 @@ static void reply_points(struct exec *x, const struct geo_query *q, const struct
     }
 }
 
-/* False if COUNT has chosen by the order of the search, which is unspecified: with ANY, or between equal distances. */
+/* True if any replica would store the same members; see cmd_effect_store. That is not so if COUNT has chosen by the
+ * unspecified order of the search: with ANY, or between equal distances. */
 static bool is_reproducible(const struct geo_query *q, const struct geo_list *list, size_t count) {
     const struct geo_point *points = list->points.items;
     if (q->is_any)

@@ -1,4 +1,8 @@
-/* cmd_zset.h: helpers shared by the sorted set commands: key access, ranges and replies. */
+/* cmd_zset.h: helpers shared by the sorted set commands: key access, ranges and replies.
+ *
+ * A command can name a range by rank, by score or by member name. cmd_zset_range_ranks turns each kind into a first
+ * rank and a count, and the commands work only with those. For a set with a=1, b=2 and c=3, the score range `(1 +inf`
+ * becomes the 2 members from rank 1. */
 #pragma once
 
 #include "core/handlers/cmd.h"
@@ -24,9 +28,9 @@ struct zset_limits cmd_zset_limits(const struct exec *x);
  * caller then publishes "del" after its own event. */
 bool cmd_zset_close(struct key_view *kv, const struct zset *z);
 
-/* Takes `z` and stores it in an open key, replacing any value, or deletes the key if `z` is empty. Emits the effect
- * and event, and replies with the cardinality. For `is_reproducible` see cmd_effect_store. Returns false after
- * replying with the OOM error, if maxmemory does not allow it. */
+/* Takes `z` and stores it in an open key, replacing any value, or deletes the key if `z` is empty. Emits the effect and
+ * event, and replies with the cardinality. For `is_reproducible` see cmd_effect_store. Returns false after replying
+ * with the OOM error if the result does not fit into maxmemory. */
 bool cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool is_reproducible);
 
 /* Parses argv[i] as a score. Returns false after replying with an error. */
@@ -57,8 +61,8 @@ bool cmd_zset_arg_range(struct exec *x, enum cmd_zset_by by, int low, int high,
 size_t cmd_zset_range_ranks(const struct zset *z, const struct cmd_zset_range *range, bool is_reverse,
                             size_t *from_out);
 
-/* True if all members of `z`, which is not empty, have the same score. Otherwise a range of names depends on the
- * encoding, so a write that uses one cannot be propagated unchanged. */
+/* True if all members of `z`, which is not empty, have the same score. If they do not, the members in a BYLEX range
+ * depend on the encoding, so a write that uses such a range cannot be propagated unchanged. */
 bool cmd_zset_has_one_score(const struct zset *z);
 
 /* ---- replies ---- */
@@ -66,7 +70,8 @@ bool cmd_zset_has_one_score(const struct zset *z);
 /* Writes the array header for `count` members. Member-score pairs are flattened in RESP2 and nested in RESP3. */
 void cmd_zset_reply_header(struct exec *x, size_t count, bool has_scores);
 
-/* Writes one pair of such an array: the current member of an iteration, which may come from zset_iter_next_name. */
+/* Writes the iterator's current member and its score, as one pair of the array that cmd_zset_reply_header has begun.
+ * The member may come from zset_iter_next_name. */
 void cmd_zset_reply_current_pair(struct exec *x, const struct zset_iter *it);
 
 static inline void cmd_zset_reply_element(struct exec *x, const struct zset_iter *it, bool has_scores) {

@@ -22,7 +22,7 @@ struct zinput {
     struct set set;
     size_t count;
     double weight;
-    size_t position; /* among the arguments */
+    size_t position; /* the input's position among the arguments */
 };
 
 /* Iterator over one input. It reads a batch ahead, and prefetches the lookups of those members in `probed`. */
@@ -153,7 +153,8 @@ static bool input_find(const struct zinput_iter *it, const struct zinput *input,
     must(false);
 }
 
-/* A total order: floating-point sums depend on it, and replay must repeat them with any qsort. */
+/* Orders inputs by size, and then by position. The order must be total, because floating-point sums depend on it and a
+ * replay must get the same sums with any qsort. */
 static int compare_counts(const void *a, const void *b) {
     const struct zinput *left = a;
     const struct zinput *right = b;
@@ -275,11 +276,12 @@ static bool spend_lookup(const struct zalgebra *a, const struct zinput_iter *it)
 }
 
 static bool make_union(const struct zalgebra *a, struct zresult *result) {
-    const struct zinput so_far = {.kind = ZINPUT_ZSET, .zset = result->z}; /* a zset index does not move */
+    /* The handle stays valid, because a zset index does not move. */
+    const struct zinput so_far = {.kind = ZINPUT_ZSET, .zset = result->z};
     size_t largest = a->inputs[a->input_count - 1].count;
     size_t second = a->input_count > 1 ? a->inputs[a->input_count - 2].count : 0;
-    zset_expect(&result->z,
-                a->is_stored ? largest : largest + second); /* a stored result must not waste memory */
+    /* Presize the result. A stored one must not waste memory, so it gets only the size that it is sure to reach. */
+    zset_expect(&result->z, a->is_stored ? largest : largest + second);
     bool ok = true;
     for (size_t i = 0; i < a->input_count && ok; i++) {
         struct zinput_iter it;

@@ -1,4 +1,6 @@
-/* cmd_zset_range.c: ZRANGE, its legacy variants, and ZRANGESTORE. */
+/* cmd_zset_range.c: ZRANGE, its legacy variants, and ZRANGESTORE.
+ *
+ * Each variant is parsed into one struct zrange. The range and LIMIT are then reduced to a first rank and a count. */
 #include "core/handlers/zset/cmd_zset.h"
 
 #include "core/base/min_max.h"

@@ -230,7 +230,8 @@ struct zscan {
     size_t element_count;
 };
 
-/* Unlike all other replies of Redis, ZSCAN of a large sorted set has 17 digits. */
+/* Formats a score for ZSCAN. Redis prints the scores of a large sorted set with 17 digits here, unlike in its other
+ * replies. */
 static struct bytes zscan_score(struct zset_scanned_score score, char text[NUM_DOUBLE_SHORT_MAX]) {
     if (score.text.len != 0)
         return score.text;

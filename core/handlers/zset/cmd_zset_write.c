@@ -1,6 +1,7 @@
 /* cmd_zset_write.c: ZADD, ZINCRBY, ZREM, ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX.
  *
- * Commands are propagated verbatim, except increments, which become a ZADD of the resulting score. */
+ * Commands are propagated verbatim, with two exceptions. An increment becomes a ZADD of the resulting score.
+ * ZREMRANGEBYLEX among different scores becomes ZREMRANGEBYRANK, because its result depends on the encoding. */
 #include "core/handlers/opts.h"
 #include "core/handlers/zset/cmd_zset.h"
 
