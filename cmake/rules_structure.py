@@ -107,4 +107,23 @@ def rule_counted_memory(tree):
                 yield source.path, source.line_of(match.start()), f"{match[1]}: use mem_alloc, which counts the block"
 
 
-RULES = [rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles]
+# The only files that may rename a file, and why they cannot use core/io/atomic_file.h for it.
+RENAMES = [
+    (r"core/io/(atomic_file\.c|io_fs\.c|io\.h)", "the mechanism, and the system call below it"),
+    (r"persist/aof/aof_files\.c", "the manifest commits a base or segment; the rename follows, and recovery repeats it"),
+    (r"persist/aof/aof_dir\.c|shards/durability/snapshot_path\.c", "moves another server's files aside where hard links fail"),
+    (r"persist/tools/tool_fix\.c", "keeps a damaged original under a backup name"),
+    (r"shards/recovery/recovery_redis\.c", "moves the imported files of Redis to a backup directory"),
+]
+RENAME_CALL = re.compile(r"\b(io_fs_rename|rename|renameat2?)\s*\(")
+
+
+def rule_atomic_file(tree):
+    """A file is replaced through core/io/atomic_file.h, which does both fsyncs. Only the listed files rename by hand."""
+    for source in tree:
+        if source.is_c and source.in_layer and not any(re.fullmatch(where, source.path) for where, _ in RENAMES):
+            for match in RENAME_CALL.finditer(source.code):
+                yield source.path, source.line_of(match.start()), f"{match[1]}: replace the file with core/io/atomic_file.h"
+
+
+RULES = [rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles]

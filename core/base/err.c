@@ -42,3 +42,8 @@ enum err err_from_errno(int errno_value) {
             return (enum err)e;
     return ERR_IO;
 }
+
+int err_to_errno(enum err e) {
+    must(e != ERR_OK && (unsigned)e < ERR_COUNT);
+    return err_rows[e].errno_value != 0 ? err_rows[e].errno_value : EIO;
+}

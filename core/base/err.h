@@ -23,3 +23,6 @@ const char *err_explain_errno(int errno_value);
 
 /* Maps an errno value to the closest error code; 0 maps to ERR_OK. */
 enum err err_from_errno(int errno_value);
+
+/* Maps an error code other than ERR_OK to its errno value, or to EIO if it has none. */
+int err_to_errno(enum err e);

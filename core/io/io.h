@@ -288,8 +288,6 @@ int64_t io_file_blocked_ns(const struct io *io);
 
 struct io_fs;
 
-enum { IO_FS_TEMPORARY_ID_CHARS = 12 }; /* hexadecimal */
-
 /* Returns the real file system, a static object that any thread may use. See also io_sim_fs. */
 struct io_fs *io_fs_real(void);
 
@@ -309,15 +307,8 @@ void io_fs_write_back(struct io_fs *fs, const char *path);
  * server. For a file that has been saved and synced, or loaded. */
 void io_fs_drop_cache(struct io_fs *fs, int fd);
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
+/* To replace a file with a new version, use atomic_file.h. */
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
-/* For offline tools: creates `temporary` for writing, with the mode of `path` and, if this process is root, its owner.
- * The directory may belong to another user, so an existing name is deleted, never followed. */
-enum err io_fs_open_like(struct io_fs *fs, const char *path, const char *temporary,
-                         int *fd_out) ATTR_MUST_USE;
-/* Creates `temporary`, named PATH.ID.tmp, for a new version of `path`, and locks it until it is closed: several
- * processes may share the directory. First deletes the files of that form which a crash has left. */
-enum err io_fs_open_temporary(struct io_fs *fs, const char *path, const char *temporary,
-                              int *fd_out) ATTR_MUST_USE;
 enum err io_fs_unlink(struct io_fs *fs, const char *path) ATTR_MUST_USE;
 enum err io_fs_mkdir(struct io_fs *fs, const char *path) ATTR_MUST_USE; /* ERR_EXISTS if it exists */
 enum err io_fs_sync_dir(struct io_fs *fs, const char *path) ATTR_MUST_USE;

@@ -10,10 +10,8 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -234,66 +232,6 @@ enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
 
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) {
     return fs->ops->rename(fs, from, to);
-}
-
-enum err io_fs_open_like(struct io_fs *fs, const char *path, const char *temporary, int *fd_out) {
-    struct stat old;
-    bool has_old = fs == io_fs_real() && stat(path, &old) == 0;
-    (void)!io_fs_unlink(fs, temporary);
-    enum err e = io_fs_open(fs, temporary, O_WRONLY | O_CREAT | O_EXCL, has_old ? 0600 : 0644, fd_out);
-    if (e != ERR_OK || !has_old)
-        return e;
-    /* Both fail on mounts that have one owner and mode for all files. */
-    if (geteuid() == 0)
-        (void)!fchown(*fd_out, old.st_uid, old.st_gid);
-    (void)fchmod(*fd_out, old.st_mode & ACCESSPERMS);
-    return ERR_OK;
-}
-
-/* ---- temporary files ---- */
-
-struct temporary_search {
-    const char *path;
-    size_t name_at; /* in `path` */
-};
-
-static void delete_if_abandoned(void *ctx, const char *name) {
-    const struct temporary_search *search = ctx;
-    const char *stem = search->path + search->name_at;
-    size_t stem_len = strlen(stem);
-    if (strncmp(name, stem, stem_len) != 0 || name[stem_len] != '.')
-        return;
-    const char *id = name + stem_len + 1;
-    if (strspn(id, "0123456789abcdef") != IO_FS_TEMPORARY_ID_CHARS ||
-        strcmp(id + IO_FS_TEMPORARY_ID_CHARS, ".tmp") != 0)
-        return;
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%.*s%s", (int)search->name_at, search->path, name);
-    int fd = open(path, O_WRONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC);
-    if (fd < 0)
-        return;
-    if (flock(fd, LOCK_EX | LOCK_NB) == 0)
-        (void)unlink(path);
-    close(fd);
-}
-
-enum err io_fs_open_temporary(struct io_fs *fs, const char *path, const char *temporary, int *fd_out) {
-    const char *slash = strrchr(path, '/');
-    struct temporary_search search = {path, slash ? (size_t)(slash + 1 - path) : 0};
-    char dir[PATH_MAX];
-    snprintf(dir, sizeof dir, "%.*s.", (int)search.name_at, path);
-    if (fs == io_fs_real())
-        (void)!io_fs_list(fs, dir, delete_if_abandoned, &search);
-    for (;;) {
-        struct stat st;
-        enum err e = io_fs_open(fs, temporary, O_RDWR | O_CREAT | O_TRUNC, 0644, fd_out);
-        if (e != ERR_OK || fs != io_fs_real())
-            return e;
-        (void)flock(*fd_out, LOCK_EX); /* where there are no locks, nothing is deleted either */
-        if (fstat(*fd_out, &st) != 0 || st.st_nlink != 0)
-            return ERR_OK;
-        close(*fd_out); /* another process has deleted it before it was locked */
-    }
 }
 
 /* ---- directories ---- */

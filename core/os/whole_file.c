@@ -4,10 +4,10 @@
 #include "core/os/whole_file.h"
 
 #include "core/config/config_journal.h"
+#include "core/io/atomic_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -43,38 +43,20 @@ static bool write_all(int fd, struct bytes text) {
     return true;
 }
 
-/* Makes a rename durable. Modifies `path`. EINVAL means that the file system cannot sync directories. */
-static bool sync_parent(char *path) {
-    int fd = open(dirname(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    int error = fsync(fd) == 0 ? 0 : errno;
-    close(fd);
-    errno = error;
-    return error == 0 || error == EINVAL;
+/* Converts a result of core/io to the convention of this file: false, with errno set. */
+static bool is_success(enum err e) {
+    if (e != ERR_OK)
+        errno = err_to_errno(e);
+    return e == ERR_OK;
 }
 
 static bool replace_by_rename(const char *path, struct bytes text) {
-    char temp_path[PATH_MAX];
-    struct stat old;
-    mode_t mode = stat(path, &old) == 0 ? old.st_mode & 0777 : 0644;
-    int len = snprintf(temp_path, sizeof temp_path, "%s.%d.tmp", path, (int)getpid());
-    if (len < 0 || (size_t)len >= sizeof temp_path) {
-        errno = ENAMETOOLONG;
-        return false;
-    }
-    int fd = open(temp_path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, mode);
-    if (fd < 0)
-        return false;
-    bool is_done = write_all(fd, text) && fsync(fd) == 0;
-    is_done = close(fd) == 0 && is_done;
-    is_done = is_done && rename(temp_path, path) == 0;
-    if (!is_done) {
-        int why = errno;
-        unlink(temp_path);
-        errno = why;
-    }
-    return is_done && sync_parent(temp_path);
+    char temporary[PATH_MAX];
+    struct atomic_file file = {
+        .fs = io_fs_real(), .path = path, .temporary = temporary, .kind = ATOMIC_FILE_KEEP_MODE};
+    int len = snprintf(temporary, sizeof temporary, "%s.%d.tmp", path, (int)getpid());
+    bool is_too_long = len < 0 || (size_t)len >= sizeof temporary;
+    return is_success(is_too_long ? ERR_NAME_TOO_LONG : atomic_file_replace(&file, text));
 }
 
 static bool write_at(int fd, size_t offset, struct bytes text) {
@@ -159,7 +141,8 @@ static bool make_parents(const char *path) {
     char prefix[PATH_MAX];
     for (const char *end = path; (end = strchr(end + 1, '/')) != NULL;) {
         snprintf(prefix, sizeof prefix, "%.*s", (int)(end - path), path);
-        if (access(prefix, F_OK) != 0 && (mkdir(prefix, 0750) != 0 || !sync_parent(prefix)))
+        if (access(prefix, F_OK) != 0 &&
+            (mkdir(prefix, 0750) != 0 || !is_success(atomic_file_sync_parent(io_fs_real(), prefix))))
             return false;
     }
     return true;

@@ -4,6 +4,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/io/atomic_file.h"
 #include "persist/aof/aof_command.h"
 
 #include <fcntl.h>
@@ -29,21 +30,20 @@ enum err aof_dropped_copy(const struct aof_dropped_copy *c) {
         done += got;
     }
     mem_free(chunk);
-    return e == ERR_OK ? io_fs_fsync(c->fs, c->to_fd) : e;
+    return e;
 }
 
 static void dropped_name(const char *path, const char *suffix, unsigned number, char *name_out) {
     snprintf(name_out, MANIFEST_PATH_MAX, number ? "%s%s.%u" : "%s%s", path, suffix, number);
 }
 
-enum err aof_dropped_rename(struct io_fs *fs, const char *from, const char *path, const char *suffix,
-                            char *kept_out) {
+enum err aof_dropped_choose_name(struct io_fs *fs, const char *path, const char *suffix, char *name_out) {
     for (unsigned number = 0;; number++) {
         int fd;
-        dropped_name(path, suffix, number, kept_out);
-        enum err e = io_fs_open(fs, kept_out, O_RDONLY | O_NONBLOCK, 0, &fd);
+        dropped_name(path, suffix, number, name_out);
+        enum err e = io_fs_open(fs, name_out, O_RDONLY | O_NONBLOCK, 0, &fd);
         if (e == ERR_NOTFOUND)
-            return io_fs_rename(fs, from, kept_out);
+            return ERR_OK;
         if (e == ERR_OK)
             io_fs_close(fs, fd);
         else if (e != ERR_ACCESS) /* a file of another user */
@@ -86,22 +86,24 @@ static bool dropped_find(const struct aof_dropped_copy *c, const char *path, con
 enum err aof_dropped_keep(struct aof_dropped_copy copy, const char *path, const char *suffix,
                           char *kept_out) {
     char temporary[MANIFEST_PATH_MAX];
+    /* The final name is unused, so there is no owner to keep. This kind never writes through a leftover symlink. */
+    struct atomic_file file = {
+        .fs = copy.fs, .path = kept_out, .temporary = temporary, .kind = ATOMIC_FILE_KEEP_OWNER};
     if (dropped_find(&copy, path, suffix, kept_out))
-        return ERR_OK;
-    kept_out[0] = '\0';
+        return atomic_file_sync_parent(copy.fs, kept_out); /* a crash may have followed its rename */
     snprintf(temporary, sizeof temporary, "%s%s.tmp", path, suffix);
-    (void)!io_fs_unlink(copy.fs, temporary);
-    copy.to_offset = 0;
-    enum err e = io_fs_open(copy.fs, temporary, O_WRONLY | O_CREAT | O_EXCL, 0644, &copy.to_fd);
+    enum err e = aof_dropped_choose_name(copy.fs, path, suffix, kept_out);
+    if (e == ERR_OK)
+        e = atomic_file_open(&file);
     if (e != ERR_OK)
         return e;
+    copy.to_fd = file.fd;
+    copy.to_offset = 0;
     e = aof_dropped_copy(&copy);
-    io_fs_drop_cache(copy.fs, copy.to_fd);
-    io_fs_close(copy.fs, copy.to_fd);
     if (e == ERR_OK)
-        e = aof_dropped_rename(copy.fs, temporary, path, suffix, kept_out); /* I1 */
-    if (e != ERR_OK)
-        (void)!io_fs_unlink(copy.fs, temporary);
+        e = atomic_file_commit(&file); /* I1 */
+    io_fs_drop_cache(copy.fs, file.fd);
+    atomic_file_close(&file);
     return e;
 }
 

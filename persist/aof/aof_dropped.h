@@ -17,17 +17,17 @@ struct aof_dropped_copy {
     void *ctx;
 };
 
-/* Copies and fsyncs. ERR_TRUNCATED if the source is too short. */
+/* Copies the bytes; the caller fsyncs them. Returns ERR_TRUNCATED if the source is too short. */
 enum err aof_dropped_copy(const struct aof_dropped_copy *copy) ATTR_MUST_USE;
 
-/* Renames `from` to the first unused name of PATH+SUFFIX, PATH+SUFFIX.1 and so on, and writes that to `kept_out`
- * (MANIFEST_PATH_MAX bytes). The caller holds the directory's lock. */
-enum err aof_dropped_rename(struct io_fs *fs, const char *from, const char *path, const char *suffix,
-                            char *kept_out) ATTR_MUST_USE;
+/* Writes the first unused name of PATH+SUFFIX, PATH+SUFFIX.1 and so on to `name_out` (MANIFEST_PATH_MAX bytes). The
+ * caller holds the directory's lock, so that the name stays unused. */
+enum err aof_dropped_choose_name(struct io_fs *fs, const char *path, const char *suffix,
+                                 char *name_out) ATTR_MUST_USE;
 
-/* Does `copy`, whose destination it ignores, to a new file PATH+SUFFIX or PATH+SUFFIX.N, unless one already holds those
- * bytes, and writes its path to `kept_out`. The caller syncs the directory. A failure leaves no file; a crash leaves
- * at most PATH+SUFFIX.tmp, which the next call replaces. */
+/* Stores the source range of `copy` durably in a new file PATH+SUFFIX or PATH+SUFFIX.N, unless such a file already
+ * holds those bytes. On success `kept_out` (MANIFEST_PATH_MAX bytes) is the path of that file. A failure leaves no
+ * incomplete file. A crash leaves at most PATH+SUFFIX.tmp, which the next call replaces. */
 enum err aof_dropped_keep(struct aof_dropped_copy copy, const char *path, const char *suffix,
                           char *kept_out) ATTR_MUST_USE;
 

@@ -14,11 +14,11 @@
  *   I1  Generations are numbered consecutively, from 1 or from the number of the base. Each lists all its shards in
  *       order; all but the last are closed.
  *
- * It is replaced by writing a temporary file, syncing it, renaming it and syncing the directory: a crash leaves the old
- * one or the new one. */
+ * The manifest is replaced through core/io/atomic_file.h, so a crash leaves the old or the new one. */
 #include "persist/aof/manifest.h"
 
 #include "core/base/mem.h"
+#include "core/io/atomic_file.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
@@ -343,32 +343,22 @@ enum err manifest_read(const struct manifest_location *location, struct manifest
 }
 
 static enum err manifest_replace(const struct manifest_location *location, const struct manifest *m,
-                                 bool is_offline) {
-    struct io_fs *fs = location->fs;
+                                 enum atomic_file_kind kind) {
     char path[MANIFEST_PATH_MAX], temporary[MANIFEST_PATH_MAX];
-    int fd;
+    struct atomic_file file = {.fs = location->fs, .path = path, .temporary = temporary, .kind = kind};
+    struct buf text = {0};
     manifest_path(location, ".manifest", path);
     manifest_path(location, ".manifest.tmp", temporary);
-    enum err e = is_offline ? io_fs_open_like(fs, path, temporary, &fd)
-                            : io_fs_open(fs, temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, &fd);
-    if (e != ERR_OK)
-        return e;
-    struct buf text = {0};
     manifest_print(m, location->name, &text);
-    e = io_fs_write(fs, fd, buf_bytes(&text), 0);
+    enum err e = atomic_file_replace(&file, buf_bytes(&text));
     buf_deinit(&text);
-    if (e == ERR_OK)
-        e = io_fs_fsync(fs, fd);
-    io_fs_close(fs, fd);
-    if (e == ERR_OK)
-        e = io_fs_rename(fs, temporary, path);
-    return e == ERR_OK ? io_fs_sync_dir(fs, location->dir) : e;
+    return e;
 }
 
 enum err manifest_write(const struct manifest_location *location, const struct manifest *m) {
-    return manifest_replace(location, m, false);
+    return manifest_replace(location, m, ATOMIC_FILE_PLAIN);
 }
 
 enum err manifest_write_offline(const struct manifest_location *location, const struct manifest *m) {
-    return manifest_replace(location, m, true);
+    return manifest_replace(location, m, ATOMIC_FILE_KEEP_OWNER);
 }

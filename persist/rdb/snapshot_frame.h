@@ -5,7 +5,7 @@
 #pragma once
 
 #include "core/base/err.h"
-#include "core/io/io.h"
+#include "core/io/atomic_file.h"
 #include "core/rdb/rdb_file_writer.h"
 
 struct snapshot_writer;
@@ -38,3 +38,6 @@ void snapshot_frame_put_trailer(struct snapshot_frame *frame, struct buf *out);
 /* Writes header and trailer and fsyncs the file, which must be open for reading too. Blocks. ERR_TRUNCATED: another
  * program has emptied the file since its first block was written. */
 enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, int fd) ATTR_MUST_USE;
+
+/* Like snapshot_frame_write, for a file that the caller then passes to atomic_file_commit. */
+enum err snapshot_frame_write_atomic(struct snapshot_frame *frame, struct atomic_file *file) ATTR_MUST_USE;

@@ -13,6 +13,7 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/io/atomic_file.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/aof_files.h"
@@ -34,24 +35,23 @@ enum { FIX_WHY_MAX = 1024 };
 
 /* ---- files ---- */
 
-static enum err copy_prefix(const char *from, const char *to, uint64_t bytes) {
-    struct aof_dropped_copy copy = {.fs = io_fs_real(), .from_fd = -1, .to_fd = -1, .bytes = bytes};
-    enum err e = io_fs_open(copy.fs, from, O_RDONLY, 0, &copy.from_fd);
-    if (e == ERR_OK)
-        e = io_fs_open_like(copy.fs, from, to, &copy.to_fd);
-    if (e == ERR_OK)
-        e = aof_dropped_copy(&copy);
-    if (copy.from_fd >= 0)
-        io_fs_close(copy.fs, copy.from_fd);
-    if (copy.to_fd >= 0)
-        io_fs_close(copy.fs, copy.to_fd);
-    return e;
+/* Fills the open `file` durably with the first `bytes` of the file that it will replace. */
+static enum err copy_prefix(struct atomic_file *file, uint64_t bytes) {
+    struct aof_dropped_copy copy = {.fs = file->fs, .to_fd = file->fd, .bytes = bytes};
+    enum err e = io_fs_open(copy.fs, file->path, O_RDONLY, 0, &copy.from_fd);
+    if (e != ERR_OK)
+        return e;
+    e = aof_dropped_copy(&copy);
+    io_fs_close(copy.fs, copy.from_fd);
+    return e == ERR_OK ? atomic_file_sync(file) : e;
 }
 
 /* Renames the file to an unused backup name. */
 static enum err rename_to_backup(const char *path, const char *suffix) {
     char backup[MANIFEST_PATH_MAX];
-    enum err e = aof_dropped_rename(io_fs_real(), path, path, suffix, backup);
+    enum err e = aof_dropped_choose_name(io_fs_real(), path, suffix, backup);
+    if (e == ERR_OK)
+        e = io_fs_rename(io_fs_real(), path, backup);
     if (e == ERR_OK)
         printf("%s: kept as %s\n", path, backup);
     return e;
@@ -60,14 +60,17 @@ static enum err rename_to_backup(const char *path, const char *suffix) {
 /* I1 */
 static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
     char fixed[MANIFEST_PATH_MAX];
+    struct atomic_file file = {
+        .fs = io_fs_real(), .path = path, .temporary = fixed, .kind = ATOMIC_FILE_KEEP_OWNER};
     snprintf(fixed, sizeof fixed, "%s.fixed", path);
-    enum err e = copy_prefix(path, fixed, bytes);
+    enum err e = atomic_file_open(&file);
+    if (e == ERR_OK)
+        e = copy_prefix(&file, bytes);
     if (e == ERR_OK)
         e = rename_to_backup(path, suffix);
     if (e == ERR_OK)
-        e = io_fs_rename(io_fs_real(), fixed, path);
-    else
-        (void)!io_fs_unlink(io_fs_real(), fixed);
+        e = atomic_file_commit(&file);
+    atomic_file_close(&file);
     if (e != ERR_OK)
         printf("%s: could not be fixed: %s\n", path, err_explain(e));
     else

@@ -23,8 +23,8 @@
 static void run_open(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
     if (run->fault == ERR_OK)
-        run->fault =
-            snapshot_path_open(&run->names, run->fs, run->snapshot.server->run_id, &run->snapshot.fd);
+        run->fault = snapshot_path_open(&run->names, run->fs, run->snapshot.server->run_id, &run->file);
+    run->snapshot.fd = run->file.fd;
 }
 
 /* A server that a package has just started has nothing to lose, and the operator who copies a snapshot into its
@@ -42,24 +42,17 @@ static void close_and_rename(struct background_io *bg_io) {
                    "Not saving: this server has no data and no changes, and %s was put there after it "
                    "started. The next start loads that file.",
                    run->names.path);
-        (void)io_fs_close(run->fs, run->snapshot.fd);
-        (void)!io_fs_unlink(run->fs, run->names.temporary); /* or the next save does */
+        atomic_file_close(&run->file);
         return;
     }
     if (run->fault == ERR_OK)
-        run->fault = snapshot_frame_write(&run->snapshot.frame, run->fs, run->snapshot.fd);
+        run->fault = snapshot_frame_write_atomic(&run->snapshot.frame, &run->file);
     if (run->fault == ERR_OK)
         run->fault = snapshot_path_keep_foreign(&run->names, run->snapshot.fd);
     if (run->fault == ERR_OK)
-        run->fault = io_fs_rename(run->fs, run->names.temporary, run->names.path);
-    io_fs_drop_cache(run->fs, run->snapshot.fd);
-    (void)io_fs_close(run->fs, run->snapshot.fd); /* ends the lock; fsync has reported any error */
-    if (run->fault == ERR_OK) {
-        run->fault = io_fs_sync_dir(run->fs, run->names.dir);
-        return;
-    }
-    enum err removed = io_fs_unlink(run->fs, run->names.temporary);
-    (void)removed; /* the next save deletes or overwrites it */
+        run->fault = atomic_file_commit(&run->file);
+    io_fs_drop_cache(run->fs, run->file.fd);
+    atomic_file_close(&run->file);
 }
 
 /* ---- completion ---- */

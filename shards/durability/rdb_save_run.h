@@ -1,6 +1,7 @@
 /* rdb_save_run.h: runs one RDB save: write a temporary file, fsync, rename. Private to rdb_save.c. */
 #pragma once
 
+#include "core/io/atomic_file.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
 #include "shards/durability/snapshot_path.h"
@@ -25,6 +26,7 @@ struct rdb_save_run {
     bool is_closing;    /* the last step has begun, which cannot be canceled */
     bool has_left_file; /* succeeded without replacing the snapshot */
     struct snapshot_path names;
+    struct atomic_file file;
 };
 
 /* Starts a save; none may be in progress. Takes request->caller. On shard 0. */

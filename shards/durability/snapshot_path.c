@@ -3,7 +3,7 @@
 
 #include "core/base/time_units.h"
 #include "core/config/config.h"
-#include "core/io/io.h"
+#include "core/io/atomic_file.h"
 #include "core/os/runtime_file.h"
 #include "core/os/workdir.h"
 #include "shards/durability/dir_watch.h"
@@ -24,10 +24,12 @@ void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct 
     snprintf(p->name, sizeof p->name, "%s", config->dbfilename);
 }
 
-enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id, int *fd_out) {
+enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id,
+                            struct atomic_file *file_out) {
     char dir[PATH_MAX];
     enum err e = ERR_OK;
-    *fd_out = -1;
+    *file_out = (struct atomic_file){
+        .fs = fs, .path = p->path, .temporary = p->temporary, .kind = ATOMIC_FILE_LOCKED, .fd = -1};
     if (fs == io_fs_real()) {
         e = workdir_resolve(p->dir, dir);
         memcpy(p->dir, dir, sizeof dir);
@@ -35,9 +37,8 @@ enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const cha
             workdir_check(dir) == WORKDIR_OTHER || atomic_load(&p->server->dir_watch->has_ever_entered);
     }
     snprintf(p->path, sizeof p->path, "%s/%s", p->dir, p->name);
-    snprintf(p->temporary, sizeof p->temporary, "%s/%s.%.*s.tmp", p->dir, p->name, IO_FS_TEMPORARY_ID_CHARS,
-             id);
-    return e != ERR_OK ? e : io_fs_open_temporary(fs, p->path, p->temporary, fd_out);
+    snprintf(p->temporary, sizeof p->temporary, "%s/%s.%.*s.tmp", p->dir, p->name, ATOMIC_FILE_ID_CHARS, id);
+    return e != ERR_OK ? e : atomic_file_open(file_out);
 }
 
 void snapshot_path_note_initial(struct server *server) {

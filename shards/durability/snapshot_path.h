@@ -8,6 +8,7 @@
 #include <limits.h>
 #include <stdbool.h>
 
+struct atomic_file;
 struct config;
 struct io_fs;
 struct server;
@@ -25,10 +26,10 @@ struct snapshot_path {
 void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct server *server,
                         const struct config *config);
 
-/* Creates p->temporary as io_fs_open_temporary does; blocks. `id` is a random hexadecimal ID, such as the run ID, that
- * no other open snapshot has. */
+/* Opens the temporary file as an ATOMIC_FILE_LOCKED that borrows the names in `p`. Blocks. `id` is a random hexadecimal
+ * ID, such as the run ID, that no other open snapshot has. After a failure file_out->fd is -1. */
 enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id,
-                            int *fd_out) ATTR_MUST_USE;
+                            struct atomic_file *file_out) ATTR_MUST_USE;
 
 /* Records which file the server finds as dbfilename. Call in its directory, before its threads start. */
 void snapshot_path_note_initial(struct server *server);

@@ -156,11 +156,8 @@ enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, en
 /* ---- completion ---- */
 
 void rdb_write_abort(struct rdb_write_file *file) {
-    if (file->fd >= 0)
-        io_fs_close(file->fs, file->fd);
     buf_deinit(&file->head);
     buf_deinit(&file->index);
-    file->fd = -1;
 }
 
 enum err rdb_write_end(struct rdb_write_file *file) {
@@ -182,9 +179,6 @@ enum err rdb_write_end(struct rdb_write_file *file) {
     memcpy(&file->crc, text.ptr + text.len - sizeof file->crc, sizeof file->crc);
     if (e == ERR_OK)
         e = io_fs_write(file->fs, file->fd, buf_bytes(&text), end);
-    if (e == ERR_OK)
-        e = io_fs_fsync(file->fs, file->fd);
-    io_fs_drop_cache(file->fs, file->fd);
     buf_deinit(&text);
     rdb_write_abort(file);
     return e;

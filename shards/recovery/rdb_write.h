@@ -29,7 +29,7 @@ struct rdb_write_file {
     uint64_t crc;
 };
 
-/* Takes `fd`, an empty file that is open for writing, and serializes the engine's functions and index definitions. */
+/* Borrows `fd`, an empty file that is open for writing. Serializes the engine's functions and index definitions. */
 void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, const struct config *config,
                      struct rdb_file_info info, const struct engine *engine);
 
@@ -37,8 +37,8 @@ void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, cons
 enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_chunk)(void *ctx),
                           void *ctx) ATTR_MUST_USE;
 
-/* Completes and fsyncs the file, and closes it even on failure. The caller renames it and syncs the directory. */
+/* Writes the header and the trailer, and frees the buffers even on failure. The caller fsyncs and closes the file. */
 enum err rdb_write_end(struct rdb_write_file *file) ATTR_MUST_USE;
 
-/* Closes the file without completing it. */
+/* Frees the buffers without completing the file. Also allowed on a zeroed struct, and after rdb_write_end. */
 void rdb_write_abort(struct rdb_write_file *file);

@@ -203,8 +203,6 @@ static bool recovery_save_dropped(struct recovery *r, unsigned k, const char *pa
                                     .on_chunk = s->reader.on_chunk,
                                     .ctx = s->reader.ctx};
     enum err e = aof_dropped_keep(copy, path, ".dropped", kept);
-    if (e == ERR_OK)
-        e = io_fs_sync_dir(r->location.fs, r->location.dir);
     snprintf(where, where_size, e == ERR_OK ? "they are kept in %s" : "they could not be kept: %s",
              e == ERR_OK ? kept : err_explain(e));
     if (e == ERR_OK || (!r->is_short && e != ERR_CANCELED)) /* I3 */
@@ -253,7 +251,7 @@ static enum err recovery_write_again(struct recovery *r, struct recovery_segment
     const struct segment_marker *settled =
         segment_scan_find_marker(&s->scan, MIN_OF(s->scan.settled, r->settled));
     uint64_t at = settled ? settled->end : s->scan.first;
-    return aof_dropped_copy(&(struct aof_dropped_copy){
+    enum err e = aof_dropped_copy(&(struct aof_dropped_copy){
         .fs = r->location.fs,
         .from_fd = fd,
         .to_fd = fd,
@@ -263,6 +261,7 @@ static enum err recovery_write_again(struct recovery *r, struct recovery_segment
         .on_chunk = recovery_on_chunk,
         .ctx = s,
     });
+    return e == ERR_OK ? io_fs_fsync(r->location.fs, fd) : e;
 }
 
 void recovery__truncate(struct recovery *r, unsigned k) {

@@ -111,6 +111,8 @@ void recovery__redis_close(struct recovery *r) {
         return;
     if (redis->is_writing) { /* the import was aborted */
         rdb_write_abort(&redis->file);
+        if (redis->file.fd >= 0)
+            io_fs_close(r->location.fs, redis->file.fd);
         if (io_fs_unlink(r->location.fs, redis->temporary) != ERR_OK)
             logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s could not be removed", redis->temporary);
     }
@@ -306,11 +308,22 @@ static void redis_move_files(struct recovery *r, const char *dir) {
                    err_explain(e));
 }
 
+/* Makes the base durable and closes it. It keeps its temporary name until the manifest lists it. */
+static enum err redis_complete_base(struct rdb_write_file *file) {
+    enum err e = rdb_write_end(file);
+    if (e == ERR_OK)
+        e = io_fs_fsync(file->fs, file->fd);
+    io_fs_drop_cache(file->fs, file->fd);
+    io_fs_close(file->fs, file->fd);
+    file->fd = -1;
+    return e;
+}
+
 void recovery__redis_commit(struct recovery *r) {
     struct recovery_redis *redis = r->redis;
     char why[RECOVERY_WHY_MAX] = "";
     char dir[MANIFEST_PATH_MAX] = "";
-    enum err e = rdb_write_end(&redis->file);
+    enum err e = redis_complete_base(&redis->file);
     if (e == ERR_OK && redis->files.kind == REDIS_FILES_MULTI_PART)
         e = redis_create_backup_dir(r, dir);
     r->manifest.base = (struct manifest_base){redis->number, redis->file.bytes, redis->file.crc};

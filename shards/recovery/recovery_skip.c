@@ -83,7 +83,7 @@ static enum err on_chunk(void *recovery) {
 }
 
 /* A missing file is no error: the tail table is optional. Returns false if the load has failed. */
-static bool keep_file(struct recovery *r, const char *dir, const char *path) {
+static bool keep_file(struct recovery *r, const char *path) {
     char kept[MANIFEST_PATH_MAX], why[RECOVERY_WHY_MAX];
     struct aof_dropped_copy copy = {.fs = r->location.fs, .on_chunk = on_chunk, .ctx = r};
     enum err e = io_fs_open(copy.fs, path, O_RDONLY, 0, &copy.from_fd);
@@ -96,8 +96,6 @@ static bool keep_file(struct recovery *r, const char *dir, const char *path) {
         io_fs_drop_cache(copy.fs, copy.from_fd);
         io_fs_close(copy.fs, copy.from_fd);
     }
-    if (e == ERR_OK)
-        e = io_fs_sync_dir(copy.fs, dir);
     if (e == ERR_OK) {
         logger_log(&r->server->logger, LOGLEVEL_WARNING, "The original %s is kept as %s", path, kept);
         return true;
@@ -112,30 +110,30 @@ static bool keep_generation(struct recovery *r, const struct manifest_generation
     char path[MANIFEST_PATH_MAX];
     for (unsigned k = 0; k < g->shard_count; k++) {
         manifest_segment_path(&r->location, g, k, path);
-        if (!keep_file(r, r->location.dir, path))
+        if (!keep_file(r, path))
             return false;
     }
     tail_table_path(&r->location, g, path);
-    return keep_file(r, r->location.dir, path);
+    return keep_file(r, path);
 }
 
 static void keep_aof(struct recovery *r) {
     char path[MANIFEST_PATH_MAX];
     manifest_base_path(&r->location, r->manifest.base.number, path);
-    if (r->manifest.base.number != 0 && !keep_file(r, r->location.dir, path))
+    if (r->manifest.base.number != 0 && !keep_file(r, path))
         return;
     for (size_t i = 0; i < r->manifest.count; i++)
         if (!keep_generation(r, &r->manifest.generations[i]))
             return;
     snprintf(path, sizeof path, "%s/%s.manifest", r->location.dir, r->location.name);
-    (void)keep_file(r, r->location.dir, path);
+    (void)keep_file(r, path);
 }
 
 /* An import never changes the AOF of Redis, so that needs no copy. */
 void recovery__keep_originals(struct recovery *r) {
     r->has_kept_originals = true;
     if (r->has_snapshot)
-        (void)keep_file(r, ".", r->config->dbfilename);
+        (void)keep_file(r, r->config->dbfilename);
     else if (r->redis == NULL)
         keep_aof(r);
 }

@@ -32,12 +32,10 @@ void replica_file__init(struct replica_file *file, const struct server *server, 
 }
 
 void replica_file__open(struct replica_file *file) {
-    int fd;
     char id[RUN_ID_CHARS + 1] = ""; /* not the run ID: a save may be running */
     server_make_id(id);
-    enum err e = snapshot_path_open(&file->names, io_fs_real(), id, &fd);
-    if (e == ERR_OK)
-        file->fd = fd;
+    enum err e = snapshot_path_open(&file->names, io_fs_real(), id, &file->output);
+    file->fd = file->output.fd;
     if (e == ERR_OK && !file->is_kept)
         e = io_fs_unlink(io_fs_real(), file->names.temporary);
     replica_file__check_write(file, e);
@@ -86,7 +84,7 @@ void replica_file__seal(struct replica_file *file, const struct rdb_load_result 
     if (file->is_kept && checked->version >= VERSION_WITH_AUX)
         e = put_position(file, checked, id, offset, db);
     if (file->is_kept && e == ERR_OK)
-        e = io_fs_fsync(io_fs_real(), file->fd);
+        e = atomic_file_sync(&file->output);
     replica_file__check_write(file, e);
 }
 
@@ -100,15 +98,12 @@ void replica_file__close(struct replica_file *file, bool is_loaded) {
     if (is_loaded)
         e = snapshot_path_keep_foreign(&file->names, file->fd);
     if (is_loaded && e == ERR_OK)
-        e = file->is_kept ? io_fs_rename(fs, file->names.temporary, file->names.path)
-                          : io_fs_unlink(fs, file->names.path);
-    if (is_loaded && e == ERR_OK)
-        e = io_fs_sync_dir(fs, file->names.dir);
+        e = file->is_kept ? atomic_file_commit(&file->output) : io_fs_unlink(fs, file->names.path);
+    if (is_loaded && e == ERR_OK && !file->is_kept)
+        e = atomic_file_sync_parent(fs, file->names.path);
     if (file->is_kept || e != ERR_NOTFOUND)
         check_io(file, "cannot replace the snapshot", file->names.path, e);
     file->is_kept &= is_loaded && e == ERR_OK;
-    if (!file->is_kept)
-        (void)!io_fs_unlink(fs, file->names.temporary);
     io_fs_drop_cache(fs, file->fd);
-    (void)io_fs_close(fs, file->fd); /* last, because it ends the lock */
+    atomic_file_close(&file->output);
 }

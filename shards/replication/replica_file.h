@@ -8,6 +8,7 @@
 #pragma once
 
 #include "core/config/config.h"
+#include "core/io/atomic_file.h"
 #include "persist/rdb/rdb_load.h"
 #include "shards/durability/snapshot_path.h"
 
@@ -24,6 +25,7 @@ struct replica_file {
     /* Private. */
     uint64_t synced_bytes;
     struct snapshot_path names;
+    struct atomic_file output; /* owns `fd` */
 };
 
 /* Copies what it needs from `config`. Follow it with close. */

@@ -8,6 +8,7 @@
 
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/io/atomic_file.h"
 #include "core/io/io_worker.h"
 #include "shards/recovery/rdb_write.h"
 #include "shards/recovery/recovery.h"
@@ -27,6 +28,7 @@ struct export {
     struct server *server;
     const char *path;                                /* NULL: it only loads */
     char temporary[EXPORT_PATH_MAX + sizeof ".tmp"]; /* a truncated name is too long to exist */
+    struct atomic_file output;
     struct rdb_write_file file;
     pthread_barrier_t barrier;
     atomic_int fault; /* enum err */
@@ -53,10 +55,11 @@ static void export_begin(struct export *x) {
     const struct config *config = x->server->config;
     struct rdb_file_info info = {.redis_version = config->redis_version,
                                  .created_s = io_wall_ms(x->server->shards[0]->io) / MS_PER_S};
-    int fd;
-    enum err e = io_fs_open_like(io_fs_real(), x->path, x->temporary, &fd);
+    x->output = (struct atomic_file){
+        .fs = io_fs_real(), .path = x->path, .temporary = x->temporary, .kind = ATOMIC_FILE_KEEP_OWNER};
+    enum err e = atomic_file_open(&x->output);
     if (e == ERR_OK)
-        rdb_write_begin(&x->file, io_fs_real(), fd, config, info, &x->server->shards[0]->engine);
+        rdb_write_begin(&x->file, io_fs_real(), x->output.fd, config, info, &x->server->shards[0]->engine);
     else
         export_fail(x, e);
 }
@@ -68,11 +71,12 @@ static void export_end(struct export *x) {
     else
         rdb_write_abort(&x->file);
     if (e == ERR_OK)
-        e = io_fs_rename(io_fs_real(), x->temporary, x->path);
+        e = atomic_file_commit(&x->output);
     if (e == ERR_OK)
-        return;
-    export_fail(x, e);
-    (void)!io_fs_unlink(io_fs_real(), x->temporary);
+        io_fs_drop_cache(io_fs_real(), x->output.fd);
+    else
+        export_fail(x, e);
+    atomic_file_close(&x->output);
 }
 
 static void *export_main(void *context) {
@@ -128,7 +132,7 @@ static int export_report(struct export *x, bool is_loaded) {
 
 /* server->recovery says what to load. */
 static int export_load_and_write(struct server *server, const char *path) {
-    struct export x = {.server = server, .path = path, .file.fd = -1};
+    struct export x = {.server = server, .path = path};
     struct export_thread threads[SHARDS_MAX] = {0};
     snprintf(x.temporary, sizeof x.temporary, "%s.tmp", path != NULL ? path : "");
     pthread_barrier_init(&x.barrier, NULL, server->shard_count);

@@ -494,6 +494,16 @@ def test_a_failed_export_keeps_the_previous_file(failpoint_server, tmp_path, fau
     assert list(tmp_path.iterdir()) == [target] and target.read_text() == "previous"
 
 
+def test_an_export_succeeds_only_once_its_name_is_durable(failpoint_server, tmp_path):
+    server, _ = start_with_rounds(failpoint_server, 20)
+    assert server.terminate() == 0
+    target = tmp_path / "out.rdb"
+    done = subprocess.run([server.program, "--export-rdb", target, "--dir", server.data_dir, "--appendonly", "yes", "--shards", "3"],
+                          env=os.environ | {"BASALT_FAILPOINT": "dir_fsync eio"}, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 1 and f"{target} could not be written" in done.stdout, done.stdout + done.stderr
+    assert list(tmp_path.iterdir()) == [target], "the directory is synced after the rename"
+
+
 def test_release_builds_have_no_failpoints(new_server):
     server = new_server(args={"enable-debug-command": "yes"})
     if Path(server.program).parent.name != "release":

@@ -263,7 +263,7 @@ def test_a_node_answers_heartbeats_while_its_shard_is_busy(new_server):
 def test_a_node_stops_serving_while_it_cannot_save(new_server):
     (node,) = create_cluster(new_server, 1, args={"cluster-node-timeout": 100})
     temporary = node.server.data_dir / f"nodes.conf.{node.server.process.pid}.tmp"
-    os.mkfifo(temporary)  # opening it blocks until there is a reader, and then fsync fails
+    os.mkfifo(temporary)  # opening it blocks until there is a reader, and then the write fails
     node.server.client().send("CLUSTER", "SAVECONFIG")
     wait_until(lambda: node("SET", KEY, 1) == "CLUSTERDOWN The cluster is down")
     temporary.read_bytes()

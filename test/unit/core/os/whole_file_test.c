@@ -1,5 +1,5 @@
-/* whole_file_test.c: power cuts and a full disk while a file is overwritten in place. This program replaces rename,
- * fsync and write. */
+/* whole_file_test.c: power cuts and a full disk while a file is overwritten in place. This program replaces
+ * renameat, fsync and write. */
 #include "core/os/whole_file.h"
 
 #include <criterion/criterion.h>
@@ -28,9 +28,10 @@ static void take_image(void) {
     close(fd);
 }
 
-int rename(const char *from, const char *to) {
-    errno = EACCES;
-    return disk.is_on ? -1 : renameat(AT_FDCWD, from, AT_FDCWD, to);
+/* Fails, so that the file is overwritten in place. */
+int renameat(int from_dir, const char *from, int to_dir, const char *to) {
+    errno = disk.size_max == SIZE_MAX ? EACCES : ENOSPC;
+    return disk.is_on ? -1 : (int)syscall(SYS_renameat2, from_dir, from, to_dir, to, 0);
 }
 
 int fsync(int fd) {
