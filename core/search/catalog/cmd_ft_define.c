@@ -1,15 +1,18 @@
-/* cmd_ft_define.c: FT.CREATE, FT.ALTER, FT.DROPINDEX and the aliases. Each runs on every shard.
+/* cmd_ft_define.c: FT.CREATE, FT.ALTER, FT.DROPINDEX and the aliases. Each command runs on every shard.
  *
- *   I1  Whether a command succeeds depends only on what all shards have in common.
- *   I2  A command from an AOF or the primary never fails, because that would stop the data too. An index that it cannot
- *       reproduce is dropped and reported, and later commands on that index do nothing.
- *   I3  A client changes an index or its aliases only if it may read all keys with its prefixes; to delete them, it
- *       needs write access. Otherwise a FILTER and the counts of FT.INFO would reveal any value.
- *   I4  While another primary has slots, a client can only drop an index. That node's copy would undo other changes.
- *   I5  The expiry of a TEMPORARY index stands for FT.DROPINDEX with its keys. Whoever creates or alters such an index
- *       must be allowed that command, and the schema names the creator, who is checked again at the expiry.
+ *   I1  Whether a command succeeds depends only on what all shards have in common, so their definitions stay equal.
+ *       Where shards could differ, as on permissions and free memory, one shard decides for all.
+ *   I2  A command from an AOF or the primary never fails, because that would stop the replay of the data too. An
+ *       index that cannot be reproduced is dropped and reported, and later commands on that index do nothing.
+ *   I3  A client changes an index or its aliases only if it may read all keys with the index's prefixes. Otherwise a
+ *       FILTER and the counts of FT.INFO would reveal any value. To delete the keys, it needs write access.
+ *   I4  While another primary of the cluster has slots, a client can only drop an index. A slot migration would
+ *       bring that node's definitions, and undo other changes.
+ *   I5  The expiry of a TEMPORARY index stands for FT.DROPINDEX with its keys. A user who creates or alters such an
+ *       index must be allowed that command. The schema names the creator, who is checked again at the expiry.
  *
- * Clients compare "Index already exists" and "Unknown Index name" as a whole, so these have no error code. */
+ * The errors "Index already exists" and "Unknown Index name" have no error code, because clients compare the whole
+ * text. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/search/catalog/search_catalog_internal.h"
@@ -17,7 +20,8 @@
 #include "core/search/schema/search_args.h"
 #include "core/search/schema/search_rdb.h"
 
-/* Of the JSON paths in one command. Compiling them takes up to 40 times as much, before maxmemory can be checked. */
+/* The limit for the JSON paths in one command. Compiling them takes up to 40 times as much memory, before maxmemory
+ * can be checked. */
 enum { PATHS_BYTES_MAX = 128 << 10 };
 
 static void run(struct exec *x, bool (*change)(struct exec *x, struct buf *why)) {
@@ -31,7 +35,8 @@ static void run(struct exec *x, bool (*change)(struct exec *x, struct buf *why))
     buf_deinit(&why);
 }
 
-/* For a change that has failed: I2. `definition` may be NULL. Returns false. */
+/* Handles a change that has failed. If the command is replayed, reports the index and drops `definition`, which may
+ * be NULL (I2). Returns false. */
 static bool skip_if_replayed(struct exec *x, struct search_definition *definition, const struct buf *why) {
     if (!exec_is_replay(x))
         return false;
@@ -45,7 +50,7 @@ static bool may_change(const struct exec *x, const struct search_definition *def
     return search_definitions_may_use(x, definition->handle->schema, false);
 }
 
-/* I5 */
+/* True if the client may read the schema's keys and, for a TEMPORARY index, also drop it with its keys (I3, I5). */
 static bool may_define(const struct exec *x, const struct search_schema *schema) {
     struct exec expiry = *x;
     expiry.command = command_get(COMMAND_FT_DROPINDEX);
@@ -55,13 +60,15 @@ static bool may_define(const struct exec *x, const struct search_schema *schema)
            (schema->idle_ms_max == 0 || search_definitions_may_use(&expiry, schema, true));
 }
 
-/* A new index or alias takes the queries of an alias with its name. */
+/* True if the client may give `name` to a new index or alias. That takes over the queries of an existing alias with
+ * the name, so the client must be allowed to change that alias. */
 static bool may_take_name(const struct exec *x, struct bytes name) {
     const struct search_alias *alias = search_definitions_find_alias(x->engine, name);
     return alias == NULL || may_change(x, alias->definition);
 }
 
-/* I1 and I3. At most once per command. */
+/* Fails with false on all shards or on none (I1), according to `is_allowed_here` on one of them (I3). Call it at
+ * most once per command. */
 static bool check_access_on_all_shards(const struct exec *x, bool is_allowed_here, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
     return exec_is_replay(x) || ops->search == NULL ||
@@ -89,7 +96,8 @@ static struct search_definition *resolve(const struct exec *x, struct bytes name
 
 /* ---- indexes ---- */
 
-/* A small database is indexed before the reply. While loading, the scan waits for the final values. */
+/* Scans for one allowance, so that a small database is indexed before the reply. During a replay the scan is left
+ * for later, when the keys have their final values. */
 static void begin_scan(const struct exec *x, struct search_handle *handle) {
     if (!x->engine->is_replaying)
         (void)search_catalog_catch_up(handle, BUDGET_FIXED(x->engine->allowance));
@@ -104,7 +112,7 @@ static bool check_paths(const struct exec *x, struct buf *why) {
                        PATHS_BYTES_MAX);
 }
 
-/* Every shard will keep a schema of the size that this one has just allocated. */
+/* Fails with false unless a schema of `bytes`, the size that this shard has just allocated, fits on every shard. */
 static bool check_maxmemory(const struct exec *x, int64_t bytes, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
     bool fits = bytes <= 0 || cmd_memory_fits_limit(x, (uint64_t)bytes * x->engine->shard_count);
@@ -113,8 +121,8 @@ static bool check_maxmemory(const struct exec *x, int64_t bytes, struct buf *why
            search_fail(why, "OOM The definition of the index does not fit into maxmemory");
 }
 
-/* Takes a schema, or NULL, and gives it back if there is room for it. Fails with NULL. `counted_before` is the value of
- * mem_counted_bytes before the schema was made. */
+/* Takes a schema, which may be NULL, and gives it back if there is room for it. Otherwise frees it, and fails with
+ * NULL. `counted_before` is the value of mem_counted_bytes before the schema was made. */
 static struct search_schema *admit(const struct exec *x, struct search_schema *schema, int64_t counted_before,
                                    struct buf *why) {
     int64_t bytes = mem_counted_bytes() - counted_before;
@@ -130,7 +138,8 @@ static void propagate(void *x, ATTR_UNUSED const struct command *command, int ar
     effect_put_global(x, argc, argv);
 }
 
-/* I5. Only a replayed command may name the creator itself. Fails with NULL. */
+/* Parses FT.CREATE, and records the creator of a TEMPORARY index (I5). Only a replayed command may name the creator
+ * itself. Fails with NULL. */
 static struct search_schema *parse_schema(const struct exec *x, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
     struct search_schema *schema = search_schema_new(x->argv + 1, x->argc - 1, why);
@@ -233,7 +242,8 @@ static bool alter(struct exec *x, struct buf *why) {
     struct search_definition *definition = resolve(x, x->argv[1], why);
     if (definition == NULL || !check_definition(x, definition->handle->schema, true, why))
         return false;
-    /* The new index covers all keys, so DD would delete those that the user has twice asked to leave out. */
+    /* The altered index covers all keys, even with SKIPINITIALSCAN. A later FT.DROPINDEX DD would then delete keys
+     * that the user has twice asked to leave out, so the command is refused. */
     if (search_args_accept(&args, "skipinitialscan") && !exec_is_replay(x) &&
         (definition->handle->schema->flags & SEARCH_SKIPINITIALSCAN))
         return search_fail_unsupported(why, "SKIPINITIALSCAN in both FT.CREATE and FT.ALTER");
@@ -270,12 +280,14 @@ static bool refuse_synonyms(struct exec *x, struct buf *why) {
     return is_synonym && definition != NULL && skip_if_replayed(x, definition, why);
 }
 
-/* FT.SYNUPDATE index group term ...; also gets the replayed changes of spelling dictionaries, which affect no index. */
+/* FT.SYNUPDATE index group term ...
+ * This handler also gets the replayed changes of spelling dictionaries, which affect no index. */
 void cmd_ft_synupdate(struct exec *x) {
     run(x, refuse_synonyms);
 }
 
-/* The server's own FT.DROPINDEX index DD|_FORCEKEEPDOCS id. The name may belong to a new index by now. */
+/* True for the form in which the server drops an index by itself: FT.DROPINDEX index DD|_FORCEKEEPDOCS id. The ID
+ * must match, because the name may belong to a new index by now. */
 static bool is_own_drop(const struct exec *x, const struct search_handle *handle) {
     uint64_t id;
     return x->is_from_primary && x->argc == 4 && num_parse_uint(x->argv[3], &id) && id == handle->id;
@@ -347,7 +359,7 @@ static bool check_alias(const struct exec *x, struct bytes name, struct buf *why
 static bool put_alias(struct exec *x, struct buf *why) {
     struct search_definition *definition = search_definitions_find(x->engine, x->argv[2]);
     if (definition == NULL && exec_is_replay(x))
-        return delete_alias(x, why); /* it must not go on naming its former index */
+        return delete_alias(x, why); /* the alias must not keep naming its former index */
     if (definition == NULL)
         return search_fail(why, "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)");
     if (!exec_is_replay(x) && !check_alias(x, x->argv[1], why))

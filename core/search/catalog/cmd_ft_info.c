@@ -1,7 +1,8 @@
 /* cmd_ft_info.c: FT._LIST and FT.INFO.
  *
  * FT.INFO runs with all shards stopped (TRAIT_FINDS_KEYS), and adds up their figures. Some clients read the reply by
- * position, so its first fields are those of RediSearch 2.2, in their order. What Basalt lacks has size 0. */
+ * position, so its first fields are those of RediSearch 2.2, in their order. Structures that Basalt lacks have size
+ * 0. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog_internal.h"
@@ -23,17 +24,17 @@ void cmd_ft_list(struct exec *x) {
 }
 
 enum {
-    CATCH_UP_STEPS = 16,    /* on all shards together */
-    CHANGES_WORK = 1000000, /* on each shard that has a backlog */
+    CATCH_UP_STEPS = 16,    /* allowances that FT.INFO spends on catching up, on all shards together */
+    CHANGES_WORK = 1000000, /* further nanoseconds on each shard that has changed keys to read */
 };
 
 struct totals {
     struct search_index_info sum;
-    uint64_t numbers, bytes;
-    double progress; /* the mean */
+    uint64_t numbers, bytes; /* the sums of search_index_number_end and of the handles' bytes */
+    double progress;         /* of the scan, as the mean of the shards */
     bool lacks_memory;
     bool is_loaded;
-    bool has_changes; /* that the index has not read yet */
+    bool has_changes; /* some shard has changed keys that its index has not read yet */
 };
 
 static void add_shard(struct totals *t, struct search_handle *handle) {
@@ -63,7 +64,7 @@ static void add_shard(struct totals *t, struct search_handle *handle) {
     t->progress += search_catalog_progress(handle);
 }
 
-/* The counts and the last error describe the values of all keys in the index. */
+/* FT.INFO needs read access to all prefixes, because its counts and its last error describe the values of all keys. */
 static bool check_read_access(const struct exec *x, struct buf *why) {
     const struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
     return definition == NULL || search_definitions_may_use(x, definition->handle->schema, false) ||
@@ -82,7 +83,8 @@ static bool add_shards(struct exec *x, struct totals *t, struct buf *why) {
         mem_use_heap(x->engine->heap);
     }
     t->progress /= count;
-    /* Redis is still loading at this point. LangChain numbers new keys from num_docs, and would overwrite others. */
+    /* Redis would still be loading at this point, so the reply is LOADING too. LangChain derives the names of new
+     * keys from num_docs, and would overwrite existing keys if that were too low. */
     if (t->is_loaded && t->progress < 1 && !t->lacks_memory)
         return search_fail(why, "LOADING The existing keys are being indexed (%d%% done)",
                            (int)(100 * t->progress));
@@ -95,7 +97,7 @@ struct map {
     size_t mark, pairs;
 };
 
-/* Returns where the value goes. */
+/* Writes the key of a pair and counts it. Returns the output, to which the caller writes the value. */
 static struct resp_out *put_name(struct map *map, const char *name) {
     resp_simple(map->out, bytes_cstr(name));
     map->pairs++;

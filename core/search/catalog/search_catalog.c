@@ -1,12 +1,24 @@
 /* search_catalog.c: the handles of the indexes, from their definition until they are freed.
  *
- * search_changes.c follows the keys that change, and search_scan.c reads those that are older than an index. Both find
- * the indexes of a key here, with one lookup for each distinct length of a prefix, however many indexes there are.
+ * No command that writes a key knows about indexes, and indexing a document is too slow to be done inside a write.
+ * So a write only records the name of its key, and the index reads the key later. For an index with the prefix
+ * "bike:", a key takes one of two paths:
  *
- *   I1  If an index disagrees with a key, the key is among its changes, is due, or lies at or after the position of its
- *       scan, unless SKIPINITIALSCAN has left it out. Snapshots and resharding bypass the hook, so the definitions are
- *       loaded after their keys.
- *   I2  A handle that is not retired and has unlinked vectors is `linking`. One that nothing holds is `dropped`.
+ *     HSET bike:1 price 900 --> search_catalog_note_changed --> the handle's changes: bike:1
+ *     keys older than the index --> its scan ----------------------^    |
+ *                                                                       | in the background, or for a query
+ *                                                                       v
+ *                                                               search_index_update
+ *
+ * search_changes.c follows the keys that change, and search_scan.c reads those that are older than an index. Both
+ * find the indexes of a key here, with one lookup for each distinct length of a prefix. A thousand indexes with the
+ * prefixes "t000:" to "t999:" cost a write one lookup.
+ *
+ *   I1  If an index disagrees with a key, then the key is among its changes, has expired wholly or in part, or lies
+ *       at or after the position of its scan. The exception is a key that SKIPINITIALSCAN has left out. Loading a
+ *       snapshot and resharding do not report the keys that they add, so the definitions are loaded after the keys.
+ *   I2  A handle that is not retired and has vectors waiting for a graph is in the list `linking`. A handle without
+ *       references is retired, and is in the list `dropped`.
  *   I3  engine_indexes.bytes is the sum of the handles' bytes. */
 #include "core/search/catalog/search_catalog_internal.h"
 
@@ -90,6 +102,7 @@ void search_catalog_release(struct search_handle *handle) {
     search_changes__settle(handle);
     if (--handle->references != 0)
         return;
+    dcheck(handle->state != SEARCH_CATALOG_CURRENT);          /* I2 */
     link_push_back(&handle->catalog->dropped, &handle->link); /* I2 */
     search_catalog__note_garbage(handle->catalog);
 }
@@ -100,11 +113,13 @@ void search_catalog__free_step(struct search_catalog *catalog, struct budget *bu
         return;
     }
     struct search_handle *handle = LINK_FIRST(struct search_handle, &catalog->dropped, link);
+    dcheck(handle->references == 0); /* I2 */
     if (!search_changes__free_step(handle, budget) || !search_index_free_step(handle->index, budget)) {
         account(handle);
         return;
     }
-    catalog->engine->indexes.bytes -= handle->bytes; /* I3 */
+    dcheck(catalog->engine->indexes.bytes >= handle->bytes); /* I3 */
+    catalog->engine->indexes.bytes -= handle->bytes;         /* I3 */
     link_remove(&handle->link);
     search_catalog__note_garbage(catalog);
     search_schema_free(handle->schema);
@@ -173,7 +188,8 @@ bool search_catalog_has_backlog(const struct search_catalog *catalog) {
     return !link_is_empty(&catalog->changed) || !link_is_empty(&catalog->linking);
 }
 
-/* An index with an update in progress is also `changed`, and links again after that. */
+/* Updates the graphs of the first index in `linking`, which then goes to the end of that list if it has more work.
+ * An index with a paused update is skipped; it is also in `changed`, so that update will be completed. */
 static void link_step(struct search_catalog *catalog, struct budget *budget) {
     struct search_handle *handle = LINK_POP(struct search_handle, &catalog->linking, link);
     if (!search_index_is_updating(handle->index))
@@ -181,7 +197,8 @@ static void link_step(struct search_catalog *catalog, struct budget *budget) {
     search_catalog__settle(handle);
 }
 
-/* Reading and linking get equal parts, so that a backlog of one index does not stop another. */
+/* Reading keys and updating graphs get equal parts of the budget, so that the backlog of one index does not stop
+ * another index. */
 void search_catalog_backlog_step(struct search_catalog *catalog, struct budget *budget) {
     int64_t allowance = catalog->engine->allowance, work;
     do {
@@ -195,7 +212,8 @@ void search_catalog_backlog_step(struct search_catalog *catalog, struct budget *
 
 /* ---- deleting the documents ----
  *
- * This is one atomic write, so it can neither pause nor be killed. It only lets the shard become busy. */
+ * FT.DROPINDEX with DD is one atomic write, so it can neither pause nor be killed. It reports its work with
+ * exec_spend_unstoppable only so that the shard can enter the busy state. */
 
 static void delete_key(struct exec *x, struct bytes key) {
     struct key_view kv;
@@ -209,7 +227,7 @@ static void delete_key(struct exec *x, struct bytes key) {
 
 struct deletion {
     const struct search_handle *handle;
-    struct DYNARRAY(struct bytes) keys; /* point into `names` */
+    struct DYNARRAY(struct bytes) keys; /* the names point into `names` */
     struct arena names;
 };
 
@@ -242,8 +260,8 @@ static void delete_unscanned(struct exec *x, const struct search_handle *handle,
     arena_deinit(&deletion.names);
 }
 
-/* The index is not brought up to date first, which could take far longer. Instead, a key is tested if I1 allows the
- * index to be wrong about it. */
+/* The index is not brought up to date first, which could take far longer than the deletion. Instead, each key that
+ * the index may be wrong about (I1) is tested with search_index_accepts. */
 void search_catalog__delete_documents(struct exec *x, struct search_handle *handle) {
     uint64_t position = handle->scan != NULL ? handle->scan->position : KEYSPACE_POSITION_END;
     const struct search_changes *changes = &handle->changes;

@@ -1,7 +1,10 @@
 /* search_catalog.h: the indexes of one engine, as queries and the shard see them.
  *
- * All engines of a server have the same definitions at each point of the serial order. Indexes cover database 0 and lag
- * behind its keys, until search_catalog_catch_up. Thread: the one that runs the engine. */
+ * All engines of a server have the same definitions at each point of the serial order. Indexes cover database 0.
+ * They lag behind its keys, so a query calls search_catalog_catch_up before each of its steps.
+ *
+ * A key is *lent* while a transaction on another shard has its entry (docs/internals/GLOSSARY.md). A lent key is
+ * missing from its table, and must not be mistaken for a deleted one. Thread: the one that runs the engine. */
 #pragma once
 
 #include "core/base/link.h"
@@ -10,21 +13,22 @@
 
 /* ---- queries ---- */
 
-/* An index with the state of its scan. */
+/* A *handle* is an index together with its changed keys and the scan of the keys that are older than it. */
 struct search_handle;
 
 /* Finds an index by its name or an alias, for a client that has selected `db`, and restarts the idle time of a
- * TEMPORARY one. Borrows it until the next command or task. Fails with NULL. */
+ * TEMPORARY index. The handle is borrowed until the next command or task. Fails with NULL and an error in `why`. */
 struct search_handle *search_catalog_find(struct engine *engine, int db, struct bytes name, struct buf *why);
 
-/* Keeps the handle, its index and its schema allocated. Release it before the engine is freed. */
+/* Takes a reference, which keeps the handle, its index and its schema allocated. Release it before the engine is
+ * freed. */
 void search_catalog_hold(struct search_handle *handle);
 void search_catalog_release(struct search_handle *handle);
 
-/* Constant for a handle. */
+/* Borrows the handle's index. A handle never gets another one. */
 struct search_index *search_catalog_index(const struct search_handle *handle);
 
-/* Equal on all shards. It outlasts FT.ALTER and SWAPDB, and no later index gets it. */
+/* The ID of the index, which is equal on all shards. It outlasts FT.ALTER and SWAPDB, and no later index gets it. */
 uint64_t search_catalog_id(const struct search_handle *handle);
 bool search_catalog_has_id(const struct engine *engine, uint64_t id);
 
@@ -33,26 +37,29 @@ void search_catalog_note_used(struct engine *engine, uint64_t id);
 
 enum search_catalog_state {
     SEARCH_CATALOG_CURRENT,   /* the index agrees with the keys at the engine's time */
-    SEARCH_CATALOG_BEHIND,    /* the work was spent on keys that have changed or expired */
-    SEARCH_CATALOG_SCANNING,  /* the work was spent on the keys that are older than the index */
-    SEARCH_CATALOG_NO_MEMORY, /* that scan is paused by maxmemory */
-    SEARCH_CATALOG_REPLACED,  /* final: by FT.ALTER, SWAPDB or a load; the name has a new handle */
+    SEARCH_CATALOG_BEHIND,    /* the budget has ended while reading changed or expired keys */
+    SEARCH_CATALOG_SCANNING,  /* the budget has ended while scanning keys older than the index */
+    SEARCH_CATALOG_NO_MEMORY, /* the scan of the older keys is paused by maxmemory */
+    SEARCH_CATALOG_REPLACED,  /* final: after FT.ALTER, SWAPDB or a load; look the name up again */
     SEARCH_CATALOG_DROPPED,   /* final */
 };
 
-/* Updates the index from the keys. No key may be lent, and no command that may be rolled back may be running.
- * After SEARCH_CATALOG_BEHIND, the writers of a held index wait until this has returned something else. */
+/* Updates the index from the keys until it agrees with them or the budget ends. No key may be lent, and no command
+ * that may be rolled back may be running.
+ *
+ * If the caller has a reference to the handle and gets SEARCH_CATALOG_BEHIND, clients that write to the index are
+ * made to wait, so that it can catch up. Call again, or release the handle. */
 enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, struct budget *budget);
 
 /* The share of the scan that is done, from 0 to 1. */
 double search_catalog_progress(const struct search_handle *handle);
 
-/* search_part_options.find; `engine` is a struct engine. */
+/* Returns what a key of database 0 holds, for search_part_options.find. `engine` is a struct engine. */
 struct search_document search_catalog_find_document(void *engine, struct bytes key);
 
 /* ---- the shard ---- */
 
-/* The idle cursors of one index, and of all. */
+/* The number of idle cursors of one index, and of all indexes. */
 struct search_cursor_counts {
     size_t of_index, total;
 };
@@ -60,39 +67,42 @@ struct search_cursor_counts {
 /* What the shards must agree on when a command changes the definitions. */
 enum search_question { SEARCH_IS_ALLOWED, SEARCH_FITS_MAXMEMORY, SEARCH_QUESTION_COUNT };
 
-/* engine_ops.search. The callbacks get engine_ops.ctx. */
+/* What a catalog needs from its shard (engine_ops.search). The callbacks get engine_ops.ctx. */
 struct search_catalog_ops {
-    /* An index was added. From now on, search_catalog_note_changed must be called. */
+    /* Reports that an index was added. From now on, the shard must call search_catalog_note_changed. */
     void (*on_defined)(void *ctx);
-    /* True if a key that is not in its table may be lent. */
+    /* True if a key with this hash, which is missing from its table, may be lent rather than deleted. */
     bool (*may_be_lent)(void *ctx, uint64_t hash);
-    /* True if maxmemory lets a scan continue. `is_loaded`: its index is from a file or a full sync. */
+    /* True if maxmemory lets a scan continue. `is_loaded` says that its index is from a file or a full sync. */
     bool (*may_scan)(void *ctx, bool is_loaded);
-    /* The most that a document of `document_bytes` may add to each of the `index_count` indexes that cover its key.
-     * SIZE_MAX without a limit. May be NULL. */
+    /* Returns the most bytes that a document of `document_bytes` may add to each of the `index_count` indexes that
+     * cover its key, or SIZE_MAX without a limit. The callback may be NULL. */
     size_t (*growth_bytes_max)(void *ctx, size_t document_bytes, size_t index_count);
-    /* As search_definitions_may_use, for one prefix. */
+    /* True if the client may run x->command, and read, or write, every key with the prefix. */
     bool (*may_use_prefix)(void *ctx, const struct exec *x, struct bytes prefix, bool is_write);
     /* Borrows the name of the client's user. Empty if that user has been deleted meanwhile. */
     struct bytes (*user_name)(void *ctx);
-    /* Returns on all shards the `proposal` of one of them. At most once per command and question. */
+    /* Returns the `proposal` of one shard on all shards, so that a command has the same outcome everywhere. It is
+     * called at most once per command and question. */
     bool (*agree)(void *ctx, enum search_question question, bool proposal);
-    /* An index is behind, and the running command has added to its backlog. The callee should stop that client's later
-     * commands, and keep its record of that in the list `writers`. */
+    /* Applies back-pressure: an index is behind, and the running command has added to its backlog. The callee should
+     * stop that client's later commands, and keep its record of the client in the list `writers`. */
     void (*hold_writer)(void *ctx, struct link *writers);
-    /* The writers may go on. The callee empties the list. */
+    /* Lets the clients in `writers` continue. The callee empties the list. */
     void (*release_writers)(void *ctx, struct link *writers);
     struct search_cursor_counts (*count_cursors)(void *ctx, uint64_t id);
 };
 
-/* The following need engine->indexes.catalog. */
+/* The functions below take engine->indexes.catalog, which is NULL until the first index is defined. */
 
-/* What has changed a key, which decides whether its client is held. */
+/* What has changed a key. It decides whether the client is *held*, which means that it waits for the index to catch
+ * up. */
 enum search_cause {
-    /* Deletion, expiry, or anything else without a client. Removals end when no document is left, so nobody is held. */
+    /* A deletion, an expiry, or a change without a client. Nobody is held, because removals end when no document is
+     * left. */
     SEARCH_CAUSE_OTHER,
-    /* A command that adds no document, such as EXPIRE. The existing documents bound its backlog, but it can be repeated
-     * without end. Its client is held only while a query waits. */
+    /* A command that adds no document, such as EXPIRE. The existing documents bound the backlog of such commands,
+     * but they can be repeated without end. So the client is held only while a query waits. */
     SEARCH_CAUSE_EDIT,
     SEARCH_CAUSE_WRITE, /* a command that may add documents */
 };
@@ -101,20 +111,24 @@ enum search_cause {
 void search_catalog_note_changed(struct search_catalog *catalog, struct bytes key, uint64_t hash,
                                  enum search_cause cause);
 
-/* Indexes such keys until the budget ends, except those that may be lent. The indexes take turns. Not while a command
- * that may be rolled back is running. */
+/* Indexes the changed keys until the budget ends, except those that may be lent. An index that has not finished goes
+ * last in the next call. Do not call it while a command that may be rolled back is running. */
 void search_catalog_read_changes(struct search_catalog *catalog, struct budget *budget);
 
-/* True while there are keys to read, or vectors to link. The step does both, under the same condition. */
+/* True while there are changed keys to read, or vectors to add to a graph or remove from it. */
 bool search_catalog_has_backlog(const struct search_catalog *catalog);
+
+/* Works on both kinds of backlog. Do not call it while a command that may be rolled back is running. */
 void search_catalog_backlog_step(struct search_catalog *catalog, struct budget *budget);
 
-/* The scans of existing keys. The step has the conditions of search_catalog_catch_up. */
+/* True while a scan of existing keys can continue. */
 bool search_catalog_has_scans(const struct search_catalog *catalog);
+
+/* Advances one such scan, which must exist, under the conditions of search_catalog_catch_up. */
 void search_catalog_scan_step(struct search_catalog *catalog, struct budget *budget);
 
 /* True while an index from a file or a full sync is being scanned, unless that waits for memory. */
 bool search_catalog_is_rebuilding(const struct search_catalog *catalog);
 
-/* Tries again the scans that have paused for lack of memory. Call it regularly. */
+/* Retries the scans that have paused for lack of memory. Call it regularly. */
 void search_catalog_resume(struct search_catalog *catalog);

@@ -1,4 +1,7 @@
-/* search_catalog_internal.h: the structures of a catalog, and the life of a handle. Thread: the engine's. */
+/* search_catalog_internal.h: the structures of a catalog, and the life of a handle.
+ *
+ * A handle is *retired* when its index is dropped or replaced. Queries may still refer to it, and it is freed lazily
+ * after the last of them. Thread: the one that runs the engine. */
 #pragma once
 
 #include "core/base/dynarray.h"
@@ -6,20 +9,20 @@
 #include "core/ds/hashtable.h"
 #include "core/search/catalog/search_catalog.h"
 
-/* The backlog of an index is its changed keys and its unlinked vectors. */
+/* The *backlog* of an index is its changed keys, and its vectors that wait to enter or leave a graph. */
 enum {
-    SEARCH_BACKLOG_HIGH = 256, /* above this, writers wait */
-    SEARCH_BACKLOG_STEP = 64,  /* until it has fallen by this much */
-    SEARCH_KEY_WORK = 60,      /* of looking at a key */
+    SEARCH_BACKLOG_HIGH = 256, /* above this backlog, writers wait */
+    SEARCH_BACKLOG_STEP = 64,  /* writers continue when the backlog has fallen by this much */
+    SEARCH_KEY_WORK = 60,      /* estimated nanoseconds for looking at a key */
 };
 
-/* A key that an index has yet to read. */
+/* A *change* is a key that an index has yet to read. */
 struct search_change {
     struct hashtable_node node; /* with the hash of the key */
-    struct link in_queue;
-    struct link in_awaited; /* in search_scan.found or search_catalog.evicted, or in none */
+    struct link in_queue;       /* in `written`, `other` or `lent` of struct search_changes */
+    struct link in_awaited;     /* in search_scan.found or search_catalog.evicted, or in none */
     struct search_handle *handle;
-    bool is_written;      /* it is not in the queue `other` */
+    bool is_written;      /* the change is in `written` or `lent`, and not in `other` */
     unsigned index_count; /* indexes that cover the key; 0: not counted yet */
     size_t key_bytes;
     char key[];
@@ -28,24 +31,24 @@ struct search_change {
 /* One pass over the keys, for all indexes that were defined before it began. */
 struct search_scan {
     struct link link;    /* in the catalog's `scans` or `paused_scans` */
-    struct link members; /* handles, by in_scan; never empty */
+    struct link members; /* the handles that it fills, by in_scan; never empty */
     struct link found;   /* the changes from its last batch of keys that are not indexed yet */
-    uint64_t position;   /* as for keyspace_scan */
+    uint64_t position;   /* the cursor of keyspace_scan */
 };
 
 /* The changed keys of one index (search_changes.c). */
 struct search_changes {
-    struct hashtable table;        /* those in the three queues */
-    struct link written;           /* by commands that may add documents */
-    struct link other;             /* deleted, expired, or found by a scan */
-    struct link lent;              /* could not be read */
-    struct search_change *reading; /* whose update is in progress, or NULL */
-    bool is_other_next;
-    struct link link; /* in the catalog's `changed` or `stalled` */
+    struct hashtable table;        /* the changes of all three queues, by key */
+    struct link written;           /* keys changed by commands that may add documents */
+    struct link other;             /* keys that were deleted, edited, found by a scan, or have expired */
+    struct link lent;              /* keys that could not be read because they may be lent */
+    struct search_change *reading; /* the change whose update is in progress, or NULL */
+    bool is_other_next;            /* `written` and `other` are read alternately */
+    struct link link;              /* in the catalog's `changed` or `stalled` */
 
-    bool is_awaited;      /* a query cannot go on until they are read */
-    bool holds_writers;   /* since the backlog was too long */
-    size_t release_level; /* the backlog at which that ends */
+    bool is_awaited;      /* a query cannot go on until the changes have been read */
+    bool holds_writers;   /* clients that write to the index must wait */
+    size_t release_level; /* the backlog at which the writers continue */
     struct link writers;  /* see search_catalog_ops.hold_writer */
 };
 
@@ -55,21 +58,21 @@ struct search_handle {
     struct search_index *index;
     uint64_t id;
     enum search_catalog_state state; /* CURRENT until it is retired; then REPLACED or DROPPED */
-    size_t references;               /* of its definition and of queries */
+    size_t references;               /* one for its definition until it is retired, and one per query */
     struct search_scan *scan;        /* NULL once the existing keys have been read */
     struct link in_scan;
     bool is_loaded;            /* from a file or a full sync */
-    uint64_t former_documents; /* of the index that FT.ALTER has replaced with it */
-    size_t bytes;              /* its part of engine_indexes.bytes */
+    uint64_t former_documents; /* the document count of the index that this one replaced in FT.ALTER */
+    size_t bytes;              /* the handle's share of engine_indexes.bytes */
     struct link link;          /* in the catalog's `linking` or `dropped`, or in none */
     struct search_changes changes;
     struct search_prefix {
         struct hashtable_node node;
         struct search_handle *handle;
-    } prefixes[]; /* one for each of the schema's */
+    } prefixes[]; /* one for each prefix of the schema, in search_catalog.prefixes */
 };
 
-/* A length that `count` of the prefixes in a catalog have. */
+/* One length of prefixes in a catalog, and how many prefixes have it. */
 struct search_prefix_length {
     size_t len, count;
 };
@@ -78,26 +81,27 @@ struct search_catalog {
     struct engine *engine;
 
     /* search_catalog.c */
-    struct hashtable prefixes;                                   /* of the handles that are not retired */
-    struct DYNARRAY(struct search_prefix_length) prefix_lengths; /* the distinct ones */
-    struct link linking, dropped;                                /* handles */
+    struct hashtable prefixes; /* the prefixes of all handles that are not retired */
+    struct DYNARRAY(struct search_prefix_length) prefix_lengths; /* the distinct lengths of `prefixes` */
+    struct link linking; /* handles with vectors that wait to enter or leave a graph */
+    struct link dropped; /* retired handles without references, which wait to be freed */
 
     /* search_changes.c */
     struct link changed; /* handles that have changes to read */
     struct link stalled; /* handles that have only changes of lent keys */
-    struct link evicted; /* changes whose documents may still take memory */
+    struct link evicted; /* changes of evicted keys whose documents may still take memory */
 
     /* search_scan.c */
-    struct link scans, paused_scans;
+    struct link scans, paused_scans; /* struct search_scan; paused ones wait for memory */
 
     /* search_definitions.c */
     struct link definitions; /* oldest first */
-    struct link
-        *last_turn; /* the last result of search_definitions_take_turn, or else the head of that list */
+    /* The list node of the last result of search_definitions_take_turn, or else the head of `definitions`. */
+    struct link *last_turn;
     struct hashtable by_name, by_id, aliases;
-    size_t saved_bytes; /* of all definitions */
+    size_t saved_bytes; /* the size of all schemas in an RDB file */
     uint64_t last_id;
-    struct search_definition *defragmented; /* where the running pass is; NULL between passes */
+    struct search_definition *defragmented; /* the position of defragmentation; NULL between passes */
     uint64_t version;                       /* grows with each change of a definition or an alias */
 };
 
@@ -105,10 +109,11 @@ struct search_catalog {
 struct search_handle *search_catalog__open(struct search_catalog *catalog, struct search_schema *schema,
                                            uint64_t id);
 
-/* Takes the handle. It is freed lazily, once nothing holds it. */
+/* Retires the handle, and takes the reference of its definition. It is freed lazily, once no query refers to it. */
 void search_catalog__retire(struct search_handle *handle, enum search_catalog_state state);
 
-/* Call after the index or its changes have changed. Restores the invariants of the lists and of the writers. */
+/* Updates the byte count of a handle and the lists that it is on, and releases its writers if they may continue.
+ * Call it after its index or its changes have changed. */
 void search_catalog__settle(struct search_handle *handle);
 
 /* Calls `visit` for each handle that has a prefix of the key, unless its scan has yet to reach the key. */
@@ -119,14 +124,14 @@ void search_catalog__visit_handles(struct search_catalog *catalog, struct bytes 
 struct search_document search_catalog__find_document(const struct engine *engine, struct bytes key,
                                                      uint64_t hash);
 
-/* For FT.INFO. It includes what commands have added and the index has not read yet, because clients derive the names of
- * new keys from it. The scan after FT.ALTER does not lower it. */
+/* The number of documents for FT.INFO. It includes those that commands have added and the index has not read yet,
+ * because clients derive the names of new keys from it. It does not fall during the scan after FT.ALTER. */
 uint64_t search_catalog__count_documents(const struct search_handle *handle);
 
 /* Deletes the keys that the index would hold after catching up, with effects and events, and retires the handle. */
 void search_catalog__delete_documents(struct exec *x, struct search_handle *handle);
 
-/* engine_index_ops.free_step */
+/* Implements engine_index_ops.free_step: frees a part of a dropped handle, or else the document of an evicted key. */
 void search_catalog__free_step(struct search_catalog *catalog, struct budget *budget);
 
 /* Sets engine_indexes.has_garbage. Call after the list `dropped` or `evicted` has changed. */
@@ -143,7 +148,8 @@ static inline struct bytes search_change_key(const struct search_change *change)
 
 void search_changes__init(struct search_changes *changes);
 
-/* The change of a key, or NULL. `add` makes one if there is none. */
+/* Both functions return the change of a key. If there is none, search_changes__find returns NULL, and
+ * search_changes__add makes one in the queue `other`. */
 struct search_change *search_changes__find(const struct search_handle *handle, struct bytes key,
                                            uint64_t hash);
 struct search_change *search_changes__add(struct search_handle *handle, struct bytes key, uint64_t hash);
@@ -154,29 +160,35 @@ bool search_changes__are_pending(const struct search_handle *handle);
 /* The part of search_catalog__settle for the changes. */
 void search_changes__settle(struct search_handle *handle);
 
-/* Reads the changed and the due keys, under the conditions of search_catalog_catch_up. True if none is left. */
+/* Reads the changed and the expired keys, under the conditions of search_catalog_catch_up. Returns true if none is
+ * left. */
 bool search_changes__catch_up(struct search_handle *handle, struct budget *budget);
 
-/* Works towards indexing a change that a scan has found. It leaves the scan's list when that is done. */
+/* Does one step towards indexing a change that a scan has found. The change leaves the scan's list when it is
+ * indexed. */
 void search_changes__read_found(struct search_change *change, struct budget *budget);
 
-/* engine_index_ops.on_evicted, and a step of the work that it leaves in the list `evicted`. */
+/* Implements engine_index_ops.on_evicted: removes the documents of an evicted key, or leaves them in the list
+ * `evicted`. */
 void search_changes__on_evicted(struct search_catalog *catalog, struct bytes key, uint64_t hash);
+
+/* Does one step towards removing the first document of the list `evicted`, which must not be empty. */
 void search_changes__evict_step(struct search_catalog *catalog, struct budget *budget);
 
 /* By how much reading the changes would raise the number of documents. It may overlook removals. */
 int64_t search_changes__count_added(const struct search_handle *handle);
 
-/* For a retired handle. Returns true when none is left. */
+/* Frees the changes of a retired handle. Returns true when none is left. */
 bool search_changes__free_step(struct search_handle *handle, struct budget *budget);
 
 /* ---- search_scan.c ---- */
 
-/* A new handle joins a scan that has not begun, or gets one of its own. */
+/* Adds a new handle to a scan that has not begun, or to a new scan. */
 void search_scan__join(struct search_handle *handle);
 
-/* Leaves the remaining existing keys out. Does nothing if the handle has no scan. */
+/* Removes a handle from its scan, so the keys that the scan has not reached are not indexed. Does nothing if the
+ * handle has no scan. */
 void search_scan__leave(struct search_handle *handle);
 
-/* Advances the handle's scan, under the conditions of search_catalog_catch_up. False if there is no memory for it. */
+/* Advances the handle's scan, under the conditions of search_catalog_catch_up. Returns false if maxmemory pauses it. */
 bool search_scan__step(struct search_handle *handle, struct budget *budget);

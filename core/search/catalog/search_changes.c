@@ -1,21 +1,24 @@
-/* search_changes.c: the keys that have changed, and the back-pressure on those who change them.
+/* search_changes.c: the keys that have changed, and the back-pressure on the clients that change them.
  *
- * The change hook may run before or after a change, and inside a script that is later rolled back. So it only records
- * the key, and the index reads what the key holds later. Recording takes a microsecond, and reading may take a
- * thousand times as long. Reading therefore runs in slices, and a writer that outruns it must wait.
+ * The change hook may run before or after a change, and inside a script that is later rolled back. So it only
+ * records the key, and the index reads what the key holds later. Recording takes a microsecond, and reading may take
+ * a thousand times as long. Reading therefore runs in slices, and a writer that outruns it must wait.
  *
- * The *backlog* of an index is its changes and its unlinked vectors. When a command adds to a backlog above
- * SEARCH_BACKLOG_HIGH, the index begins to hold its writers: that client, and each further one that writes to it. All
- * are released together once the backlog is SEARCH_BACKLOG_STEP lower than it was then. So they cannot make it grow
- * from one round to the next. Changes that are not writes raise that level by as much as they raise the backlog: after
- * a million keys have expired, a writer waits for one step of the work and not for all of it.
+ * The *backlog* of an index is its changes, and its vectors that wait to enter or leave a graph. When a command adds
+ * to a backlog above SEARCH_BACKLOG_HIGH, the index begins to *hold* its writers: that client, and each further one
+ * that writes to it, must wait. All are released together once the backlog is SEARCH_BACKLOG_STEP lower than when
+ * the hold began. For example, a write that raises the backlog to 257 waits until it is 193. So the writers cannot
+ * make the backlog grow from one hold to the next.
  *
- * A query needs a moment without any change. While one waits, writers are therefore held whatever the backlog is, and
- * edits such as EXPIRE count as writes.
+ * Changes that are not writes raise the level of that release by as much as they raise the backlog. After a million
+ * keys have expired, a writer therefore waits for 64 keys to be read, and not for the million.
+ *
+ * A query needs a moment without any unread change. While one waits, writers are therefore held whatever the backlog
+ * is, and edits such as EXPIRE count as writes.
  *
  *   I1  A change is either in the table and in one queue, or it is `reading`.
- *   I2  A handle that is not retired is `changed` if it has an update in progress or a change that may be read, and
- *       otherwise `stalled` if it has changes of lent keys. */
+ *   I2  A handle that is not retired is in the list `changed` if it has an update in progress or a change that may
+ *       be read. Otherwise it is in `stalled` if it has changes of lent keys. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"
@@ -61,7 +64,7 @@ static void hold_if_behind(struct search_handle *handle) {
     ops->search->hold_writer(ops->ctx, &changes->writers);
 }
 
-/* Once the last change has been read, a waiting query gets its step before the writers go on. */
+/* True if the held writers may continue. Once the last change has been read, a waiting query gets its step first. */
 static bool may_release(const struct search_handle *handle) {
     const struct search_changes *changes = &handle->changes;
     size_t backlog = backlog_of(handle);
@@ -181,7 +184,8 @@ static void share_count(void *count, struct search_handle *handle, struct bytes 
         change->index_count = *(unsigned *)count;
 }
 
-/* The first index that reads a key counts for all of them. Otherwise n indexes would take n * n steps. */
+/* Returns the number of indexes that cover a key. The first index that reads the key counts them, and stores the
+ * result in the changes of the others. Otherwise n indexes would take n * n steps. */
 static unsigned count_indexes(const struct search_change *change, struct budget *budget) {
     struct search_catalog *catalog = change->handle->catalog;
     unsigned count = change->index_count;
@@ -196,7 +200,8 @@ static unsigned count_indexes(const struct search_change *change, struct budget 
     return count != 0 ? count : 1;
 }
 
-/* All indexes of a key share what one write may add, so that many small additions cannot make up a large one. */
+/* Sets how much a document may add to its index. All indexes of a key share what one write may add, so that many
+ * small additions cannot make up a large one. */
 static void limit_growth(const struct search_change *change, const struct entry *e, struct budget *budget) {
     const struct engine *engine = change->handle->catalog->engine;
     const struct engine_ops *ops = &engine->ops;
@@ -207,7 +212,8 @@ static void limit_growth(const struct search_change *change, const struct entry 
     search_index_limit_growth(change->handle->index, bytes);
 }
 
-/* Begins the update of a change, unless `ops`, which may be NULL, say that its key may be lent. */
+/* Begins to update the index from a changed key. If the key is missing and may be lent, moves the change to the
+ * queue `lent` instead. `ops` is NULL if no key can be lent. */
 static void read_change(struct search_change *change, const struct search_catalog_ops *ops,
                         struct budget *budget) {
     struct search_handle *handle = change->handle;
@@ -218,7 +224,7 @@ static void read_change(struct search_change *change, const struct search_catalo
     if (document.entry == NULL && ops != NULL && ops->may_be_lent(engine->ops.ctx, change->node.hash)) {
         link_remove(&change->in_queue);
         link_push_back(&handle->changes.lent, &change->in_queue);
-        change->is_written = true; /* it returns to that queue */
+        change->is_written = true; /* it will move from `lent` to `written` */
         return;
     }
     limit_growth(change, document.entry, budget);
@@ -228,7 +234,7 @@ static void read_change(struct search_change *change, const struct search_catalo
         end_reading(&handle->changes);
 }
 
-/* One piece of work for a handle that can advance. The two queues take turns. */
+/* Does one piece of work for a handle that can advance. The queues `written` and `other` are read alternately. */
 static void advance(struct search_handle *handle, const struct search_catalog_ops *ops,
                     struct budget *budget) {
     struct search_changes *changes = &handle->changes;
@@ -277,15 +283,17 @@ bool search_changes__catch_up(struct search_handle *handle, struct budget *budge
         if (!budget_has_left(budget))
             break;
     }
-    changes->is_awaited = is_behind && handle->references > 1; /* only a query comes back for more */
+    /* Only a query, which has a reference to the handle, calls again until the index has caught up. */
+    changes->is_awaited = is_behind && handle->references > 1;
     search_catalog__settle(handle);
     return !is_behind;
 }
 
 /* ---- changes that a scan or an eviction waits for ---- */
 
-/* Neither is a client that could be held, so they do the index's other work first. Returns true if there was none.
- * Otherwise any change may have been freed. */
+/* Does the work that must come before another update: a paused update, or too many vectors that wait for a graph. A
+ * scan or an eviction does this itself, because it has no client that could be held. Returns true if there was no
+ * such work. Otherwise any change may have been freed. */
 static bool make_room(struct search_handle *handle, struct budget *budget) {
     if (search_index_is_updating(handle->index))
         continue_update(handle, budget);
@@ -307,7 +315,8 @@ void search_changes__read_found(struct search_change *change, struct budget *bud
     search_catalog__settle(handle);
 }
 
-/* This may run inside a script, so it removes the document without reading the key. The change stays in its queue. */
+/* An eviction may happen inside a script that is later rolled back, so this removes the document without reading the
+ * key. The change stays in its queue, and is read later. */
 void search_changes__evict_step(struct search_catalog *catalog, struct budget *budget) {
     struct search_change *change = LINK_FIRST(struct search_change, &catalog->evicted, in_awaited);
     struct search_handle *handle = change->handle;
@@ -328,7 +337,8 @@ static void note_evicted(ATTR_UNUSED void *ctx, struct search_handle *handle, st
     link_push_back(&handle->catalog->evicted, &change->in_awaited);
 }
 
-/* What does not fit into one allowance becomes garbage, which eviction frees before it takes another key. */
+/* Removals that do not fit into one allowance stay in `evicted`. They count as garbage, which eviction frees before
+ * it takes another key. */
 void search_changes__on_evicted(struct search_catalog *catalog, struct bytes key, uint64_t hash) {
     struct budget budget = budget_fixed(catalog->engine->allowance);
     search_catalog__visit_handles(catalog, key, hash, note_evicted, NULL);
@@ -338,6 +348,7 @@ void search_changes__on_evicted(struct search_catalog *catalog, struct bytes key
 
 /* ---- counting and freeing ---- */
 
+/* Returns 1 if reading the change would add a document, -1 if it would remove one, and otherwise 0. */
 static int count_added(const struct search_change *change) {
     const struct search_handle *handle = change->handle;
     struct bytes key = search_change_key(change);
@@ -357,7 +368,8 @@ static int64_t count_added_in(const struct link *queue, size_t count_max) {
     return added;
 }
 
-/* Back-pressure keeps the written changes few. The others can be millions. */
+/* All written changes are counted, because back-pressure keeps them few. The others can be millions, so only the
+ * first of those are counted. */
 int64_t search_changes__count_added(const struct search_handle *handle) {
     const struct search_changes *changes = &handle->changes;
     const struct search_change *reading = changes->reading;

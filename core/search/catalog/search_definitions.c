@@ -1,6 +1,7 @@
-/* search_definitions.c: a definition outlasts its handles, which FT.ALTER and SWAPDB replace.
+/* search_definitions.c: finds indexes by name, alias and ID, and adds, replaces and removes them.
  *
- * The catalog is allocated with the first index and then kept, so that IDs never repeat.
+ * A definition outlasts its handles, because FT.ALTER and SWAPDB replace the handle by one with an empty index. The
+ * catalog is allocated with the first index and then kept, so that IDs never repeat.
  *
  *   I1  A definition is in the list and in both tables, and its handle is not retired.
  *   I2  An alias is in the table of aliases and in the list of its definition. */
@@ -79,7 +80,8 @@ bool search_definitions_check_node(struct exec *x, struct buf *why) {
 
 struct search_handle *search_catalog_find(struct engine *engine, int db, struct bytes name, struct buf *why) {
     struct search_definition *definition = search_definitions_resolve(engine, name);
-    if (definition == NULL) { /* Redis 8.8's text, and the words of earlier versions that clients look for */
+    /* The error has Redis 8.8's text, followed by the words of earlier versions that clients look for. */
+    if (definition == NULL) {
         search_fail(why, "SEARCH_INDEX_NOT_FOUND Index not found: %.*s (no such index)", SEARCH_SHOWN(name));
         return NULL;
     }
@@ -98,7 +100,7 @@ void search_catalog_note_used(struct engine *engine, uint64_t id) {
         CONTAINER_OF(node, struct search_definition, id_node)->use_count++;
 }
 
-/* engine_index_ops.defrag_step */
+/* Implements engine_index_ops.defrag_step. Returns true at the end of a pass over all indexes. */
 static bool defrag_step(struct search_catalog *catalog, struct mem_defrag *defrag) {
     struct search_definition *definition = catalog->defragmented;
     if (definition == NULL)
@@ -141,6 +143,7 @@ void search_definitions_put_alias(struct search_definition *definition, struct b
 static struct search_handle *take_handle(struct search_definition *definition) {
     struct search_handle *handle = definition->handle;
     struct search_catalog *catalog = handle->catalog;
+    dcheck(handle->state == SEARCH_CATALOG_CURRENT); /* I1 */
     LINK_POP_EACH (struct search_alias, alias, &definition->aliases, link)
         search_definitions_remove_alias(alias);
     hashtable_remove(&catalog->by_name, &definition->name_node); /* I1 */
@@ -192,7 +195,8 @@ static void free_catalog(struct search_catalog *catalog) {
 
 /* ---- adding and replacing ---- */
 
-/* Shards may disagree on the creator while that user is being deleted, so it counts with its greatest size. */
+/* The size of a schema in an RDB file, which must be equal on all shards. They may disagree on the creator while
+ * that user is being deleted, so the creator counts with its greatest size. */
 static size_t saved_bytes_of(const struct search_schema *schema) {
     struct search_schema anonymous = *schema;
     anonymous.creator = BYTES_NONE;

@@ -1,7 +1,7 @@
 /* search_definitions.h: the names and aliases of an engine's indexes.
  *
- * Every engine of a server must get the same changes, while none of its keys is lent. The caller checks the limits.
- * Thread: the engine's. */
+ * Every engine of a server must get the same changes, while none of its keys is lent (see search_catalog.h). The
+ * caller checks the limits. Thread: the one that runs the engine. */
 #pragma once
 
 #include "core/base/link.h"
@@ -10,19 +10,20 @@
 
 enum { SEARCH_INDEXES_MAX = 10000, SEARCH_ALIASES_MAX = 10000, SEARCH_ALIAS_BYTES_MAX = 1024 };
 
-/* Of all schemas in an RDB file. With the aliases, it must stay below what core/rdb keeps of a module's record. */
+/* The limit for all schemas in an RDB file. Together with the aliases, they must stay below the size up to which
+ * core/rdb keeps a module's record. */
 enum { SEARCH_DEFINITIONS_BYTES_MAX = 64 << 20 };
 
-/* Read-only for other modules. */
+/* An index as clients name it. Other modules may read the fields, but not change them. */
 struct search_definition {
     struct link link;
     struct hashtable_node name_node, id_node;
-    struct search_handle *handle;
-    struct link aliases; /* struct search_alias */
-    size_t saved_bytes;  /* of its schema in an RDB file */
-    uint64_t use_count;
-    uint64_t noticed_use_count; /* at the last search_definitions_has_expired */
-    int64_t noticed_use_ms;     /* when that call last found a new use */
+    struct search_handle *handle; /* replaced by FT.ALTER and SWAPDB */
+    struct link aliases;          /* struct search_alias */
+    size_t saved_bytes;           /* of its schema in an RDB file */
+    uint64_t use_count;           /* lookups of the index; any change restarts its idle time */
+    uint64_t noticed_use_count;   /* `use_count` at the last search_definitions_has_expired */
+    int64_t noticed_use_ms;       /* when search_definitions_has_expired last saw a new use */
 };
 
 struct search_alias {
@@ -32,57 +33,62 @@ struct search_alias {
     struct bytes name;
 };
 
-/* These return NULL if there is none. The last accepts both kinds of names, and prefers that of an index. */
+/* These functions return NULL if the name is unknown. search_definitions_resolve accepts the name of an index or of
+ * an alias, and prefers the index. */
 struct search_definition *search_definitions_find(const struct engine *engine, struct bytes name);
 struct search_alias *search_definitions_find_alias(const struct engine *engine, struct bytes name);
 struct search_definition *search_definitions_resolve(const struct engine *engine, struct bytes name);
 
-/* Iterates from the oldest. Pass NULL to start; returns NULL at the end. */
+/* Iterates over the indexes, oldest first. Pass NULL to start; returns NULL at the end. */
 struct search_definition *search_definitions_next(const struct engine *engine,
                                                   const struct search_definition *previous);
 
-/* Fails if the schema, in place of any of its name, would exceed SEARCH_DEFINITIONS_BYTES_MAX. */
+/* Fails with false if adding the schema would exceed SEARCH_DEFINITIONS_BYTES_MAX. An index with the same name
+ * counts as replaced. */
 bool search_definitions_check_size(const struct engine *engine, const struct search_schema *schema,
                                    struct buf *why);
 
-/* Takes the schema, and replaces any index of its name. The scan has not begun. `is_loaded`: it is from a file or a
- * full sync. */
+/* Takes the schema and defines an index, which replaces any index of the same name. Its scan has not begun.
+ * `is_loaded` says that the schema is from a file or a full sync. */
 struct search_definition *search_definitions_put(struct engine *engine, struct search_schema *schema,
                                                  bool is_loaded);
 
-/* Takes a schema with the same name, and starts a new index with it. */
+/* Takes a schema with the definition's name, and replaces the index by an empty one that scans all keys again. */
 void search_definitions_alter(struct search_definition *definition, struct search_schema *schema);
 
-/* Removes an index and its aliases, and propagates that. */
+/* Removes an index and its aliases, and propagates that to the AOF and the replicas. `deletes_documents` also
+ * deletes the indexed keys. */
 void search_definitions_drop(struct exec *x, struct search_definition *definition, bool deletes_documents);
 
-/* Removes all indexes, without an effect. */
+/* Removes all indexes, without propagating anything. */
 void search_definitions_clear(struct engine *engine);
 
 /* Copies the name, and replaces any alias that has it. */
 void search_definitions_put_alias(struct search_definition *definition, struct bytes name);
 void search_definitions_remove_alias(struct search_alias *alias);
 
-/* Borrows `argv`, which begins with the command's name. */
+/* Receives one command. It borrows `argv`, which begins with the command's name. */
 typedef void search_command_sink(void *ctx, const struct command *command, int argc,
                                  const struct bytes *argv);
 
-/* Passes on the FT.CREATE that gives this schema. */
+/* Calls `sink` with the FT.CREATE that defines this schema. */
 void search_definitions_describe_schema(const struct search_schema *schema, search_command_sink *sink,
                                         void *ctx);
 
-/* Passes on the commands that define the index and its aliases elsewhere, and index all existing keys there. */
+/* Calls `sink` with the commands that define the index and its aliases on another server. They omit SKIPINITIALSCAN,
+ * so that server indexes all its existing keys. */
 void search_definitions_describe(const struct search_definition *definition, search_command_sink *sink,
                                  void *ctx);
 
-/* Reports an index that a file or the primary has, but this server cannot. Only the first shard's report counts. */
+/* Reports an index that a file or the primary has, but that this server cannot define. Only shard 0 reports it. */
 void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why);
 
-/* Iterates in a circle, continuing after the last result however the indexes have changed since. There must be one. */
+/* Returns the next index in a circular order, continuing after the last result however the indexes have changed
+ * since. There must be at least one index. */
 struct search_definition *search_definitions_take_turn(struct engine *engine);
 
-/* True if a TEMPORARY index has been idle for its time, of which the part before `counts_from_ms` does not count. Call
- * it regularly, because a use counts as made at the next call. Both times are from one monotonic clock. */
+/* True if a TEMPORARY index has been idle for its whole time. Idle time before `counts_from_ms` does not count. Call
+ * it regularly, because a use is dated to the next call. Both times are from one monotonic clock. */
 bool search_definitions_has_expired(struct search_definition *definition, int64_t now_ms,
                                     int64_t counts_from_ms);
 

@@ -1,4 +1,5 @@
-/* search_persist.c: an index can be defined again, so no fault in a record stops the keys from being loaded. */
+/* search_persist.c: saves and loads the definitions. An index can be defined again, so a damaged record is reported
+ * but never stops the keys from being loaded. */
 #include "core/search/catalog/search_persist.h"
 
 #include "core/rdb/rdb_module.h"
@@ -26,7 +27,7 @@ void search_persist_save(const struct engine *engine, struct buf *record) {
     struct rdb_writer w;
     rdb_writer_init(&w, record, false);
     search_rdb_write(&w, indexes, engine->indexes.count);
-    memmove(record->ptr, record->ptr + 1, --record->len);
+    memmove(record->ptr, record->ptr + 1, --record->len); /* drops the opcode */
     arena_deinit(&arena);
 }
 

@@ -7,13 +7,14 @@
 #include "core/exec/exec.h"
 #include "core/rdb/rdb_file_reader.h"
 
-/* Replaces the contents of `record`. */
+/* Replaces the contents of `record` with the record of the engine's indexes. */
 void search_persist_save(const struct engine *engine, struct buf *record);
 
-/* Changes whenever the record does. */
+/* Returns a number that changes whenever the engine's record does. */
 uint64_t search_persist_version(const struct engine *engine);
 
-/* Appends an AUX field that overrides the record earlier in the file. Redis ignores it. */
+/* Appends a *correction* to an RDB file: an AUX field with the current record, which overrides the record earlier in
+ * the file. Redis ignores the field. */
 void search_persist_put_correction(const struct engine *engine, struct buf *file);
 
 /* If the item that has just been read is a record or a correction, copies it over `record` and returns true. */

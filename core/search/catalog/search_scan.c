@@ -1,21 +1,22 @@
 /* search_scan.c: indexes the keys that are older than an index.
  *
- * Indexes that are defined together, as by loading a file, share one scan. So the cost is that of the keys, and not of
- * the keys times the indexes. A scan takes a few keys at a time and records them as changes of the indexes that cover
- * them. It sees those indexed before it takes more, so it needs no back-pressure.
+ * Indexes that are defined together, as by loading a file, share one scan. So the keyspace is walked once, and not
+ * once per index. A scan takes a few keys at a time, and records them as changes of the indexes that cover them. It
+ * indexes those keys before it takes more, so it needs no back-pressure.
  *
  *   I1  engine_indexes.scanning_count is the number of handles that have a scan. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"
 
-enum { BATCH_KEYS = 4 }; /* between two checks of maxmemory */
+enum { BATCH_KEYS = 4 }; /* keys that a scan takes between two checks of maxmemory */
 
 static struct search_handle *first_member(const struct search_scan *scan) {
     return LINK_FIRST(struct search_handle, &scan->members, in_scan);
 }
 
-/* A scan that has not begun is the last one, unless the others have taken turns since. */
+/* Only the last scan of the list is considered. A scan that has not begun is there, unless search_catalog_scan_step
+ * has rotated the list since. */
 void search_scan__join(struct search_handle *handle) {
     struct link *scans = &handle->catalog->scans;
     struct search_scan *scan =
@@ -37,7 +38,8 @@ void search_scan__leave(struct search_handle *handle) {
         return;
     link_remove(&handle->in_scan);
     handle->scan = NULL;
-    handle->catalog->engine->indexes.scanning_count--; /* I1 */
+    dcheck(handle->catalog->engine->indexes.scanning_count > 0); /* I1 */
+    handle->catalog->engine->indexes.scanning_count--;           /* I1 */
     if (!link_is_empty(&scan->members))
         return;
     while (link_pop_front(&scan->found) != NULL)
@@ -73,7 +75,9 @@ static void take_batch(struct search_catalog *catalog, struct search_scan *scan,
     struct batch batch = {catalog, scan, budget};
     uint64_t from = scan->position;
     budget_charge(budget, SEARCH_KEY_WORK);
-    scan->position = KEYSPACE_POSITION_END; /* so that its members count as having reached the keys */
+    /* The position is at the end during the batch, because search_catalog__visit_handles skips the keys that a
+     * scan has not reached. */
+    scan->position = KEYSPACE_POSITION_END;
     if (ks != NULL)
         scan->position = keyspace_scan(ks, from, BATCH_KEYS, (struct keyspace_visitor){visit_entry, &batch});
 }
@@ -93,6 +97,7 @@ bool search_scan__step(struct search_handle *handle, struct budget *budget) {
     } while (budget_has_left(budget));
     if (scan->position != KEYSPACE_POSITION_END || !link_is_empty(&scan->found))
         return true;
+    /* The last member frees the scan when it leaves, so the loop stops before it. */
     while (scan->members.next != scan->members.prev)
         search_scan__leave(first_member(scan));
     search_scan__leave(first_member(scan));

@@ -1,7 +1,21 @@
-/* search_expr.c: evaluates the tree by recursion.
+/* search_expr.c: evaluates the expressions of APPLY and FILTER by recursion over their tree.
  *
- * An evaluation cannot pause. Its time is bounded by the number of nodes, and by an allowance of bytes that every
- * operation on strings and arrays draws on. */
+ * An expression is parsed once (search_expr_parse.c) and evaluated for every row. Property names have become column
+ * numbers by then. Operators that apply from left to right form one CHAIN node, so a long sum needs no deep
+ * recursion:
+ *
+ *     @price * 2 + strlen(@name)       CHAIN
+ *                                        PROPERTY  column 1
+ *                                      * LITERAL   2
+ *                                      + CALL      strlen
+ *                                          PROPERTY  column 2
+ *
+ * An evaluation cannot pause, so it must be short. The parser limits the number of nodes, and every operation on
+ * strings and arrays draws on a fixed number of bytes.
+ *
+ *   I1  A CHAIN has at least two operands. Each operand after the first has an operator.
+ *   I2  A call has a number of arguments that its function accepts.
+ *   I3  One evaluation processes at most SEARCH_EXPR_BYTES_MAX bytes, or else fails. */
 #include "core/base/min_max.h"
 #include "core/search/expr/search_expr_internal.h"
 
@@ -18,7 +32,7 @@ bool search_expr__fail(struct buf *why, const char *format, ...) {
 }
 
 bool search_expr__spend(struct search_evaluation *evaluation, size_t bytes) {
-    if (bytes > evaluation->bytes_left)
+    if (bytes > evaluation->bytes_left) /* I3 */
         return search_expr__fail(evaluation->context->why,
                                  "SEARCH_LIMIT_OVER Expression processes more than %d bytes",
                                  SEARCH_EXPR_BYTES_MAX);
@@ -47,7 +61,7 @@ static double divide(double a, double b) {
     return a / b;
 }
 
-/* A symbol comes before those that it begins with. */
+/* The first row that matches is taken, so "<=" must come before "<". */
 static const struct search_operator operators[] = {
     {"||", SEARCH_PRECEDENCE_OR, 0, NULL},
     {"&&", SEARCH_PRECEDENCE_AND, 0, NULL},
@@ -74,7 +88,8 @@ const struct search_operator *search_expr__find_operator(struct bytes text) {
     return NULL;
 }
 
-/* Null is less than all else. Any other value is converted if it meets a number. */
+/* Replaces *left with 1 if comparing it with `right` has one of the `outcomes`, and otherwise with 0. Null is less
+ * than any other value. A value that is compared with a number is converted to one. */
 static bool compare(struct search_evaluation *evaluation, unsigned outcomes, struct search_value *left,
                     struct search_value right) {
     enum outcome outcome = UNORDERED;
@@ -119,10 +134,12 @@ static bool evaluate(struct search_evaluation *evaluation, const struct search_e
 
 static bool evaluate_chain(struct search_evaluation *evaluation, const struct search_expr *operand,
                            struct search_value *result_out) {
+    dcheck(operand->next_sibling != NULL); /* I1 */
     if (!evaluate(evaluation, operand, result_out))
         return false;
     while ((operand = operand->next_sibling) != NULL) {
         struct search_value right = *result_out;
+        /* The operators && and || do not evaluate their right side if the left side decides the result. */
         bool is_decided = operand->infix->precedence ==
                           (search_value_is_true(right) ? SEARCH_PRECEDENCE_OR : SEARCH_PRECEDENCE_AND);
         budget_charge(evaluation->context->budget, NODE_WORK);
@@ -134,7 +151,7 @@ static bool evaluate_chain(struct search_evaluation *evaluation, const struct se
 }
 
 static bool check_types(const struct search_call *call) {
-    /* As Redis numbers them in the error. */
+    /* The numbers by which Redis's error message names the kinds of values. */
     static const int codes[] = {[SEARCH_VALUE_NUMBER] = 1,
                                 [SEARCH_VALUE_STRING] = 2,
                                 [SEARCH_VALUE_NULL] = 3,
@@ -164,6 +181,7 @@ static bool evaluate_call(struct search_evaluation *evaluation, const struct sea
             argv[call.argc].kind = SEARCH_VALUE_NULL;
         call.argc++;
     }
+    dcheck(call.argc >= node->function->argument_count_min); /* I2 */
     budget_charge(evaluation->context->budget, CALL_WORK);
     bool is_ok = check_types(&call) && node->function->run(&call);
     *result_out = call.result;

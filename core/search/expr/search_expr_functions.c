@@ -1,7 +1,8 @@
 /* search_expr_functions.c: the functions of expressions.
  *
- * The number and types of the arguments have been checked against the function's row. Strings are bytes, and a part of
- * one is a view. Times are seconds since 1970, in UTC. */
+ * Before a function runs, the number and types of its arguments are checked against its row in the table at the end
+ * of this file. Strings are treated as bytes, and a substring points into the original. Times are seconds since
+ * 1970, in UTC. */
 #include "core/search/expr/search_expr_internal.h"
 
 #include <ctype.h>
@@ -16,13 +17,13 @@ enum {
     DAY_SECONDS = 24 * HOUR_SECONDS,
 };
 
-#define TIME_SECONDS_MAX 0x1p55 /* its year fits an int */
+#define TIME_SECONDS_MAX 0x1p55 /* keeps the year within the range of an int */
 
 static struct bytes text_at(const struct search_call *call, unsigned nth) {
     return call->argv[nth].len != 0 ? bytes_of(call->argv[nth].text, call->argv[nth].len) : BYTES_LIT("");
 }
 
-/* NaN if it is none. */
+/* Converts an argument to a number. Returns NaN if that is not possible. */
 static double number_at(const struct search_call *call, unsigned nth) {
     double number;
     return search_value_to_number(call->argv[nth], &number) ? number : NAN;
@@ -121,7 +122,7 @@ static bool run_startswith(struct search_call *call) {
            give_number(call, prefix.len <= text.len && memcmp(text.ptr, prefix.ptr, prefix.len) == 0);
 }
 
-/* Counts the occurrences, which may overlap. */
+/* Implements contains(), which counts the occurrences of a substring. Occurrences may overlap. */
 static bool run_contains(struct search_call *call) {
     struct bytes text = text_at(call, 0), part = text_at(call, 1);
     const char *end = text.ptr + text.len;
@@ -189,7 +190,8 @@ static bool run_format(struct search_call *call) {
 
 enum byte_role { BYTE_KEPT, BYTE_TRIMMED, BYTE_SEPARATOR };
 
-/* Returns the number of items that are not empty. `items_out` may be NULL. */
+/* Splits `text` by the enum byte_role of each byte, and leaves out empty items. Returns the number of items. With a
+ * NULL `items_out`, it only counts them. */
 static uint32_t split(struct bytes text, const uint8_t *roles, struct search_value *items_out) {
     uint32_t count = 0;
     for (size_t at = 0; at < text.len; at++) {
@@ -225,7 +227,7 @@ static bool run_split(struct search_call *call) {
     return true;
 }
 
-/* ---- times; the result is null for one that cannot be converted ---- */
+/* ---- times; a function gives null if it cannot convert its argument ---- */
 
 static struct tm date_of(double seconds) {
     struct tm date = {0};
@@ -277,7 +279,7 @@ static bool run_calendar(struct search_call *call) {
     return true;
 }
 
-/* False if it is too long. */
+/* Copies `text` as a C string. Returns false if it is too long. */
 static bool terminate(struct bytes text, char text_out[TIME_TEXT_MAX]) {
     *bytes_copy_short(text_out, text.len < TIME_TEXT_MAX ? text : BYTES_NONE) = '\0';
     return text.len < TIME_TEXT_MAX;

@@ -20,7 +20,7 @@ struct search_expr {
     struct search_value value;              /* of a LITERAL; the name of a PROPERTY */
     const struct search_function *function; /* CALL */
     unsigned argument_count;                /* CALL */
-    const struct search_operator *infix;    /* the one before it in a CHAIN */
+    const struct search_operator *infix;    /* in an operand of a CHAIN: the operator before it */
     struct search_expr *first_child;
     struct search_expr *next_sibling;
 };
@@ -28,16 +28,16 @@ struct search_expr {
 /* The state of one evaluation. */
 struct search_evaluation {
     const struct search_expr_context *context;
-    size_t bytes_left;
+    size_t bytes_left; /* of SEARCH_EXPR_BYTES_MAX */
 };
 
-/* Accounts for reading or writing so many bytes. Fails beyond SEARCH_EXPR_BYTES_MAX. */
+/* Charges the evaluation for reading or writing `bytes`. Fails with false beyond SEARCH_EXPR_BYTES_MAX in total. */
 bool search_expr__spend(struct search_evaluation *evaluation, size_t bytes) ATTR_MUST_USE;
 
-/* Fails with this text. */
+/* Appends an error to `why`, and returns false. */
 bool search_expr__fail(struct buf *why, const char *format, ...) ATTR_PRINTF(2, 3);
 
-/* The precision for quoting a client's text in an error. */
+/* The precision for "%.*s" that limits how much of a client's text an error quotes. */
 static inline int search_expr__quoted_len(size_t len) {
     return (int)MIN_OF(len, 128);
 }
@@ -56,7 +56,7 @@ enum search_precedence {
 struct search_operator {
     const char *symbol;
     enum search_precedence precedence;
-    unsigned outcomes;                       /* for which a comparison is true */
+    unsigned outcomes;                       /* a comparison: the bits of enum outcome that make it true */
     double (*calculate)(double a, double b); /* NULL unless it is arithmetic */
 };
 
@@ -65,6 +65,7 @@ const struct search_operator *search_expr__find_operator(struct bytes text);
 
 /* ---- functions ---- */
 
+/* One call of a function: its evaluated arguments, and its result. */
 struct search_call {
     struct search_evaluation *evaluation;
     const struct search_function *function;
@@ -76,11 +77,11 @@ struct search_call {
 struct search_function {
     const char *name;
     unsigned argument_count_min, argument_count_max;
-    const char *types; /* of its first arguments: `s` for a string, `n` for a number, `.` for any */
-    enum search_expr_kind kind;
-    bool (*run)(struct search_call *call); /* CALL; NULL if it is not supported */
+    const char *types;          /* one letter per leading argument: `s` string, `n` number, `.` any */
+    enum search_expr_kind kind; /* CALL, except for exists() and case() */
+    bool (*run)(struct search_call *call); /* for a CALL; NULL if the function is not supported */
     double (*calculate)(double number);    /* for a `run` that several rows share */
 };
 
-/* A static row, or NULL. Ignores case. */
+/* Finds a function by its name, in any case. Returns a static row, or NULL. */
 const struct search_function *search_expr__find_function(struct bytes name);

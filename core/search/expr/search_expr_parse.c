@@ -1,9 +1,10 @@
-/* search_expr_parse.c: parses by precedence climbing, straight from the text.
+/* search_expr_parse.c: parses an expression by precedence climbing, without a separate lexer.
  *
  *   expression = operand {operator operand}
  *   operand    = number | string | NULL | @name | name([expression {, expression}]) | (expression) | !expression
  *
- * A sign belongs to its number, so -2^2 is 4. "!" reaches over comparisons, up to the next && or ||. */
+ * A sign belongs to its number, so -2^2 is 4. The operator "!" applies to everything up to the next && or ||, so
+ * `!@a == 1` means `!(@a == 1)`. A function that returns NULL has appended an error to `why`. */
 #include "core/search/expr/search_expr_internal.h"
 
 #include <ctype.h>
@@ -20,7 +21,7 @@ struct parser {
 
 /* ---- text ---- */
 
-/* 0 beyond the end. */
+/* The byte at `ahead` positions after the current one, or 0 beyond the end of the text. */
 static int peek(const struct parser *parser, size_t ahead) {
     return parser->at + ahead < parser->text.len ? (unsigned char)parser->text.ptr[parser->at + ahead] : 0;
 }
@@ -199,7 +200,7 @@ static struct search_expr *parse_chain(struct parser *parser, unsigned precedenc
         const struct search_operator *infix = search_expr__find_operator(rest_of(parser));
         if (infix == NULL || infix->precedence < precedence_min)
             return last == first ? first : new_node(parser, SEARCH_EXPR_CHAIN, first);
-        if (last != first && infix->outcomes != 0 && last->infix->outcomes != 0) /* as in a < b < c */
+        if (last != first && infix->outcomes != 0 && last->infix->outcomes != 0) /* refuses a < b < c */
             return fail_syntax(parser);
         parser->at += strlen(infix->symbol);
         last->next_sibling =

@@ -1,7 +1,8 @@
-/* search_value.c: conversions, order and hashes.
+/* search_value.c: converts, compares and hashes values.
  *
- * The order converts nothing. If a string were compared with a number by its value, and with a string by its bytes, the
- * order would have cycles, and a merged result would depend on the shards. */
+ * The order of values converts nothing: all numbers come before all strings. Otherwise it would have cycles, such as
+ * 9.5 < "10" and "9" < 9.5 as numbers, but "10" < "9" as text. A merged result would then depend on how the rows are
+ * spread over the shards. */
 #include "core/search/expr/search_value.h"
 
 #include "core/base/keyhash.h"
@@ -57,7 +58,7 @@ struct bytes search_value_text(struct search_value value, char scratch[NUM_DOUBL
     if (value.kind != SEARCH_VALUE_NUMBER)
         return BYTES_LIT("");
     double number = value.number;
-    if (isnan(number)) /* whose sign depends on the CPU */
+    if (isnan(number)) /* printf would show its sign, which depends on the CPU */
         return BYTES_LIT("nan");
     if (number >= -0x1p63 && number < 0x1p63 && (double)(int64_t)number == number)
         return bytes_of(scratch, num_from_int(scratch, (int64_t)number));

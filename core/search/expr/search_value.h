@@ -1,6 +1,7 @@
 /* search_value.h: the values of expressions and of result rows.
  *
- * A value is a view: whoever makes it says how long its text and items last. Thread: any. */
+ * A value does not own its text or its items. The function that returns a value says how long they stay valid.
+ * Thread: any. */
 #pragma once
 
 #include "core/base/arena.h"
@@ -33,20 +34,21 @@ static inline struct search_value search_value_of_string(struct bytes text) {
     return (struct search_value){.kind = SEARCH_VALUE_STRING, .len = (uint32_t)text.len, .text = text.ptr};
 }
 
-/* A deep copy in the arena. */
+/* Copies the value with its text and all its items into the arena. */
 struct search_value search_value_copy(struct search_value value, struct arena *arena);
 
-/* The size of what such a copy points to. */
+/* The bytes that search_value_copy would allocate for the value. */
 size_t search_value_bytes(struct search_value value);
 
-/* False unless it is a number, or a string that holds one. */
+/* Converts a number, or a string that holds one. Returns false for any other value. */
 bool search_value_to_number(struct search_value value, double *number_out);
 
-/* False unless it is a string with a longitude and a latitude, separated by a comma or a space. They may lie outside
- * the grid. */
+/* Converts a string with a longitude and a latitude, separated by a comma or a space. Returns false for any other
+ * value. The point may lie outside the range that a geohash can hold. */
 bool search_value_to_point(struct search_value value, struct geohash_point *point_out);
 
-/* A string, or a number as replies show it: an integer in full, any other with 12 digits. Empty for other kinds. */
+/* The text of a string, or of a number as replies show it: an integer in full, any other number with 12 digits.
+ * Empty for other kinds of values. */
 struct bytes search_value_text(struct search_value value, char scratch[NUM_DOUBLE_SHORT_MAX]);
 
 /* A total order, for sorting and grouping: by kind, and then by content, with NaN after all other numbers. Returns <0,

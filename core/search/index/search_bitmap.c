@@ -1,6 +1,7 @@
-/* search_bitmap.c: pages of 4096 bits, allocated on first use.
+/* search_bitmap.c: a directory of pages of 4096 bits, which are allocated on first use.
  *
- * One number among a million costs a page and a directory of 2 KB, instead of 125 KB to clear and to scan. */
+ * A set with one number among a million takes one page and a directory of 2 KB. A flat bitmap would have 125 KB to
+ * clear and to scan. */
 #include "core/search/index/search_bitmap.h"
 
 #include "core/search/index/search_memory.h"

@@ -1,6 +1,6 @@
-/* search_bitmap.h: a set of numbers that is cheap both when it is sparse and when it is dense.
+/* search_bitmap.h: a set of document numbers that is cheap both when it is sparse and when it is dense.
  *
- * A bitmap with only `bytes` set is empty. Not thread-safe. */
+ * To make an empty bitmap, zero it and set `bytes`. A *word* is 64 bits, and a *page* is 64 words. Not thread-safe. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -12,22 +12,22 @@ enum { SEARCH_BITMAP_PAGE_WORDS = 64, SEARCH_BITMAP_PAGE_BITS = 64 * SEARCH_BITM
 #define SEARCH_BITMAP_END UINT32_MAX
 
 struct search_bitmap {
-    size_t *bytes; /* borrowed memory counter */
-    uint32_t count;
+    size_t *bytes;  /* borrowed counter, to which the bitmap adds its allocations */
+    uint32_t count; /* numbers in the set */
     /* private */
     uint32_t page_count;
     uint64_t **pages;
 };
 
-/* Frees its memory. */
+/* Empties the bitmap and frees its memory. It stays usable. */
 void search_bitmap_clear(struct search_bitmap *bitmap);
 
-/* NULL if no number of the page has been added. */
+/* The words of a page, or NULL if none of its numbers has been added. */
 static inline uint64_t *search_bitmap_page(const struct search_bitmap *bitmap, uint32_t page) {
     return page < bitmap->page_count ? bitmap->pages[page] : NULL;
 }
 
-/* One bit for each of the 64 numbers from 64 * word on. */
+/* The bits of the 64 numbers that begin at 64 * word. */
 static inline uint64_t search_bitmap_word(const struct search_bitmap *bitmap, uint32_t word) {
     const uint64_t *page = search_bitmap_page(bitmap, word / SEARCH_BITMAP_PAGE_WORDS);
     return page ? page[word % SEARCH_BITMAP_PAGE_WORDS] : 0;
@@ -52,8 +52,8 @@ static inline void search_bitmap_put(struct search_bitmap *bitmap, uint32_t numb
     *word |= UINT64_C(1) << number % 64;
 }
 
-/* Adds the numbers of `bits`, which is as from search_bitmap_word. */
+/* Adds the number 64 * word + i for each bit i that is set in `bits`. */
 void search_bitmap_put_word(struct search_bitmap *bitmap, uint32_t word, uint64_t bits);
 
-/* The least number from `from` on, or SEARCH_BITMAP_END. */
+/* The least number in the set that is not less than `from`, or SEARCH_BITMAP_END. */
 uint32_t search_bitmap_next(const struct search_bitmap *bitmap, uint32_t from);

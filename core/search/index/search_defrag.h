@@ -7,11 +7,11 @@
 #include "core/base/mem.h"
 
 struct search_defrag {
-    struct mem_defrag *mem; /* of the current step */
-    unsigned part;          /* of the index: its documents, a dictionary, or one set of a field */
-    unsigned stage;         /* of a table, a dictionary or the vectors of a field */
-    uint64_t item;          /* the page, document, term or node in that stage */
-    unsigned list;          /* of that term */
+    struct mem_defrag *mem; /* the state of the current step, with its budget */
+    unsigned part;          /* the index's documents, a dictionary, or a structure of one field */
+    unsigned stage;         /* within a table, a dictionary or the vectors of a field */
+    uint64_t item;          /* the page, document, term or node within the stage */
+    unsigned list;          /* the posting list within the current term */
     uint64_t block;         /* in the current set of postings */
 };
 

@@ -1,9 +1,10 @@
-/* search_document.c: the fields of hashes and JSON documents.
+/* search_document.c: reads the fields of hashes and JSON documents.
  *
  * A document is read and validated completely before the index changes, so that a failure leaves nothing to undo. A
- * JSON field has several values if its path has several matches, or one that is an array. Nulls are skipped. The work
- * of all paths together is limited in proportion to the size of the document. Indexed bytes count as steps, because a
- * path can match the same value many times. */
+ * JSON field has several values if its path has several matches, or one match that is an array. Nulls are skipped.
+ *
+ * The steps of all paths together are limited in proportion to the size of the document. Each indexed byte counts as
+ * a step too, because a path can match the same value many times. */
 #include "core/search/index/search_document.h"
 
 #include "core/base/min_max.h"
@@ -31,7 +32,7 @@ enum {
 
 /* ---- single values ---- */
 
-/* If so, the document is due when the field expires. */
+/* True if a hash field has not expired. Lowers reader->due_ms to the expiry time of such a field. */
 static bool is_live(struct search_reader *reader, struct search_document document,
                     const struct hash_item *item) {
     if (item->expire_ms == HASH_NO_EXPIRE)
@@ -88,7 +89,8 @@ static struct search_value get(struct search_reader *reader, struct search_docum
     struct search_value value = {.kind = SEARCH_VALUE_ABSENT};
     if (entry_type(document.entry) == VALUE_HASH) {
         struct hash_item item;
-        if (find_in_hash(reader, document, field->identifier, &item)) /* a short value may be in the item */
+        /* A short value is copied, because it may point into `item`. */
+        if (find_in_hash(reader, document, field->identifier, &item))
             value = search_value_of_string(item.value.len <= NUM_INT_TEXT_MAX ? arena_copy(arena, item.value)
                                                                               : item.value);
     } else if (field->path != NULL) {
@@ -326,7 +328,8 @@ static float read_score(struct search_reader *reader, struct search_document doc
     return (float)reader->schema->score;
 }
 
-/* A hash ends with its last field, whether that is indexed or not. The first live field stands for all. */
+/* True if a hash has a field that has not expired. A hash disappears with its last field, whether that is indexed or
+ * not. The document becomes due when the first live field expires, and is then checked again. */
 static bool has_live_field(struct search_reader *reader, struct search_document document) {
     struct hash_iter iter = hash_iter_begin(document.entry);
     for (struct hash_item item; hash_iter_next(&iter, &item); reader->work += READ_STEP_WORK)
@@ -342,7 +345,7 @@ enum search_reading search_reader_read(struct search_reader *reader, struct byte
     reader->due_ms = entry_has_expire(document.entry) ? entry_expire_ms(document.entry) : INT64_MAX;
     if (!reader->schema->is_json && hash_has_ttls(document.entry) && !has_live_field(reader, document))
         return SEARCH_READ_FILTERED;
-    /* Over the limit, the filter has not seen all values, and the first field fails. */
+    /* If the paths are over their limit, the filter has not seen all values. Reading the first field then fails. */
     if (reader->schema->filter != NULL && !passes_filter(reader, key, document) && !reader->is_over_limit)
         return SEARCH_READ_FILTERED;
     reader->score = read_score(reader, document);

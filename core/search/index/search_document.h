@@ -1,6 +1,6 @@
 /* search_document.h: reads the fields of a hash or a JSON document, for indexing and for results.
  *
- * Thread: the entry's. */
+ * Thread: the one that owns the key. */
 #pragma once
 
 #include "core/search/schema/search_schema.h"
@@ -13,14 +13,15 @@ struct search_document {
 
 #define SEARCH_PATHS_ERROR "SEARCH_LIMIT_OVER The JSON paths take too much work for one document"
 
-/* Reads fields for a query. All JSON paths of a document share one limit, which grows with its size. */
+/* The state for reading fields of a document for a query. All JSON paths that are evaluated on one document share
+ * one limit on their steps, which grows with the size of the document. */
 struct search_loader {
     struct search_document document;
-    uint64_t path_steps; /* spent on this document; zero it for the next */
-    bool is_over_limit;  /* so values may be wrongly absent; it stays set */
+    uint64_t path_steps; /* spent on this document; the caller zeroes it for the next */
+    bool is_over_limit;  /* the limit was hit, so values may be wrongly absent; it stays set */
 };
 
-/* A field as replies show it: that of a hash, or else the first match of `path`, with a container as JSON text. The
- * value points into the entry or the arena. */
+/* Reads a field as replies show it. For a hash, that is the field `identifier`. For JSON, it is the first match of
+ * `path`, and an array or object becomes JSON text. The value points into the entry or the arena. */
 struct search_value search_document_get(struct search_loader *loader, struct bytes identifier,
                                         struct json_path *path, struct arena *arena, struct budget *budget);

@@ -1,19 +1,37 @@
-/* search_index.c: the life of an index, and access to its documents. search_index_update.c changes them.
+/* search_index.c: creates, frees and inspects an index. search_index_update.c changes its documents.
  *
- * The forward records (search_record.h) are the truth, and everything else is derived from them. So a removal is exact,
- * and leaves nothing to collect later.
+ * A query must find the documents that have a term without reading the others. A change must find the terms that a
+ * document had, although the old value of its key is gone. So the index stores both directions. For example:
  *
- *   I1  There is one posting for each distinct term or value in a slot of an indexed field, for each absent slot with
- *       INDEXMISSING and for each due time, and no other.
- *   I2  A stem lists exactly the words that name it.
- *   I3  `length` is the sum over all documents, and each byte counter that of its allocations. */
+ *     FT.CREATE teas SCHEMA title TEXT price NUMERIC
+ *     HSET tea:a title "green tea" price 4
+ *     HSET tea:b title "roasted tea" price 3
+ *
+ *     forward records (search_record.h)        words (search_terms.h)      postings (search_postings.h)
+ *     document  key    title   price           0  green   -------------->  documents 0
+ *     0         tea:a  0 1     4               1  tea     -------------->  documents 0, 1
+ *     1         tea:b  2 1     3               2  roasted -------------->  documents 1
+ *
+ *                                              stem "roast" ------------>  words 2
+ *                                              field price ------------->  (3, document 1), (4, document 0)
+ *
+ * The forward records are authoritative, and the dictionaries and postings are derived from them. Removing a
+ * document removes exactly the postings that its record lists, so there are no tombstones and no garbage collection.
+ * Postings hold no positions or frequencies; phrases and scores read those from the records.
+ *
+ * search_index_check asserts these invariants, which hold between updates:
+ *
+ *   I1  There is one posting for each distinct term or value in a slot of an indexed field, for each absent slot
+ *       with INDEXMISSING, and for each expiry time. There is no other posting of a document.
+ *   I2  The list of a stem has exactly the words whose field `stem` names it.
+ *   I3  `length` is the sum of the lengths of all documents. Each byte counter is the sum of its allocations. */
 #include "core/base/min_max.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"
 
 enum { FREE_DOCUMENT_WORK = 150, FREQUENCY_MAX = 1 << 20, STEM_WEIGHT_DIVISOR = 5 };
 
-/* As in RediSearch, a weight counts in whole occurrences. */
+/* Converts the WEIGHT of a field to what one occurrence of a word counts. As in RediSearch, that is a whole number. */
 static uint32_t frequency_of_weight(double weight) {
     return (uint32_t)CLAMP(weight, 1, FREQUENCY_MAX);
 }
@@ -176,7 +194,7 @@ struct bytes search_index_find_tag(const struct search_index *index, unsigned fi
 
 /* ---- defragmentation ---- */
 
-/* The parts of an index are these four, and then two for each field. */
+/* A pass goes through these four parts, and then through two parts for each field: its contents and its `missing`. */
 enum { PART_DOCUMENTS, PART_WORDS, PART_STEMS, PART_DUE, PART_FIELDS };
 
 static bool defrag_documents(struct search_index *index, struct search_defrag *defrag) {
@@ -273,7 +291,7 @@ static void check_posting(const struct search_postings *set, uint64_t value, uin
     must(found[0].value == value && found[0].number == number);
 }
 
-/* I1 and I2, from the side of the record. */
+/* Checks I1 and I2 in one direction: each term and value in a slot of the record has its posting. */
 static void check_slot(const struct search_index *index, const struct search_record *record, unsigned nth) {
     const struct search_index_field *field = &index->fields[nth];
     unsigned flags = index->schema->fields[nth].flags;

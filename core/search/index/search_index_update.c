@@ -1,13 +1,14 @@
 /* search_index_update.c: brings one document up to date.
  *
- * An update drafts the new record, compares it with the old one slot by slot, and changes only the postings that
- * differ. An addition and a removal are the same with no old or no new slots. A long text is split into words only if
- * its seeded 64-bit hash has changed. Unused terms are freed last, because a word may move between fields.
+ * An update builds a *draft* of the new record, compares it with the old record slot by slot, and changes only the
+ * postings that differ. An addition is an update without old slots, and a removal is one without new slots. A long
+ * text is split into words only if its *digest*, a seeded 64-bit hash, has changed. Unused terms are freed last,
+ * because a word may move from one field to another.
  *
  * One document can take seconds, so an update can pause after any word or value. It first copies the indexed values,
- * and does not need the key afterwards. The rest is a list of stages (STAGES). Most stages go through the fields and
- * make passes over their slots; struct search_update holds the position in these three loops. Each function that
- * returns bool returns true when its part is complete, and false if the budget has ended first. */
+ * and does not need the key afterwards. It then runs the functions in STAGES. Most stages go through the fields, and
+ * make passes over the slot of each. struct search_update holds the position in these three loops. A stage or a pass
+ * returns true when it is complete, and false if the budget has ended first. */
 #include "core/base/min_max.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"
@@ -15,16 +16,18 @@
 #include <ctype.h>
 
 enum {
-    STEMMED_BYTES_MIN = 4,
-    DIGESTED_BYTES_MIN = 64,
-    SCRATCH_BYTES_MAX = 8192,
+    STEMMED_BYTES_MIN = 4,    /* a shorter word is not stemmed */
+    DIGESTED_BYTES_MIN = 64,  /* a shorter value has no digest */
+    SCRATCH_BYTES_MAX = 8192, /* a larger scratch buffer is freed after the update */
     ERROR_KEY_BYTES_MAX = 1024,
-    /* For the limit on growth. An array that doubles is not the fault of one document, so these are averages. */
-    TERM_TABLE_BYTES = 48,       /* of a term's places in the tables of its dictionary */
-    POSTING_BYTES_PER_BYTE = 16, /* of the postings for one byte of a record */
+    /* Estimates for the limit on growth. They are averages, because one document should not be refused for happening
+     * to double an array. */
+    TERM_TABLE_BYTES = 48,       /* a term's entries in the tables of its dictionary */
+    POSTING_BYTES_PER_BYTE = 16, /* the postings for one byte of a record */
+    /* Estimated nanoseconds, for struct budget: */
     UPDATE_WORK = 1000,
-    VISIT_WORK = 10,     /* of a term in a pass over a slot */
-    SPLIT_BYTE_WORK = 4, /* of splitting a text */
+    VISIT_WORK = 10,     /* one term in a pass over a slot */
+    SPLIT_BYTE_WORK = 4, /* one byte of a text that is split into words */
     TERM_LOOKUP_WORK = 250,
     APPEND_WORK = 200,
     POSTING_WORK = 1100,
@@ -33,6 +36,7 @@ enum {
 
 /* ---- terms ---- */
 
+/* Finds a term, or adds it. A new word is also added to the list of its stem. */
 static struct search_term *open_term(struct search_index *index, struct search_terms *terms,
                                      struct bytes text, struct budget *budget) {
     uint64_t hash = search_terms_hash(terms, text);
@@ -51,7 +55,7 @@ static struct search_term *open_term(struct search_index *index, struct search_t
     if (!bytes_equal(stem_text, text)) {
         struct search_term *stem = open_term(index, &index->stems, stem_text, budget);
         term->stem = stem->number;
-        search_terms_link(&index->stems, stem, 0, term->number);
+        search_terms_add_posting(&index->stems, stem, 0, term->number);
     }
     return term;
 }
@@ -62,7 +66,7 @@ static void free_if_unused(struct search_index *index, struct search_terms *term
         return;
     if (term->stem != SEARCH_NO_STEM) {
         struct search_term *stem = search_terms_at(&index->stems, term->stem);
-        search_terms_unlink(&index->stems, stem, 0, term->number);
+        search_terms_remove_posting(&index->stems, stem, 0, term->number);
         free_if_unused(index, &index->stems, stem, budget);
     }
     dcheck(term->document_count == 0);
@@ -83,7 +87,7 @@ static inline void count_term(struct search_word_counter *counter, struct search
     counter->counts.frequency_max = MAX_OF(counter->counts.frequency_max, term->frequency);
 }
 
-/* Takes the words from `rest`, which is a part of the slot of a TEXT field. */
+/* Counts the words in `rest`, which is a part of the slot of a TEXT field, and removes them from it. */
 static bool count_slot(struct search_index *index, struct search_word_counter *counter,
                        const struct search_index_field *field, struct bytes *rest, struct budget *budget) {
     for (uint32_t number; search_record_take_term(rest, &number);) {
@@ -108,9 +112,9 @@ struct search_word_counts search_index__count_words(struct search_index *index, 
     return counter.counts;
 }
 
-/* ---- the position ---- */
+/* ---- the position of a paused update ---- */
 
-/* What the current pass has yet to read of `whole`. */
+/* Returns the part of `whole` that the current pass has yet to read. The pass advances it through the pointer. */
 static struct bytes *rest_of(struct search_update *update, struct bytes whole) {
     if (update->rest.ptr == NULL)
         update->rest = whole;
@@ -130,7 +134,7 @@ static void next_field(struct search_update *update) {
 
 /* ---- the draft ---- */
 
-/* Checks the draft so far against search_index_limit_growth. Once false, it stays false for this draft. */
+/* True if the draft so far is within search_index_limit_growth. Once false, it stays false for this draft. */
 static bool draft_fits(struct search_index *index) {
     struct search_update *update = &index->update;
     size_t record_bytes = index->draft.len + index->slot.len,
@@ -164,7 +168,8 @@ static void put_word(struct search_index *index, struct search_term *word) {
     word->visit = index->visit;
 }
 
-/* Takes a word from `text`, or sets that to a NULL pointer if it has none. */
+/* Moves the next word from *text to the current slot, unless it is a stop word. If no word is left, sets *text to a
+ * NULL pointer. */
 static void put_next_word(struct search_index *index, struct bytes *text, struct budget *budget) {
     struct bytes word = search_text_next_word(text, &index->word);
     if (word.len == 0)
@@ -193,7 +198,7 @@ static struct bytes trim(const char *from, const char *to) {
     return bytes_of(from, (size_t)(to - from));
 }
 
-/* Takes a tag from `text`, and sets that to a NULL pointer if it was the last. */
+/* Moves the next tag from *text to the current slot. After the last tag, sets *text to a NULL pointer. */
 static void put_next_tag(struct search_index *index, struct bytes *text, struct budget *budget) {
     char separator = index->schema->fields[index->update.field].separator;
     const char *end = text->ptr + text->len,
@@ -230,7 +235,7 @@ static bool put_numbers(struct search_index *index, struct bytes *values, struct
     return true;
 }
 
-/* Absent for a short value. */
+/* The hash of a field's values, in *scratch. It is absent (a NULL pointer) if the values are short. */
 static struct bytes digest_of(const struct search_index *index, unsigned nth, uint64_t *scratch) {
     struct bytes values = search_reader_values(&index->reader, nth);
     if (values.len < DIGESTED_BYTES_MIN)
@@ -280,7 +285,8 @@ static bool draft_field(struct search_index *index, struct budget *budget) {
     return true;
 }
 
-/* Gives the record of the draft, which has the slots of all fields. Its terms exist, but may lack postings. */
+/* Appends the remaining slots to a draft that has those of all fields, and gives the record. Its terms exist, but
+ * may still lack postings. */
 static struct search_record *finish_draft(struct search_index *index) {
     for (unsigned i = 0; i < index->schema->field_count; i++) {
         struct bytes first = index->reader.inputs[i].first;
@@ -310,7 +316,7 @@ static void split_record(const struct search_index *index, const struct search_r
         memset(slots_out, 0, (index->due_slot + 1) * sizeof *slots_out);
 }
 
-/* If the draft becomes too large, its remaining slots are absent. */
+/* Drafts the slots of all fields. If the draft becomes too large, its remaining slots are absent. */
 static bool draft_fields(struct search_index *index, struct budget *budget) {
     struct search_update *update = &index->update;
     for (; update->has_document && update->field < index->schema->field_count; next_field(update))
@@ -319,7 +325,8 @@ static bool draft_fields(struct search_index *index, struct budget *budget) {
     return true;
 }
 
-/* A new document gets its number here, because it must have its key whenever it has a vector. */
+/* Turns the draft into a record. A new document gets its number here, before its vectors are stored, because a
+ * vector search may ask for the key of any document that has a vector. */
 static bool make_record(struct search_index *index, ATTR_UNUSED struct budget *budget) {
     struct search_update *update = &index->update;
     if (update->has_document)
@@ -334,8 +341,9 @@ static bool make_record(struct search_index *index, ATTR_UNUSED struct budget *b
 
 /* ---- postings ---- */
 
-/* In the three passes over the terms of a field, index->visit marks those that need no further change, and the value
- * before it those that have been met only in the old slot. */
+/* The first of three passes that change the postings of a field's terms. They communicate through search_term.visit.
+ * The value index->visit - 1 marks a term that has been met only in the old slot, and index->visit one that needs no
+ * further change. */
 static bool mark_old_terms(struct search_index *index, unsigned nth, struct budget *budget) {
     struct bytes *rest = rest_of(&index->update, index->old_slots[nth]);
     for (uint32_t number; search_record_take_term(rest, &number);) {
@@ -346,14 +354,14 @@ static bool mark_old_terms(struct search_index *index, unsigned nth, struct budg
     return true;
 }
 
-static bool link_new_terms(struct search_index *index, unsigned nth, struct budget *budget) {
+static bool add_new_postings(struct search_index *index, unsigned nth, struct budget *budget) {
     struct search_terms *terms = index->fields[nth].terms;
     uint32_t document = index->update.number;
     struct bytes *rest = rest_of(&index->update, index->new_slots[nth]);
     for (uint32_t number; search_record_take_term(rest, &number);) {
         struct search_term *term = search_terms_at(terms, number);
         if (term->visit < index->visit - 1) {
-            search_terms_link(terms, term, nth, document);
+            search_terms_add_posting(terms, term, nth, document);
             term->document_count += terms != &index->words;
             index->posting_count++;
             budget_charge(budget, document + 1 == index->documents.end ? APPEND_WORK : POSTING_WORK);
@@ -365,13 +373,13 @@ static bool link_new_terms(struct search_index *index, unsigned nth, struct budg
     return true;
 }
 
-static bool unlink_old_terms(struct search_index *index, unsigned nth, struct budget *budget) {
+static bool remove_old_postings(struct search_index *index, unsigned nth, struct budget *budget) {
     struct search_terms *terms = index->fields[nth].terms;
     struct bytes *rest = rest_of(&index->update, index->old_slots[nth]);
     for (uint32_t number; search_record_take_term(rest, &number);) {
         struct search_term *term = search_terms_at(terms, number);
         if (term->visit == index->visit - 1) {
-            search_terms_unlink(terms, term, nth, index->update.number);
+            search_terms_remove_posting(terms, term, nth, index->update.number);
             term->document_count -= terms != &index->words;
             index->posting_count--;
             budget_charge(budget, POSTING_WORK);
@@ -408,12 +416,12 @@ static bool add_new_values(struct search_index *index, unsigned slot, struct bud
     return true;
 }
 
-/* Lists that end with NULL. */
+/* The passes for a changed slot with terms, and for one with numbers. Each list ends with NULL. */
 typedef bool slot_pass(struct search_index *index, unsigned slot, struct budget *budget);
-static slot_pass *const TERM_PASSES[] = {mark_old_terms, link_new_terms, unlink_old_terms, NULL};
+static slot_pass *const TERM_PASSES[] = {mark_old_terms, add_new_postings, remove_old_postings, NULL};
 static slot_pass *const VALUE_PASSES[] = {remove_old_values, add_new_values, NULL};
 
-/* Pass 0 is the caller's own. */
+/* Runs the remaining passes over a slot. passes[0] has the number 1, because 0 stands for the caller's preparation. */
 static bool run_passes(struct search_index *index, slot_pass *const *passes, unsigned slot,
                        struct budget *budget) {
     struct search_update *update = &index->update;
@@ -429,7 +437,8 @@ static bool has_changed(const struct search_index *index, unsigned slot) {
     return !bytes_equal(index->old_slots[slot], index->new_slots[slot]);
 }
 
-/* Changes all but the terms and values of a field. Returns true if those need to be changed too. */
+/* Updates a field's vectors and its set `missing`. Returns true if its terms or values have changed too, and so need
+ * the passes. */
 static bool begin_field(struct search_index *index, unsigned nth, struct budget *budget) {
     struct search_update *update = &index->update;
     struct search_index_field *field = &index->fields[nth];
@@ -502,7 +511,7 @@ static bool count_new_words(struct search_index *index, struct budget *budget) {
     return true;
 }
 
-/* Frees those terms of the changed `slots` that have no postings. */
+/* Frees each term in `slots` that has no postings. Looks only at the fields that have changed. */
 static bool free_unused_terms(struct search_index *index, const struct bytes *slots, struct budget *budget) {
     struct search_update *update = &index->update;
     for (; update->field < index->schema->field_count; next_field(update)) {
@@ -603,7 +612,8 @@ bool search_index_is_updating(const struct search_index *index) {
 }
 
 void search_index__abandon_update(struct search_index *index) {
-    if (index->update.is_running && index->update.old != NULL) /* or else the record is in the table */
+    /* The record of a new document is in the table already, and is freed with the table. */
+    if (index->update.is_running && index->update.old != NULL)
         search_memory_free(&index->document_bytes, index->update.record);
     index->update.is_running = false;
 }
@@ -641,7 +651,7 @@ bool search_index_has_key(const struct search_index *index, struct bytes key, ui
     return search_index__find(index, key, hash) != NULL;
 }
 
-/* It has a reader of its own, because an update may be using the index's. */
+/* This function uses a reader of its own, because a paused update may be using index->reader. */
 bool search_index_accepts(const struct search_index *index, struct bytes key,
                           struct search_document document) {
     if (document.entry == NULL)

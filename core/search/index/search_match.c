@@ -1,23 +1,31 @@
 /* search_match.c: runs a query on an index that changes meanwhile.
  *
- * The query is planned (search_match_plan.c), and its matches are collected in a bitmap (search_match_collect.c). They
- * are then returned in the order of their numbers, or of their distances, and scored by their records
- * (search_match_record.c). Nothing is locked or pinned, and nothing restarts after a write. The index only tells the
- * matcher which documents have changed.
+ * A query has three phases, each of which can pause:
  *
- * Collecting a wide filter of KNN costs more than searching the graph. Such a query first *post-filters*: it tests the
- * nearest of all documents by their records, and collects the filter only if too few of them pass.
+ *   1. Planning looks up its terms (search_match_plan.c).
+ *   2. Collecting puts the numbers of its matches into the bitmap `found` (search_match_collect.c).
+ *   3. The matches are returned in the order of their numbers, or of their distances for KNN, and are scored by their
+ *      forward records (search_match_record.c).
+ *
+ * Writes run during the pauses. Nothing is locked, and nothing restarts after a write. The index only marks the
+ * changed documents in the matcher's struct search_watch. For example, the query "tea" collects documents 0 and 1,
+ * and pauses. An HSET then replaces "tea" by "coffee" in document 1. The matcher finds document 1 marked, tests its
+ * new record, and skips it.
+ *
+ * Collecting a KNN filter that matches many documents costs more than searching the graph. Such a query first
+ * *post-filters*: it tests the nearest of all documents by their records, and collects the filter only if too few of
+ * them pass.
  *
  * A query with a key filter must not learn anything from the documents that the filter hides, not even through its
- * score, its work or its memory. Dictionaries, postings and graphs mix all documents, so such a query uses none of
+ * scores, its work or its memory. Dictionaries, postings and graphs mix all documents, so such a query uses none of
  * them. It *selects* the visible documents by their keys, and tests each by its record (search_match_filtered.c).
  *
- *   I1  `found` is exact for unchanged documents. Their postings stay, and so do the numbers of their terms. If a term
- *       is freed or created meanwhile, only changed documents have its number.
- *   I2  A changed document is a candidate whatever `found` says, and is tested by the text of its terms when its turn
- *       comes.
+ *   I1  `found` is exact for unchanged documents. Their postings stay, and so do the numbers of their terms. If a
+ *       term is freed or created meanwhile, only changed documents have its number.
+ *   I2  A document that has changed before collecting ends is a candidate, whatever the postings have said. Any
+ *       changed candidate is tested by the text of its terms before it is returned.
  *   I3  A document added after the start is skipped, so that no key is returned twice and the work is finite.
- *   I4  Of a hidden document, only the key is read. */
+ *   I4  Only the key of a hidden document is read. */
 #include "core/search/index/search_match_internal.h"
 #include "core/search/index/search_memory.h"
 
@@ -25,7 +33,8 @@
 
 enum { HIT_WORK = 20, RESULT_PAGE_WORK = 150 };
 
-/* Post-filtering needs so many expected matches, in all and for each result, and one in so many documents. */
+/* A query post-filters only if its filter is expected to match at least 2000 documents, 200 for each result that it
+ * wants, and one in OVERSAMPLING_MAX of all documents. */
 enum { POST_FILTER_MATCHES_MIN = 2000, POST_FILTER_MATCHES_PER_HIT_MIN = 200, OVERSAMPLING_MAX = 4 };
 
 struct search_match *search_match_new(struct search_index *index,
@@ -98,7 +107,7 @@ static double average(uint64_t length, uint64_t documents) {
     return documents ? (double)length / (double)documents : 0;
 }
 
-/* False if the default scorer gives every match of the node 0. */
+/* False if the default scorer gives every match of the node the score 0. */
 static bool has_terms(const struct search_node *node) {
     for (const struct search_node *child = node->first_child; child != NULL && node->kind != SEARCH_NODE_NOT;
          child = child->next_sibling)
@@ -147,8 +156,8 @@ static uint64_t begin_knn(struct search_match *match, double oversampling) {
     return search_probe_begin_knn(match->probes[match->options.query->vector_count - 1], &options);
 }
 
-/* The fraction of the documents that a clause matches, if its parts are independent. Its estimate is more of an upper
- * bound, and would deny a narrow filter its exact scan. */
+/* The fraction of the documents that a clause matches, assuming that its children are independent. The estimate of
+ * an AND is closer to an upper bound. Using it would make a narrow filter look wide, and cost it its exact scan. */
 static double share_of(const struct search_clause *clause, double documents) {
     bool is_and = clause->kind == SEARCH_NODE_AND, is_not = clause->kind == SEARCH_NODE_NOT;
     if (!is_and && !is_not && clause->kind != SEARCH_NODE_OR)
@@ -161,7 +170,8 @@ static double share_of(const struct search_clause *clause, double documents) {
     return is_and || is_not ? product : 1 - product;
 }
 
-/* The share of a phrase or a vector range is unknown, and testing them may be slow. */
+/* Begins to post-filter if the filter of KNN is wide enough. Filters with a phrase or a vector range are excluded,
+ * because their share is unknown and testing them may be slow. */
 static void try_post_filter(struct search_match *match) {
     const struct search_query *query = match->options.query;
     const struct search_vector_query *knn = &query->vectors[query->vector_count - 1];
@@ -222,6 +232,7 @@ void search_match_use_statistics(struct search_match *match, const struct search
 
 /* ---- hits ---- */
 
+/* Checks that a candidate still matches, and computes its score and distances. Returns false if it is not a hit. */
 ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, struct budget *budget,
                               struct search_hit *hit_out) {
     const struct search_query *query = match->options.query;
@@ -248,7 +259,7 @@ static uint32_t page_count_of(const struct search_match *match) {
     return (match->watch.end + SEARCH_BITMAP_PAGE_BITS - 1) / SEARCH_BITMAP_PAGE_BITS;
 }
 
-/* False at the end. */
+/* Refills `batch` with the next candidates from `found`. Returns false if none is left. */
 ATTR_NOINLINE static bool fill_batch(struct search_match *match) {
     bool is_reversed = match->options.is_reversed;
     uint32_t word_count = page_count_of(match) * SEARCH_BITMAP_PAGE_WORDS, cursor = match->cursor;
@@ -304,8 +315,8 @@ static enum search_match_result next_by_distance(struct search_match *match, str
     return SEARCH_MATCH_PAUSED;
 }
 
-/* Adds the changed documents to `found` (I2), and for KNN copies that to one array. A document that changes only later
- * and is not in `found` has not matched throughout. */
+/* Adds the changed documents to `found` (I2). For KNN, also copies `found` to the array knn_filter. A document that
+ * is not in `found` and changes only later may be missed, because it has not matched throughout. */
 static bool complete_candidates(struct search_match *match, struct budget *budget) {
     uint32_t page_count = page_count_of(match);
     if (match->options.query->has_knn && match->knn_filter == NULL)

@@ -1,16 +1,19 @@
 /* search_match_collect.c: finds the matches of a query as a bitmap, one clause at a time.
  *
- * Collecting a clause adds its matches *within* a set to another set. An intersection starts with its rarest child and
- * hands the result to the next. Where that leaves few documents, their records are tested instead of reading postings,
- * so a unique tag beside a wide range costs one test.
+ * Collecting a clause looks only at the documents of one set, `within`, and adds its matches to another, `into`. An
+ * AND starts with its rarest child, and passes the result to the next child as `within`. If that leaves few
+ * documents, their records are tested instead of reading postings. For example, `@id:{42} @price:[0 +inf]` reads one
+ * posting and tests one record, however many prices there are.
  *
- * Every function returns true when it is done, and otherwise leaves its progress in the frame of its level. Frames hold
- * numbers and no pointers into the index. */
+ * The functions that collect return true when they are done. If the budget ends first, they leave their progress in
+ * the frame of their level of the tree. Frames hold numbers and no pointers into the index, which may change
+ * meanwhile. */
 #include "core/base/min_max.h"
 #include "core/search/index/search_match_internal.h"
 
 enum { PAGE_WORK = 400, PREFETCH_COUNT = 32, WORD_WORK = 4 };
 
+/* The arguments for collecting one clause. */
 struct task {
     struct search_match *match;
     struct search_clause *clause;
@@ -24,7 +27,7 @@ static bool collect(const struct task *task);
 
 /* ---- postings ---- */
 
-/* Reads from the frame's cursor on, while the values are below `end`. */
+/* Collects the postings from the frame's cursor on, while their values are below `end`. */
 static bool collect_postings(const struct task *task, const struct search_postings *set, uint64_t end) {
     struct search_posting postings[SEARCH_POSTINGS_READ_MAX];
     const struct search_bitmap *within = task->within;
@@ -43,8 +46,8 @@ static bool collect_postings(const struct task *task, const struct search_postin
                 (circle == NULL || geohash_is_inside(circle, geohash_decode(postings[i].value), &distance)))
                 search_bitmap_put(task->into, number);
         }
-        if (reads++ > 0 &&
-            !budget_has_left(task->budget)) /* the second read sees the end of a set that keeps growing */
+        /* A step reads at least twice, so that it sees the end of a set that grows between the steps. */
+        if (reads++ > 0 && !budget_has_left(task->budget))
             return false;
     }
     return true;
@@ -103,7 +106,7 @@ void search_match__prefetch(const struct search_match *match, const uint32_t *ba
     }
 }
 
-/* Returns the number after those that it has prefetched. */
+/* Prefetches the next records of `numbers`, beginning at `from`. Returns the number at which to continue. */
 static uint32_t prefetch_from(const struct search_match *match, const struct search_bitmap *numbers,
                               uint32_t from) {
     uint32_t batch[PREFETCH_COUNT];
@@ -144,6 +147,8 @@ static bool is_testing_cheaper(const struct task *task) {
 
 /* ---- bitmaps ---- */
 
+/* One word of the documents that a clause without postings may match. For NOT, `current` holds the matches of its
+ * child. For ALL and OPTIONAL, `current` is empty, so all bits are set. */
 static uint64_t mask_of(const struct task *task, uint32_t word) {
     if (task->clause->kind == SEARCH_NODE_VECTOR_RANGE)
         return search_probe_range_candidates(task->match->probes[task->clause->node->vector], word);
@@ -152,7 +157,7 @@ static uint64_t mask_of(const struct task *task, uint32_t word) {
     return ~search_bitmap_word(&task->frame->current, word);
 }
 
-/* Adds the documents of mask_of. */
+/* Adds the documents that are both in task->within and in mask_of to `into`, one page at a time. */
 static bool collect_masked(const struct task *task, struct search_bitmap *into) {
     const struct search_bitmap *bound =
         task->clause->kind == SEARCH_NODE_KEYS ? &task->clause->keys : task->within;

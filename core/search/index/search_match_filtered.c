@@ -17,7 +17,7 @@ bool search_match__select(struct search_match *match, struct budget *budget) {
     return true;
 }
 
-/* Replaces the totals of the whole index. */
+/* Makes the scores use the number and the length of the visible documents, instead of those of the whole index. */
 static void put_totals(struct search_match *match) {
     match->average_length =
         match->visible.count != 0 ? (double)match->visible_length / match->visible.count : 0;

@@ -1,18 +1,22 @@
 /* search_match_phrase.c: the positions of a query's words in one document.
  *
- * Positions run on through all TEXT fields in the order of the schema, as in RediSearch. A child of a phrase stands at
- * each word that it has matched; a child without words, such as a tag, is ignored. The slop of a choice of one position
- * for each child is the number of other positions between the first and the last. The occurrences are in ascending
- * order, and one pass keeps the latest, and so the best, choice that ends at each. */
+ * Positions run on through all TEXT fields in the order of the schema, as in RediSearch. A child of a phrase has the
+ * position of each word that it has matched. A child without words, such as a tag, is ignored.
+ *
+ * A phrase matches if one position can be chosen for each child so that at most `slop` other positions lie between
+ * the first and the last. In "green roasted tea", the words "green" and "tea" have the positions 1 and 3, which
+ * needs a slop of 1. The occurrences are in ascending order, so one pass is enough. For each occurrence it keeps the
+ * choice that ends there and starts latest, which is the shortest. */
 #include "core/base/min_max.h"
 #include "core/search/index/search_match_internal.h"
 
 #include <math.h>
 
+/* An iterator over the occurrences that belong to the children of one clause. */
 struct walk {
     struct search_match *match;
     const struct search_clause *clause;
-    size_t next;
+    size_t next; /* position in match->occurrences */
     /* the current occurrence */
     struct search_clause *child;
     int64_t position;
@@ -55,6 +59,7 @@ static struct search_chain *rank_children(struct search_match *match, struct sea
     return memset(DYNARRAY_EXTEND(&match->chains, count + 1), 0, (count + 1) * sizeof(struct search_chain));
 }
 
+/* True if each child can have a later position than the child before it, with at most `span_max` from first to last. */
 static bool is_in_order(struct walk walk, struct search_chain *chains, uint32_t count, int64_t span_max) {
     while (walk_next(&walk)) {
         struct search_chain *chain = &chains[walk.child->rank];
@@ -70,7 +75,8 @@ static bool is_in_order(struct walk walk, struct search_chain *chains, uint32_t 
     return false;
 }
 
-/* Children may share a position, but not all of them. */
+/* True if all children have positions within `span_max`, in any order. Children may share a position, but the choice
+ * needs at least two distinct positions. */
 static bool is_close(struct walk walk, struct search_chain *chains, uint32_t count, int64_t span_max) {
     int64_t latest = 0;
     int64_t earlier = 0;
@@ -96,7 +102,8 @@ bool search_match__is_phrase(struct search_match *match, struct search_clause *c
                             walk, chains, count, slop < 0 ? INT64_MAX : slop + count - 1);
 }
 
-/* The Euclidean norm of the gaps between neighbouring children, rounded down. Without gaps, their number less one. */
+/* The distance is the Euclidean norm of the gaps between neighbouring children, rounded down. If that is 0, it is
+ * the number of matched children less one, but at least 1. */
 double search_match__distance(struct search_match *match, struct search_clause *clause) {
     if (clause->kind != SEARCH_NODE_AND && clause->kind != SEARCH_NODE_OR)
         return 1;

@@ -1,6 +1,7 @@
-/* search_match_plan.c: turns the nodes of a query into clauses: finds their terms, and estimates their cost.
+/* search_match_plan.c: turns the nodes of a query into clauses, looks up their terms, and estimates their cost.
  *
- * The tree is walked depth first. Each clause remembers how far it is, so a step resumes by descending again. */
+ * The tree is walked depth first. Each clause remembers how many of its children are prepared, so a paused step
+ * resumes by descending from the root again. */
 #include "core/base/min_max.h"
 #include "core/ds/glob.h"
 #include "core/search/index/search_match_internal.h"
@@ -12,10 +13,10 @@ enum {
     STEM_WORK = 1000,
     RANGE_WORK = 1000,
     PLAN_TERM_WORK = 50,
-    PATTERN_WORK_MIN = 4000, /* in a step, so that it overtakes terms that are added meanwhile */
+    PATTERN_WORK_MIN = 4000, /* the least per step, so that a pattern overtakes terms added meanwhile */
     GLOB_STEP_WORK = 3,
     EDIT_WORK = 5,
-    GRAPH_DISTANCES = 2000, /* that a search of the graph computes, roughly */
+    GRAPH_DISTANCES = 2000, /* roughly the distances that one search of the graph computes */
 };
 
 static void mark_field_read(struct search_match *match, unsigned field) {
@@ -120,7 +121,7 @@ bool search_match__is_expansion(struct search_match *match, const struct search_
     return search_match__spend(match, (int64_t)(steps - steps_left) * GLOB_STEP_WORK) && is_match;
 }
 
-/* What all terms of a pattern begin with. */
+/* The literal prefix with which all terms of a pattern begin. Only that range of the dictionary is read. */
 static struct bytes prefix_of(const struct search_leaf *leaf) {
     size_t len = leaf->pattern == SEARCH_PREFIX ? leaf->text.len : 0;
     while (leaf->pattern == SEARCH_GLOB && len < leaf->text.len &&
@@ -209,7 +210,8 @@ static void add_children(struct search_match *match, struct search_clause *claus
     clause->needs_term = clause->kind == SEARCH_NODE_OR;
 }
 
-/* Accounts for the next child, which is prepared. */
+/* Adds the estimates and flags of the child that has just been prepared to its parent, and moves on to the next
+ * child. */
 static void adopt(struct search_match *match, struct search_clause *clause) {
     const struct search_clause *child = &clause->children[clause->prepared];
     if (child->estimate < clause->children[clause->rarest].estimate)
@@ -242,6 +244,7 @@ static bool has_all_fields(const struct search_schema *schema, const struct sear
     return true;
 }
 
+/* Turns a stemmed word into an OR of the word, all words with its stem, and the stem as a word if that differs. */
 static void expand_stem(struct search_match *match, struct search_clause *clause, struct budget *budget) {
     struct search_index *index = match->index;
     const struct search_language *language = match->options.query->language;
@@ -265,7 +268,7 @@ static void expand_stem(struct search_match *match, struct search_clause *clause
     }
 }
 
-/* Notes what the clause's score depends on, in a document that matches the query. */
+/* Notes what the clause's score depends on in a document that matches the query. That decides how scores are cached. */
 static void note_dependence(struct search_match *match, const struct search_clause *clause) {
     const unsigned filters = 1 << SEARCH_NODE_RANGE | 1 << SEARCH_NODE_GEO | 1 << SEARCH_NODE_VECTOR_RANGE |
                              1 << SEARCH_NODE_MISSING | 1 << SEARCH_NODE_KEYS;
@@ -327,7 +330,7 @@ static void init_clause(struct search_match *match, struct search_clause *clause
     case SEARCH_NODE_GEO:
     case SEARCH_NODE_MISSING: prepare_ranges(match, clause, budget); break;
     case SEARCH_NODE_VECTOR_RANGE:
-        clause->estimate = match->watch.end + 1u; /* so that filters come first */
+        clause->estimate = match->watch.end + 1u; /* so that other children of an AND are collected first */
         clause->test_work += SEARCH_RECORD_WORK + match->options.query->vectors[node->vector].blob.len / 16;
         clause->collect_work = clause->test_work * GRAPH_DISTANCES;
         break;
@@ -339,6 +342,8 @@ static void init_clause(struct search_match *match, struct search_clause *clause
     }
 }
 
+/* Gives an exact phrase a needle for its first two words, if each of them is a single term. See may_have_pair in
+ * search_match_record.c. */
 static void prepare_pair(struct search_match *match, struct search_clause *clause) {
     const uint32_t *expansions = match->expansions.items;
     if (!clause->is_phrase || clause->node->phrase.slop != 0 || !clause->node->phrase.is_in_order ||

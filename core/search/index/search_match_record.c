@@ -1,14 +1,16 @@
 /* search_match_record.c: tests and scores one document by its forward record.
  *
- * A scan first finds the leaves that have a term in the document, and marks them and their ancestors as active. A union
- * visits only its active children, so that thousands of alternatives cost little more than one. Scores are added in the
- * order of the query, which is the same on all shards.
+ * The work has three parts. A scan of the record lists the *sightings* of terms that may matter. Marking finds the
+ * leaves of those terms, and makes them and their ancestors *active*. The evaluation then walks the tree of clauses.
+ * An OR visits only its active children, so that thousands of alternatives cost little more than one. Scores are
+ * added in the order of the query, so rounding is the same on all shards.
  *
- * There are two scans. With few terms, the record is searched for each. Otherwise a filter picks the words that
- * may matter, or all in a changed document, and those are looked up among the leaves by text.
+ * There are two ways to scan. If the query has few terms, the record is searched for each (search_needle.h).
+ * Otherwise a filter picks the words that may matter, and they are looked up among the leaves by their text. In a
+ * changed document, all words are looked up.
  *
- * Many matches have the same terms equally often, and the same length. A small cache of scores saves them all but the
- * scan. */
+ * Many matches have the same length and the same terms equally often. A small cache of scores saves such documents
+ * the marking and the evaluation. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/search/index/search_match_internal.h"
@@ -29,7 +31,7 @@ struct search_cached_score {
     double value;
 };
 
-/* The key is a hash. */
+/* Returns the slot for `key`, which must be a hash. The first call sizes the cache by the number of matches. */
 static inline struct search_cached_score *cache_slot(struct search_match *match,
                                                      struct search_score_cache *cache, uint64_t key) {
     if (UNLIKELY(cache->slots == NULL)) {
@@ -48,8 +50,8 @@ static inline void put_sighting(struct search_match *match, struct search_sighti
     match->sightings.count -= !is_kept;
 }
 
-/* The size that the work on a slot is counted by. How many bytes the number of a term takes depends on the other
- * documents, so with a key filter every term counts alike. */
+/* The size by which the work on a slot is counted. The length of a term's varint depends on the other documents,
+ * which a query with a key filter must not reveal. So for such a query every term counts as two bytes. */
 static size_t size_of_slot(const struct search_match *match, unsigned field) {
     enum { TERM_BYTES = 2 };
     struct bytes slot = match->slots[field];
@@ -72,7 +74,8 @@ static void scan_for_few(struct search_match *match, unsigned field) {
     }
 }
 
-/* Returns the position of the last word, if positions are wanted. */
+/* Adds the sightings of a TEXT field, whose positions follow `position`. Returns the position of its last word, if
+ * positions are wanted. */
 static int64_t scan_words(struct search_match *match, unsigned field, int64_t position) {
     const uint8_t *at = (const uint8_t *)match->slots[field].ptr;
     const uint8_t *end = at + match->slots[field].len;
@@ -149,8 +152,9 @@ static bool is_less(struct search_match *match, const struct search_term *a, con
     return bytes_compare(search_term_text(a), search_term_text(b)) < 0;
 }
 
-/* As in RediSearch, a word's frequency counts all fields, and a pattern is scored by one of its terms: the least
- * that is in one of the clause's fields. */
+/* Records that a leaf matches a sighted term, and makes the leaf and its ancestors active. As in RediSearch, a
+ * word's frequency counts all fields. A pattern is scored by only one of its terms: the first in byte order that is
+ * in one of the clause's fields. */
 static inline void note(struct search_match *match, struct search_clause *clause,
                         const struct search_term *term, const struct search_sighting *seen) {
     struct search_leaf *leaf = &clause->leaf;
@@ -236,7 +240,7 @@ static double score_term(const struct search_match *match, const struct search_c
         clause->weight, idf, (double)frequency, match->record->length, match->average_length});
 }
 
-/* Of the word that a pattern is scored by, which is known only after all sightings. */
+/* The frequency of the term by which a pattern is scored. That term is known only after all sightings are marked. */
 static uint64_t clause_frequency(struct search_match *match, const struct search_clause *clause) {
     uint64_t frequency = 0;
     bool has_few = has_few_terms(match);
@@ -265,7 +269,7 @@ static double score_leaf(struct search_match *match, struct search_clause *claus
     return score_term(match, clause, leaf->idf, is_counted ? leaf->frequency : 1);
 }
 
-/* ---- the tree; a function that returns true has set *score, if it is wanted ---- */
+/* ---- evaluating the tree; a function returns true for a match, and has then set *score if that is wanted ---- */
 
 static bool evaluate(struct search_match *match, struct search_clause *clause, double *score);
 
@@ -319,7 +323,7 @@ static bool is_near(struct search_match *match, unsigned vector) {
 }
 
 static inline bool evaluate_by_kind(struct search_match *match, struct search_clause *clause, double *score) {
-    bool is_certain = match->wants_score && clause->is_required;
+    bool is_certain = match->wants_score && clause->is_required; /* only matches of the query are scored */
     switch (clause->kind) {
     case SEARCH_NODE_NONE: break;
     case SEARCH_NODE_ALL: *score = match->wants_score ? score_term(match, clause, 1, 1) : 0; return true;
@@ -356,7 +360,8 @@ static bool evaluate(struct search_match *match, struct search_clause *clause, d
     return true;
 }
 
-/* A fast path that rejects most candidates of an exact phrase. The pair may also span two fields. */
+/* A fast test that rejects most candidates of an exact phrase: false if its first two words are not adjacent. The
+ * pair may also span two fields, because positions run on. */
 static bool may_have_pair(struct search_match *match, const struct search_clause *clause) {
     if (!clause->is_phrase || clause->pair == NULL || match->is_read_by_text)
         return true;
@@ -432,7 +437,8 @@ static double normalize(struct search_match *match, double score) {
         divisor = search_index__count_words(match->index, match->slots).frequency_max;
     }
     score = divisor == 0 ? 0 : score / divisor / search_match__distance(match, &match->root);
-    if (flags & SEARCH_SCORER_BY_FREQUENCY) /* last, so that it cannot fail the query; see size_of_slot */
+    /* This work depends on other documents (see size_of_slot), so it is added last, where it cannot fail the query. */
+    if (flags & SEARCH_SCORER_BY_FREQUENCY)
         match->work += (int64_t)mem_usable(match->record) * SEARCH_CLAUSE_WORK;
     return score;
 }

@@ -1,7 +1,9 @@
-/* search_needle.h: searches a slot of a record (search_record.h) for terms.
+/* search_needle.h: searches a slot of a record (search_record.h) for terms, without decoding it.
  *
- * A needle is one term, or two adjacent ones. It is compared at 16 positions at a time, without branches on the
- * contents, and from the end of the slot, so that what is read beyond the slot is the start of the same record. */
+ * A slot stores each term as its *code*: the term's number + 1, as a varint. A *needle* is the code of one term, or
+ * of two adjacent ones. It is compared at 16 positions at a time, without branches on the contents. The search runs
+ * from the end of the slot to its start. So the bytes that a load reads outside the slot lie before it, in the same
+ * record. */
 #pragma once
 
 #include "core/search/index/search_record.h"
@@ -31,11 +33,12 @@ static inline search_lanes search_needle__load(const char *at) {
     return lanes;
 }
 
-/* Counts the lanes of `ones` at whose position after `at` the needle begins. Most needles have one or two bytes. */
+/* Counts the positions at + i at which the needle begins, for each lane i that is 1 in `ones`. Most needles have one
+ * or two bytes. */
 static inline uint32_t search_needle__count_at(const struct search_needle *needle, const char *at,
                                                search_lanes ones) {
     size_t last = needle->len - 1;
-    ones &= (search_lanes)(search_needle__load(at - 1) >= 0); /* after a whole varint */
+    ones &= (search_lanes)(search_needle__load(at - 1) >= 0); /* a varint ends before it */
     ones &= (search_lanes)(search_needle__load(at) == search_needle__load(needle->code[0]));
     ones &= (search_lanes)(search_needle__load(at + last) == search_needle__load(needle->code[last]));
     for (size_t i = 1; UNLIKELY(i < last); i++)
@@ -45,7 +48,7 @@ static inline uint32_t search_needle__count_at(const struct search_needle *needl
     return (uint32_t)((halves[0] + halves[1]) * UINT64_C(0x0101010101010101) >> 56);
 }
 
-/* Neither the needle nor the slot may be empty. */
+/* Counts the occurrences of the needle in a slot. Neither the needle nor the slot may be empty. */
 static inline uint32_t search_needle_count(const struct search_needle *needle, struct bytes slot) {
     const search_lanes from_end = {15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1, 0};
     const search_lanes ones = (search_lanes){0} + 1;
@@ -59,16 +62,16 @@ static inline uint32_t search_needle_count(const struct search_needle *needle, s
 
 /* ---- many terms ---- */
 
-/* A set of codes in TEXT slots, with few false positives. A zeroed filter is empty. */
+/* A set of codes to find in TEXT slots, with few false positives. A zeroed filter is empty. */
 struct search_code_filter {
-    uint64_t endings[(1 << 16) / 64]; /* by the two bytes of a slot that end with a code */
-    uint64_t codes[(1 << 16) / 64];   /* by its low bits */
+    uint64_t endings[(1 << 16) / 64]; /* one bit per pair of bytes that can end a code */
+    uint64_t codes[(1 << 16) / 64];   /* one bit for the low 16 bits of each code */
 };
 
 static inline void search_code_filter_add(struct search_code_filter *filter, uint32_t code) {
     uint32_t ending = (code & 0x7f) << 8;
     filter->codes[(uint16_t)code / 64] |= UINT64_C(1) << code % 64;
-    if (code < SEARCH_VARINT_MORE) { /* it follows the last byte of any varint */
+    if (code < SEARCH_VARINT_MORE) { /* one byte, which may follow the last byte of any varint */
         filter->endings[ending / 64] = filter->endings[ending / 64 + 1] = UINT64_MAX;
     } else {
         ending |= SEARCH_VARINT_MORE | (code >> 7 & 0x7f);

@@ -1,15 +1,18 @@
-/* search_postings.c: delta-coded blocks in a B+ tree.
+/* search_postings.c: delta-coded blocks of postings in a B+ tree.
  *
- * A block codes each posting against the one before it, and the first against (0, -1):
+ * A block codes each posting relative to the one before it, and the first relative to the value 0 and the number -1:
  *
- *     the same value     varint: the difference of the numbers, which is not 0
- *     a greater value    0; a byte s; varint: the difference of the values >> s; varint: the number
+ *     with the same value    varint: the difference of the numbers, which is not 0
+ *     with a greater value   0; a byte s; varint: the difference of the values >> s; varint: the number
  *
- * The shift makes the doubles of whole numbers short. A document costs one or two bytes in a term's set. Most additions
- * go to the end, so the last block, the *tail*, is outside the tree. Any other change decodes half a block on average.
+ * For example, the documents 3, 4 and 10 of a term take the three bytes 4, 1, 6. The shift s drops trailing zero
+ * bits, which makes the doubles of whole numbers short.
  *
- *   I1  No block is empty, and each knows its last posting.
- *   I2  A block's key in the tree is at least its last posting, and less than the first of the next block.
+ * Most additions go to the end, so the last block, the *tail*, is kept outside the tree. Any other change decodes
+ * half a block on average.
+ *
+ *   I1  No block is empty, and each block stores its last posting in its header.
+ *   I2  A block's key in the tree is at least its last posting, and less than the first posting of the next block.
  *   I3  The tree exists only while it has a block. A set without a tail is empty, or holds just (0, only). */
 #include "core/search/index/search_postings.h"
 
@@ -110,11 +113,11 @@ static void block_resize(struct search_block **ref, size_t cap, size_t *bytes) {
 
 /* A posting in a block. */
 struct place {
-    size_t from, to; /* its code */
+    size_t from, to; /* the offsets of its bytes in the block */
     struct search_posting previous, posting;
 };
 
-/* The first posting that is not before `wanted`, which must exist. */
+/* Finds the first posting of the block that is not before `wanted`. There must be one. */
 static struct place block_seek(const struct search_block *block, struct search_posting wanted) {
     struct search_posting previous = origin;
     for (const uint8_t *at = block->data;;) {
@@ -143,7 +146,7 @@ static void block_splice(struct search_block **ref, size_t from, size_t to, stru
 
 /* ---- the tree ---- */
 
-static void link_block(struct search_postings *set, struct search_block *block, size_t *bytes) {
+static void add_to_tree(struct search_postings *set, struct search_block *block, size_t *bytes) {
     if (set->blocks == NULL) {
         set->blocks = search_memory_count(bytes, mem_alloc(sizeof *set->blocks));
         ordset_init(set->blocks, &block_type, bytes);
@@ -152,7 +155,8 @@ static void link_block(struct search_postings *set, struct search_block *block, 
     ordset_add(set->blocks, &item.key, &item);
 }
 
-static struct search_block *unlink_block(struct search_postings *set, struct block_item item, size_t *bytes) {
+static struct search_block *take_from_tree(struct search_postings *set, struct block_item item,
+                                           size_t *bytes) {
     ordset_remove(set->blocks, &item.key, NULL);
     if (set->blocks->count == 0) { /* I3 */
         search_memory_free(bytes, set->blocks);
@@ -163,10 +167,11 @@ static struct search_block *unlink_block(struct search_postings *set, struct blo
 
 static void drop_tail(struct search_postings *set, size_t *bytes) {
     search_memory_free(bytes, set->tail);
-    set->tail = set->blocks ? unlink_block(set, *(struct block_item *)ordset_last(set->blocks), bytes) : NULL;
+    set->tail =
+        set->blocks ? take_from_tree(set, *(struct block_item *)ordset_last(set->blocks), bytes) : NULL;
 }
 
-/* Where a posting belongs; NULL for the tail. */
+/* Finds the block of the tree in which a posting belongs. Returns NULL if it belongs in the tail. */
 static struct block_item *find_item(const struct search_postings *set, struct search_posting posting,
                                     struct ordset_iter *iter) {
     struct ordset_id key = posting_key(posting);
@@ -183,7 +188,7 @@ static void split(struct search_postings *set, struct search_block **ref, size_t
     uint8_t code[CODE_BYTES_MAX];
     uint8_t *end = encode(code, origin, decode(&at, last));
     block_splice(ref, 0, (size_t)(at - data), bytes_of(code, (size_t)(end - code)), bytes);
-    link_block(set, left, bytes);
+    add_to_tree(set, left, bytes);
 }
 
 /* ---- changes ---- */
@@ -234,16 +239,16 @@ bool search_postings_add(struct search_postings *set, struct search_posting post
     } else if (set->tail->len + CODE_BYTES_MAX <= APPEND_BYTES_MAX) {
         append(&set->tail, posting, bytes);
     } else {
-        link_block(set, set->tail, bytes);
+        add_to_tree(set, set->tail, bytes);
         set->tail = block_of(posting, bytes);
     }
     set->count++;
     return true;
 }
 
-/* Moves the postings of a block to the next one. */
+/* Removes a block that has become short, and inserts its postings into the next block. */
 static void merge(struct search_postings *set, struct block_item item, size_t *bytes) {
-    struct search_block *block = unlink_block(set, item, bytes);
+    struct search_block *block = take_from_tree(set, item, bytes);
     struct search_posting posting = origin;
     for (const uint8_t *at = block->data; at < block->data + block->len;) {
         posting = decode(&at, posting);

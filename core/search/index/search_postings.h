@@ -1,8 +1,10 @@
-/* search_postings.h: a compressed ordered set of pairs of a value and a number.
+/* search_postings.h: a compressed ordered set of *postings*, which are pairs of a value and a document number.
  *
- * It holds the documents of a term, where all values are 0, and the contents of a NUMERIC or GEO field. A zeroed set is
- * empty, and an empty one owns no memory. Allocations are accounted in *bytes, which must be the same in all calls.
- * Operations are O(log n). Not thread-safe. */
+ * The set of a term lists the documents that have it, and all its values are 0. The set of a NUMERIC or GEO field
+ * pairs each value with its document, so that a range of values is a range of the set.
+ *
+ * A zeroed set is empty, and an empty one owns no memory. Allocations are added to the counter *bytes, which must be
+ * the same in all calls. Operations are O(log n). Not thread-safe. */
 #pragma once
 
 #include "core/base/budget.h"
@@ -15,7 +17,7 @@ struct search_defrag;
 
 enum { SEARCH_POSTINGS_READ_MAX = 512 };
 
-/* Ordered by value, and then by number. */
+/* Postings are ordered by value, and then by number. */
 struct search_posting {
     uint64_t value;
     uint32_t number; /* below UINT32_MAX */
@@ -24,21 +26,21 @@ struct search_posting {
 struct search_postings {
     size_t count;
     /* private */
-    struct search_block *tail;
+    struct search_block *tail; /* the last block */
     union {
-        struct ordset *blocks; /* with a tail: those before it, or NULL */
-        uint32_t only;         /* without */
+        struct ordset *blocks; /* if `tail` is set: the blocks before it, or NULL */
+        uint32_t only;         /* if `tail` is NULL and `count` is 1: the number, whose value is 0 */
     };
 };
 
-/* Returns true when the set is empty; until then no other call is allowed. */
+/* Frees a part of the set. Returns true when the set is empty; until then no other call is allowed. */
 bool search_postings_clear_step(struct search_postings *set, size_t *bytes, struct budget *budget);
 
-/* Each returns false if it has changed nothing. */
+/* These functions return false if the posting was already present, or already absent. */
 bool search_postings_add(struct search_postings *set, struct search_posting posting, size_t *bytes);
 bool search_postings_remove(struct search_postings *set, struct search_posting posting, size_t *bytes);
 
-/* The set must not be empty. */
+/* Returns the least posting. The set must not be empty. */
 struct search_posting search_postings_first(const struct search_postings *set);
 
 /* Copies some postings from *cursor on, and moves it past them. Returns their count, which is 0 only at the end. The
@@ -52,5 +54,5 @@ size_t search_postings_estimate(const struct search_postings *set, uint64_t min,
 /* Passes its blocks to mem_defrag, from defrag->block on. Returns false if the budget has ended first. */
 bool search_postings_defrag(struct search_postings *set, struct search_defrag *defrag);
 
-/* Asserts all invariants. Returns the allocated bytes. */
+/* Asserts the invariants of search_postings.c. Returns the allocated bytes. */
 size_t search_postings_check(const struct search_postings *set);

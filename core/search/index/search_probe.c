@@ -1,16 +1,18 @@
-/* search_probe.c: KNN and range searches, in rounds.
+/* search_probe.c: KNN and range searches among the vectors of a field.
  *
- * A round of KNN gathers the nearest documents that have not been yielded in a heap, sorts them and yields them. It
- * either scans the filter, or searches the graph and then the backlog, whichever is estimated to be cheaper. A search
- * that has cost as much as the scan, as when the filter's documents are all far away, gives way to it.
+ * A KNN search works in passes. A pass gathers the nearest documents that have not been yielded in a heap, sorts
+ * them and yields them. It either scans all documents of the filter, or searches the graph and then the backlog of
+ * vectors outside the graph, whichever is estimated to be cheaper. A search of the graph can be slow, as when the
+ * filter's documents are all far away. Once it has cost as much as a scan, the pass scans instead.
  *
- * Each round is four times as wide as the last, so there are few, whatever changes meanwhile: the last one is a scan
- * that keeps all documents.
+ * The caller may reject documents and ask for more. Each pass looks for four times as many as the one before: 10,
+ * 40, 160 and so on. So there are few passes, whatever changes meanwhile. The last possible pass is a scan that
+ * keeps all documents.
  *
- * A range widens its search until at most half of the nodes found are in range, and marks their documents. Those that
- * have changed since it began are candidates too.
+ * A range search widens its search of the graph until at most half of the nodes found are in range, and marks their
+ * documents. Documents that have changed since it began are candidates too.
  *
- *   I1  A round yields nothing beyond its *horizon*, the distance up to which it has seen all documents. */
+ *   I1  A pass yields nothing beyond its *horizon*, the distance up to which it has seen all documents. */
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
@@ -19,11 +21,11 @@
 #include <math.h>
 
 enum {
-    GROWTH = 4,
-    RANGE_BREADTH = 64,
+    GROWTH = 4,           /* each pass looks for this many times more documents than the last */
+    RANGE_BREADTH = 64,   /* nodes that the first pass of a range search looks for */
     SCANNED_COUNT = 500,  /* a filter of so few documents is scanned, for an exact result */
-    DESCENT_BREADTH = 10, /* the upper levels cost as much as following the links of so many nodes */
-    USES_TESTED_MAX = 32, /* a point with more is assumed to pass the filter */
+    DESCENT_BREADTH = 10, /* the upper levels cost as much as following the edges of this many nodes */
+    USES_TESTED_MAX = 32, /* a point with more uses is assumed to pass the filter */
     BATCH = 64,           /* documents of a scan whose slots are read together */
     BATCH_WORK = 20000,
     AHEAD = 4, /* vectors that a scan prefetches */
@@ -32,11 +34,11 @@ enum {
 };
 
 enum phase {
-    PLANNING,
-    WAITING, /* this and the next two are in vectors->probes */
-    SEARCHING,
-    COLLECTING,
-    SCANNING,
+    PLANNING,   /* a pass is about to begin */
+    WAITING,    /* in the queue vectors->probes, as in the next two phases */
+    SEARCHING,  /* searching the graph */
+    COLLECTING, /* reading the documents of the nodes found and of the backlog */
+    SCANNING,   /* measuring all documents of the filter, without the graph */
     SORTING,
     YIELDING,
 };
@@ -47,22 +49,22 @@ struct search_probe {
     struct vector *vector;
     struct search_knn_options options;
     bool is_range;
-    bool is_exact;
+    bool is_exact; /* the probe scans, and does not use the graph */
     enum phase phase;
-    uint64_t version;  /* of the vectors, when it was made */
-    uint64_t *yielded; /* a bitmap of numbers */
-    uint64_t wanted;   /* documents in this round; 0 before the first */
+    uint64_t version;  /* search_vectors.version when the probe was made */
+    uint64_t *yielded; /* a bitmap of the documents that have been yielded */
+    uint64_t wanted;   /* documents that this pass looks for; 0 before the first */
     double horizon;
-    size_t next;                                  /* number, result of the search, or neighbor, by phase */
+    size_t next; /* the next document, node found or item of `best`, depending on the phase */
     struct DYNARRAY(struct search_neighbor) best; /* a heap with the farthest on top, and then sorted */
     size_t heap_count;
 
     struct link in_queue;
     struct hnsw_search search;
-    struct budget search_budget; /* after it, a scan would have been faster */
+    struct budget search_budget; /* once it is spent, a scan would have been faster */
     uint64_t *collected;         /* a bitmap of the numbers that the last search has led to */
-    struct link *backlog_at;     /* the last point read, or the head */
-    struct search_point *point;  /* whose uses are being collected, or NULL */
+    struct link *backlog_at;     /* the list node of the last backlog point read, or the list's head */
+    struct search_point *point;  /* the point whose uses are being collected, or NULL */
 };
 
 static size_t bitmap_bytes(const struct search_probe *probe) {
@@ -132,6 +134,7 @@ static void replace_top(struct search_probe *probe, struct search_neighbor neigh
     heap[at] = neighbor;
 }
 
+/* Adds a document to the heap if it is among the `wanted` nearest so far. */
 static void offer(struct search_probe *probe, uint32_t number, struct budget *budget) {
     struct search_neighbor neighbor = {number, search_probe_distance(probe, number, budget)};
     if (!(neighbor.distance <= probe->horizon))
@@ -200,6 +203,8 @@ static void scan_vectors(struct search_probe *probe, struct budget *budget) {
 
 /* ---- the graph ---- */
 
+/* The filter of a graph search: accepts a node if one of its documents is eligible. I3 of search_vectors.c describes
+ * `item`. */
 static enum hnsw_verdict accepts(void *ctx, const void *item, struct budget *budget) {
     budget_charge(budget, PROBE_STEP_WORK);
     if ((uintptr_t)item % 2 == 1)
@@ -265,7 +270,8 @@ static void search(struct search_probe *probe, struct budget *budget) {
     }
 }
 
-/* Goes to the next point of the results or the backlog. Returns NULL if it is too far, or there is none. */
+/* Moves to the next point: first those that the search has found, then those of the backlog. Returns NULL if that
+ * point is beyond the horizon, or if none is left. */
 static struct search_point *take_point(struct search_probe *probe, struct budget *budget) {
     struct search_vectors *vectors = probe->vectors;
     if (probe->next < hnsw_search_count(&probe->search)) {
@@ -314,16 +320,18 @@ void search_probe__advance(struct search_vectors *vectors, struct budget *budget
         collect_graph_results(probe, budget);
 }
 
-/* ---- rounds ---- */
+/* ---- passes ---- */
 
-/* With oversampling it has a margin, so that chance seldom leaves too few. */
+/* The number of documents that the first pass looks for. With oversampling it includes a margin, so that chance
+ * seldom leaves the caller with too few. */
 static uint64_t first_count(const struct search_probe *probe) {
     uint64_t count = probe->query->count + (probe->query->count == 0);
     double factor = probe->options.oversampling;
     return factor > 1 ? (uint64_t)(((double)count + 3 * sqrt((double)count)) * factor) : count;
 }
 
-/* Costs are in distances. To find one node that passes the filter, a search follows the links of 1 / share nodes. */
+/* Begins a pass, and chooses between a scan and the graph. Costs are counted in computed distances. To find one node
+ * that passes the filter, a search follows the edges of 1 / share nodes. */
 static void plan(struct search_probe *probe) {
     struct search_vectors *vectors = probe->vectors;
     uint64_t first = probe->is_range ? RANGE_BREADTH : first_count(probe);
@@ -398,7 +406,8 @@ uint64_t search_probe_begin_knn(struct search_probe *probe, const struct search_
     return first_count(probe);
 }
 
-/* Yields the next of the sorted documents, unless it has moved behind others since. It then gets its new place. */
+/* Yields the next of the sorted documents, and returns true. If its vector has changed so that it now comes later,
+ * moves it to its new place or drops it, and returns false. */
 static bool try_yield(struct search_probe *probe, struct budget *budget,
                       struct search_neighbor *neighbor_out) {
     struct search_neighbor *best = probe->best.items, neighbor = best[probe->next];

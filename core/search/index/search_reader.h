@@ -1,36 +1,40 @@
-/* search_reader.h: reads and validates what a schema wants of a document, in one form for hashes and JSON.
+/* search_reader.h: reads and validates the fields that a schema indexes, into one form for hashes and JSON.
  *
- * Implemented in search_document.c. Thread: the entry's. */
+ * Implemented in search_document.c. Thread: the one that owns the key. */
 #pragma once
 
 #include "core/search/index/search_document.h"
 
+/* What the reader has found for one field. */
 struct search_input {
-    bool is_present;    /* also if it is null or an empty array */
-    size_t from, len;   /* in search_reader.values */
+    bool is_present;    /* the document has the field, even if it is null or an empty array */
+    size_t from, len;   /* the field's bytes in search_reader.values */
     struct bytes first; /* of a SORTABLE field: its first string, or a NULL pointer */
 };
 
-/* Zero it, and set the first two fields. */
+/* To initialize a reader, zero it and set `schema` and `inputs`. */
 struct search_reader {
     const struct search_schema *schema;
     struct search_input *inputs; /* borrowed; one for each field */
-    /* TEXT and TAG: a varint length before each string. NUMERIC: the uint64_t of search_reader_encode for each number.
-     * GEO: likewise, geohashes. VECTOR: blobs. */
+    /* The values of all fields, one after another. A TEXT or TAG value is a varint length and the string. A NUMERIC
+     * value is the uint64_t of search_reader_encode, a GEO value is a uint64_t geohash, and a VECTOR value is its
+     * blob. */
     struct buf values;
-    struct buf error;
+    struct buf error; /* why the last document that failed could not be indexed */
     struct arena arena;
     float score;
     int64_t due_ms; /* when the key, or a field that was read, expires; INT64_MAX: never */
-    int64_t work;
-    uint64_t path_steps, path_steps_max; /* as in search_loader */
-    bool is_over_limit;
-    size_t growth_bytes_max; /* see search_index_limit_growth; 0: none */
+    int64_t work;   /* estimated nanoseconds, which the caller charges to its budget */
+    uint64_t path_steps, path_steps_max; /* the steps of JSON paths on this document, and their limit */
+    bool is_over_limit;                  /* the JSON paths have exceeded path_steps_max */
+    size_t growth_bytes_max;             /* see search_index_limit_growth; 0: none */
 };
 
+/* SEARCH_READ_FILTERED means that the document does not belong in the index, which is not a failure. */
 enum search_reading { SEARCH_READ, SEARCH_READ_FILTERED, SEARCH_READ_FAILED };
 
-/* The entry has the schema's type. Replaces `error` on failure. */
+/* Reads a document, whose entry must have the schema's type, into `inputs`, `values`, `score` and `due_ms`. On
+ * SEARCH_READ_FAILED it replaces `error`. */
 enum search_reading search_reader_read(struct search_reader *reader, struct bytes key,
                                        struct search_document document);
 
@@ -42,7 +46,7 @@ static inline struct bytes search_reader_values(const struct search_reader *read
     return input->len ? bytes_of(reader->values.ptr + input->from, input->len) : BYTES_LIT("");
 }
 
-/* Maps doubles to integers in the same order, and both zeros to one. */
+/* Maps doubles to integers that have the same order. 0.0 and -0.0 get the same integer. */
 static inline uint64_t search_reader_encode(double number) {
     uint64_t bits;
     memcpy(&bits, &number, sizeof bits);

@@ -1,8 +1,8 @@
-/* search_score.c: scorers and statistics.
+/* search_score.c: the scorers, and the statistics that they use.
  *
- * Some constants and quotients are floats, because clients compare scores with those of RediSearch to the last digit.
- * Statistics are integers, so that their sum does not depend on the shard count. Merging only chains them: a prefix may
- * have many terms, and only those that a hit has are ever added up. */
+ * Some constants and quotients are floats and not doubles, because clients compare scores with those of RediSearch
+ * to the last digit. Statistics are integers, so that their sum does not depend on the shard count. Merging only
+ * puts them in a list: a prefix may have many terms, and only the counts of those that a hit has are ever added up. */
 #include "core/search/index/search_score.h"
 
 #include "core/base/mem.h"

@@ -4,39 +4,42 @@
 #include "core/ds/hashtable.h"
 #include "core/search/index/search_match.h"
 
+/* The statistics of one shard. After merging, the first of a list stands for all shards. */
 struct search_statistics {
-    uint64_t documents, length; /* with those of `next` */
-    struct search_statistics *next;
-    struct hashtable terms;
+    uint64_t documents, length;     /* totals that include all statistics merged into this one */
+    struct search_statistics *next; /* the statistics that have been merged into this one */
+    struct hashtable terms;         /* this shard's document count for each term of the query */
     struct arena arena;
 };
 
-/* Terms are known by their hashes, which are the same on all shards. The first count for a hash stays. */
+/* Records how many documents have a term, unless a count for it exists already. A term is identified by its hash,
+ * which is the same on all shards. */
 void search_statistics_put(struct search_statistics *statistics, uint64_t hash, uint32_t document_count);
 
 /* Counts one more document with a term, unless the last call for that hash was for the same document. */
 void search_statistics_add(struct search_statistics *statistics, uint64_t hash, uint32_t document_number);
 
+/* The number of documents with a term, summed over all merged statistics. */
 uint64_t search_statistics_count(const struct search_statistics *statistics, uint64_t hash);
 
-/* One term in one document. */
+/* The inputs for scoring one term in one document. */
 struct search_score_term {
-    double weight, idf, frequency;
-    double length, average_length;
+    double weight, idf, frequency; /* the clause's weight, the term's rarity, its count here */
+    double length, average_length; /* of this document, and the mean of all documents */
 };
 
 enum search_scorer_flag {
-    SEARCH_SCORER_COUNTS_FILTERS = 1 << 0, /* a range counts as a term */
-    SEARCH_SCORER_TAKES_MAX = 1 << 1,      /* of a union; and it ignores the document's score */
-    SEARCH_SCORER_BY_DISTANCE = 1 << 2,    /* divides by the distance between the words */
-    SEARCH_SCORER_BY_FREQUENCY = 1 << 3,   /* by the document's greatest frequency */
-    SEARCH_SCORER_BY_LENGTH = 1 << 4,      /* by its length */
+    SEARCH_SCORER_COUNTS_FILTERS = 1 << 0, /* a numeric or geographic range scores like a term */
+    SEARCH_SCORER_TAKES_MAX = 1 << 1, /* a union scores as its best child; ignores the document's own score */
+    SEARCH_SCORER_BY_DISTANCE = 1 << 2,  /* divides by the distance between the words */
+    SEARCH_SCORER_BY_FREQUENCY = 1 << 3, /* divides by the document's greatest frequency */
+    SEARCH_SCORER_BY_LENGTH = 1 << 4,    /* divides by the document's length */
 };
 
 struct search_scorer {
     const char *name;
     double (*idf)(uint64_t documents, uint64_t with_term); /* NULL: it needs no statistics */
     double (*term)(const struct search_score_term *term);  /* NULL: only the document's score counts */
-    double (*finish)(double score);                        /* may be NULL */
+    double (*finish)(double score);                        /* maps the final score; may be NULL */
     unsigned flags;
 };

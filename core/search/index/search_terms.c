@@ -1,10 +1,11 @@
-/* search_terms.c: terms by hash and number, and in a B+ tree for prefixes.
+/* search_terms.c: a dictionary is a table by hash and number, and a B+ tree in byte order for patterns.
  *
- * The tree holds the first 8 bytes of each term, so that most comparisons touch no term. A term with one document in
- * one field is a single allocation.
+ * The tree holds the first 8 bytes of each term, so that most comparisons do not read the term. A term with one
+ * document in one field is a single allocation.
  *
  *   I1  The table and the tree have the same terms.
- *   I2  Between updates of the index, no list is empty. A term's lists ascend by field. */
+ *   I2  Between updates of the index, no posting list is empty. A term's lists are in ascending order of their
+ *       fields. */
 #include "core/search/index/search_terms.h"
 
 #include "core/base/min_max.h"
@@ -14,7 +15,7 @@
 enum { FREE_TERM_WORK = 300 };
 
 struct term_item {
-    uint64_t head;
+    uint64_t head; /* the first 8 bytes of the term, big-endian and padded with zeros */
     struct search_term *term;
 };
 
@@ -82,8 +83,8 @@ void search_terms_remove(struct search_terms *terms, struct search_term *term) {
     search_memory_free(terms->table.bytes, term);
 }
 
-void search_terms_link(struct search_terms *terms, struct search_term *term, unsigned field,
-                       uint32_t number) {
+void search_terms_add_posting(struct search_terms *terms, struct search_term *term, unsigned field,
+                              uint32_t number) {
     struct search_list *list = &term->list;
     while (list->field < field && list->next != NULL)
         list = list->next;
@@ -112,8 +113,8 @@ static void drop_list(struct search_terms *terms, struct search_list *previous, 
     search_memory_free(terms->table.bytes, unused);
 }
 
-void search_terms_unlink(struct search_terms *terms, struct search_term *term, unsigned field,
-                         uint32_t number) {
+void search_terms_remove_posting(struct search_terms *terms, struct search_term *term, unsigned field,
+                                 uint32_t number) {
     struct search_list *previous = NULL;
     struct search_list *list = &term->list;
     for (; list->field != field; list = list->next)

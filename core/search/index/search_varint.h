@@ -7,7 +7,7 @@
 
 enum { SEARCH_VARINT_BYTES_MAX = 10, SEARCH_VARINT_MORE = 0x80 };
 
-/* Returns the end of what it has written. */
+/* Writes up to SEARCH_VARINT_BYTES_MAX bytes, and returns their end. */
 static inline uint8_t *search_varint_write(uint8_t *to, uint64_t value) {
     for (int shift = (63 - __builtin_clzll(value | 1)) / 7 * 7; shift > 0; shift -= 7)
         *to++ = (uint8_t)(value >> shift | SEARCH_VARINT_MORE);
@@ -20,7 +20,7 @@ static inline void search_varint_put(struct buf *out, uint64_t value) {
     buf_commit(out, (size_t)(search_varint_write(to, value) - to));
 }
 
-/* Advances *at. */
+/* Reads the integer at *at, and moves *at past it. */
 ATTR_HOT_INLINE uint64_t search_varint_read(const uint8_t **at) {
     uint8_t byte = *(*at)++;
     uint64_t value = byte & 0x7f;
@@ -39,7 +39,7 @@ static inline uint64_t search_varint_take(struct bytes *rest) {
     return value;
 }
 
-/* Removes a length, and that many bytes. */
+/* Removes a varint length and that many bytes from *rest, and returns those bytes. */
 static inline struct bytes search_varint_take_text(struct bytes *rest) {
     size_t len = search_varint_take(rest);
     *rest = bytes_of(rest->ptr + len, rest->len - len);

@@ -1,17 +1,25 @@
-/* search_vectors.c: stores the vectors of documents, and keeps the graph up to date.
+/* search_vectors.c: stores the vectors of documents, and keeps the HNSW graph up to date.
  *
- * Equal vectors share one *point*, and so one node and one copy of the vector.
- * A change only edits the lists of uses, and appends points to the *backlog*. Searches scan the backlog, and
- * pass through unused nodes.
+ * Equal vectors share one *point*, and so one node of the graph and one copy of the vector. A *use* connects a
+ * document with a point:
  *
- * Removing a node renumbers another, which would break a paused search. So the graph serves one update or one probe at
- * a time. Whoever needs it spends its own steps on the current one, and thus never depends on another's being
- * scheduled. Probes go in order of arrival, with an update between any two that overlap.
+ *     document 0 --- use ---+
+ *     document 1 --- use ---+--> point (1, 0)     a node of the graph
+ *     document 2 --- use ------> point (0, 1)     in the backlog, not yet a node
+ *
+ * Adding a node is slow, so a change of a document only edits the lists of uses. Points that must enter or leave the
+ * graph are appended to the *backlog*. Searches compare the points of the backlog one by one, and pass through nodes
+ * that have no use.
+ *
+ * Removing a node renumbers another, which would break a paused search. So the graph serves one update or one probe
+ * at a time. A caller that needs the graph spends its own budget on the update or probe that has it, and thus never
+ * waits for another task to be scheduled. Probes go in the order of their arrival. If one ends while another waits,
+ * an update goes between them, so that the backlog cannot starve.
  *
  *   I1  With HNSW, a point outside the backlog is in the graph and is used. With FLAT, all points are used.
- *   I2  While a probe has the graph, no point is freed or leaves the backlog, and no link changes.
- *   I3  The item of a node is 2 * number + 1 if its point has one use, which saves a filter two cache misses.
- *       Otherwise it is the point. */
+ *   I2  While a probe has the graph, no point is freed or leaves the backlog, and no edge changes.
+ *   I3  The item of a node is 2 * the document's number + 1 if its point has one use, which saves a filter two cache
+ *       misses. Otherwise the item is the point. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/search/index/search_defrag.h"
@@ -62,7 +70,7 @@ static void free_point(struct search_vectors *vectors, struct search_point *poin
     search_memory_free(&vectors->block_bytes, search_vectors__vector(vectors, point));
 }
 
-/* Restores I1 and I3. */
+/* Restores I1 and I3 after the uses of a point have changed. With FLAT, this may free the point. */
 static void settle(struct search_vectors *vectors, struct search_point *point) {
     bool is_used = !link_is_empty(&point->uses);
     if (point->is_in_graph)
@@ -87,7 +95,7 @@ static void add_node(struct search_vectors *vectors, struct search_point *point)
     struct hnsw *graph = &vectors->space.graph;
     struct vector *vector = search_vectors__vector(vectors, point);
     if (!hnsw_add(graph, vector, item_of(point), hnsw_choose_level(graph, point->by_content.hash), NULL)) {
-        settle(vectors, point); /* to try again */
+        settle(vectors, point); /* returns it to the backlog, to try again */
         return;
     }
     vectors->block_bytes -= mem_usable(vector);
@@ -192,14 +200,15 @@ static struct search_vector_slot add_uses(struct search_vectors *vectors, uint32
         struct search_point *point = find_or_add_point(vectors, blobs.ptr + i * blob_bytes);
         uses[i] = (struct search_point_use){
             .vector = search_vectors__vector(vectors, point), .number = number, .count = count};
-        link_push_front(&point->uses, &uses[i].in_point); /* where it cannot prolong a probe's reading */
+        /* The use goes to the front, where a probe that is reading this list has been already. */
+        link_push_front(&point->uses, &uses[i].in_point);
         settle(vectors, point);
     }
     vectors->document_count++;
     return (struct search_vector_slot){uses, count == 1 ? uses->vector : NULL};
 }
 
-/* Returns the work done. */
+/* Removes and frees the uses of a document. Returns the work done. */
 static int64_t remove_uses(struct search_vectors *vectors, struct search_vector_slot slot) {
     uint32_t count = use_count(slot);
     for (uint32_t i = 0; i < count; i++) {
@@ -230,15 +239,15 @@ size_t search_vectors_added_bytes(const struct search_vectors *vectors, uint32_t
     const struct search_space *space = &vectors->space;
     size_t count = blobs.len / space->options->blob_bytes,
            old_count = use_count(search_vectors__slot(vectors, number));
-    size_t link_bytes = space->options->is_hnsw ? hnsw_capacity(&space->graph, 0) * sizeof(uint32_t) : 0;
+    size_t edge_bytes = space->options->is_hnsw ? hnsw_capacity(&space->graph, 0) * sizeof(uint32_t) : 0;
     size_t each_bytes = search_vectors__size(space) + sizeof(struct search_point) +
-                        sizeof(struct search_point_use) + link_bytes;
+                        sizeof(struct search_point_use) + edge_bytes;
     return count > old_count ? (count - old_count) * each_bytes : 0;
 }
 
 /* ---- defragmentation ---- */
 
-enum { MOVED_USES_MAX = 256 }; /* a point with more uses stays in place, because each has to be changed */
+enum { MOVED_USES_MAX = 256 }; /* a point with more uses is not moved, because each points to it */
 
 /* A block that has been passed to mem_defrag. */
 struct move {
@@ -251,7 +260,7 @@ static struct link *moved_link(struct link *link, struct move move) {
                                                     : link;
 }
 
-/* Repairs the list of a link that is in a moved block. Its neighbours may be in that block too. */
+/* Repairs the list around a list node that is in a moved block. Its neighbours may be in that block too. */
 static void relink(struct link *link, struct move move) {
     if (!link_is_linked(link))
         return;
@@ -295,7 +304,7 @@ static void defrag_point(struct search_vectors *vectors, struct vector *vector, 
     }
 }
 
-/* A point is moved along with its first use. One without a use is about to be freed. */
+/* Moves a document's uses. A point is moved along with its first use; a point without a use is about to be freed. */
 static void defrag_slot(struct search_vectors *vectors, struct search_vector_slot *slot,
                         struct mem_defrag *mem) {
     uint32_t count = use_count(*slot);
@@ -385,7 +394,7 @@ bool search_vectors_free_step(struct search_vectors *vectors, struct budget *bud
     return true;
 }
 
-/* Returns the number of its uses. */
+/* Asserts the invariants of one point, and returns the number of its uses. */
 static size_t check_point(const struct search_vectors *vectors, struct search_point *point) {
     const struct vector *vector = search_vectors__vector(vectors, point);
     size_t count = 0;

@@ -56,7 +56,8 @@ bool search_vectors_put_component(const struct search_vector_options *options, d
     return true;
 }
 
-/* Adding 1 to an exponent reaches the sign only if it is the highest. */
+/* True if no component is infinite or NaN, which would have all exponent bits set. Adding 1 to the exponent carries
+ * into the sign bit only in that case, so one addition tests all components of a word. */
 static bool is_finite(const struct component *type, const uint8_t *data, size_t len) {
     uint64_t each = UINT64_MAX / (2 * sign_bit(type) - 1), carries = 0, word;
     for (size_t at = 0; type->fraction_bits != 0 && at < len; at += sizeof word) {

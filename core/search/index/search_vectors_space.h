@@ -20,13 +20,13 @@ static inline size_t search_vectors__size(const struct search_space *space) {
     return sizeof(struct vector) + space->graph.space.data_bytes;
 }
 
-/* Gives the vector for a blob of any content, followed by `extra_bytes` of zeros. */
+/* Gives a vector for a blob of any content. `extra_bytes` of zeros follow it in the same allocation. */
 struct vector *search_vectors__from_blob(const struct search_space *space, const char *blob,
                                          size_t extra_bytes);
 
-/* Never NaN. */
+/* The distance between two vectors by the field's metric. It is never NaN. */
 double search_vectors__distance(const struct search_space *space, const struct vector *a,
                                 const struct vector *b);
 
-/* The same distance as the graph has it: a finite float. */
+/* Rounds a distance to the finite float that the graph uses for it. */
 float search_vectors__rounded(double distance);

@@ -64,7 +64,7 @@ static size_t quoted_end(const struct search_lexer *lexer, size_t at) {
     return at;
 }
 
-/* Makes [from, to) the token's text, unless it is empty. */
+/* Makes the bytes in [from, to) the current token. Returns false if that range is empty. */
 static bool take(struct search_lexer *lexer, int kind, size_t from, size_t to) {
     if (from == to)
         return false;

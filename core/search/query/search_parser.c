@@ -1,10 +1,12 @@
 /* search_parser.c: the parser's errors, tokens, values and nodes.
  *
- * All limits are enforced here, where tokens are taken, values resolved and nodes made. A parameter counts whenever
- * it is used, so time and memory are bounded whatever the query repeats.
+ * The limits on tokens, bytes and nodes are enforced here, where tokens are consumed, values resolved and nodes
+ * made. The bytes of a parameter count each time that it is used, so time and memory are bounded whatever the query
+ * repeats.
  *
- * I1. An AND or OR has at least two children, and none of its own kind that is not closed.
- * I2. `height` is the number of nodes on the longest path down from a clause. */
+ *   I1  Nested lists are flattened, so "a (b c)" is one AND with three children. Only a child that is closed (see
+ *       struct clause) can have the same kind as its AND or OR.
+ *   I2  `height` is the number of nodes on the longest path down from a clause. */
 #include "core/search/query/search_parser.h"
 
 #include "core/base/min_max.h"
@@ -27,6 +29,7 @@ void query__fail(struct search_parser *p, const char *format, ...) {
     p->has_failed = true;
     p->lexer.at = p->lexer.text.len;
     search_lexer_next(&p->lexer);
+    dcheck(query__is_at(p, TOKEN_END)); /* I1 of search_query.c */
 }
 
 void query__fail_at(struct search_parser *p, const struct search_token *token, const char *what) {

@@ -1,12 +1,25 @@
-/* search_query.c: the operators of a query, parsed by precedence climbing.
+/* search_query.c: parses the operators of a query by precedence climbing.
+ *
+ * The result is a tree that needs no further checks. In dialect 2, with a TAG, a NUMERIC and a TEXT field:
+ *
+ *     @kind:{Road|city} @price:[0 1000] -the -steel       AND
+ *                                                           OR
+ *                                                             TAG "road"
+ *                                                             TAG "city"
+ *                                                           RANGE 0 to 1000
+ *                                                           NOT                  "the" is a stop word
+ *                                                             WORD "steel"
+ *
+ * The grammar is:
  *
  *   query    ("*" | clauses) ["=>[KNN ...]"]
  *   clauses  operand | clauses clauses | clauses "|" clauses | clauses "=>{...}"
  *   operand  text | "(" clauses ")" | "-" clauses | "~" clauses | "@a|b:" clauses
  *            | "@a:{...}" | "@a:[...]" | "@a" comparison | "ismissing(@a)"
  *
- * Dialects differ in how far an operator reaches. AND has no token, so its strength is that of the token that begins
- * its right side, and in Redis that is not the same for all:
+ * The dialects differ in how far an operator reaches. Each token has a *strength*, which is its precedence. AND has
+ * no token, so its strength is that of the token that begins its right side. In Redis those tokens differ in
+ * strength, which gives these irregular results:
  *
  *   query      dialect 1    dialect 2
  *   -a b       -(a b)       (-a) b
@@ -14,17 +27,22 @@
  *   @t:a|b     @t:(a|b)     (@t:a)|b
  *   a* b|c     a* (b|c)     (a* b)|c
  *   a|b @t:x   (a|b) @t:x   a|(b @t:x)
- *   a|b|c @t:x (a|b|c) @t:x (a|b|c) @t:x */
+ *   a|b|c @t:x (a|b|c) @t:x (a|b|c) @t:x
+ *
+ *   I1  After the first error, every token is TOKEN_END. So all loops end without testing for errors.
+ *   I2  A query that was parsed without an error has a root, and at most SEARCH_QUERY_DEPTH_MAX levels. So the code
+ *       that evaluates it may use recursion. */
 #include "core/search/query/search_parser.h"
 
 enum {
     DIALECT_MAX = 2,
-    AND_STRENGTH = 4, /* towards its right side */
-    NESTING_MAX =
-        4 * SEARCH_QUERY_DEPTH_MAX, /* query builders nest parentheses that add no level to the tree */
+    AND_STRENGTH = 4, /* the strength with which AND takes its right operand */
+    /* Query builders nest parentheses that add no level to the tree, so more of those are allowed. */
+    NESTING_MAX = 4 * SEARCH_QUERY_DEPTH_MAX,
 };
 
-/* By token, in dialects 1 and 2. An operand goes on while the next token is stronger than its operator. */
+/* The strength of each token in dialects 1 and 2. An operand continues while the next token is stronger than the
+ * operator that it belongs to. A token of strength 0 ends every operand. */
 static const uint8_t strengths[TOKEN_KIND_END][DIALECT_MAX] = {
     ['~'] = {1, 2},
     ['"'] = {2, 2},
@@ -72,7 +90,7 @@ static struct clause *parse_field(struct search_parser *p) {
         query__add_text_field(&fields, query__field(p, &name, SEARCH_TEXT));
         name = query__expect(p, query__is_at(p, TOKEN_NUMBER) ? TOKEN_NUMBER : TOKEN_WORD);
     }
-    query__any_field(p, &name); /* the better error comes first */
+    query__any_field(p, &name); /* an unknown field is reported before a missing ":" */
     query__expect(p, ':');
     if (!is_list && query__accept(p, '{'))
         return query__tags(p, &name);
@@ -111,8 +129,8 @@ static struct clause *parse_operand(struct search_parser *p) {
     return query__text(p);
 }
 
-/* Adds what follows "|" to two or more alternatives that name no field. In dialect 2, a field after such a list filters
- * all of it. */
+/* Parses what follows "|" after two or more alternatives that name no field, and adds it to `list`. In dialect 2, a
+ * field after such a list filters the whole list: "a|b|c @t:x" means "(a|b|c) @t:x". */
 static struct clause *parse_further_alternative(struct search_parser *p, struct clause *list) {
     unsigned field_count = p->field_count;
     struct clause *last = parse_clauses(p, AND_STRENGTH);
@@ -152,7 +170,7 @@ static struct clause *parse_clauses(struct search_parser *p, unsigned strength) 
     return left;
 }
 
-/* Consumes "*" in any number of parentheses. */
+/* Consumes "*" in any number of parentheses. Otherwise consumes nothing, and returns false. */
 static bool accept_all(struct search_parser *p) {
     struct search_lexer start = p->lexer;
     size_t open = 0;
@@ -218,7 +236,9 @@ static void parse_query(struct search_parser *p, struct search_query *query) {
     query__expect(p, TOKEN_END);
     if (root == NULL)
         root = query__new(p, is_all || query->has_knn ? SEARCH_NODE_ALL : SEARCH_NODE_NONE);
-    query->root = &query__join(p, SEARCH_NODE_AND, filters, root)->node;
+    root = query__join(p, SEARCH_NODE_AND, filters, root);
+    dcheck(p->has_failed || root->height <= SEARCH_QUERY_DEPTH_MAX); /* I2 */
+    query->root = &root->node;
     query->vectors = query__finish_vectors(p);
     query->vector_count = p->vector_count;
 }

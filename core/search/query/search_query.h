@@ -1,7 +1,8 @@
 /* search_query.h: the query language of RediSearch 8, dialects 1 and 2, parsed into a tree.
  *
- * Parameters are substituted, fields resolved, words and tags folded and stop words removed, so evaluating the tree
- * cannot meet a client's mistake. It is immutable, and points only into its arena. Thread: any. */
+ * The parser substitutes parameters, resolves field names, converts words and tags to lower case, and removes stop
+ * words. So the code that evaluates the tree never meets a client's mistake. The tree is immutable, and points only
+ * into its arena. Thread: any. */
 #pragma once
 
 #include "core/ds/geohash.h"
@@ -11,7 +12,7 @@
 enum {
     SEARCH_QUERY_DEPTH_MAX = 128,
     SEARCH_QUERY_NODES_MAX = 1 << 16,
-    SEARCH_QUERY_BYTES_MAX = 4 << 20, /* of its text, and of the values in its tree together */
+    SEARCH_QUERY_BYTES_MAX = 4 << 20, /* limits its text, and separately the sum of its values */
     SEARCH_QUERY_PATTERN_BYTES_MAX = 1000,
     SEARCH_QUERY_VECTORS_MAX = 64,
     SEARCH_QUERY_FILTERS_MAX = 32, /* FILTER and GEOFILTER */
@@ -41,19 +42,20 @@ enum search_pattern {
     SEARCH_FUZZY, /* %word% */
 };
 
-/* One bit for each search_field.text_number. */
+/* A set of TEXT fields, with one bit for each search_field.text_number. */
 struct search_text_fields {
     uint64_t bits[SEARCH_TEXT_FIELDS_MAX / 64];
 };
 
+/* The vector of a KNN clause or of a VECTOR_RANGE. */
 struct search_vector_query {
-    unsigned field;
-    struct bytes blob;          /* has the field's blob_bytes */
-    struct bytes distance_name; /* in results; may be empty for a range */
-    uint64_t count;             /* KNN */
-    uint32_t ef_runtime;        /* KNN */
-    bool is_exact;              /* KNN: HYBRID_POLICY ADHOC_BF */
-    double radius, epsilon;     /* a range */
+    unsigned field;             /* position in the schema */
+    struct bytes blob;          /* exactly as long as the field's blob_bytes */
+    struct bytes distance_name; /* the property that shows the distance; may be empty for a range */
+    uint64_t count;             /* KNN: the number of documents wanted */
+    uint32_t ef_runtime;        /* KNN: candidates that a search of the graph keeps */
+    bool is_exact;              /* KNN: HYBRID_POLICY ADHOC_BF, which scans instead */
+    double radius, epsilon;     /* VECTOR_RANGE */
 };
 
 struct search_node {
@@ -64,7 +66,7 @@ struct search_node {
     const struct search_node *next_sibling;
     union {
         struct {
-            int slop; /* the words that may lie between its children's; -1: any number */
+            int slop; /* other words allowed among those of its children; -1: any number */
             bool is_in_order;
         } phrase; /* AND */
         struct {
@@ -76,8 +78,8 @@ struct search_node {
         struct {
             double min, max; /* inclusive */
         } range;
-        struct geohash_shape circle;
-        unsigned vector; /* position in search_query.vectors */
+        struct geohash_shape circle; /* GEO; the radius is in metres */
+        unsigned vector;             /* VECTOR_RANGE: position in search_query.vectors */
         struct {
             const struct bytes *at;
             size_t count;
@@ -86,7 +88,7 @@ struct search_node {
 };
 
 struct search_query {
-    const struct search_node *root;            /* with has_knn, its filter */
+    const struct search_node *root;            /* never NULL; with has_knn, the filter of the KNN clause */
     const struct search_vector_query *vectors; /* the ranges, and then the KNN clause */
     unsigned vector_count;
     bool has_knn;
@@ -106,12 +108,14 @@ struct search_query_options {
 
 void search_query_options_init(struct search_query_options *options, unsigned default_dialect);
 
-/* If argv[0] is DIALECT, PARAMS, VERBATIM, NOSTOPWORDS, LANGUAGE, SLOP, INORDER, INFIELDS, INKEYS, or the FILTER or
- * GEOFILTER of FT.SEARCH, borrows the option and returns its number of arguments. Else returns 0. Fails with -1. */
+/* Offers the next arguments of a command to the options. If argv[0] is DIALECT, PARAMS, VERBATIM, NOSTOPWORDS,
+ * LANGUAGE, SLOP, INORDER, INFIELDS, INKEYS, or the FILTER or GEOFILTER of FT.SEARCH, returns the number of
+ * arguments that the option has used, and keeps pointers to them. Otherwise returns 0. Fails with -1 and an error in
+ * `why`. */
 int search_query_options_add(struct search_query_options *options, const struct bytes *argv, int argc,
                              struct buf *why);
 
-/* Fails with NULL, also for syntax that is not supported. */
+/* Parses a query into `arena`. Fails with NULL and an error in `why`, also for syntax that is not supported. */
 const struct search_query *search_query_parse(struct bytes text, const struct search_schema *schema,
                                               const struct search_query_options *options, struct arena *arena,
                                               struct buf *why);

@@ -95,7 +95,7 @@ static const struct {
     [SHARD_K_RATIO] = {"SHARD_K_RATIO", check_shard_ratio},
 };
 
-/* False if there is no such attribute. */
+/* Applies an attribute to a vector clause. Returns false if vectors have no attribute of that name. */
 static bool apply_to_vector(struct search_parser *p, struct vector_clause *vector, struct bytes name,
                             struct bytes value) {
     for (unsigned i = 0; i < COUNT_OF(vector_attributes); i++) {
@@ -146,7 +146,7 @@ static void apply_to_clause(struct search_parser *p, struct clause *clause, stru
     clause->is_closed = true;
 }
 
-/* Either may be NULL. */
+/* Parses "{$name: value; ...}". `clause` and `vector` may each be NULL. */
 static void parse_attributes(struct search_parser *p, struct clause *clause, struct vector_clause *vector) {
     struct clause ignored = {0};
     query__expect(p, '{');

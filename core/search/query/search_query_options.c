@@ -1,4 +1,5 @@
-/* search_query_options.c: collects the arguments that affect a query. What needs the schema is checked later. */
+/* search_query_options.c: collects the arguments that affect a query. Those that name fields are checked later, by
+ * search_query_parse, which has the schema. */
 #include "core/search/query/search_query.h"
 
 #include <limits.h>

@@ -1,10 +1,10 @@
 /* search_query_terms.c: words, phrases, tags and their patterns.
  *
- * A term is resolved, unescaped and folded, in this order, so the value of a parameter may hold escapes too. A suffix,
- * an infix and w'...' become globs. */
+ * For each term, the parser first substitutes a parameter, then removes escapes, and then converts to lower case. So
+ * the value of a parameter may hold escapes too. A suffix (*ing), an infix (*oas*) and w'...' become glob patterns. */
 #include "core/search/query/search_parser.h"
 
-enum { AFFIX_BYTES_MIN = 2 }; /* a shorter one matches nothing, as with Redis's default MINPREFIX */
+enum { AFFIX_BYTES_MIN = 2 }; /* a shorter prefix or suffix matches nothing, like Redis's MINPREFIX 2 */
 enum { EDITS_MAX = 3 };
 
 void query__add_text_field(struct search_text_fields *set, const struct search_field *field) {
@@ -103,8 +103,8 @@ static bool is_at_indexed_word(struct search_parser *p) {
     return query__is_at(p, TOKEN_WORD) && !is_stop_word(p, fold(p, p->lexer.token.text, false));
 }
 
-/* In dialect 1, adjacent words bind more tightly than any operator. A stop word ends them, and so does a number after
- * the second. */
+/* Parses adjacent words, which in dialect 1 bind more tightly than any operator. The sequence ends at a stop word,
+ * and at a number that is not its first or second word. */
 static struct clause *parse_adjacent_words(struct search_parser *p) {
     struct clause *words = parse_word(p, false);
     if (words != NULL && query__is_at(p, TOKEN_NUMBER))
@@ -114,7 +114,7 @@ static struct clause *parse_adjacent_words(struct search_parser *p) {
     return words;
 }
 
-/* Stop words are left out, as they are from the positions in a document. */
+/* Parses a phrase in quotes. Stop words are left out, because they take no position in a document either. */
 static struct clause *parse_phrase(struct search_parser *p) {
     struct clause *words = NULL;
     if (query__accept(p, '"')) {
@@ -164,7 +164,7 @@ struct clause *query__text(struct search_parser *p) {
 
 /* ---- tags ---- */
 
-/* Several values are one tag, with single spaces between them. */
+/* Parses one tag. Several words, as in {new york}, form one tag with single spaces between them. */
 static struct clause *parse_tag(struct search_parser *p, const struct search_field *field) {
     struct clause *clause = query__leaf(p, SEARCH_NODE_TAG, field);
     unsigned flags = field != NULL ? field->flags : 0;

@@ -1,10 +1,16 @@
 /* search_part.c: turns the matcher's hits into rows.
  *
- * Most hits of a top-k lose against its last row, so a hit is read in three parts: as many sort keys as decide that;
- * then the other early columns; and the late columns, such as its content, only if it is still kept when the step ends.
- * Until then it is *pending*, and the step reserves work for it.
+ * `FT.SEARCH bikes * SORTBY price LIMIT 0 10` may have a million hits, and keeps ten. So a hit is read in three
+ * parts, each only if it is needed:
  *
- * I1 A row's mark is 1 + its position in `pending`, or else 0. No row is pending between steps. */
+ *   1. Its sort keys, as many as are needed to compare it with the last row kept. Most hits lose here.
+ *   2. The other *early* columns, which the stages on this shard need.
+ *   3. The *late* columns, such as the content of the hash, but only if the row is still kept when the step ends.
+ *
+ * A row that waits for the third part is *pending*. The step charges its budget for that part in advance.
+ *
+ *   I1  A row's mark is 1 + its position in `pending`, or else 0. No row is pending between steps, because its
+ *       document may change then. */
 #include "core/search/results/search_part.h"
 
 #include "core/base/dynarray.h"
@@ -16,13 +22,13 @@
 
 enum { HIT_WORK = 10, COLUMN_WORK = 5, FIND_WORK = 150, FIELD_WORK = 50 };
 
-/* The first pending rows reserve nothing. Otherwise, with large documents, a step would end before it could displace a
- * row, and hits in ascending order would all be loaded. */
+/* The first pending rows of a step are not charged in advance. Otherwise, with large documents, a step would end
+ * before it could displace a row, and hits that arrive from worst to best would all be loaded. */
 enum { PENDING_UNRESERVED = 16, FIRST_LOAD_WORK = 4000 };
 
 struct pending {
     struct search_row *row;
-    uint32_t number;
+    uint32_t number; /* of the row's document */
 };
 
 struct search_part {
@@ -31,18 +37,18 @@ struct search_part {
     struct search_rows *rows; /* NULL once taken */
     struct search_match *match;
     const struct search_source *sources;
-    unsigned width;
+    unsigned width; /* the number of `sources` */
     bool is_prepared;
     bool has_late_columns;
     struct DYNARRAY(struct pending) pending;
-    int64_t load_work; /* of a pending row, on average, in the last step that had any */
-    double score_min;  /* a hit with a lower score is beyond the limit */
-    /* Of the current hit: */
+    int64_t load_work; /* the average work of loading a pending row, in the last step that had any */
+    double score_min;  /* a hit with a lower score cannot displace any row */
+    /* The state of the current hit: */
     struct search_hit hit;
-    struct search_loader loader; /* a NULL entry until it is needed */
+    struct search_loader loader; /* has a NULL entry until a column needs the key */
     struct arena scratch;
-    struct buf list; /* its content */
-    struct DYNARRAY(struct search_value) tags;
+    struct buf list; /* the content of a hash; in add_all_tags, the tag at which to continue */
+    struct DYNARRAY(struct search_value) tags; /* the items of a SEARCH_SOURCE_TAGS column */
 };
 
 static bool is_late(const struct search_source *source) {
@@ -82,7 +88,7 @@ int64_t search_part_timeout_ms(const struct search_part *part) {
     return part->input.timeout_ms;
 }
 
-/* What can grow while a row is read. */
+/* The part of the memory that can grow while a row is read. */
 static size_t current_row_bytes(const struct search_part *part) {
     return part->scratch.bytes + part->list.cap + part->tags.capacity * sizeof *part->tags.items +
            (part->rows != NULL ? search_rows_bytes(part->rows) : 0);
@@ -143,7 +149,8 @@ static bool is_shown(const struct search_plan *plan, struct bytes name) {
     return search_plan_find_name(plan->shown_names, plan->shown_count, name, &(size_t){0});
 }
 
-/* Stops at the memory limit, which the caller checks. */
+/* Reads the fields of a hash that are not shown as properties, in the form of SEARCH_SOURCE_CONTENT. Stops at the
+ * memory limit, which the caller checks. */
 static struct search_value read_content(struct search_part *part) {
     struct search_document document = open_document(part)->document;
     struct resp_out out;
@@ -179,7 +186,7 @@ static struct search_value read_tags(struct search_part *part, unsigned field) {
         .kind = SEARCH_VALUE_ARRAY, .len = (uint32_t)part->tags.count, .items = part->tags.items};
 }
 
-/* Valid until forget_document, or the end of the step. */
+/* Reads one column of the current hit. The value is valid until forget_document, or the end of the step. */
 ATTR_HOT_INLINE struct search_value read_column(struct search_part *part,
                                                 const struct search_source *source) {
     const struct search_hit *hit = &part->hit;
@@ -205,7 +212,7 @@ ATTR_HOT_INLINE struct search_value read_column(struct search_part *part,
 
 static void add_pending(struct search_part *part, struct search_row *row) {
     struct pending pending = {row, part->hit.number};
-    if (row->mark != 0) { /* it has displaced a pending row */
+    if (row->mark != 0) { /* the row has displaced a pending row, and takes its place */
         part->pending.items[row->mark - 1] = pending;
         return;
     }
@@ -218,7 +225,8 @@ static void add_pending(struct search_part *part, struct search_row *row) {
 static bool load_row(struct search_part *part, struct pending pending, struct buf *why) {
     forget_document(part);
     part->hit.number = pending.number;
-    pending.row->mark = 0; /* I1 */
+    dcheck(pending.row->mark != 0); /* I1 */
+    pending.row->mark = 0;          /* I1 */
     for (unsigned i = 0; i < part->width; i++) {
         if (!is_late(&part->sources[i]))
             continue;
@@ -246,7 +254,8 @@ static bool load_pending(struct search_part *part, struct budget *budget, struct
 
 /* ---- hits ---- */
 
-/* True if the first stage is a SORT that has no room for the hit. Its last sort key is the document's key. */
+/* True if the first stage is a SORT that has no room for the hit. The last sort key of that stage is always the
+ * document's key. */
 static bool is_beyond_limit(struct search_part *part) {
     const struct search_rows *rows = part->rows;
     const struct search_layout *layout = &rows->plan.stages[0].layout;
@@ -271,7 +280,7 @@ static bool is_beyond_limit(struct search_part *part) {
     return layout->keys[layout->key_count - 1].is_descending ? order <= 0 : order >= 0;
 }
 
-/* False if the work is spent first. */
+/* Adds the current row to all its remaining groups. Returns false if the budget has ended first. */
 static bool join_groups(struct search_rows *rows) {
     while (rows->groups_left != 0) {
         search_rows__join_group(rows);
@@ -281,7 +290,8 @@ static bool join_groups(struct search_rows *rows) {
     return rows->groups_left == 0;
 }
 
-/* After a SORT has kept a row. */
+/* Call it after a SORT has kept a row. If that SORT is by score and is full, later hits need at least the score of
+ * its last row. */
 static void raise_score_min(struct search_part *part) {
     const struct search_rows *rows = part->rows;
     const struct search_layout *layout = &rows->plan.stages[rows->sink].layout;
@@ -347,7 +357,7 @@ static enum search_progress add_all_tags(struct search_part *part, struct budget
             return SEARCH_DONE;
         struct search_value value = search_value_of_string(tag);
         search_tree_add(&rows->output, &group->layout, &rows->pool, &value, 1);
-        part->list.len = 0; /* the least text after it */
+        part->list.len = 0; /* continue at the least text that follows the tag */
         buf_put_bytes(&part->list, tag);
         buf_put_char(&part->list, '\0');
     } while (budget_spend(budget, 2 * FIND_WORK));

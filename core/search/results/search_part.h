@@ -1,8 +1,10 @@
 /* search_part.h: one shard's share of FT.SEARCH, FT.AGGREGATE or FT.TAGVALS, run in steps.
  *
  * Each shard parses the command itself, against its own copy of the schema. Keys may change between steps. During a
- * step, the index must agree with the keys and none may be lent: the step reads the content of the rows that it keeps,
- * so each row shows its document in a state in which it matched. Thread: the one that runs the shard. */
+ * step, the index must agree with the keys, and no key may be lent to a transaction on another shard. The step reads
+ * the content of the rows that it keeps, so each row shows its document in a state in which it matched.
+ *
+ * A function that fails appends the text of an error reply to `why`. Thread: the one that runs the shard. */
 #pragma once
 
 #include "core/search/index/search_match.h"
@@ -11,10 +13,10 @@
 enum search_command { SEARCH_COMMAND_SEARCH, SEARCH_COMMAND_AGGREGATE, SEARCH_COMMAND_TAGVALS };
 
 struct search_limits {
-    uint64_t search_rows_max; /* of LIMIT's offset, and of its count */
-    uint64_t aggregate_rows_max;
-    uint64_t bytes_max; /* of one part, and of merging */
-    int64_t timeout_ms; /* without TIMEOUT; 0: none */
+    uint64_t search_rows_max;    /* FT.SEARCH: the limit for the offset of LIMIT, and for its count */
+    uint64_t aggregate_rows_max; /* FT.AGGREGATE: the limit for LIMIT, and for the rows of a result */
+    uint64_t bytes_max;          /* the memory of one part, and of the merged result */
+    int64_t timeout_ms;          /* for a command without TIMEOUT; 0: none */
     unsigned default_dialect;
 };
 
@@ -22,9 +24,9 @@ struct search_part_options {
     enum search_command command;
     const struct bytes *argv; /* the whole command; borrowed until the part is freed */
     int argc;
-    struct search_index *index; /* borrowed likewise */
+    struct search_index *index; /* borrowed until the part is freed */
     struct search_key_filter filter;
-    /* What an indexed key holds, without side effects. */
+    /* Returns what an indexed key holds, without side effects such as expiry. */
     struct search_document (*find)(void *ctx, struct bytes key);
     void *ctx;
     struct search_limits limits;
@@ -34,21 +36,23 @@ struct search_part_options {
 
 struct search_part;
 
-/* Fails with NULL, and then on every shard. */
+/* Parses the command and gives its part for this shard. Fails with NULL; it then fails on every shard. */
 struct search_part *search_part_new(const struct search_part_options *options, struct buf *why);
 void search_part_free(struct search_part *part);
 
 /* The command's time limit, which the caller enforces; 0: none. */
 int64_t search_part_timeout_ms(const struct search_part *part);
 
-/* Allocated bytes. */
+/* The bytes that the part has allocated. */
 size_t search_part_bytes(const struct search_part *part);
 
-/* Returns SEARCH_NEEDS_STATISTICS at most once, and then on every shard, unless it is alone. */
+/* Finds rows until the budget ends. Call it again after SEARCH_PAUSED. It returns SEARCH_NEEDS_STATISTICS at most
+ * once, and then on every shard. A part with is_alone never does. */
 enum search_progress search_part_step(struct search_part *part, struct budget *budget, struct buf *why);
 
-/* After SEARCH_NEEDS_STATISTICS, call search_match_statistics and search_match_use_statistics with this. */
+/* Borrows the matcher. After SEARCH_NEEDS_STATISTICS, call search_match_statistics and search_match_use_statistics
+ * on it. */
 struct search_match *search_part_match(struct search_part *part);
 
-/* After SEARCH_DONE: gives the result. */
+/* Gives this shard's result. Call it after SEARCH_DONE. */
 struct search_rows *search_part_take_rows(struct search_part *part);

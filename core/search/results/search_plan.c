@@ -1,13 +1,15 @@
 /* search_plan.c: resolves names to columns, and turns clauses into stages.
  *
- *   FT.SEARCH      [nearest k]  SORT by a property or the score
- *   FT.AGGREGATE   [nearest k]  its clauses  [SORT, to collect the rows]
- *   FT.TAGVALS     GROUP by the tags of every document  SORT
+ *   command        stages; those in brackets are added only if needed
+ *   FT.SEARCH      [SORT for KNN]  SORT by a property or the score
+ *   FT.AGGREGATE   [SORT for KNN]  its clauses  [SORT, to collect the rows]
+ *   FT.TAGVALS     GROUP by the tags of every document  FILTER out null  SORT
  *
- * LOAD is not a stage. Because a column is never overwritten, the shard can read it wherever the clause stands.
+ * LOAD is not a stage. A column is never overwritten, so the shard can read it from the document wherever the clause
+ * stands.
  *
- * I1 Every order ends with the columns that identify a row: its key, or its group's properties. So there are no ties,
- *    and results do not depend on the shards. */
+ *   I1  Every order ends with the columns that identify a row: its key, or its group's properties. So there are no
+ *       ties, and results do not depend on the shard count. */
 #include "core/search/results/search_plan.h"
 
 #include "core/base/dynarray.h"
@@ -23,11 +25,11 @@ struct builder {
     struct arena *arena;
     struct buf *why;
     bool has_blocking, has_group, loads_all;
-    /* Of the rows since the last GROUP: */
+    /* These fields describe the current rows: the documents, or the groups of the last GROUP stage. */
     struct DYNARRAY(struct search_property) properties;
-    struct DYNARRAY(struct search_name) names; /* one for each property */
-    unsigned width;
-    unsigned first_stage;
+    struct DYNARRAY(struct search_name) names; /* one for each property, sorted */
+    unsigned width;                            /* the number of columns */
+    unsigned first_stage;                      /* the first stage that reads these rows */
     const struct search_sort_key *order;
     unsigned order_count;
     unsigned identity_count; /* the leading columns that identify a row */
@@ -93,7 +95,8 @@ static bool add_property(struct builder *b, struct bytes name, unsigned column) 
     return true;
 }
 
-/* The index is cheaper to read than the document, but may have folded a text, or chosen from an array. */
+/* Chooses where to read a field. The index is cheaper to read than the document, but it may have converted a text to
+ * lower case, or kept only the first item of an array. `is_verbatim` demands the value as the document has it. */
 static struct search_source field_source(const struct builder *b, const struct search_field *field,
                                          bool is_verbatim) {
     bool is_number = field->kind == SEARCH_NUMERIC;
@@ -107,7 +110,7 @@ static struct search_source field_source(const struct builder *b, const struct s
     return source;
 }
 
-/* The column that the next stage reads for a name, or -1. A field of the schema needs no LOAD. */
+/* Returns the column of a property that the next stage reads, or -1. A field of the schema needs no LOAD. */
 static int resolve(struct builder *b, struct bytes name) {
     const struct search_property *property = find_property(b, name);
     if (property != NULL)
@@ -128,7 +131,7 @@ static int resolve_operand(void *ctx, struct bytes name, struct buf *why) {
 
 /* ---- LOAD and RETURN ---- */
 
-/* NULL if the text is not a path. */
+/* Compiles a JSON path, which the plan's input then owns. Returns NULL if the text is not a path. */
 static struct json_path *compile_path(struct builder *b, struct bytes text) {
     if (text.len == 0 || text.ptr[0] != '$')
         return NULL;
@@ -159,7 +162,8 @@ static bool is_from_index(const struct builder *b, const struct search_property 
            bytes_equal(b->schema->fields[source->nth].name, property->name);
 }
 
-/* A name keeps its first meaning, but a value from the index gives way to the document's. */
+/* Shows the field `identifier` as the property `name`. If that property exists, it keeps its column, unless it holds
+ * the index's value of the same field. The document's value then replaces it. */
 static void load(struct builder *b, struct bytes identifier, struct bytes name) {
     struct search_property *property = find_property(b, name);
     if (property == NULL || (is_from_index(b, property) && bytes_equal(identifier, name)))
@@ -189,7 +193,7 @@ static bool load_list(struct builder *b, struct search_args list) {
     return true;
 }
 
-/* Shows the whole document. A field of a hash that is also a property is shown as it is stored. */
+/* Makes the reply show the whole document. A field of a hash that is also a property is shown as it is stored. */
 static void load_content(struct builder *b) {
     if (b->schema->is_json) {
         load(b, BYTES_LIT("$"), BYTES_LIT("$"));
@@ -217,8 +221,9 @@ static struct search_stage *add_stage(struct builder *b, enum search_stage_kind 
     return &plan->stages[plan->stage_count++];
 }
 
-/* Ties follow the direction of the last property of SORTBY. Keys that grow with time then sort as in Redis, which
- * orders ties by the time of indexing. */
+/* Sets the current order to `keys`, followed by the columns that identify a row. The caller makes ties follow the
+ * direction of the last property of SORTBY. Keys that grow with time then sort as in Redis, which orders ties by the
+ * time of indexing. */
 static void set_order(struct builder *b, const struct search_sort_key *keys, unsigned count,
                       bool has_descending_ties) {
     b->order_count = count + b->identity_count; /* I1 */
@@ -237,14 +242,14 @@ static struct search_stage *add_sort(struct builder *b, uint64_t offset, uint64_
     return stage;
 }
 
-/* The current rows get no more columns. */
+/* Fixes the width of the current rows in all stages that read them. They get no more columns afterwards. */
 static void end_rows(struct builder *b) {
     for (unsigned i = b->first_stage; i < b->plan->stage_count; i++)
         b->plan->stages[i].layout.width = b->width;
     b->plan->width_max = MAX_OF(b->plan->width_max, b->width);
 }
 
-/* Begins new rows, which have a column for each input and no properties yet. */
+/* Adds a GROUP stage and begins its rows, which have a column for each of `inputs` and no properties yet. */
 static struct search_stage *add_group(struct builder *b, const unsigned *inputs, unsigned count) {
     end_rows(b);
     struct search_stage *stage = add_stage(b, SEARCH_STAGE_GROUP);
@@ -333,7 +338,7 @@ static bool resolve_group_key(struct builder *b, struct bytes given, unsigned *c
            search_fail(b->why, "SEARCH_PROP_NOT_FOUND No such property `%.*s`", SEARCH_SHOWN(name));
 }
 
-/* Also builds the REDUCE clauses that follow. */
+/* Builds a GROUPBY together with the REDUCE clauses that follow it. */
 static bool build_group(struct builder *b, const struct search_clause *clause) {
     unsigned key_count = (unsigned)clause->list.count, count = 0;
     if (key_count > SEARCH_GROUP_KEYS_MAX)
@@ -454,7 +459,8 @@ static void finish(struct builder *b) {
     if (plan->stage_count == 0 || plan->stages[plan->stage_count - 1].kind != SEARCH_STAGE_SORT)
         add_sort(b, 0, UINT64_MAX);
     end_rows(b);
-    /* Times and counters grow with the numbers of documents. In ascending order, every hit would displace a row. */
+    /* Timestamps and counters tend to grow with the document numbers. If a descending SORT got its hits in ascending
+     * order, every hit would displace a row. So the matcher runs backwards for it. */
     const struct search_layout *first = &plan->stages[plan->first_blocking].layout;
     b->input->match.is_reversed = first->key_count != 0 && first->keys[0].is_descending &&
                                   source_of(b, first->keys[0].column)->kind != SEARCH_SOURCE_SCORE;

@@ -1,4 +1,7 @@
-/* search_reducer.c: a state is a count with an extreme, sums or a tree.
+/* search_reducer.c: the REDUCE functions.
+ *
+ * The state of a reducer counts the values that it has seen. MIN and MAX also keep the extreme, and SUM, AVG and
+ * STDDEV keep exact sums (search_sum.h). The other functions keep a tree of rows (search_tree.h):
  *
  *   function                 a row of its tree                         rows kept
  *   COUNT_DISTINCT, TOLIST   the value                                 all
@@ -19,8 +22,8 @@ enum kind { COUNT, MINIMUM, MAXIMUM, SUM, AVERAGE, DEVIATION, QUANTILE, DISTINCT
 struct function {
     const char *name;
     enum kind kind;
-    bool is_numeric; /* it skips other values */
-    unsigned sum_count;
+    bool is_numeric;    /* the function skips values that cannot be converted to a number */
+    unsigned sum_count; /* the length of state.sums */
     bool (*parse_rest)(struct search_reducer *reducer, struct search_args *args,
                        const struct search_reducer_input *input);
 };
@@ -30,14 +33,14 @@ struct search_reducer {
     double fraction;             /* QUANTILE */
     struct search_layout layout; /* of the tree */
     struct search_sort_key *keys;
-    unsigned columns[]; /* of the input, for each value of a row of the tree */
+    unsigned columns[]; /* the column of the input for each value in a row of the tree */
 };
 
 struct state {
     uint64_t count; /* of the values that were not skipped */
     union {
         double extreme;
-        uint64_t passed;            /* while QUANTILE finishes, or TOLIST adds an array */
+        uint64_t passed;            /* values read so far, while QUANTILE finishes or TOLIST adds an array */
         struct search_value *items; /* while a list finishes */
     };
     struct search_tree tree;
@@ -84,7 +87,7 @@ static bool parse_first(struct search_reducer *reducer, struct search_args *args
 static bool parse_quantile(struct search_reducer *reducer, struct search_args *args,
                            const struct search_reducer_input *input) {
     (void)input;
-    int64_t resolution; /* of no use to an exact result */
+    int64_t resolution; /* checked but unused, because the result is exact */
     if (!search_args_double(args, "QUANTILE", -HUGE_VAL, HUGE_VAL, &reducer->fraction))
         return false;
     if (reducer->fraction < 0 || reducer->fraction > 1)
@@ -98,7 +101,8 @@ static bool parse_sample(struct search_reducer *reducer, struct search_args *arg
     int64_t size;
     if (!search_args_int(args, "<sample size>", 0, INT64_MAX, &size))
         return false;
-    order_by(reducer, (struct search_sort_key){reducer->columns[0], false}); /* to be replaced by the rank */
+    /* This only adds the sort column. search_reducer_add_step fills it with a random rank. */
+    order_by(reducer, (struct search_sort_key){reducer->columns[0], false});
     reducer->layout.rows_max = (uint64_t)size;
     return size <= SAMPLE_MAX || search_fail(args->why, "SEARCH_PARSE_ARGS Sample size too large");
 }
@@ -162,7 +166,7 @@ static void add_extreme(enum kind kind, struct state *state, double number) {
         state->extreme = kind == MINIMUM ? fmin(state->extreme, number) : fmax(state->extreme, number);
 }
 
-/* False if the function skips the row. */
+/* Reads the reducer's argument from a row. Returns false if the function skips this row. */
 static bool read_value(const struct search_reducer *reducer, const struct search_value *row,
                        struct search_value *value_out) {
     enum kind kind = reducer->function->kind;
@@ -177,7 +181,7 @@ static bool read_value(const struct search_reducer *reducer, const struct search
            !(kind == DISTINCT && value_out->kind == SEARCH_VALUE_NULL);
 }
 
-/* TOLIST takes an array apart. */
+/* Adds each item of an array to the state of TOLIST. Returns false if the budget has ended first. */
 static bool add_items(const struct search_reducer *reducer, struct state *state, struct search_value array,
                       struct search_pool *pool) {
     while (state->passed < array.len) {
@@ -267,7 +271,8 @@ static bool finish_quantile(double fraction, struct state *state, struct search_
     return true;
 }
 
-/* Shared items count towards the memory limit, or else lists of lists could grow exponentially. */
+/* Moves the values of the tree into an array. The items are shared, but count towards the memory limit like copies.
+ * Otherwise the reply for lists of lists could grow exponentially. */
 static bool finish_list(struct state *state, struct search_pool *pool, struct search_value *result) {
     if (result->kind == SEARCH_VALUE_ABSENT) {
         state->items = arena_alloc(&pool->arena, state->tree.count * sizeof *state->items);

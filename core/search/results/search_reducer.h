@@ -1,7 +1,7 @@
 /* search_reducer.h: the REDUCE functions of GROUPBY.
  *
- * A reducer is immutable. Each group has a *state* for it, which is initially zero. The result does not depend on the
- * order in which rows are added or states merged. Thread: the pool's. */
+ * A reducer is immutable. Each group has a *state* for it, which is initially zero. The result does not depend on
+ * the order in which rows are added or states merged, except for RANDOM_SAMPLE. Thread: the one that uses the pool. */
 #pragma once
 
 #include "core/search/expr/search_expr.h"
@@ -13,26 +13,29 @@ struct search_reducer;
 /* The rows that a reducer reads. */
 struct search_reducer_input {
     struct search_columns columns;
-    const struct search_sort_key *order; /* says which is the first */
+    const struct search_sort_key *order; /* the current order of the rows, which FIRST_VALUE follows */
     unsigned order_count;
 };
 
-/* Fails with NULL. */
+/* Parses `REDUCE function` with its arguments into `arena`. Fails with NULL and an error in args.why. */
 const struct search_reducer *search_reducer_parse(struct bytes function, struct search_args args,
                                                   const struct search_reducer_input *input,
                                                   struct arena *arena);
 
-/* A multiple of 8. */
+/* The size of the reducer's state in each group. It is a multiple of 8. */
 size_t search_reducer_state_bytes(const struct search_reducer *reducer);
 
-/* Call it with the same row until it returns true. */
+/* Adds a row to a state. Call it with the same row until it returns true. */
 bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
                              const struct search_value *row, struct search_pool *pool);
 
-/* These need a pool that is sharing. Call each with the same arguments until it returns true. The first uses up
- * `other`. The second uses up `state`, and builds *result, which is initially absent, in the pool. */
+/* Adds the state `other` to `state`, and uses up `other`. The pool must have is_sharing. Call it with the same
+ * arguments until it returns true. */
 bool search_reducer_merge_step(const struct search_reducer *reducer, void *state, void *other,
                                struct search_pool *pool);
+
+/* Computes the result, and uses up `state`. *result must initially be absent; a list is built in the pool, which
+ * must have is_sharing. Call it with the same arguments until it returns true. */
 bool search_reducer_finish_step(const struct search_reducer *reducer, void *state, struct search_pool *pool,
                                 struct search_value *result);
 

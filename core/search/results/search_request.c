@@ -1,4 +1,5 @@
-/* search_request.c: one table of keywords for both commands. What it lacks is offered to search_query_options_add. */
+/* search_request.c: parses the arguments of FT.SEARCH and FT.AGGREGATE with one table of keywords. An argument that
+ * is not in the table is offered to search_query_options_add. */
 #include "core/search/results/search_request.h"
 
 #include "core/base/min_max.h"
@@ -13,8 +14,8 @@ struct parser {
     const struct search_limits *limits;
     struct arena *arena;
     bool is_search;
-    struct search_clause **end;
-    struct search_clause *sort; /* since the last GROUPBY; may be NULL */
+    struct search_clause **end; /* where the next clause is appended */
+    struct search_clause *sort; /* the SORT clause since the last GROUPBY; may be NULL */
 };
 
 static bool refuse(struct parser *parser, const char *reason) {

@@ -1,6 +1,7 @@
 /* search_request.h: the arguments of FT.SEARCH and FT.AGGREGATE, divided into options and clauses.
  *
- * No name is resolved yet: that needs the query, which depends on options that may come last. Thread: any. */
+ * Property names are not resolved here. That needs the parsed query, which depends on options such as DIALECT that
+ * may come last. Thread: any. */
 #pragma once
 
 #include "core/search/results/search_part.h"
@@ -20,7 +21,8 @@ enum search_clause_kind {
     SEARCH_CLAUSE_LOAD_ALL,
     SEARCH_CLAUSE_APPLY,
     SEARCH_CLAUSE_FILTER,
-    SEARCH_CLAUSE_SORT, /* SORTBY and LIMIT between two GROUPBYs, at the position of the first of them */
+    /* All SORTBY and LIMIT between two GROUPBYs form one clause, at the position of the first of them. */
+    SEARCH_CLAUSE_SORT,
     SEARCH_CLAUSE_GROUP,
     SEARCH_CLAUSE_REDUCE,
 };
@@ -28,7 +30,7 @@ enum search_clause_kind {
 struct search_clause {
     struct search_clause *next;
     enum search_clause_kind kind;
-    struct search_args list; /* SORT: a NULL pointer without SORTBY */
+    struct search_args list; /* The clause's counted arguments. For SORT, `list.at` is NULL without SORTBY. */
     struct bytes text;       /* an expression, or the function of REDUCE */
     struct bytes alias;      /* a NULL pointer without AS */
     uint64_t offset, count;  /* SORT */
@@ -38,13 +40,13 @@ struct search_request {
     unsigned flags;                /* enum search_request_flag */
     struct search_clause *clauses; /* FT.SEARCH has exactly one, which sorts */
     unsigned clause_count;
-    struct search_args returned; /* empty without RETURN */
+    struct search_args returned; /* the arguments of RETURN; empty without it */
     struct search_query_options query;
     const struct search_scorer *scorer;
     struct search_cursor_options cursor;
     int64_t timeout_ms;
 };
 
-/* The request points into the arguments and the arena. Fails with false. */
+/* Parses the arguments after the query. The request points into them and into the arena. Fails with false. */
 bool search_request_parse(const struct search_part_options *options, struct arena *arena, struct buf *why,
                           struct search_request *request_out);

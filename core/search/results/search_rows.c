@@ -1,16 +1,31 @@
-/* search_rows.c: runs the stages of a plan.
+/* search_rows.c: runs the stages of a plan, on each shard and then on the coordinator.
  *
- * Each shard runs them up to the first blocking stage, and so holds its own first rows, or its own groups with the
- * states of their reducers. The coordinator adds the trees of the others to one of them. Then, for each further
- * blocking stage, it empties the tree through the stages between into a new one. From the merge on, values are shared
- * and not copied. */
+ * The documents of a query are spread over the shards, and sending all of them to one thread would be slow. So each
+ * shard runs the stages up to the first blocking one (a SORT or a GROUP), and sends only what that stage holds. For
+ * example:
+ *
+ *     FT.AGGREGATE bikes * GROUPBY 1 @kind REDUCE AVG 1 @price AS mean SORTBY 2 @mean DESC
+ *
+ *     shard 0: hits -> GROUP   road (1 row, sum 900), city (1, 400) --+
+ *     shard 1: hits -> GROUP   road (1, 1500) ------------------------+-> merge   road (2, 2400), city (1, 400)
+ *                                                                         finish  road 1200, city 400
+ *                                                                         SORT -> reply
+ *
+ * The blocking stage that is being filled is the *sink*, and it keeps its rows in a tree (search_tree.h). The
+ * coordinator adds the trees of the other shards to one of them. Then, for each further blocking stage, it takes the
+ * rows out of the tree and passes them through the APPLY and FILTER stages in between, into a new tree.
+ *
+ *   I1  The sink is a SORT or a GROUP. The stages from `first` up to the sink are APPLY or FILTER.
+ *   I2  A SORT holds at most its offset plus its count of rows, so `LIMIT 0 10` keeps ten rows on each shard.
+ *   I3  Until the merge, a row has copies of its values, because documents may change. From the merge on, rows share
+ *       their values, and the pools of all shards live as long as the result. */
 #include "core/search/results/search_rows_internal.h"
 
 #include "core/base/mem.h"
 
 #include <inttypes.h>
 
-/* A row cannot pause between expressions, so together they get little more than one may take. */
+/* A row cannot pause between its expressions. So their work together is limited to about twice that of one. */
 enum { ROW_WORK = 10, ROW_WORK_MAX = 2 * SEARCH_EXPR_BYTES_MAX };
 
 enum { RECENT_GROUPS = 1024, UNCACHED_GROUPS_MAX = 4, HASH_WORK = 20 };
@@ -59,6 +74,8 @@ static void *state_of(struct search_row *group, const struct search_stage *stage
     return (char *)(group->values + stage->layout.width) + stage->reductions[nth].state_at;
 }
 
+/* Sets groups_left to the number of groups that the current row joins: one for each combination of the items of its
+ * arrays. */
 static bool count_groups(struct search_rows *rows, const struct search_stage *stage, struct buf *why) {
     uint64_t count = 1;
     for (unsigned i = 0; i < stage->layout.width; i++) {
@@ -72,8 +89,8 @@ static bool count_groups(struct search_rows *rows, const struct search_stage *st
     return true;
 }
 
-/* Most queries have few groups, which a cache finds faster than the tree. A collision costs only a search of the tree,
- * so the hash needs no secret. */
+/* Finds or adds the group with these keys. Most queries have few groups, which a cache finds faster than the tree. A
+ * collision costs only a search of the tree, so the hash needs no secret. */
 static struct search_row *open_group(struct search_rows *rows, const struct search_layout *layout,
                                      const struct search_value *keys) {
     struct search_pool *pool = &rows->pool;
@@ -98,7 +115,7 @@ static struct search_row *open_group(struct search_rows *rows, const struct sear
 void search_rows__join_group(struct search_rows *rows) {
     const struct search_stage *stage = &rows->plan.stages[rows->sink];
     struct search_value keys[SEARCH_GROUP_KEYS_MAX];
-    uint64_t choices = rows->groups_left - 1; /* a digit for each array */
+    uint64_t choices = rows->groups_left - 1; /* a mixed-radix number, with one digit for each array */
     for (unsigned i = 0; i < stage->layout.width; i++) {
         struct search_value value = rows->values[stage->inputs[i]];
         if (value.kind == SEARCH_VALUE_ARRAY && value.len != 0) {
@@ -116,7 +133,7 @@ void search_rows__join_group(struct search_rows *rows) {
                                      &rows->pool))
             return;
         if (++rows->reduction_at < stage->reduction_count && !budget_has_left(rows->pool.budget))
-            return; /* each may copy a large value */
+            return; /* each reducer may copy a large value */
     }
     rows->reduction_at = 0;
     rows->groups_left--;
@@ -128,11 +145,14 @@ bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf
     struct search_expr_context context = {
         .row = rows->values, .arena = arena, .budget = rows->pool.budget, .why = why};
     int64_t work_before = budget_spent(context.budget);
-    size_t bytes = 0; /* that a copy of the results takes, although they may all be views of one value */
+    /* What a copy of the results would take. They may all point into one value, and so take no memory yet. */
+    size_t bytes = 0;
     budget_charge(context.budget, ROW_WORK);
     *kept_out = NULL;
+    dcheck(sink->kind == SEARCH_STAGE_SORT || sink->kind == SEARCH_STAGE_GROUP); /* I1 */
     for (const struct search_stage *stage = &rows->plan.stages[rows->first]; stage < sink; stage++) {
         struct search_value result;
+        dcheck(stage->expr != NULL); /* I1 */
         if (budget_spent(context.budget) - work_before > ROW_WORK_MAX)
             return search_fail(why, "SEARCH_LIMIT_OVER The expressions of one row process too many bytes");
         if (!search_expr_evaluate(stage->expr, &context, &result))
@@ -150,6 +170,7 @@ bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf
     if (sink->kind == SEARCH_STAGE_GROUP)
         return count_groups(rows, sink, why);
     *kept_out = search_tree_add(&rows->output, &sink->layout, &rows->pool, rows->values, 1);
+    dcheck(rows->output.count <= sink->layout.rows_max); /* I2 */
     return true;
 }
 
@@ -169,15 +190,17 @@ static void release_taken(struct search_rows *rows, const struct search_stage *s
     rows->reduction_at = 0;
 }
 
-/* Moves a row of another shard into the output, or a part of it. */
+/* Merges the next row of another shard into the output. If a reducer pauses, the next call continues with the same
+ * row. */
 static void merge_row(struct search_rows *rows) {
     const struct search_stage *stage = &rows->plan.stages[rows->sink];
+    dcheck(rows->pool.is_sharing); /* I3 */
     if (rows->taken == NULL) {
         struct search_tree *from = &rows->unmerged->output;
         struct search_row *row = from->count != 0 ? search_tree_take_first(from, &rows->pool) : NULL;
         rows->target =
             row != NULL ? search_tree_add(&rows->output, &stage->layout, &rows->pool, row->values, 1) : NULL;
-        if (rows->target == NULL) { /* any later row is beyond the limit too */
+        if (rows->target == NULL) { /* that shard has no more rows, or only rows beyond the limit */
             rows->unmerged = rows->unmerged->next;
             return;
         }
@@ -190,7 +213,8 @@ static void merge_row(struct search_rows *rows) {
     release_taken(rows, stage);
 }
 
-/* Moves a row of the input into `values`. False if it needs another call. */
+/* Moves the next row of the input into `values`, and computes the results of its reducers. Returns false if a
+ * reducer has paused, and needs another call. */
 static bool read_row(struct search_rows *rows) {
     const struct search_stage *stage = &rows->plan.stages[rows->first - 1];
     unsigned width = stage->layout.width;
@@ -208,7 +232,7 @@ static bool read_row(struct search_rows *rows) {
     return true;
 }
 
-/* The sink has all its rows: they become the result, or the input of the next stage. */
+/* Call it when the sink has all its rows. They become the result, or the input of the following stages. */
 static enum search_progress end_stage(struct search_rows *rows, struct buf *why) {
     const struct search_plan *plan = &rows->plan;
     if (plan->stages[rows->sink].sets_total)

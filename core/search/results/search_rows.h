@@ -1,7 +1,9 @@
-/* search_rows.h: the result of a query: first one shard's, then merged, then written as one reply or, with a cursor, as
- * several.
+/* search_rows.h: the result of a query.
  *
- * It points to no index, schema or argument, so it can move between threads and outlive them. Not thread-safe. */
+ * Each shard produces one result (search_part.h). The coordinator adds the others to one of them, merges them, and
+ * writes the rows as one reply or, with a cursor, as several.
+ *
+ * A result points to no index, schema or argument, so it can move between threads and outlive them. Not thread-safe. */
 #pragma once
 
 #include "core/resp/resp_write.h"
@@ -12,13 +14,14 @@ struct search_rows;
 
 void search_rows_free(struct search_rows *rows);
 
-/* Allocated bytes. */
+/* The bytes that the result has allocated, including those of the results added to it. */
 size_t search_rows_bytes(const struct search_rows *rows);
 
 /* Takes the result of another shard for the same command. O(1). */
 void search_rows_add(struct search_rows *rows, struct search_rows *other);
 
-/* Merges, and runs the stages that need all rows. Call it also if nothing was added. */
+/* Merges the added results, and runs the stages that need all rows. Call it until it returns SEARCH_DONE or
+ * SEARCH_FAILED, even if nothing was added. On failure, `why` has the error. */
 enum search_progress search_rows_merge_step(struct search_rows *rows, struct budget *budget, struct buf *why);
 
 /* The options of WITHCURSOR. */
@@ -30,10 +33,10 @@ struct search_cursor_options {
 
 struct search_cursor_options search_rows_cursor_options(const struct search_rows *rows);
 
-/* After merging: writes one reply with the next `count_max` rows, without the cursor's ID. Call it with the same count
- * and buffer until it returns true. */
+/* Writes one reply with up to `count_max` further rows of a merged result, without the cursor's ID. Call it with the
+ * same count and buffer until it returns true. */
 bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct resp_out *out,
                             struct budget *budget);
 
-/* True if the latest reply was full. As in Redis, the next may then be empty, with a total of 0. */
+/* True if the latest reply had `count_max` rows. As in Redis, the next reply may then be empty, with a total of 0. */
 bool search_rows_has_more(const struct search_rows *rows);

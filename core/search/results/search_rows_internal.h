@@ -1,4 +1,5 @@
-/* search_rows_internal.h: a running pipeline, as the shard fills it, the coordinator merges it and replies empty it. */
+/* search_rows_internal.h: the state of a running pipeline. A shard fills it (search_part.c), the coordinator merges
+ * it (search_rows.c), and replies empty it (search_rows_reply.c). */
 #pragma once
 
 #include "core/search/results/search_plan.h"
@@ -7,47 +8,51 @@ struct search_rows {
     struct search_plan plan;
     struct search_pool pool;
     struct search_limits limits;
-    uint64_t total;
+    uint64_t total; /* the number of results that the reply reports */
 
-    /* Rows pass from `input`, or from the matcher, through the stages from `first` on, into the blocking stage
-     * `sink`. */
+    /* Rows come from `input`, or from the matcher, and pass through the stages from `first` on. They end in
+     * `output`, the tree of the blocking stage `sink`. */
     struct search_tree input;
     unsigned first, sink;
     struct search_tree output;
-    struct search_value *values; /* the row that is passing */
-    uint64_t groups_left;        /* that it has yet to join; an array joins one for each item */
+    struct search_value *values; /* the row that is passing through the stages */
+    uint64_t groups_left;        /* groups that this row has yet to join; an array joins one per item */
 
-    struct search_row **recent_groups; /* of the output, by hash; NULL until it has several */
+    struct search_row **recent_groups; /* a cache of the groups in `output`, by hash; may be NULL */
 
-    struct search_rows *others; /* a list through `next`; their pools hold values of this result */
+    /* The results of the other shards, as a list through `next`. They are kept because this result points to values
+     * in their pools. */
+    struct search_rows *others;
     struct search_rows *next;
-    struct search_rows *unmerged; /* the rest of that list */
+    struct search_rows *unmerged; /* the part of `others` that has not been merged yet */
     size_t others_bytes;
-    struct search_row *taken;  /* being merged, finished or written; may be NULL */
-    struct search_row *target; /* that it is merged into */
-    unsigned reduction_at;
-    uint64_t skipped; /* of the sink's offset */
+    struct search_row *taken;  /* the row that is being merged, finished or written; may be NULL */
+    struct search_row *target; /* the row of `output` into which `taken` is merged */
+    unsigned reduction_at;     /* the reducer at which a paused step continues */
+    uint64_t skipped;          /* rows that have been dropped for the sink's offset */
 
     struct {
         bool is_begun;
         bool is_full; /* the latest reply has as many rows as were asked for */
         uint64_t rows_left;
-        unsigned property_at;
-        uint32_t item_at;
+        unsigned property_at; /* the next property of `taken` to write */
+        uint32_t item_at;     /* the next item of that property, if it is a list */
     } reply;
 };
 
-/* Fails with NULL. Call search_plan_input_deinit in any case. */
+/* Gives an empty result with the plan of a command. Fails with NULL. Call search_plan_input_deinit in either case. */
 struct search_rows *search_rows__new(const struct search_part_options *options, struct buf *why,
                                      struct search_plan_input *input_out);
 
-/* Passes `values` through the stages, with new values in `arena`. *kept_out is the row that a SORT has made of them, or
- * NULL. For a GROUP, it sets groups_left. Fails with false. */
+/* Passes the row in `values` through the stages into the sink. New values are allocated in `arena`. If the sink is a
+ * SORT that keeps the row, *kept_out is its copy, and otherwise NULL. If the sink is a GROUP, this only sets
+ * groups_left, and the caller calls search_rows__join_group. Fails with false. */
 bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf *why,
                        struct search_row **kept_out);
 
-/* Adds `values` to one of its groups_left, unless the work is spent first. */
+/* Adds the row in `values` to its next group, and lowers groups_left. If the budget ends first, the next call
+ * continues with the same group. */
 void search_rows__join_group(struct search_rows *rows);
 
-/* Fails with false if `bytes` is over the limit. */
+/* Fails with false if `bytes` is over the query's memory limit. */
 bool search_rows__check_bytes(const struct search_rows *rows, size_t bytes, struct buf *why);

@@ -1,7 +1,8 @@
 /* search_sum.c: binned summation.
  *
- * A term is cut into digits at fixed binary positions, and each position is summed as an integer. Only the highest
- * positions are kept. Nothing is carried between them, so it does not matter when a low one is dropped. */
+ * A term is cut into digits of 28 bits at fixed binary positions, and the digits of each position are summed as an
+ * integer. Only the highest SEARCH_SUM_DIGITS positions are kept. Nothing is carried from one position to the next,
+ * so the result is the same whether a low position is dropped early or late. */
 #include "core/search/results/search_sum.h"
 
 #include <math.h>
@@ -28,7 +29,7 @@ void search_sum_add(struct search_sum *sum, double term) {
     uint64_t bits, one = UINT64_C(1) << FRACTION_BITS;
     memcpy(&bits, &term, sizeof bits);
     uint64_t rest = bits % one;
-    int scale = (int)(bits << 1 >> (FRACTION_BITS + 1)); /* of the lowest bit, above EXPONENT_MIN */
+    int scale = (int)(bits << 1 >> (FRACTION_BITS + 1)); /* the lowest bit's exponent - EXPONENT_MIN */
     if (scale != 0) {
         rest += one;
         scale--;

@@ -1,6 +1,7 @@
 /* search_sum.h: sums of doubles that do not depend on the order or grouping of the terms.
  *
- * They are exact down to 140 bits below the largest term, for up to 2^34 terms. A zeroed sum is 0. Thread: any. */
+ * Adding doubles rounds after each term, so SUM and AVG would vary with the shard count. These sums are exact down
+ * to 140 bits below the largest term, for up to 2^34 terms. A zeroed sum is 0. Thread: any. */
 #pragma once
 
 #include <stdint.h>

@@ -1,11 +1,11 @@
-/* search_tree.c: a treap in an arena.
+/* search_tree.c: a treap in an arena. A treap is a binary search tree that is also a heap of random priorities.
  *
- * Unlike an array or a hash table, a tree never has to be sorted or resized as a whole, and an empty one allocates
+ * Unlike an array or a hash table, a tree never has to be sorted or resized as a whole. An empty tree allocates
  * nothing, so each group can have its own. Rows are removed only at the ends, where a treap needs no rebalancing.
- * Released blocks go to free lists by size, so a top-k takes memory in proportion to k.
+ * Released blocks go to free lists by size, so keeping the first k rows takes memory in proportion to k.
  *
- * I1 Rows are in the order of their sort keys, which are distinct.
- * I2 No row has a higher priority than its parent. Priorities are random, which makes the depth logarithmic. */
+ *   I1  Rows are in the order of their sort keys, which are distinct.
+ *   I2  No row has a higher priority than its parent. Priorities are random, which makes the depth logarithmic. */
 #include "core/search/results/search_tree.h"
 
 enum { LEFT, RIGHT };
@@ -79,7 +79,7 @@ struct insertion {
     const struct search_layout *layout;
     struct search_pool *pool;
     const struct search_value *values;
-    bool is_last; /* known to follow all rows */
+    bool is_last; /* the new row is known to follow all rows, so no comparison is needed */
 };
 
 ATTR_HOT_INLINE int compare(const struct insertion *insertion, const struct search_row *row) {
@@ -107,33 +107,33 @@ static struct search_row *new_row(const struct insertion *insertion) {
     return row;
 }
 
-static struct search_row *insert(const struct insertion *insertion, struct search_row **link) {
-    struct search_row *parent = *link;
+static struct search_row *insert(const struct insertion *insertion, struct search_row **ref) {
+    struct search_row *parent = *ref;
     if (parent == NULL)
-        return *link = new_row(insertion);
+        return *ref = new_row(insertion);
     int order = insertion->is_last ? 1 : compare(insertion, parent);
     if (order == 0)
         return parent;
     int side = order < 0 ? LEFT : RIGHT;
     struct search_row *row = insert(insertion, &parent->children[side]);
-    if (row->priority > parent->priority) { /* I2; it has risen to be the child */
+    if (row->priority > parent->priority) { /* I2: rotate the new row above its parent */
         parent->children[side] = row->children[!side];
         row->children[!side] = parent;
-        *link = row;
+        *ref = row;
     }
     return row;
 }
 
 static struct search_row **end_of(struct search_tree *tree, int side) {
-    struct search_row **link = &tree->root;
-    while ((*link)->children[side] != NULL)
-        link = &(*link)->children[side];
-    return link;
+    struct search_row **ref = &tree->root;
+    while ((*ref)->children[side] != NULL)
+        ref = &(*ref)->children[side];
+    return ref;
 }
 
 static struct search_row *take_end(struct search_tree *tree, int side) {
-    struct search_row **link = end_of(tree, side), *row = *link;
-    *link = row->children[!side];
+    struct search_row **ref = end_of(tree, side), *row = *ref;
+    *ref = row->children[!side];
     tree->count--;
     if (row == tree->last)
         tree->last = tree->root != NULL ? *end_of(tree, RIGHT) : NULL;

@@ -11,14 +11,14 @@
 
 enum { SEARCH_POOL_CLASSES = 128 };
 
-/* Zero it, and seed `rng` with a secret. */
+/* The memory of the rows of one result. To initialize a pool, zero it and seed `rng` with a secret. */
 struct search_pool {
     struct arena arena;
     struct rng rng;
-    struct budget *budget; /* of the current step; every operation draws on it */
-    bool is_sharing;       /* values last as long as the pool, so they are neither copied nor released */
-    size_t shared_bytes;   /* that the items of lists would take if they were copies */
-    void *released[SEARCH_POOL_CLASSES];
+    struct budget *budget; /* of the current step; every operation charges its work to it */
+    bool is_sharing;       /* values last as long as the pool, so rows point to them without a copy */
+    size_t shared_bytes;   /* what the items of lists would take if they were copies */
+    void *released[SEARCH_POOL_CLASSES]; /* a free list for each size class */
 };
 
 struct search_sort_key {
@@ -31,15 +31,15 @@ struct search_layout {
     const struct search_sort_key *keys;
     unsigned key_count;
     unsigned width;     /* values in a row */
-    size_t extra_bytes; /* after the values; initially zero */
-    uint64_t rows_max;  /* only the first rows are kept */
+    size_t extra_bytes; /* after the values of a row; initially zero */
+    uint64_t rows_max;  /* a tree keeps only this many of the first rows */
 };
 
 struct search_row {
     struct search_row *children[2];
-    uint32_t priority;
-    uint32_t mark;  /* for the caller; initially 0, or that of the row that it displaced */
-    uint64_t count; /* how often it was added */
+    uint32_t priority; /* random; balances the tree */
+    uint32_t mark;     /* for the caller; initially 0, or the mark of the row that it displaced */
+    uint64_t count;    /* how often a row with these sort keys was added */
     struct search_value values[];
 };
 
@@ -50,10 +50,10 @@ struct search_tree {
     uint64_t count;
 };
 
-/* A copy for a row of the pool, to replace an absent value that is not a sort key. */
+/* Copies a value into the pool. The caller stores it in a row, in place of an absent value that is not a sort key. */
 struct search_value search_tree_keep(struct search_pool *pool, struct search_value value);
 
-/* bytes_compare, without a call for texts that are short or differ early. */
+/* Compares like bytes_compare, but without a call for texts that are short or differ early. */
 ATTR_HOT_INLINE int search_tree__compare_texts(struct bytes a, struct bytes b) {
     size_t common = MIN_OF(a.len, b.len), at = 0;
     for (; at + 8 <= common && memcmp(a.ptr + at, b.ptr + at, 8) == 0; at += 8)
@@ -65,7 +65,7 @@ ATTR_HOT_INLINE int search_tree__compare_texts(struct bytes a, struct bytes b) {
     return (a.len > b.len) - (a.len < b.len);
 }
 
-/* Negative if `a` comes first. */
+/* Compares two values by one sort key. Negative if `a` comes first, positive if `b` does, and otherwise 0. */
 ATTR_HOT_INLINE int search_tree_compare(struct search_sort_key key, const struct search_value *a,
                                         const struct search_value *b) {
     int order;
@@ -81,8 +81,9 @@ ATTR_HOT_INLINE int search_tree_compare(struct search_sort_key key, const struct
     return key.is_descending ? -order : order;
 }
 
-/* Adds `count` to the row with the sort keys of `values`, and returns it. If there is none, it copies the values into a
- * new row, which displaces the last of a full tree. NULL if the row would be beyond rows_max. */
+/* Finds the row that has the sort keys of `values`, adds `count` to its count, and returns it. If there is none, the
+ * values are copied into a new row, which displaces the last row of a full tree. Returns NULL if the new row would
+ * be beyond rows_max. */
 struct search_row *search_tree_add(struct search_tree *tree, const struct search_layout *layout,
                                    struct search_pool *pool, const struct search_value *values,
                                    uint64_t count);
@@ -90,6 +91,6 @@ struct search_row *search_tree_add(struct search_tree *tree, const struct search
 /* Removes the first row of a tree that is not empty. */
 struct search_row *search_tree_take_first(struct search_tree *tree, struct search_pool *pool);
 
-/* Makes the memory of a removed row available to others. */
+/* Returns the memory of a removed row to the pool, for later rows. */
 void search_tree_release(struct search_row *row, const struct search_layout *layout,
                          struct search_pool *pool);

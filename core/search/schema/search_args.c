@@ -1,5 +1,5 @@
-/* search_args.c: a cursor over arguments. Options of FT.* nest, and have counted lists, which the flat tables of
- * core/handlers/opts.h cannot describe. */
+/* search_args.c: a cursor over arguments. The options of FT.* commands nest and have counted lists, which the flat
+ * tables of core/handlers/opts.h cannot describe. */
 #include "core/search/schema/search_args.h"
 
 #include "core/base/num.h"

@@ -1,24 +1,27 @@
-/* search_args.h: reads the arguments of FT.* commands from left to right, with RediSearch's errors. Thread: any. */
+/* search_args.h: reads the arguments of FT.* commands from left to right, with RediSearch's errors.
+ *
+ * A function that fails appends the text of an error reply, without the leading "-", to `why`. Its parameter `name`
+ * is the name of the option in that error. Thread: any. */
 #pragma once
 
 #include "core/base/min_max.h"
 #include "core/search/text/search_text.h"
 
-/* The arguments that are left, borrowed. */
+/* A cursor over the arguments that have not been read yet. It borrows them. */
 struct search_args {
     const struct bytes *at;
     int count;
-    struct buf *why;
+    struct buf *why; /* receives the error */
 };
 
-/* For "%.*s": a client's text in an error, cut to a sensible length. */
+/* Expands to the two arguments of "%.*s" that quote up to 256 bytes of a client's text in an error. */
 #define SEARCH_SHOWN(text) (int)MIN_OF((text).len, 256), ((text).len != 0 ? (text).ptr : "")
 
-/* These fail with false. */
+/* Both functions append an error to `why`, and return false. */
 bool search_fail(struct buf *why, const char *format, ...) ATTR_PRINTF(2, 3);
 bool search_fail_unsupported(struct buf *why, const char *feature);
 
-/* Fails because of the next argument, in the list `name` that begins at `first`. */
+/* Fails with false and an error that calls the next argument unknown. The error gives its position after `first`. */
 bool search_args_fail_unknown(const struct search_args *args, const struct bytes *first, const char *name);
 
 /* The name of a property without its "@", if it has one. */
@@ -37,13 +40,13 @@ bool search_args_int(struct search_args *args, const char *name, int64_t min, in
 bool search_args_double(struct search_args *args, const char *name, double min, double max,
                         double *value_out);
 
-/* The position of the value in `words`, which ends with NULL. */
+/* Takes an argument that is one of `words`, a list that ends with NULL, and writes its position. Fails with false. */
 bool search_args_choice(struct search_args *args, const char *name, const char *const *words,
                         unsigned *nth_out);
 
-/* A count, and as many arguments. */
+/* Takes a count and that many arguments, as in "2 a b", and writes a cursor over those arguments. Fails with false. */
 bool search_args_list(struct search_args *args, const char *name, struct search_args *list_out);
 
-/* The value of LANGUAGE. Fails with the error `unknown` if Redis does not know it either. */
+/* Takes the value of LANGUAGE. Fails with false. The error is `unknown` unless Redis supports the language. */
 bool search_args_language(struct search_args *args, const char *unknown,
                           const struct search_language **language_out);

@@ -1,8 +1,10 @@
-/* search_describe.c: descriptions of a schema.
+/* search_describe.c: describes a schema as arguments of FT.CREATE, and for FT.INFO.
  *
- * The arguments spell out the values that have defaults, so that a stored definition does not change with a default.
- * Every field has AS, which makes its identifier unambiguous (search_field.c). They read only what a definition states,
- * not its compiled paths or filter, so search_rdb.c can describe a schema that has not been checked yet. */
+ * The arguments spell out every default value, so that a stored definition keeps its meaning if a default changes.
+ * Every field is written with AS, which makes its identifier unambiguous (I1 in search_field.c).
+ *
+ * search_describe_arguments does not use the compiled paths or the compiled filter. So search_rdb.c can describe a
+ * schema that has not been checked yet. */
 #include "core/search/schema/search_describe.h"
 
 #include "core/base/dynarray.h"
@@ -116,14 +118,14 @@ struct pairs {
     size_t count;
 };
 
-/* Writes a key; the caller writes its value to the result. */
+/* Writes the key of a pair and counts it. Returns the output, to which the caller writes the value. */
 static struct resp_out *key(struct pairs *pairs, const char *name) {
     resp_simple(pairs->out, bytes_cstr(name));
     pairs->count++;
     return pairs->out;
 }
 
-/* A simple string as in Redis, unless it cannot hold the text. */
+/* Writes a simple string as Redis does, or a bulk string if the text has control characters. */
 static void reply_text(struct resp_out *out, struct bytes text) {
     bool is_printable = true;
     for (size_t i = 0; i < text.len; i++)
@@ -134,7 +136,7 @@ static void reply_text(struct resp_out *out, struct bytes text) {
         resp_bulk(out, text);
 }
 
-/* Returns the number of words. */
+/* Writes the keyword of each flag that is set, and returns their number. */
 static size_t reply_flag_words(struct resp_out *out, const struct search_flag_word *rows, unsigned flags) {
     struct pairs words = {out, 0};
     for (; rows->word != NULL; rows++)

@@ -1,9 +1,10 @@
 /* search_field.c: parses `identifier [AS name] TYPE [options of the type] [SORTABLE [UNF]] [NOINDEX]`.
  *
- * Nothing marks the end of a field, so an identifier such as "weight" reads as an option of the field before it. Yet
- * FT.ALTER can add such a field, and every schema must be expressible as one FT.CREATE. Hence:
+ * Nothing marks the end of a field. In `title TEXT weight NUMERIC`, the identifier "weight" therefore reads as the
+ * option WEIGHT of the field before it. Yet FT.ALTER can add a field with that identifier, and every schema must be
+ * expressible as one FT.CREATE. One rule makes `title TEXT weight AS weight NUMERIC` unambiguous:
  *
- * I1. A word that is followed by `AS name TYPE` is never an option. */
+ *   I1  A word that is followed by `AS name TYPE` is never an option. */
 #include "core/search/schema/search_field.h"
 
 #include "core/vector/hnsw.h"
@@ -60,7 +61,7 @@ enum { FOR_FLAT = 1, FOR_HNSW = 2, FOR_BOTH = 3, MANDATORY = -1 };
 static const struct parameter_row {
     const char *word;
     unsigned algorithms;
-    int64_t fallback, min, max;
+    int64_t fallback, min, max; /* `fallback` is the default, or MANDATORY */
     const char *const *choices;
 } parameters[PARAMETER_COUNT] = {
     [TYPE] = {"TYPE", FOR_BOTH, MANDATORY, 0, 0, search_field_components},
@@ -131,7 +132,7 @@ static bool parse_vector(struct search_args *args, struct search_vector_options 
 
 /* ---- fields ---- */
 
-/* An enum search_field_kind, or -1. */
+/* Returns the enum search_field_kind that the word names, or -1. */
 static int find_kind(struct bytes word) {
     for (int kind = 0; search_field_kinds[kind] != NULL; kind++)
         if (bytes_is_word(word, search_field_kinds[kind]))
@@ -209,7 +210,8 @@ bool search_field_parse(struct search_args *args, bool is_json, struct search_fi
             return search_fail(args->why, "SEARCH_PARSE_ARGS AS requires an argument");
         name = search_args_take(args);
     }
-    /* By I1, "NOSTEM as AS tag TEXT" would begin a field one word too early. */
+    /* I1 cannot tell such a field from an option. In `NOSTEM as AS tag TEXT`, it would take NOSTEM for an
+     * identifier. */
     if (bytes_is_word(identifier, "AS") && find_kind(name) >= 0)
         return search_fail_unsupported(args->why, "Naming the field `as` after a type");
     if (args->count == 0)

@@ -1,9 +1,12 @@
-/* search_rdb.c: the record is a sequence of module fields (core/rdb/rdb_module.h): u is an unsigned number, d a double,
- * s a string, and z a string with a NUL added. "x?" is u 0, or u 1 and x; "x*" is a count u and as many x.
+/* search_rdb.c: writes and reads index definitions in the RDB format of Redis's search module.
+ *
+ * The record is a sequence of module fields (core/rdb/rdb_module.h). In the table, u is an unsigned number, d a
+ * double, s a string, and z a string with a NUL added. "x?" is either u 0, or u 1 followed by x. "x*" is a count u
+ * followed by that many x. "From 24" and "before 25" refer to the encoding version.
  *
  *   record   u 1 (before the keys), index*, the end
  *   index    z name, u flags, field*, z "HASH" or "JSON", z* prefixes, z? filter, z? language field, z? score field,
- *            z? payload field, d score, u language, u INDEXALL (from version 24), s* stop words (if flagged),
+ *            z? payload field, d score, u language, u INDEXALL (from 24), s* stop words (if flagged),
  *            (z, z*)* synonyms (if flagged), u idle milliseconds, z* aliases
  *   field    z name, z? identifier, u type, u flags, u position among the sortable fields or -1, and then
  *     TEXT     u position among the indexed TEXT fields, d weight
@@ -15,7 +18,8 @@
  *       HNSW     u M, u EF_CONSTRUCTION, u EF_RUNTIME, d EPSILON (from 25)
  *       SVS      five u, d
  *
- * An index is read into a draft, which is described as FT.CREATE and parsed, so it passes the same checks. */
+ * The reader fills an unchecked *draft* of a schema, turns the draft into arguments of FT.CREATE, and parses those.
+ * So a definition from a file passes the same checks as one from a client. */
 #include "core/search/schema/search_rdb.h"
 
 #include "core/base/dynarray.h"
@@ -26,6 +30,7 @@
 #include "core/search/schema/search_field.h"
 
 enum { BEFORE_KEYS = 1, LIST_MAX = 1 << 20, BLOCK_VECTORS = 1024, PERMANENT_MS = -1000 };
+/* The first encoding version that has each field. */
 enum version {
     WITH_BLOB_BYTES = 20,
     WITH_SEVERAL = 21,
@@ -47,7 +52,7 @@ enum {
     TYPE_GEOSHAPE = 0x20,
     TAG_CASESENSITIVE = 0x1,
     TAG_ALWAYS = 0x6,
-    /* The record has a bit for the opposite of these. */
+    /* The record stores these flags inverted: its bit is set if the index has offsets, fields and so on. */
     NEGATED = SEARCH_NOOFFSETS | SEARCH_NOFIELDS | SEARCH_NOFREQS | SEARCH_NOHL,
 };
 
@@ -56,6 +61,7 @@ static const unsigned stored_types[] = {
     [SEARCH_TAG] = 0x8,  [SEARCH_VECTOR] = 0x10,
 };
 
+/* The two columns of the flag tables: the flag in search_schema.h, and its bit in the record. */
 enum side { OURS, STORED };
 
 static const unsigned index_flags[][2] = {
@@ -223,14 +229,14 @@ struct draft {
     unsigned version;
     struct search_schema schema; /* unchecked */
     struct search_language language;
-    const char *unsupported; /* a feature that it uses, or NULL */
+    const char *unsupported; /* the name of an unsupported feature that the index uses, or NULL */
 };
 
 static uint64_t get_number(struct draft *d) {
     return rdb_module_get_uint(d->r, UINT64_MAX);
 }
 
-/* A value that is too large stays so. */
+/* Reads a number and caps it at UINT32_MAX, so that the parser still refuses one that is too large. */
 static uint32_t get_size(struct draft *d) {
     uint64_t value = get_number(d);
     return (uint32_t)MIN_OF(value, UINT32_MAX);
@@ -332,7 +338,7 @@ static void get_field(struct draft *d, struct search_field *field) {
     }
 }
 
-/* From the type of the keys to INDEXALL. */
+/* Reads the part of an index from "HASH" or "JSON" up to INDEXALL. */
 static void get_options(struct draft *d) {
     struct search_schema *schema = &d->schema;
     struct bytes type = get_name(d);
@@ -370,7 +376,7 @@ static void get_schema(struct draft *d) {
     schema->name = get_name(d);
     uint64_t flags = get_number(d);
     schema->flags = translate(index_flags, flags, OURS) ^ NEGATED;
-    if (schema->flags & SEARCH_NOFIELDS) /* older versions allowed both */
+    if (schema->flags & SEARCH_NOFIELDS) /* older versions of Redis allowed both options */
         schema->flags &= ~(unsigned)SEARCH_MAXTEXTFIELDS;
     schema->field_count = (unsigned)rdb_module_get_uint(d->r, SEARCH_FIELDS_MAX);
     struct search_field *fields = arena_zalloc(&schema->arena, schema->field_count * sizeof *fields);

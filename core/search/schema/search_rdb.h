@@ -17,22 +17,23 @@ struct search_rdb_index {
     size_t alias_count;
 };
 
-/* Writes the whole record, from RDB_OP_MODULE_AUX on, in the version of Redis 8.0. That cannot hold EPSILON, so if a
- * field sets it, the next version is written. */
+/* Writes the whole record, from RDB_OP_MODULE_AUX on, in the encoding version of Redis 8.0. That version cannot hold
+ * EPSILON, so the next version is written if any field sets EPSILON. */
 void search_rdb_write(struct rdb_writer *w, const struct search_rdb_index *indexes, size_t count);
 
 /* The callbacks borrow their arguments. */
 struct search_rdb_visitor {
-    /* A valid definition. Names and aliases may repeat in a damaged file. */
+    /* Receives a valid definition. Names and aliases may repeat in a damaged file. */
     void (*found)(void *ctx, const struct search_rdb_index *index);
-    /* One that FT.CREATE would refuse with the error `why`, e.g. for a feature that is not supported. */
+    /* Receives a definition that FT.CREATE would refuse with the error `why`, such as for an unsupported feature. */
     void (*refused)(void *ctx, struct bytes name, struct bytes why);
     void *ctx;
 };
 
-/* Reads all of the record that follows its ID; `version` is rdb_module_version of that. Fails the reader if the record
- * is damaged or its version is not supported, possibly after some callbacks. */
+/* Reads the part of the record that follows its module ID. `version` is rdb_module_version of that ID. Fails the
+ * reader if the record is damaged or its version is not supported, possibly after some callbacks. */
 void search_rdb_read(struct rdb_reader *r, unsigned version, struct search_rdb_visitor visitor);
 
-/* The same for one index of such a record, which is what Redis 8.4 and later send in a slot migration. */
+/* Reads a single index in the format of the record, which is what Redis 8.4 and later send in a slot migration.
+ * Fails the reader like search_rdb_read. */
 void search_rdb_read_index(struct rdb_reader *r, unsigned version, struct search_rdb_visitor visitor);

@@ -1,9 +1,18 @@
 /* search_schema.c: builds a schema from the arguments of FT.CREATE.
  *
- * This is the only way to make one: copies, FT.ALTER and RDB files all go through search_describe_arguments, so every
- * schema has passed the same checks. The arguments are copied into the arena first, and the schema points into them.
+ * A definition arrives from a client, from FT.ALTER or from an RDB file, and each shard needs its own copy. All of
+ * these must pass the same checks, so there is only one parser. The other sources are first turned into arguments:
  *
- * I1. A schema under construction can be freed at any point. */
+ *     FT.CREATE bikes PREFIX 1 bike: SCHEMA price NUMERIC ------------+
+ *                                                                     v
+ *     a schema to copy or extend ---> search_describe_arguments ---> search_schema_new ---> struct search_schema
+ *     a draft from an RDB file -----^
+ *
+ * The arguments are copied into the schema's arena first, and the schema points into those copies.
+ *
+ *   I1  A schema under construction can be freed at any point.
+ *   I2  A complete schema has at least one prefix and one field. Without PREFIX, the prefix is the empty string.
+ *   I3  The arguments that describe a complete schema can always be parsed again. */
 #include "core/search/schema/search_schema.h"
 
 #include "core/base/dynarray.h"
@@ -12,7 +21,8 @@
 #include "core/search/schema/search_describe.h"
 #include "core/search/schema/search_field.h"
 
-enum { NARROW_TEXT_FIELDS_MAX = 32 }; /* more imply MAXTEXTFIELDS, which Redis needs in an RDB file */
+/* More TEXT fields than this imply MAXTEXTFIELDS, because Redis needs that flag to load them from an RDB file. */
+enum { NARROW_TEXT_FIELDS_MAX = 32 };
 
 static const struct bytes creator_prefix = {"basalt-creator:", 15};
 static const struct bytes default_user = {"default", 7};
@@ -125,9 +135,9 @@ static bool parse_stop_words(struct search_schema *schema, struct search_args *a
         return false;
     search_stop_words_free(schema->stop_words);
     schema->stop_words = search_stop_words_new(list.at, (size_t)list.count);
+    /* The sizes are checked again, because converting a word to lower case may lengthen it. */
     for (size_t i = 0; i < search_stop_words_count(schema->stop_words); i++)
-        if (!check_size(search_stop_words_get(schema->stop_words, i),
-                        args->why)) /* folding may lengthen it */
+        if (!check_size(search_stop_words_get(schema->stop_words, i), args->why))
             return false;
     return true;
 }
@@ -201,7 +211,7 @@ static bool compile_path(struct search_schema *schema, struct search_field *fiel
 
 struct field_array DYNARRAY(struct search_field);
 
-/* Takes one field, and appends it to `fields`, which the schema points to. */
+/* Parses one field and appends it to `fields`. Points the schema at that array, so that it can find the field. */
 static bool add_field(struct search_schema *schema, struct search_args *args, struct field_array *fields) {
     struct search_field field;
     if (schema->field_count == SEARCH_FIELDS_MAX)
@@ -220,7 +230,7 @@ static bool add_field(struct search_schema *schema, struct search_args *args, st
             schema->flags |= SEARCH_MAXTEXTFIELDS;
     }
     bool is_valid = compile_path(schema, &field, args->why);
-    DYNARRAY_PUSH(fields, field); /* I1: also with an invalid path */
+    DYNARRAY_PUSH(fields, field); /* I1: even an invalid path must be freed */
     schema->fields = fields->items;
     schema->field_count++;
     return is_valid;
@@ -283,8 +293,11 @@ struct search_schema *search_schema_new(const struct bytes *argv, int argc, stru
     struct search_schema *schema = mem_alloc(sizeof *schema);
     *schema = (struct search_schema){.language = search_language_find(BYTES_LIT("english")), .score = 1};
     struct search_args args = {argv, argc, why};
-    if (copy_arguments(&args, &schema->arena) && parse_definition(schema, &args))
+    if (copy_arguments(&args, &schema->arena) && parse_definition(schema, &args)) {
+        dcheck(schema->prefix_count > 0); /* I2 */
+        dcheck(schema->field_count > 0);  /* I2 */
         return schema;
+    }
     search_schema_free(schema);
     return NULL;
 }
@@ -295,7 +308,7 @@ struct search_schema *search_schema_copy(const struct search_schema *schema) {
     int argc;
     const struct bytes *argv = search_describe_arguments(schema, &arena, &argc);
     struct search_schema *copy = search_schema_new(argv, argc, &why);
-    must(copy != NULL);
+    must(copy != NULL); /* I3 */
     arena_deinit(&arena);
     return copy;
 }

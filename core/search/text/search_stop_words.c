@@ -12,7 +12,7 @@
 struct search_stop_words {
     const struct bytes *words;
     size_t count;
-    size_t len_max;
+    size_t len_max; /* bytes of the longest word */
     struct arena arena;
 };
 

@@ -1,7 +1,17 @@
-/* search_text.c: words, their case and their edit distance.
+/* search_text.c: splits text into words, folds their case, and compares them by edit distance.
  *
- * One table classifies bytes. A word is found in one pass that also collects the classes of its bytes, so the usual
- * word, in lower-case ASCII, is returned without a copy. Only ASCII bytes separate words. */
+ * A query finds a document only if both yield the same bytes for a word, so both pass through this file. For
+ * example:
+ *
+ *     text                  words
+ *     Green-Tea, 2 CUPS     green, tea, 2, cups
+ *     e\-mail a_b           e-mail, a_b           a backslash makes the next byte a part of the word
+ *
+ * Only ASCII bytes separate words, so splitting needs no decoding of UTF-8. One table classifies the bytes. The pass
+ * that finds the end of a word also collects the classes of its bytes. The usual word, in lower-case ASCII, is
+ * therefore returned without a copy.
+ *
+ *   I1  A word is empty only at the end of the text. Callers stop at the first empty word. */
 #include "core/search/text/search_text.h"
 
 #include <utf8proc.h>
@@ -31,7 +41,7 @@ static size_t fold_character(struct bytes text, struct buf *out) {
         buf_put_char(out, text.ptr[0]);
         return 1;
     }
-    if (code == CAPITAL_I_WITH_DOT) { /* the only one whose lower case has two characters */
+    if (code == CAPITAL_I_WITH_DOT) { /* the only character that folds to two */
         BUF_PUT_LIT(out, "i\xcc\x87");
     } else {
         uint8_t *room = (uint8_t *)buf_room(out, UTF8_BYTES_MAX);
@@ -83,11 +93,14 @@ struct bytes search_text_next_word(struct bytes *rest, struct buf *scratch) {
     }
     *rest = bytes_of(at, (size_t)(end - at));
     struct bytes word = bytes_of(start, (size_t)(at - start));
-    return seen == 0 ? word : fold_into(word, true, scratch);
+    if (seen != 0)
+        word = fold_into(word, true, scratch);
+    dcheck(word.len != 0 || rest->len == 0); /* I1 */
+    return word;
 }
 
-/* Without its first character or invalid byte, if any. */
-static struct bytes tail_of(struct bytes text) {
+/* Returns `text` without its first character. An invalid byte counts as one character. */
+static struct bytes skip_character(struct bytes text) {
     if (text.len == 0)
         return text;
     utf8proc_int32_t code;
@@ -98,17 +111,18 @@ static struct bytes tail_of(struct bytes text) {
     return bytes_of(text.ptr + skipped, text.len - skipped);
 }
 
-/* Equal first characters never need an edit, so only the first difference has three choices. */
+/* Equal leading characters need no edit. At the first difference, the three recursive calls try a replacement, an
+ * insertion and a deletion. */
 bool search_text_is_near(struct bytes a, struct bytes b, unsigned edits) {
     if (edits == 0)
         return bytes_equal(a, b);
     while (a.len != 0 || b.len != 0) {
-        struct bytes a_tail = tail_of(a), b_tail = tail_of(b);
-        if (!bytes_equal(bytes_of(a.ptr, a.len - a_tail.len), bytes_of(b.ptr, b.len - b_tail.len)))
-            return search_text_is_near(a_tail, b_tail, edits - 1) ||
-                   search_text_is_near(a, b_tail, edits - 1) || search_text_is_near(a_tail, b, edits - 1);
-        a = a_tail;
-        b = b_tail;
+        struct bytes a_rest = skip_character(a), b_rest = skip_character(b);
+        if (!bytes_equal(bytes_of(a.ptr, a.len - a_rest.len), bytes_of(b.ptr, b.len - b_rest.len)))
+            return search_text_is_near(a_rest, b_rest, edits - 1) ||
+                   search_text_is_near(a, b_rest, edits - 1) || search_text_is_near(a_rest, b, edits - 1);
+        a = a_rest;
+        b = b_rest;
     }
     return true;
 }
