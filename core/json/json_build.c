@@ -10,7 +10,7 @@ void json_build_init(struct json_build *b, uint64_t seed, size_t bytes_hint) {
     b->pool = (struct json_pool){.seed = seed};
     b->levels[0].needs_tree = false;
     buf_init(&b->bytes);
-    buf_reserve(&b->bytes, sizeof(union json_scratch) + (MIN_OF(bytes_hint, JSON_PACKED_BYTES_MAX)));
+    buf_reserve(&b->bytes, sizeof(union json_scratch) + MIN_OF(bytes_hint, JSON_PACKED_BYTES_MAX));
 }
 
 static struct json_value *value_at(const struct json_build *b, size_t offset) {

@@ -13,6 +13,7 @@
  * Not thread-safe, not even the evaluation, which caches regular expressions in the path. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/json/json_doc.h"
 
 enum {
@@ -30,10 +31,10 @@ struct json_path {
     bool is_plain;
     /* private */
     uint32_t last_segment;
-    struct buf parts;
+    struct DYNARRAY(struct json_part) parts;
     struct buf strings;
     struct buf literals;
-    struct buf patterns;
+    struct DYNARRAY(struct json_pattern) patterns;
 };
 
 bool json_path_is_legacy(struct bytes text);
@@ -65,8 +66,8 @@ struct json_matches {
     struct json_match *at;
     size_t count;
     /* private */
-    struct buf list;
-    struct buf steps;
+    struct DYNARRAY(struct json_match) list;
+    struct DYNARRAY(struct json_stored_step) steps;
     struct buf names;
 };
 

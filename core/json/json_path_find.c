@@ -15,7 +15,7 @@ enum {
 #define NO_NAME UINT32_MAX
 
 /* Stored steps are numbered from 1; 0 is the root. */
-struct stored_step {
+struct json_stored_step {
     size_t name_at;
     uint32_t name_len;
     uint32_t index;
@@ -70,7 +70,7 @@ static int64_t slice_bound(int64_t bound, int64_t count, int64_t low, int64_t mi
     if (bound == JSON_PART_NO_BOUND)
         return missing;
     bound += bound < 0 ? count : 0;
-    return bound < low ? low : MIN_OF(count + low, bound);
+    return CLAMP(bound, low, count + low);
 }
 
 static bool select_slice(struct sink *sink, const struct json_part *slice, uint32_t next,
@@ -199,7 +199,7 @@ static const struct json_value *value_of(struct run *run, const struct json_part
 /* An invalid pattern matches nothing, as the RFC says. One that is too long uses up the steps. */
 static bool has_match(struct run *run, const struct json_part *part, struct bytes text,
                       struct bytes pattern) {
-    struct json_pattern *cached = (void *)(run->path->patterns.ptr + part->offset);
+    struct json_pattern *cached = &run->path->patterns.items[part->offset];
     if (!spend(run, pattern.len > JSON_PATH_PATTERN_BYTES_MAX
                         ? UINT64_MAX
                         : (text.len + pattern.len) / SCANNED_BYTES_PER_STEP))
@@ -304,14 +304,14 @@ static bool test(struct run *run, const struct json_part *part, const struct jso
 /* ---- matches ---- */
 
 static uint32_t place_steps(const struct json_matches *m, uint32_t stored) {
-    return stored != 0 ? ((const struct stored_step *)(const void *)m->steps.ptr)[stored - 1].place_steps : 0;
+    return stored != 0 ? m->steps.items[stored - 1].place_steps : 0;
 }
 
 static uint32_t store_trail(struct run *run, struct trail *trail) {
     struct json_matches *m = run->matches;
     if (trail->parent == NULL || trail->stored != 0)
         return trail->stored;
-    struct stored_step step = {
+    struct json_stored_step step = {
         .name_len = NO_NAME, .index = trail->index, .parent = store_trail(run, trail->parent)};
     if (trail->name != NULL) {
         struct bytes name = json_value_string(trail->name);
@@ -325,8 +325,8 @@ static uint32_t store_trail(struct run *run, struct trail *trail) {
     step.place_steps =
         place_steps(m, step.parent) +
         (uint32_t)json_value_find_steps(trail->parent->value, trail->name != NULL ? step.name_len : 0);
-    buf_put(&m->steps, &step, sizeof step);
-    size_t number = m->steps.len / sizeof step;
+    DYNARRAY_PUSH(&m->steps, step);
+    size_t number = m->steps.count;
     (void)spend(run, number / 2 <= m->count_max && number <= INT32_MAX ? MATCH_STEPS : UINT64_MAX);
     return trail->stored = (uint32_t)number;
 }
@@ -336,7 +336,7 @@ static bool put_match(struct sink *sink, struct trail *trail) {
     uint32_t last_step = m->wants_places ? store_trail(sink->run, trail) : 0;
     struct json_match match = {trail->value, last_step, place_steps(m, last_step)};
     (void)spend(sink->run, match.place_steps);
-    buf_put(&m->list, &match, sizeof match);
+    DYNARRAY_PUSH(&m->list, match);
     return spend(sink->run, (uint64_t)sink->count <= m->count_max && sink->count <= INT32_MAX ? MATCH_STEPS
                                                                                               : UINT64_MAX) &&
            !m->wants_one;
@@ -346,21 +346,21 @@ bool json_path_find(struct json_path *path, const struct json_value *root, struc
     struct run run = {path, root, matches};
     struct sink sink = {
         .run = &run, .put = put_match, .end = matches->wants_parents ? path->last_segment : 0};
-    matches->list.len = matches->steps.len = matches->names.len = 0;
+    matches->list.count = matches->steps.count = matches->names.len = 0;
     (void)visit(&sink, path->is_root ? 0 : part_of(&run, 0)->first, &(struct trail){.value = root});
-    matches->at = (void *)matches->list.ptr;
+    matches->at = matches->list.items;
     matches->count = (size_t)sink.count;
     return matches->steps_left != 0;
 }
 
 void json_matches_place(const struct json_matches *matches, size_t nth, struct json_place *place_out) {
-    const struct stored_step *steps = (const void *)matches->steps.ptr;
+    const struct json_stored_step *steps = matches->steps.items;
     unsigned depth = 0;
     for (uint32_t at = matches->at[nth].last_step; at != 0; at = steps[at - 1].parent)
         depth++;
     place_out->depth = depth;
     for (uint32_t at = matches->at[nth].last_step; at != 0; at = steps[at - 1].parent) {
-        const struct stored_step *step = &steps[at - 1];
+        const struct json_stored_step *step = &steps[at - 1];
         place_out->steps[--depth] = (struct json_step){
             step->name_len != NO_NAME ? bytes_of(matches->names.ptr + step->name_at, step->name_len)
                                       : BYTES_NONE,
@@ -369,7 +369,7 @@ void json_matches_place(const struct json_matches *matches, size_t nth, struct j
 }
 
 void json_matches_deinit(struct json_matches *matches) {
-    mem_free(matches->list.ptr);
-    mem_free(matches->steps.ptr);
+    DYNARRAY_DEINIT(&matches->list);
+    DYNARRAY_DEINIT(&matches->steps);
     mem_free(matches->names.ptr);
 }

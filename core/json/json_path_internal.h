@@ -54,5 +54,5 @@ struct json_pattern {
 };
 
 static inline struct json_part *json_path__part(const struct json_path *path, uint32_t number) {
-    return (struct json_part *)(void *)path->parts.ptr + number;
+    return &path->parts.items[number];
 }

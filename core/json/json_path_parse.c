@@ -77,10 +77,10 @@ static bool take_spaced(struct path_parser *p, const char *word) {
 }
 
 static uint32_t add(struct path_parser *p, struct json_part part) {
-    size_t number = p->path->parts.len / sizeof part;
+    size_t number = p->path->parts.count;
     if (number >= JSON_PATH_PARTS_MAX)
         fail(p, "too many parts");
-    buf_put(&p->path->parts, &part, sizeof part);
+    DYNARRAY_PUSH(&p->path->parts, part);
     return (uint32_t)number;
 }
 
@@ -226,13 +226,12 @@ static bool is_value(const struct json_part *part) {
 }
 
 static uint32_t with_pattern(struct path_parser *p, uint32_t number) {
-    struct buf *patterns = &p->path->patterns;
     if (PART(p, number)->kind != PART_MATCH && PART(p, number)->kind != PART_SEARCH)
         return number;
-    if (patterns->len == JSON_PATH_PATTERNS_MAX * sizeof(struct json_pattern))
+    if (p->path->patterns.count == JSON_PATH_PATTERNS_MAX)
         fail(p, "too many regular expressions");
-    PART(p, number)->offset = patterns->len;
-    buf_put(patterns, &(struct json_pattern){0}, sizeof(struct json_pattern));
+    PART(p, number)->offset = p->path->patterns.count;
+    DYNARRAY_PUSH(&p->path->patterns, (struct json_pattern){0});
     return number;
 }
 
@@ -424,7 +423,7 @@ bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) 
     }
     struct path_parser p = {.path = path, .at = text.ptr + 1, .end = text.ptr + text.len};
     buf_reserve(&path->strings, text.len);
-    buf_reserve(&path->parts, PARTS_RESERVED * sizeof(struct json_part));
+    DYNARRAY_RESERVE(&path->parts, PARTS_RESERVED);
     if (json_string_valid_len(text) != text.len)
         fail(&p, "invalid UTF-8");
     parse_segments(&p, add_parent(&p, PART_QUERY, 0));
@@ -440,17 +439,17 @@ bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) 
 }
 
 void json_path_deinit(struct json_path *path) {
-    if (path->parts.ptr == NULL)
+    if (path->parts.items == NULL)
         return;
-    for (size_t at = 0; at < path->patterns.len; at += sizeof(struct json_pattern)) {
-        struct json_pattern *pattern = (void *)(path->patterns.ptr + at);
+    for (size_t i = 0; i < path->patterns.count; i++) {
+        struct json_pattern *pattern = &path->patterns.items[i];
         regex_free(pattern->regex);
         buf_deinit(&pattern->text);
     }
-    buf_deinit(&path->parts);
+    DYNARRAY_DEINIT(&path->parts);
     buf_deinit(&path->strings);
     buf_deinit(&path->literals);
-    buf_deinit(&path->patterns);
+    DYNARRAY_DEINIT(&path->patterns);
 }
 
 struct bytes json_path_last_name(const struct json_path *path) {

@@ -42,30 +42,21 @@ static struct hnsw_result result_of(uint64_t key) {
 
 /* ---- heaps, with the greatest key first ---- */
 
-static uint64_t *keys_of(const struct buf *heap) {
-    return (uint64_t *)(void *)heap->ptr;
-}
-
-static size_t count_of(const struct buf *heap) {
-    return heap->len / sizeof(uint64_t);
-}
-
 static void sift_up(uint64_t *keys, size_t at, uint64_t key) {
     for (; at > 0 && keys[(at - 1) / 2] < key; at = (at - 1) / 2)
         keys[at] = keys[(at - 1) / 2];
     keys[at] = key;
 }
 
-static void push(struct buf *heap, uint64_t key) {
-    (void)buf_room(heap, sizeof key);
-    sift_up(keys_of(heap), count_of(heap), key);
-    buf_commit(heap, sizeof key);
+static void push(struct hnsw_words *heap, uint64_t key) {
+    (void)DYNARRAY_EXTEND(heap, 1);
+    sift_up(heap->items, heap->count - 1, key);
 }
 
 /* Moves the gap to a leaf first, which needs no unpredictable branch. */
-static void replace_top(struct buf *heap, uint64_t key) {
-    uint64_t *keys = keys_of(heap);
-    size_t count = count_of(heap), at = 0;
+static void replace_top(struct hnsw_words *heap, uint64_t key) {
+    uint64_t *keys = heap->items;
+    size_t count = heap->count, at = 0;
     for (size_t child = 1; child < count; at = child, child = 2 * child + 1) {
         if (child + 1 < count)
             child += keys[child + 1] > keys[child];
@@ -74,17 +65,17 @@ static void replace_top(struct buf *heap, uint64_t key) {
     sift_up(keys, at, key);
 }
 
-static uint64_t pop(struct buf *heap) {
-    uint64_t top = keys_of(heap)[0];
-    heap->len -= sizeof top;
-    replace_top(heap, keys_of(heap)[count_of(heap)]);
+static uint64_t pop(struct hnsw_words *heap) {
+    uint64_t top = heap->items[0];
+    replace_top(heap, DYNARRAY_POP(heap));
     return top;
 }
 
-void hnsw__clear_marks(struct buf *marks, const struct hnsw *graph) {
-    size_t bytes = ((size_t)graph->count / 64 + 1) * sizeof(uint64_t);
-    buf_reserve(marks, bytes);
-    memset(marks->ptr, 0, bytes);
+void hnsw__clear_marks(struct hnsw_words *marks, const struct hnsw *graph) {
+    size_t words = (size_t)graph->count / 64 + 1;
+    DYNARRAY_RESERVE(marks, words);
+    marks->count = words;
+    memset(marks->items, 0, words * sizeof *marks->items);
 }
 
 /* ---- comparing ---- */
@@ -93,7 +84,7 @@ void hnsw__clear_marks(struct buf *marks, const struct hnsw *graph) {
 static void measure(struct hnsw_search *search, const uint32_t *ids, size_t count, uint64_t *keys_out) {
     const struct vector_space *space = &search->graph->space;
     const struct vector *vectors[BATCH];
-    size_t bytes = sizeof(struct vector) + (MIN_OF(space->data_bytes, AHEAD_BYTES));
+    size_t bytes = sizeof(struct vector) + MIN_OF(space->data_bytes, AHEAD_BYTES);
     for (size_t i = 0; i < count; i++) {
         vectors[i] = hnsw_get(search->graph, ids[i])->vector;
         prefetch_line(vectors[i]);
@@ -110,11 +101,11 @@ static void measure(struct hnsw_search *search, const uint32_t *ids, size_t coun
 }
 
 static bool is_full(const struct hnsw_search *search) {
-    return count_of(&search->results) >= search->query.breadth;
+    return search->results.count >= search->query.breadth;
 }
 
 static bool is_too_far(const struct hnsw_search *search, uint64_t key) {
-    return is_full(search) && key > keys_of(&search->results)[0];
+    return is_full(search) && key > search->results.items[0];
 }
 
 static bool are_twins(const struct hnsw_search *search, uint64_t key, uint64_t other) {
@@ -165,7 +156,7 @@ static void offer_batch(struct hnsw_search *search, const uint32_t *ids, size_t 
 }
 
 static void offer_unfiltered(struct hnsw_search *search) {
-    uint64_t key = ~keys_of(&search->unfiltered)[0];
+    uint64_t key = ~search->unfiltered.items[0];
     if (!is_too_far(search, key)) {
         const void *item = hnsw_get(search->graph, (uint32_t)key)->node->item;
         enum hnsw_verdict verdict = search->query.accepts(search->query.ctx, item, search->budget);
@@ -220,7 +211,7 @@ static bool visit_any(struct hnsw_search *search) {
 
 static void follow_links(struct hnsw_search *search, uint32_t id) {
     const struct hnsw_links *links = hnsw_get_links(search->graph, id, search->query.level);
-    uint64_t *visited = keys_of(&search->visited);
+    uint64_t *visited = search->visited.items;
     uint32_t fresh[BATCH];
     budget_charge(search->budget, HEAP_WORK + 2 * links->count);
     for (size_t done = 0; done < links->count; done += BATCH) {
@@ -248,13 +239,13 @@ static bool count_expansion(struct hnsw_search *search, uint64_t key) {
 
 /* Returns false if the search is over. */
 static bool expand(struct hnsw_search *search) {
-    if (search->candidates.len == 0)
+    if (search->candidates.count == 0)
         return !is_full(search) && search->query.level == 0 && visit_any(search);
     uint64_t key = ~pop(&search->candidates);
     if (is_too_far(search, key) || !count_expansion(search, key))
         return false;
-    if (search->candidates.len != 0) /* probably the next */
-        prefetch_lines(hnsw_get(search->graph, (uint32_t)~keys_of(&search->candidates)[0])->node,
+    if (search->candidates.count != 0) /* probably the next */
+        prefetch_lines(hnsw_get(search->graph, (uint32_t)~search->candidates.items[0])->node,
                        2 * CACHE_LINE_BYTES);
     follow_links(search, (uint32_t)key);
     return true;
@@ -271,13 +262,13 @@ static bool scan(struct hnsw_search *search) {
 
 /* One step of heapsort. */
 static void sort(struct hnsw_search *search) {
-    if (search->results.len == 0) {
+    if (search->results.count == 0) {
         search->phase = HNSW_FOUND;
         return;
     }
     uint64_t key = pop(&search->results);
-    keys_of(&search->results)[count_of(&search->results)] = key;
-    search->result_count += count_of(&search->results) < search->query.count;
+    search->results.items[search->results.count] = key;
+    search->result_count += search->results.count < search->query.count;
     budget_charge(search->budget, HEAP_WORK);
 }
 
@@ -289,7 +280,7 @@ void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, con
     search->expanded = NO_KEY;
     search->spare_breadth = query->count;
     search->expansions = search->result_count = search->next_id = 0;
-    search->candidates.len = search->results.len = search->unfiltered.len = 0;
+    search->candidates.count = search->results.count = search->unfiltered.count = 0;
     bool would_visit_all = graph->count <= search->query.breadth &&
                            (query->expansions_max == 0 || graph->count <= query->expansions_max);
     if (query->level == 0 && (query->is_exact || would_visit_all)) {
@@ -306,26 +297,26 @@ bool hnsw_search_resume(struct hnsw_search *search, const struct hnsw *graph) {
     search->graph = graph;
     if (search->phase != HNSW_EXPANDING)
         return search->phase != HNSW_DESCENDING || graph->count == search->node_count;
-    search->visited.len = ((size_t)search->known_count / 64 + 1) * sizeof(uint64_t);
+    search->visited.count = (size_t)search->known_count / 64 + 1;
     while (search->known_count < graph->count) {
         hnsw__toggle_mark(&search->visited, search->known_count++);
         if (search->known_count % 64 == 0)
-            buf_put(&search->visited, &(uint64_t){0}, sizeof(uint64_t));
+            DYNARRAY_PUSH(&search->visited, 0);
     }
     return graph->count - search->node_count <= search->node_count / 8;
 }
 
 void hnsw_search_deinit(struct hnsw_search *search) {
-    buf_deinit(&search->visited);
-    buf_deinit(&search->candidates);
-    buf_deinit(&search->results);
-    buf_deinit(&search->unfiltered);
+    DYNARRAY_DEINIT(&search->visited);
+    DYNARRAY_DEINIT(&search->candidates);
+    DYNARRAY_DEINIT(&search->results);
+    DYNARRAY_DEINIT(&search->unfiltered);
 }
 
 bool hnsw_search_step(struct hnsw_search *search, struct budget *budget) {
     search->budget = budget;
     while (search->phase != HNSW_FOUND) {
-        if (search->unfiltered.len != 0)
+        if (search->unfiltered.count != 0)
             offer_unfiltered(search);
         else if (search->phase == HNSW_DESCENDING)
             descend(search);
@@ -341,5 +332,5 @@ bool hnsw_search_step(struct hnsw_search *search, struct budget *budget) {
 
 struct hnsw_result hnsw_search_get(const struct hnsw_search *search, size_t nth) {
     dcheck(nth < search->result_count);
-    return result_of(keys_of(&search->results)[nth]);
+    return result_of(search->results.items[nth]);
 }

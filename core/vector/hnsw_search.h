@@ -9,6 +9,7 @@
 
 #include "core/base/budget.h"
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/vector/hnsw.h"
 
 enum hnsw_verdict { HNSW_REJECTED, HNSW_ACCEPTED, HNSW_UNDECIDED };
@@ -29,6 +30,8 @@ struct hnsw_query {
     uint32_t level;
     const struct hnsw_node *excluded; /* may be NULL */
 };
+
+struct hnsw_words DYNARRAY(uint64_t);
 
 struct hnsw_result {
     uint32_t id;
@@ -54,7 +57,10 @@ struct hnsw_search {
     size_t spare_breadth;  /* that twins may still add to query.breadth */
     size_t result_count;
     struct budget *budget; /* of the running step */
-    struct buf visited, candidates, results, unfiltered;
+    struct hnsw_words visited;
+    struct hnsw_words candidates;
+    struct hnsw_words results;
+    struct hnsw_words unfiltered;
 };
 
 void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, const struct hnsw_query *query);
@@ -73,7 +79,8 @@ static inline size_t hnsw_search_count(const struct hnsw_search *search) {
 
 /* Allocated bytes. */
 static inline size_t hnsw_search_bytes(const struct hnsw_search *search) {
-    return search->visited.cap + search->candidates.cap + search->results.cap + search->unfiltered.cap;
+    return sizeof(uint64_t) * (search->visited.capacity + search->candidates.capacity +
+                               search->results.capacity + search->unfiltered.capacity);
 }
 
 /* Results are in ascending order of distance, and then of ID. */
@@ -87,12 +94,12 @@ static inline int64_t hnsw_distance_work(const struct hnsw *graph) {
 /* ---- a set of IDs, for this directory: one bit for each node ---- */
 
 /* Makes it empty, and as large as the graph needs. */
-void hnsw__clear_marks(struct buf *marks, const struct hnsw *graph);
+void hnsw__clear_marks(struct hnsw_words *marks, const struct hnsw *graph);
 
-static inline bool hnsw__is_marked(const struct buf *marks, uint32_t id) {
-    return ((const uint64_t *)(const void *)marks->ptr)[id / 64] >> id % 64 & 1;
+static inline bool hnsw__is_marked(const struct hnsw_words *marks, uint32_t id) {
+    return marks->items[id / 64] >> id % 64 & 1;
 }
 
-static inline void hnsw__toggle_mark(struct buf *marks, uint32_t id) {
-    ((uint64_t *)(void *)marks->ptr)[id / 64] ^= UINT64_C(1) << id % 64;
+static inline void hnsw__toggle_mark(struct hnsw_words *marks, uint32_t id) {
+    marks->items[id / 64] ^= UINT64_C(1) << id % 64;
 }

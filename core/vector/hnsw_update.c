@@ -38,18 +38,6 @@ static const struct pass passes[] = {
     {.is_forced = true, .eighths = 1},
 };
 
-struct list_name {
-    uint32_t id, level;
-};
-
-static struct list_name *names_of(const struct buf *names) {
-    return (struct list_name *)(void *)names->ptr;
-}
-
-static size_t name_count(const struct buf *names) {
-    return names->len / sizeof(struct list_name);
-}
-
 /* ---- lists of the current level ---- */
 
 static const struct hnsw_links *list(const struct hnsw_update *update, uint32_t id) {
@@ -115,8 +103,8 @@ static void join(struct hnsw_update *update, uint32_t a, uint32_t b, float dista
 /* Returns the distance of each link, valid until the next call. */
 static float *measure_links(struct hnsw_update *update, uint32_t id) {
     const struct hnsw_links *links = list(update, id);
-    buf_reserve(&update->distances, links->count * sizeof(float));
-    float *distances = (float *)(void *)update->distances.ptr;
+    DYNARRAY_RESERVE(&update->distances, links->count);
+    float *distances = update->distances.items;
     for (uint32_t i = 0; i < links->count; i++)
         prefetch_lines(hnsw_get(update->graph, links->ids[i])->vector, 2 * CACHE_LINE_BYTES);
     for (uint32_t i = 0; i < links->count; i++)
@@ -288,8 +276,7 @@ static bool select_next(struct hnsw_update *update) {
 }
 
 static void begin_search(struct hnsw_update *update) {
-    update->unlinked.len -= sizeof(struct list_name);
-    struct list_name name = names_of(&update->unlinked)[name_count(&update->unlinked)];
+    struct hnsw_list_name name = DYNARRAY_POP(&update->unlinked);
     const struct hnsw_slot *slot = hnsw_get(update->graph, name.id);
     update->has_chosen &= update->id == name.id;
     update->id = name.id;
@@ -322,15 +309,15 @@ static void end_search(struct hnsw_update *update) {
 
 /* ---- removing ---- */
 
-static void pair_orphan(struct hnsw_update *update, struct list_name orphan) {
+static void pair_orphan(struct hnsw_update *update, struct hnsw_list_name orphan) {
     update->level = orphan.level;
     refresh(update, orphan.id);
     const struct hnsw_links *own = list(update, orphan.id);
     struct hnsw_result best = {orphan.id, INFINITY};
-    budget_charge(update->budget, 8 * (int64_t)name_count(&update->orphans));
+    budget_charge(update->budget, 8 * (int64_t)update->orphans.count);
     toggle_marks(update, own);
-    for (size_t i = 0; room(own) > 0 && i < name_count(&update->orphans); i++) {
-        struct list_name other = names_of(&update->orphans)[i];
+    for (size_t i = 0; room(own) > 0 && i < update->orphans.count; i++) {
+        struct hnsw_list_name other = update->orphans.items[i];
         if (other.level != orphan.level || other.id == orphan.id ||
             hnsw__is_marked(&update->marks, other.id) || room(list(update, other.id)) == 0)
             continue;
@@ -341,15 +328,15 @@ static void pair_orphan(struct hnsw_update *update, struct list_name orphan) {
     if (best.id != orphan.id)
         join(update, orphan.id, best.id, best.distance);
     if (own->count < own->capacity / 4 && own->count + 1u < update->graph->count)
-        buf_put(&update->unlinked, &orphan, sizeof orphan);
+        DYNARRAY_PUSH(&update->unlinked, orphan);
 }
 
 /* Makes the highest neighbour the entry, or any other node. */
 static void replace_entry(struct hnsw_update *update, uint32_t id) {
     struct hnsw *graph = update->graph;
     graph->entry = id == 0 && graph->count > 1;
-    for (size_t i = 0; i < name_count(&update->orphans); i++) {
-        uint32_t other = names_of(&update->orphans)[i].id;
+    for (size_t i = 0; i < update->orphans.count; i++) {
+        uint32_t other = update->orphans.items[i].id;
         if (hnsw_get(graph, other)->node->level >= hnsw_get(graph, graph->entry)->node->level)
             graph->entry = other;
     }
@@ -361,8 +348,7 @@ static void unlink_node(struct hnsw_update *update, uint32_t id) {
         struct hnsw_links *links = hnsw_links_of(node, update->level);
         for (uint32_t i = 0; i < links->count; i++) { /* the farthest is first, and so has most choice */
             drop_link(edit_list(update, links->ids[i]), id);
-            buf_put(&update->orphans, &(struct list_name){links->ids[i], update->level},
-                    sizeof(struct list_name));
+            DYNARRAY_PUSH(&update->orphans, (struct hnsw_list_name){links->ids[i], update->level});
         }
         links->count = 0;
         links->farthest = 0;
@@ -382,7 +368,7 @@ static void begin(struct hnsw_update *update, struct hnsw *graph, size_t breadth
 void hnsw_update_link(struct hnsw_update *update, struct hnsw *graph, uint32_t id, size_t breadth) {
     begin(update, graph, MAX_OF(breadth, graph->degree));
     for (uint32_t level = 0; level <= hnsw_get(graph, id)->node->level; level++)
-        buf_put(&update->unlinked, &(struct list_name){id, level}, sizeof(struct list_name));
+        DYNARRAY_PUSH(&update->unlinked, (struct hnsw_list_name){id, level});
 }
 
 void hnsw_update_move(struct hnsw_update *update, struct hnsw *graph, uint32_t id, struct vector *vector,
@@ -396,9 +382,9 @@ void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t
     begin(update, graph, MAX_OF(REPAIR_BREADTH, graph->degree));
     unlink_node(update, id);
     hnsw_remove(graph, id);
-    for (size_t i = 0; i < name_count(&update->orphans); i++)
-        if (names_of(&update->orphans)[i].id == graph->count)
-            names_of(&update->orphans)[i].id = id;
+    for (size_t i = 0; i < update->orphans.count; i++)
+        if (update->orphans.items[i].id == graph->count)
+            update->orphans.items[i].id = id;
 }
 
 /* Returns false if nothing is left to do. */
@@ -409,9 +395,9 @@ static bool advance(struct hnsw_update *update) {
     } else if (update->phase == HNSW_SELECTING) {
         if (!select_next(update))
             end_selection(update);
-    } else if (update->orphans_done < name_count(&update->orphans)) {
-        pair_orphan(update, names_of(&update->orphans)[update->orphans_done++]);
-    } else if (update->unlinked.len != 0) {
+    } else if (update->orphans_done < update->orphans.count) {
+        pair_orphan(update, update->orphans.items[update->orphans_done++]);
+    } else if (update->unlinked.count != 0) {
         begin_search(update);
     } else {
         return false;
@@ -429,8 +415,8 @@ bool hnsw_update_step(struct hnsw_update *update, struct budget *budget) {
 
 void hnsw_update_deinit(struct hnsw_update *update) {
     hnsw_search_deinit(&update->search);
-    buf_deinit(&update->orphans);
-    buf_deinit(&update->unlinked);
-    buf_deinit(&update->marks);
-    buf_deinit(&update->distances);
+    DYNARRAY_DEINIT(&update->orphans);
+    DYNARRAY_DEINIT(&update->unlinked);
+    DYNARRAY_DEINIT(&update->marks);
+    DYNARRAY_DEINIT(&update->distances);
 }

@@ -5,7 +5,12 @@
  * meanwhile. The result depends only on the graph and the arguments. Not thread-safe. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/vector/hnsw_search.h"
+
+struct hnsw_list_name {
+    uint32_t id, level;
+};
 
 enum hnsw_update_phase { HNSW_PAIRING, HNSW_SEARCHING, HNSW_SELECTING };
 
@@ -14,17 +19,19 @@ struct hnsw_update {
     struct hnsw *graph;
     enum hnsw_update_phase phase;
     size_t breadth;
-    struct buf orphans; /* the lists that have lost a link to a removed node, grouped by level */
+    struct DYNARRAY(struct hnsw_list_name)
+        orphans; /* the lists that have lost a link to a removed node, grouped by level */
     size_t orphans_done;
-    struct buf unlinked;   /* a stack of the lists for which neighbours are to be searched */
-    uint32_t id, level;    /* the one in progress */
-    bool has_chosen;       /* it has gone through its candidates on a higher level */
-    unsigned pass;         /* over its candidates */
-    size_t next;           /* candidate */
-    struct budget *budget; /* of the running step */
+    struct DYNARRAY(
+        struct hnsw_list_name) unlinked; /* a stack of the lists for which neighbours are to be searched */
+    uint32_t id, level;                  /* the one in progress */
+    bool has_chosen;                     /* it has gone through its candidates on a higher level */
+    unsigned pass;                       /* over its candidates */
+    size_t next;                         /* candidate */
+    struct budget *budget;               /* of the running step */
     struct hnsw_search search;
-    struct buf marks; /* empty between uses */
-    struct buf distances;
+    struct hnsw_words marks; /* empty between uses */
+    struct DYNARRAY(float) distances;
 };
 
 /* Begins to link a node that hnsw_add has added, to some of its `breadth` nearest neighbours. */

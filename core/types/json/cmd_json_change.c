@@ -5,6 +5,7 @@
  *
  * A command with a plain path (json_path.h) is propagated unchanged. For any other path, a new command is built for
  * each place, since a Redis replica would refuse the path or find other matches. */
+#include "core/base/dynarray.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/json/cmd_json.h"
 
@@ -172,15 +173,17 @@ void json_change_store(struct json_change *change) {
 
 void json_change_effect(struct json_change *change, struct bytes name, const struct json_place *place,
                         const struct bytes *operands, size_t operand_count) {
-    struct buf path = {0}, argv = {0};
+    struct buf path = {0};
+    struct DYNARRAY(struct bytes) argv = {0};
     if (effect_try_count(&change->call.kv))
         return;
     json_path_put_place(&path, place);
     const struct bytes head[] = {name, change->call.kv.key, buf_bytes(&path)};
-    buf_put(&argv, head, sizeof head);
-    buf_put(&argv, operands, operand_count * sizeof *operands);
-    effect_put(&change->call.kv, (int)(COUNT_OF(head) + operand_count), (const void *)argv.ptr);
-    buf_deinit(&argv);
+    memcpy(DYNARRAY_EXTEND(&argv, COUNT_OF(head)), head, sizeof head);
+    for (size_t i = 0; i < operand_count; i++)
+        DYNARRAY_PUSH(&argv, operands[i]);
+    effect_put(&change->call.kv, (int)argv.count, argv.items);
+    DYNARRAY_DEINIT(&argv);
     buf_deinit(&path);
 }
 

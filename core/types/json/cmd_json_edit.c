@@ -223,7 +223,7 @@ void cmd_json_arrinsert(struct exec *x) {
 /* The nearest index in an array that is not empty. */
 static uint32_t clamp_index(int64_t index, int64_t count) {
     index += index < 0 ? count : 0;
-    return (uint32_t)(index < 0 ? 0 : index < count ? index : count - 1);
+    return (uint32_t)MAX_OF(MIN_OF(index, count - 1), 0);
 }
 
 static bool apply_pop(struct edit *e, const struct json_place *place, const struct json_value *v) {

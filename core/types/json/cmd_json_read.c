@@ -1,6 +1,7 @@
 /* cmd_json_read.c: the commands that report one fact about each match, or about the first of a legacy path.
  *
  * They differ in their errors, without a pattern, so each has a row. Source: the replies of RedisJSON 8.8.0. */
+#include "core/base/min_max.h"
 #include "core/types/json/cmd_json.h"
 
 struct reading {
@@ -150,12 +151,12 @@ void cmd_json_type(struct exec *x) {
 /* A stop of 0 means the end. As in Redis, a start beyond the end means the last element. */
 static void reply_index(const struct reading *how, struct json_call *call, const struct json_value *v) {
     int64_t count = json_value_count(v);
-    int64_t start = how->start < 0 ? how->start + count : how->start < count ? how->start : count - 1;
+    int64_t start = how->start < 0 ? how->start + count : MIN_OF(how->start, count - 1);
     int64_t stop = how->stop > 0 ? how->stop : how->stop + count;
     int64_t found = -1;
     uint64_t steps = 0;
     struct json_iter it;
-    json_iter_init(&it, v, start > 0 ? (uint32_t)start : 0, NULL);
+    json_iter_init(&it, v, (uint32_t)MAX_OF(start, 0), NULL);
     while (found < 0 && json_iter_next(&it) && it.index < stop)
         found = json_value_equal(it.value, how->wanted, true, &steps) ? (int64_t)it.index : -1;
     (void)json_call_spend(call, steps);

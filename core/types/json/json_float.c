@@ -28,7 +28,7 @@ const struct json_float_type *json_float_find(struct bytes name) {
 static double round_to(const struct json_float_type *type, double number) {
     int exponent;
     (void)frexp(number, &exponent);
-    int unit = (MAX_OF(exponent, type->exponent_min))-type->precision;
+    int unit = MAX_OF(exponent, type->exponent_min) - type->precision;
     return ldexp(nearbyint(ldexp(number, -unit)), unit);
 }
 

@@ -33,7 +33,7 @@ static bool json_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
         saver->is_begun = true;
     }
     size_t start = w->out->len;
-    size_t room = 1 + (MIN_OF(bytes_max, cursor->left));
+    size_t room = 1 + MIN_OF(bytes_max, cursor->left);
     if (!cursor->is_written) {
         cursor->is_written = json_write_step(&(struct json_writer){.out = w->out, .len_max = start + room},
                                              json_doc_root(doc), saver->cow, &cursor->text);
