@@ -1,5 +1,11 @@
-/* json_build.c: items are packed in the buffer. They move to a tree whenever there are too many, and at the end of a
- * container that has a tree, a reference or a repeated name. */
+/* json_build.c: builds the stored form while the parser runs.
+ *
+ * Each token is appended to one buffer in its packed form. An open container has a header with the length 0, which its
+ * end fills in. A small document is therefore complete in the buffer, without any other allocation.
+ *
+ * When an open container has too many items or bytes to stay packed, its items move to a tree, and a reference replaces
+ * its header. Later items collect behind the reference and move in batches. A container also becomes a tree at its end
+ * if it contains a reference, or has a repeated name, which the tree then resolves. */
 #include "core/json/json_build.h"
 
 #include "core/base/min_max.h"
@@ -17,7 +23,7 @@ static struct json_value *value_at(const struct json_build *b, size_t offset) {
     return (struct json_value *)b->bytes.ptr + offset;
 }
 
-/* An open container still has the length 0, so this also visits its items. */
+/* An open container still has the length 0, so the loop also visits its items. */
 void json_build_deinit(struct json_build *b) {
     for (size_t at = 0; b->pool.blocks != 0; at += json_value_bytes(value_at(b, at)))
         json_doc__release(&b->pool, value_at(b, at));
@@ -34,6 +40,8 @@ struct json_doc json_build_take(struct json_build *b) {
     return doc;
 }
 
+/* Moves a container's items from the buffer to its tree, creating the tree if needed. Unless `is_last`, array elements
+ * that do not fill a leaf stay in the buffer. */
 static ATTR_NOINLINE bool move_to_tree(struct json_build *b, struct json_build_level *level, bool is_last) {
     struct json_value tree[JSON_REFERENCE_BYTES_MAX];
     const struct json_value *container = value_at(b, level->start);
@@ -90,6 +98,7 @@ static ATTR_NOINLINE bool look_for_repeat(struct json_build *b, struct bytes nam
     return true;
 }
 
+/* Checks whether the object already has this name. A 64-bit Bloom filter avoids the scan for most names. */
 static inline bool end_name(struct json_build *b, struct bytes name) {
     uint64_t *names = &b->levels[b->depth].names;
     size_t hash =

@@ -1,4 +1,26 @@
-/* json_doc.c: copies, frees, moves and checks documents. Invariants: see json_doc_internal.h. */
+/* json_doc.c: copies, frees, defragments and checks documents.
+ *
+ * Most JSON documents are small, and should cost about as much memory as their text. A few are huge, and changing one
+ * value in them must not rewrite the whole. So a value has two forms (json_value.h). A *packed* value is a run of bytes
+ * without pointers. An array or object with more than 128 items or 4,096 bytes is instead a *reference* to a B+ tree
+ * (json_tree.h), whose leaves hold packed values and further references. A string of more than 1,024 bytes is a
+ * reference too, and so is every container around a reference.
+ *
+ * Example: {"id":7,"tags":["a","b"]} is a *small* document, one block of 21 bytes:
+ *
+ *     OBJECT 17 2 | 2 "id" | 135 | 4 "tags" | ARRAY 4 2 | 1 "a" | 1 "b"
+ *
+ * The two numbers after a container's tag are its length in bytes and its count; the tag 135 is the integer 7. When
+ * JSON.ARRAPPEND adds the 129th tag, the document becomes *large*:
+ *
+ *     struct json_large --> object tree --> leaf: "id" 7 "tags" ARRAY_TREE
+ *                                                                   |
+ *                                           array tree --> leaves: "a" "b" ...
+ *
+ *   I1  The root of a large document is a reference. A small document has no references.
+ *   I2  text_bound is the json_write_bound of the root, so that a snapshot can write a length before the text.
+ *   I3  The bytes of a long string never change. The string only grows into the spare room of its block. Neither a
+ *       snapshot nor a script's rollback looks at that room, because the length is stored in the reference. */
 #include "core/json/json_doc_internal.h"
 #include "core/json/json_string.h"
 #include "core/json/json_write.h"
@@ -100,7 +122,8 @@ static void set_pointer(const struct json_value *reference, const void *pointer)
     memcpy((void *)(uintptr_t)json_value_payload(reference), &pointer, sizeof pointer);
 }
 
-/* Frees the leaves from the first on, until the pool has `blocks_min`. A reference that is done becomes NULL. */
+/* Frees what a value references, leaf by leaf from the first, until the pool is down to `blocks_min` blocks. Returns
+ * true when all is freed. The reference's pointer is then NULL, so that the next call skips it. */
 static bool free_step(struct json_pool *pool, const struct json_value *value, size_t blocks_min) {
     if (!json_value_is_reference(value) || json_value__pointer(value) == NULL)
         return true;
@@ -137,7 +160,8 @@ void json_doc_free(struct json_doc doc) {
     must(is_freed);
 }
 
-/* A tree that is nested too deeply to have a position is done in one go. */
+/* Defragments what a value references. positions[0] is the item at which this tree continues, and the later positions
+ * belong to the trees inside it. A tree that is nested too deeply to have a position is done without a pause. */
 static bool defrag_value(const struct json_value *value, uint64_t *positions, size_t position_count,
                          struct mem_defrag *defrag) {
     uint64_t own = 0;
@@ -177,7 +201,7 @@ bool json_doc_defrag(struct json_doc *doc, uint64_t *positions, size_t position_
     return true;
 }
 
-/* Adds the referenced blocks to *sum. */
+/* Checks a value, and adds the blocks that it references to *sum. */
 static void check_value(const struct json_value *value, unsigned depth, struct json_pool *sum) {
     struct json_iter it;
     must(value->tag < JSON_TAG_END);

@@ -1,29 +1,35 @@
-/* json_doc_edit.c: changes documents.
+/* json_doc_edit.c: changes documents. The invariants I1 to I3 are listed in json_doc.c.
  *
- * The way to a container leads through trees, and then through packed containers. The first of those, the *outer*
- * value, is rewritten for any change inside it. If the result could not be packed, the outer value first becomes a
- * tree, and the change is tried again. A tree never becomes packed again. */
+ * The route from the root to a container leads first through trees, and then through packed containers. The first
+ * packed container on the route is the *outer* value. Any change inside it rewrites it as a whole, which is cheap
+ * because it has at most 4,096 bytes. For example, in a huge array of small objects, setting $[7].a.b rewrites element
+ * 7.
+ *
+ * If the result would be too large to pack, or would contain a reference, the outer value first becomes a tree, and the
+ * change is tried again. A tree never becomes packed again. */
 #include "core/json/json_doc_internal.h"
 #include "core/json/json_string.h"
 #include "core/json/json_write.h"
 
-/* A value and its surroundings. */
+/* A value, and what must be updated when it changes. */
 struct spot {
     const struct json_value *value;
-    const struct json_value *outer; /* the value itself if it is the root or an item of a tree */
-    struct json_tree *tree;         /* that has `outer`; NULL for the root */
-    uint32_t index;                 /* of `outer` in it */
+    const struct json_value *outer; /* the outermost packed value around `value`, or else `value` itself */
+    struct json_tree *tree;         /* the tree that has `outer` as an item; NULL if `outer` is the root */
+    uint32_t index;                 /* the position of `outer` in `tree` */
     unsigned packed_count;
     uint16_t
-        packed[JSON_DEPTH_MAX + 1]; /* offsets in `outer` of the containers around the value, and its own */
+        /* The offsets in `outer` of the containers around the value, and of the value itself. Their lengths change with
+         * it. */
+        packed[JSON_DEPTH_MAX + 1];
 };
 
 /* A change to the items of one container. */
 struct change {
     uint32_t index;
-    uint32_t removed;  /* items from `index` on; with a value, only that of a member is replaced */
+    uint32_t removed;  /* items removed from `index` on; a member that gets `value` keeps its name */
     struct bytes name; /* of a new member */
-    const struct json_value *value; /* may be NULL */
+    const struct json_value *value; /* the value to put at `index`; NULL if items are only removed */
 };
 
 static bool find_step(const struct json_value *v, const struct json_step *step, struct json_iter *it_out) {
@@ -70,6 +76,7 @@ static void replace_small(struct json_doc *doc, struct json_doc by) {
     *doc = by;
 }
 
+/* Turns the spot's outer value into a tree. That makes a small document large, and invalidates the spot. */
 static void unpack_outer(struct json_doc *doc, const struct spot *spot) {
     struct json_pool own = {.seed = doc->seed};
     struct json_pool *pool = doc->is_large ? &((struct json_large *)doc->block)->pool : &own;
@@ -166,7 +173,7 @@ static void change_tree(struct json_pool *pool, const struct json_value *contain
     json_doc__release(pool, old_name);
 }
 
-/* `spot` is that of the container, which the steps lead to. */
+/* Applies a change to a container. `steps` lead to the container, and `spot` has been found with them. */
 static void apply(struct json_doc *doc, const struct json_step *steps, unsigned depth, struct spot *spot,
                   const struct change *c) {
     union json_scratch scratch;

@@ -1,8 +1,8 @@
 /* json_parse.c: implements json_parse.h with YAJL. No other file depends on the library.
  *
  * YAJL 2.1.0 accepts more than the RFC: form feeds and vertical tabs as white space, overlong UTF-8, unpaired
- * surrogates, and an unfinished string after the value. These are checked here. So are numbers, which it passes on
- * as text. */
+ * surrogates, and an unfinished string after the value. This file rejects those. It also converts numbers, which YAJL
+ * passes on as text. */
 #include "core/json/json_parse.h"
 
 #include "core/base/mem.h"
@@ -47,7 +47,8 @@ static int on_number(void *ctx, const char *ptr, size_t len) {
     struct json_token *token = &p->token;
     uint64_t large;
     token->text = bytes_of(ptr, len);
-    bool has_early_point = len > 2 && (ptr[1] == '.' || ptr[2] == '.'); /* as most fractions have */
+    /* True for most fractions, which skip both tests. */
+    bool has_early_point = len > 2 && (ptr[1] == '.' || ptr[2] == '.');
     if (!has_early_point && num_parse_int(token->text, &token->integer)) {
         token->number = (double)token->integer;
         return emit(p, JSON_TOKEN_INT);
@@ -62,7 +63,7 @@ static int on_number(void *ctx, const char *ptr, size_t len) {
     return emit(p, JSON_TOKEN_DOUBLE);
 }
 
-/* YAJL passes a string without escapes in place. */
+/* YAJL passes a string without escapes as a pointer into the input, which shows that the string is plain. */
 static inline int emit_text(struct parser *p, const unsigned char *ptr, size_t len,
                             enum json_token_kind kind) {
     p->token.text = bytes_of(ptr, len);
@@ -123,7 +124,7 @@ static enum json_parsed report(struct bytes text, size_t offset, struct bytes re
     return JSON_INVALID;
 }
 
-/* Returns the offset of a byte that YAJL would let pass, or the length of the text. */
+/* Returns the offset of an invalid byte that YAJL would accept, or the length of the text if there is none. */
 static size_t find_bad_character(struct bytes text) {
     size_t len = json_string_valid_len(text);
     for (const char *space = "\f\v"; *space != '\0'; space++) {

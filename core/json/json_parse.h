@@ -25,10 +25,10 @@ enum json_token_kind {
 struct json_token {
     enum json_token_kind kind;
     bool is_plain;     /* a string or name that is known to need no escapes */
-    unsigned depth;    /* containers around it: 0 for the root and its end */
+    unsigned depth;    /* the containers around the token: 0 for the root and its end */
     struct bytes text; /* a decoded string or name, or a number as written; valid during the callback */
     int64_t integer;   /* of JSON_TOKEN_INT; cast it for JSON_TOKEN_UINT */
-    double number;     /* of all numbers */
+    double number;     /* set for integers as well as doubles */
 };
 
 /* Returns false to stop the parse. */
@@ -36,6 +36,6 @@ typedef bool json_on_token(void *ctx, const struct json_token *token);
 
 enum json_parsed { JSON_PARSED, JSON_STOPPED, JSON_INVALID };
 
-/* Passes on each token as it is found, so some may precede JSON_INVALID. Then the reason and its place are appended to
- * `why`, which may be NULL. */
+/* Calls `on_token` for each token as it is found, so some tokens may precede the result JSON_INVALID. With that result,
+ * the reason and its line and column are appended to `why`, unless that is NULL. */
 enum json_parsed json_parse(struct bytes text, json_on_token *on_token, void *ctx, struct buf *why);

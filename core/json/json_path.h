@@ -6,9 +6,11 @@
  *   - Strings may contain control characters.
  *   - Spaces may follow a dot and end the path. An index may be -0, or of any size. A literal is a test that holds.
  *   - `a =~ b` searches for a regular expression.
- *   - An operand of a comparison may select several values. It holds if it does for any of them.
+ *   - An operand of a comparison may select several values. The comparison holds if it holds for any of them.
  *
- * Except for the first, they cannot be combined with syntax that RedisJSON lacks.
+ * Except for legacy paths, an extension cannot be combined in one path with syntax that RedisJSON lacks.
+ *
+ * A *path segment* is the RFC's term for one step of a path, such as `.name`, `[0,1]` or `..*`.
  *
  * Not thread-safe, not even the evaluation, which caches regular expressions in the path. */
 #pragma once
@@ -17,23 +19,24 @@
 #include "core/json/json_doc.h"
 
 enum {
-    JSON_PATH_PARTS_MAX = 8192, /* segments, selectors, operators and operands */
+    JSON_PATH_PARTS_MAX = 8192, /* path segments, selectors, operators and operands */
     JSON_PATH_NESTING_MAX = 64, /* a parenthesis counts 1, and a filter 8 */
     JSON_PATH_PATTERNS_MAX = 32,
     JSON_PATH_PATTERN_BYTES_MAX = 4096,
 };
 
 struct json_path {
-    bool is_legacy;
-    bool is_root;
+    bool is_legacy; /* the text does not begin with "$"; commands reply with one value instead of an array */
+    bool is_root;   /* the path has no path segments, so it selects the whole document */
     bool is_singular; /* only single names and indexes, so that it has at most one match */
-    /* Also wildcards. No match is inside another or repeated, and RedisJSON 8.8 reads the text in the same way. */
+    /* The path has only single names, indexes and wildcards, and RedisJSON 8.8 reads its text in the same way. No match
+     * is repeated or inside another. A write with such a path can be propagated unchanged. */
     bool is_plain;
     /* private */
-    uint32_t last_segment;
-    struct DYNARRAY(struct json_part) parts;
-    struct buf strings;
-    struct buf literals;
+    uint32_t last_segment; /* the part number of the last path segment; 0 if there is none */
+    struct DYNARRAY(struct json_part) parts; /* the syntax tree (json_path_internal.h) */
+    struct buf strings;                      /* the decoded names and strings, which the parts point into */
+    struct buf literals;                     /* the literals of filters, as stored values */
     struct DYNARRAY(struct json_pattern) patterns;
 };
 
@@ -44,26 +47,28 @@ bool json_path_is_legacy(struct bytes text);
 bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) ATTR_MUST_USE;
 void json_path_deinit(struct json_path *path);
 
-/* The name that the last segment selects, borrowed from the path. A NULL pointer if it selects anything else. */
+/* The name that the last path segment selects, borrowed from the path. The pointer is NULL if it selects anything but
+ * one name. */
 struct bytes json_path_last_name(const struct json_path *path);
 
 struct json_match {
     const struct json_value *value; /* valid until the document changes */
     uint32_t last_step;             /* private */
-    uint32_t place_steps; /* with wants_places: the work of going to its place, which has been spent once */
+    /* With wants_places: the work of going from the root to the match. The search has charged it once. */
+    uint32_t place_steps;
 };
 
-/* Zero it, and set the inputs. */
+/* The inputs and results of json_path_find. Zero the struct, and then set the inputs: the fields up to count_max. */
 struct json_matches {
-    bool wants_places;  /* for json_matches_place */
-    bool wants_parents; /* leave out the last segment */
-    bool wants_one;     /* stop at the first */
-    /* Where RedisJSON 8.8 contradicts the RFC, follow it: an index before the start selects the first element, absent
+    bool wants_places;  /* record where each match is, for json_matches_place */
+    bool wants_parents; /* match the path without its last path segment */
+    bool wants_one;     /* stop at the first match */
+    /* Follow RedisJSON 8.8 where it contradicts the RFC: an index before the start selects the first element, absent
      * values are unequal, false is less than true, and containers have no order. */
     bool is_like_redis;
-    uint64_t steps_left; /* a step is about one value visited */
-    uint64_t count_max;
-    struct json_match *at;
+    uint64_t steps_left;   /* the work allowed; a step is about one value visited */
+    uint64_t count_max;    /* the most matches allowed */
+    struct json_match *at; /* the `count` matches; valid until the next search */
     size_t count;
     /* private */
     struct DYNARRAY(struct json_match) list;
@@ -71,11 +76,13 @@ struct json_matches {
     struct buf names;
 };
 
-/* Replaces the matches, which are in the order of the RFC. Returns false if it reaches a limit. */
+/* Finds the matches of the path under `root`, in the order of the RFC, and replaces the previous ones. Returns false if
+ * it reaches steps_left or count_max. */
 bool json_path_find(struct json_path *path, const struct json_value *root,
                     struct json_matches *matches) ATTR_MUST_USE;
 
-/* The names in the place are borrowed from the matches, and outlive changes to the document. */
+/* The place of match number `nth`; requires wants_places. The names in the place are borrowed from `matches`, so they
+ * stay valid when the document changes. */
 void json_matches_place(const struct json_matches *matches, size_t nth, struct json_place *place_out);
 void json_matches_deinit(struct json_matches *matches);
 

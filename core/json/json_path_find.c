@@ -1,28 +1,35 @@
-/* json_path_find.c: evaluates a path depth first, which gives the order of the RFC without lists in between.
+/* json_path_find.c: evaluates a path depth first, which gives the order of the RFC without intermediate lists.
  *
- * The way to the current value is a chain of stack frames. Its steps are stored only once a match needs them, and are
- * shared by all matches below. Functions that walk return false to stop: the sink has enough, or no steps are left. */
+ * visit() applies one path segment to a value, and calls itself with the next path segment for each item that is
+ * selected. A value that passes the last one goes to a *sink*, which collects matches or evaluates part of a filter.
+ *
+ * The route from the root to the current value is a chain of struct trail on the call stack. It is copied into
+ * json_matches.steps only when a match needs its place, and all matches below a value share that value's copy.
+ *
+ * The functions that walk return false to stop: the sink needs no more values, or the work limit (steps_left) is
+ * reached. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/ds/regex.h"
 #include "core/json/json_path_internal.h"
 
 enum {
-    MATCH_STEPS = 4,
-    SCANNED_BYTES_PER_STEP = 16, /* scanning them counts as one step */
+    MATCH_STEPS = 4,             /* the work of storing one match or one step of its place */
+    SCANNED_BYTES_PER_STEP = 16, /* of a string that a filter examines */
 };
 
 #define NO_NAME UINT32_MAX
 
-/* Stored steps are numbered from 1; 0 is the root. */
+/* One step of a place, in json_matches.steps. Steps are numbered from 1; 0 stands for the root. */
 struct json_stored_step {
-    size_t name_at;
+    size_t name_at; /* offset in json_matches.names */
     uint32_t name_len;
     uint32_t index;
     uint32_t parent;
-    uint32_t place_steps; /* see json_match */
+    uint32_t place_steps; /* the work of going from the root to this step */
 };
 
+/* A value that the walk has reached, and how it got there. */
 struct trail {
     struct trail *parent; /* NULL at the start of a query */
     const struct json_value *name;
@@ -41,7 +48,7 @@ struct run {
 struct sink {
     struct run *run;
     bool (*put)(struct sink *sink, struct trail *trail);
-    uint32_t end; /* the segment at which the query ends, usually 0 */
+    uint32_t end; /* the path segment before which the query stops; 0: after the last */
     int64_t count;
     const struct json_value *last;
 };
@@ -50,6 +57,7 @@ static const struct json_part *part_of(const struct run *run, uint32_t number) {
     return json_path__part(run->path, number);
 }
 
+/* Charges work. Returns false if none is left. */
 static bool spend(struct run *run, uint64_t steps) {
     uint64_t *left = &run->matches->steps_left;
     *left = *left > steps ? *left - steps : 0;
@@ -66,6 +74,8 @@ static bool visit_item(struct sink *sink, uint32_t segment, struct trail *parent
     return visit(sink, segment, &(struct trail){parent, it->name, it->value, it->index, 0});
 }
 
+/* Resolves the start or end of a slice over `count` elements. `low` is 0 for a forward slice and -1 for a backward one.
+ * `missing` is the default. */
 static int64_t slice_bound(int64_t bound, int64_t count, int64_t low, int64_t missing) {
     if (bound == JSON_PART_NO_BOUND)
         return missing;
@@ -242,7 +252,8 @@ static bool holds(struct run *run, const struct json_part *part, const struct js
     return spend(run, steps) && is_equal;
 }
 
-/* A comparison in progress; `left` is set once `operand` is the right one. */
+/* A comparison in progress. Each operand may select several values, so it is evaluated as two nested loops. `operand`
+ * is the side being evaluated; while that is the right side, `left` is the current value of the left. */
 struct comparison {
     struct sink sink;
     const struct json_part *part;
@@ -307,6 +318,7 @@ static uint32_t place_steps(const struct json_matches *m, uint32_t stored) {
     return stored != 0 ? m->steps.items[stored - 1].place_steps : 0;
 }
 
+/* Stores the steps to this value that are not stored yet, and returns the number of the last one. */
 static uint32_t store_trail(struct run *run, struct trail *trail) {
     struct json_matches *m = run->matches;
     if (trail->parent == NULL || trail->stored != 0)
@@ -321,7 +333,7 @@ static uint32_t store_trail(struct run *run, struct trail *trail) {
         buf_put_bytes(&m->names, name);
         (void)spend(run, name.len);
     }
-    /* The names on one way have less than 4 GiB, so this fits. */
+    /* The names between the root and a value total less than 4 GiB, so the sum fits. */
     step.place_steps =
         place_steps(m, step.parent) +
         (uint32_t)json_value_find_steps(trail->parent->value, trail->name != NULL ? step.name_len : 0);

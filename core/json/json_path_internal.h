@@ -6,9 +6,9 @@
 #include "core/json/json_path.h"
 
 enum json_part_kind {
-    PART_QUERY, /* its children are segments; those of a segment are selectors */
-    PART_CHILDREN,
-    PART_DESCENDANTS,
+    PART_QUERY,       /* has path segments as children, and each path segment has selectors */
+    PART_CHILDREN,    /* a path segment that selects among a value's items */
+    PART_DESCENDANTS, /* a path segment that begins with ".." */
     PART_NAME,
     PART_INDEX,
     PART_SLICE,
@@ -34,22 +34,23 @@ enum json_part_kind {
 
 struct json_part {
     enum json_part_kind kind;
-    uint32_t first;                /* child */
-    uint32_t next;                 /* sibling */
+    uint32_t first;                /* the number of the first child, or 0 */
+    uint32_t next;                 /* the number of the next sibling, or 0 */
     bool is_absolute, is_singular; /* of a query */
     union {
         struct bytes name;
         struct {
             int64_t start, end, step; /* an index has only `start` */
         };
-        size_t offset; /* in json_path.literals, or in json_path.patterns */
+        size_t offset; /* a byte offset in json_path.literals, or an index in json_path.patterns */
     };
 };
 
-/* The last pattern that a part has used. */
+/* The regular expression that a PART_MATCH or PART_SEARCH has compiled last. The pattern may come from the document, so
+ * it can differ between calls. */
 struct json_pattern {
     struct buf text;
-    struct regex *regex; /* NULL if it is invalid */
+    struct regex *regex; /* NULL if the pattern is invalid */
     bool is_set;
 };
 

@@ -1,8 +1,16 @@
-/* json_path_parse.c: a recursive descent parser for the grammar of RFC 9535, appendix A, with the extensions.
+/* json_path_parse.c: a recursive descent parser for the grammar of RFC 9535, appendix A, with RedisJSON's extensions.
  *
- * The first error skips the rest of the text, so the callers need not test for it. A new part may move all others.
+ * It builds the tree of json_path_internal.h. For example, `$.a[?@.n > 1]` becomes
  *
- * It reads both grammars at once, and notes each construct that only one of them has. */
+ *     QUERY
+ *       CHILDREN: NAME a
+ *       CHILDREN: FILTER: GREATER of (QUERY: CHILDREN: NAME n) and (LITERAL 1)
+ *
+ * The first error moves the parser to the end of the text, so callers need not test for errors. Adding a part may move
+ * all other parts, so they are referred to by number.
+ *
+ * The parser accepts both grammars at once. It notes each construct that only one of them has, and fails if a path uses
+ * both kinds. */
 #include "core/base/num.h"
 #include "core/ds/regex.h"
 #include "core/json/json_path_internal.h"
@@ -21,7 +29,7 @@ struct path_parser {
     const char *error;
     const char *error_at;
     unsigned nesting;
-    unsigned dialects; /* enum dialect: of the constructs so far */
+    unsigned dialects; /* enum dialect bits for the constructs seen so far */
 };
 
 #define PART(p, number) json_path__part((p)->path, (number))
@@ -34,6 +42,7 @@ static void fail(struct path_parser *p, const char *error) {
     p->at = p->end;
 }
 
+/* If `is_used`, records that the path has a construct that only this dialect has. */
 static inline void note(struct path_parser *p, enum dialect dialect, bool is_used) {
     if (LIKELY(!is_used))
         return;
@@ -68,7 +77,7 @@ static inline void skip_blanks(struct path_parser *p) {
     }
 }
 
-/* Also passes the blanks before the word, and those after it if it is there. */
+/* Like take, but also skips the blanks before and after the word. */
 static bool take_spaced(struct path_parser *p, const char *word) {
     skip_blanks(p);
     bool is_there = take(p, word);
@@ -88,7 +97,7 @@ static uint32_t add_parent(struct path_parser *p, enum json_part_kind kind, uint
     return add(p, (struct json_part){.kind = kind, .first = first});
 }
 
-/* Makes `child` the next child after *last, which is 0 at first. */
+/* Appends `child` to the children of `parent`. *last is the previous child, or 0 for the first, and is updated. */
 static void append(struct path_parser *p, uint32_t parent, uint32_t *last, uint32_t child) {
     *(*last != 0 ? &PART(p, *last)->next : &PART(p, parent)->first) = child;
     *last = child;
@@ -174,7 +183,8 @@ static uint32_t parse_shorthand(struct path_parser *p) {
     return add(p, (struct json_part){.kind = PART_NAME, .name = name});
 }
 
-/* Returns JSON_PART_NO_BOUND if there is none. Redis takes any size, so larger ones are clamped. */
+/* Reads an integer, or returns JSON_PART_NO_BOUND if there is none. Redis accepts any size, so the digits after the
+ * value has passed EXACT_INT_MAX are ignored. */
 static int64_t read_index(struct path_parser *p) {
     int64_t index = 0;
     bool is_negative = take(p, "-");
@@ -225,6 +235,7 @@ static bool is_value(const struct json_part *part) {
     return part->kind == PART_QUERY ? part->is_singular : part->kind < PART_OR;
 }
 
+/* Gives the part a slot for its compiled regular expression, if it needs one. Returns `number`. */
 static uint32_t with_pattern(struct path_parser *p, uint32_t number) {
     if (PART(p, number)->kind != PART_MATCH && PART(p, number)->kind != PART_SEARCH)
         return number;
@@ -235,7 +246,7 @@ static uint32_t with_pattern(struct path_parser *p, uint32_t number) {
     return number;
 }
 
-/* `parameters` has a letter for each: v for a value, q for a query. */
+/* Parses the arguments of a function. `parameters` has one letter for each: v for a value, q for a query. */
 static uint32_t parse_call(struct path_parser *p, enum json_part_kind kind, const char *parameters) {
     uint32_t call = add_parent(p, kind, 0);
     note(p, ONLY_RFC, true);
@@ -315,7 +326,7 @@ static uint32_t parse_basic(struct path_parser *p) {
     return is_negated ? add_parent(p, PART_NOT, test) : test;
 }
 
-/* `kind` is PART_OR or PART_AND. */
+/* Parses operands joined by || (`kind` is PART_OR) or by && (PART_AND). A single operand is returned as it is. */
 static uint32_t parse_list(struct path_parser *p, enum json_part_kind kind) {
     uint32_t first = 0;
     uint32_t last = 0;
@@ -327,7 +338,7 @@ static uint32_t parse_list(struct path_parser *p, enum json_part_kind kind) {
     return first == last ? first : add_parent(p, kind, first);
 }
 
-/* ---- segments ---- */
+/* ---- path segments ---- */
 
 static uint32_t parse_selector(struct path_parser *p) {
     if (is_next(p, "\"'"))
@@ -358,7 +369,7 @@ static uint32_t parse_selector(struct path_parser *p) {
     return add(p, part);
 }
 
-/* `has_dot`: one precedes it. */
+/* Parses one path segment. `has_dot` says that the caller has already taken a dot. */
 static uint32_t parse_segment(struct path_parser *p, bool has_dot) {
     uint32_t segment = add_parent(p, has_dot && take(p, ".") ? PART_DESCENDANTS : PART_CHILDREN, 0);
     uint32_t last = 0;
@@ -370,7 +381,7 @@ static uint32_t parse_segment(struct path_parser *p, bool has_dot) {
         append(p, segment, &last, parse_shorthand(p));
         return segment;
     }
-    /* The dot that begins a legacy path is not the client's. */
+    /* A dot before a bracket is an extension, unless json_path_init has added that dot to a legacy path. */
     note(p, ONLY_REDIS,
          has_dot && PART(p, segment)->kind == PART_CHILDREN && !(p->path->is_legacy && segment == 1));
     skip_blanks(p);
@@ -399,7 +410,7 @@ static void parse_segments(struct path_parser *p, uint32_t query) {
     p->path->last_segment = last;
 }
 
-/* The RFC allows blanks before the first segment. */
+/* The RFC allows blanks between "$" and the first path segment. */
 bool json_path_is_legacy(struct bytes text) {
     size_t at = 1;
     if (text.len == 0 || text.ptr[0] != '$')
@@ -461,7 +472,7 @@ struct bytes json_path_last_name(const struct json_path *path) {
     return is_name ? selector->name : BYTES_NONE;
 }
 
-/* RedisJSON knows no escapes but these two. */
+/* Only quotes and backslashes are escaped, because RedisJSON reads no other escapes in a path. */
 void json_path_put_place(struct buf *out, const struct json_place *place) {
     buf_put_char(out, '$');
     for (const struct json_step *step = place->steps; step < place->steps + place->depth; step++) {

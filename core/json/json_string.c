@@ -1,4 +1,5 @@
-/* json_string.c: most text is plain ASCII, so the scans test eight bytes at a time. */
+/* json_string.c: validates UTF-8, and escapes strings. Most text is plain ASCII, so the scans test eight bytes at a
+ * time. */
 #include "core/json/json_string.h"
 
 #include "core/base/num.h"
@@ -44,7 +45,8 @@ static uint64_t has_byte_below(uint64_t word, unsigned bound) {
     return (word - EVERY_BYTE(bound)) & ~word & EVERY_BYTE(0x80);
 }
 
-/* The XOR with 2 turns a quote into 0x20, and keeps control characters below that. */
+/* True if none of the eight bytes needs an escape. The XOR with 2 turns a quote into 0x20 and keeps control characters
+ * below that, so one comparison finds both. */
 static bool is_plain_word(uint64_t word) {
     return (has_byte_below(word ^ EVERY_BYTE(2), 0x21) | has_byte_below(word ^ EVERY_BYTE('\\'), 1)) == 0;
 }

@@ -1,15 +1,19 @@
-/* json_tree.c: leaves hold packed items, and nodes the number of items under each child.
+/* json_tree.c: a B+ tree in which items are found by position, with a hash table for the names of an object.
  *
- * A leaf that grows too large is split, and a small one is merged with its neighbour. Nodes go only when they are
- * empty. The height still stays logarithmic in the number of insertions, because a node splits in half.
+ * Leaves hold packed items, and inner nodes hold the number of items under each child. For example, in a node with the
+ * counts 64, 64 and 20, item 130 is item 2 of the third child.
  *
- * The table of names uses linear probing. Removing a member moves only one other, so the positions in the table stay
- * valid. After a resize, each change enters a few members in the new table, from the last to the first. Their slots in
- * the old one are ignored from then on. Frozen readers use neither table.
+ * A leaf that grows too large is split, and a small one is merged with its neighbour. Inner nodes are removed only when
+ * they are empty. The height still stays logarithmic in the number of insertions, because a node splits in half.
+ *
+ * The table of names maps a name's hash to the member's position, with linear probing. Removing a member moves only the
+ * last member, so all other positions stay valid. A resize is incremental: each change enters a few members in the new
+ * table, from the last to the first, and their slots in the old table are ignored from then on. A snapshot only
+ * iterates, so it uses neither table.
  *
  *   I1  Each count equals the number of items below it. Only the root may be empty, and then it is a leaf.
- *   I2  If there is a table of names, it finds every member from `old_count` on, and the old one finds the others.
- *       Both have a free slot. */
+ *   I2  If there is a table of names, it finds every member from `old_count` on, and the old one finds the others. Both
+ *       have a free slot. */
 #include "core/json/json_tree.h"
 
 #include "core/base/keyhash.h"
@@ -20,33 +24,34 @@ enum {
     LEAF_SPLIT_BYTES = 2048, /* a leaf with several items is split when it grows beyond this */
     NODE_CHILDREN_MAX = 32,
     HEIGHT_MAX = 16,
-    NAMES_COUNT_MIN = 32, /* fewer members are scanned */
-    NAMES_MOVED_MAX = 64, /* to a new table in one change, so that it is complete long before it is full */
+    NAMES_COUNT_MIN = 32, /* an object with fewer members has no table and is scanned */
+    /* The members that one change moves to a new table. It is enough to finish long before that table is full. */
+    NAMES_MOVED_MAX = 64,
 };
 
 struct leaf {
     uint32_t count;
-    uint32_t used;
+    uint32_t used; /* bytes of `items` */
     struct json_value items[];
 };
 
 struct node {
     uint32_t count;
-    uint32_t counts[NODE_CHILDREN_MAX];
+    uint32_t counts[NODE_CHILDREN_MAX]; /* the items under each child */
     void *children[NODE_CHILDREN_MAX];
 };
 
-/* The way to a leaf; level 0 is its parent. */
+/* The nodes from the root down to a leaf, and the child taken in each. Level 0 is the leaf's parent. */
 struct way {
     struct node *nodes[HEIGHT_MAX];
     uint32_t slots[HEIGHT_MAX];
-    void **leaf;    /* where its address is stored */
-    uint32_t index; /* in the leaf */
+    void **leaf;    /* where the leaf's address is stored */
+    uint32_t index; /* the position of the item in the leaf */
 };
 
 struct name_slot {
     uint32_t hash;
-    uint32_t position; /* plus one; 0: free */
+    uint32_t position; /* the member's position plus one; 0: the slot is free */
 };
 
 static void *pool_adopt(struct json_pool *pool, void *block) {
@@ -136,7 +141,8 @@ static const struct json_value *item_at(const struct json_tree *tree, uint32_t i
     return json_tree_seek(tree, index, NULL, &run);
 }
 
-/* Also prepares the tree and the nodes on the way for a change. */
+/* Finds the way to item `index`, and preserves the tree and the nodes on it for a snapshot, so that they may be
+ * changed. */
 static void descend(struct json_pool *pool, struct json_tree *tree, uint32_t index, struct way *way_out) {
     uint32_t total = tree->count;
     cow_preserve(&pool->cow, tree);
@@ -158,7 +164,8 @@ static void shift_children(struct node *node, uint32_t from, uint32_t to) {
     node->count += to - from;
 }
 
-/* The child on the way has given `count` items to its new right neighbour. */
+/* Inserts `child` to the right of the way's child on this level, from which it has taken `count` items. Splits the node
+ * if that fills it. */
 static void add_child(struct json_pool *pool, struct json_tree *tree, struct way *way, unsigned level,
                       void *child, uint32_t count) {
     if (level == tree->height) {
@@ -187,7 +194,8 @@ static void add_child(struct json_pool *pool, struct json_tree *tree, struct way
     add_child(pool, tree, way, level + 1, right, moved);
 }
 
-/* Frees the child on the way, which has no items, and the nodes that this leaves empty or needless. */
+/* Frees the leaf at the end of the way, whose items are gone or merged. Also frees the nodes that become empty, and a
+ * root with one child. */
 static void remove_child(struct json_pool *pool, struct json_tree *tree, const struct way *way) {
     for (unsigned level = 0; level == 0 || way->nodes[level - 1]->count == 0; level++) {
         struct node *node = way->nodes[level];
@@ -200,7 +208,8 @@ static void remove_child(struct json_pool *pool, struct json_tree *tree, const s
     }
 }
 
-/* After an append only the new item moves, so that a growing array has full leaves. */
+/* Splits the way's leaf in half by bytes. After an append only the new item moves, so that a growing array has full
+ * leaves. */
 static void split_leaf(struct json_pool *pool, struct json_tree *tree, struct way *way, bool is_append) {
     struct leaf *leaf = *way->leaf;
     const struct json_value *at = leaf->items;
@@ -215,6 +224,7 @@ static void split_leaf(struct json_pool *pool, struct json_tree *tree, struct wa
     add_child(pool, tree, way, 0, right, right->count);
 }
 
+/* Removes the way's leaf if it is empty, or merges it with a neighbour if they fill at most half a leaf together. */
 static void merge_if_small(struct json_pool *pool, struct json_tree *tree, struct way *way) {
     struct node *node = way->nodes[0];
     uint32_t slot = way->slots[0];
@@ -280,7 +290,7 @@ static size_t slot_count(const struct flat *names) {
     return names->len / sizeof(struct name_slot);
 }
 
-/* Slot numbers wrap around. */
+/* Reads slot number `at`, modulo the size of the table. */
 static struct name_slot slot_get(const struct flat *names, size_t at) {
     struct name_slot slot;
     memcpy(&slot, names->data + (at & (slot_count(names) - 1)) * sizeof slot, sizeof slot);
@@ -299,7 +309,7 @@ static struct name_slot slot_for(const struct json_tree *tree, uint32_t index,
     return (struct name_slot){(uint32_t)keyhash_hash(json_value_string(name), tree->seed), index + 1};
 }
 
-/* Returns the first slot with this position from that of `hash` on. */
+/* Probes from the home slot of `hash`, and returns the first slot with this `position` field. 0 finds a free slot. */
 static size_t slot_find(const struct flat *names, uint32_t hash, uint32_t position) {
     size_t at = hash;
     while (slot_get(names, at).position != position)
@@ -311,7 +321,8 @@ static void slot_add(struct cow **cow, struct flat *names, struct name_slot slot
     slot_set(cow, names, slot_find(names, slot.hash, 0), slot);
 }
 
-/* Later slots move up, unless that would put them before their own. */
+/* Frees the slot `hole`. Later entries of the probe sequence move into the gap, unless that would put them before their
+ * home slot. */
 static void slot_remove(struct cow **cow, struct flat *names, size_t hole) {
     struct name_slot slot;
     for (size_t at = hole + 1; (slot = slot_get(names, at)).position != 0; at++) {
@@ -356,7 +367,8 @@ static void move_names(struct json_pool *pool, struct json_tree *tree, uint32_t 
     }
 }
 
-/* Keeps the table between 1/8 and 3/4 full. Without memory for it there is none, and members are scanned. */
+/* Resizes the table of names to keep it between 1/8 and 3/4 full, or continues a resize. If there is no memory for a
+ * table, the object has none and its members are scanned. */
 static void fit_names(struct json_pool *pool, struct json_tree *tree) {
     size_t slots = tree->names != NULL ? slot_count(tree->names) : 0;
     size_t count = 2 * NAMES_COUNT_MIN;
@@ -376,7 +388,7 @@ static void fit_names(struct json_pool *pool, struct json_tree *tree) {
     move_names(pool, tree, tree->old_names != NULL ? NAMES_MOVED_MAX : tree->count);
 }
 
-/* Slots for the members from `end` on are ignored. */
+/* Looks a name up in one table, ignoring the members from position `end` on. Returns the position, or UINT32_MAX. */
 static uint32_t find_in(const struct json_tree *tree, const struct flat *names, uint32_t end, uint32_t hash,
                         struct bytes name) {
     struct name_slot slot;

@@ -1,14 +1,14 @@
 /* json_tree.h: the items of a large array or object, in a B+ tree that is indexed by position.
  *
- * An item is an element, or a name and a value. The tree stores their bytes, and takes no care of what they reference.
- * An item that is passed in must not point into the tree. Access and changes take O(log n), and report every block to
- * the pool's copy-on-write slot. Private to core/json. */
+ * An item is an element, or a name and a value. The tree stores their bytes, but neither copies nor frees what they
+ * reference. An item that is passed in must not point into the tree. Access and changes take O(log n), and report every
+ * block to the pool's copy-on-write slot. Private to core/json. */
 #pragma once
 
 #include "core/ds/flat.h"
 #include "core/json/json_value.h"
 
-/* The blocks of one document. */
+/* Counts the blocks of one document, and holds its copy-on-write slot (core/ds/cow.h). */
 struct json_pool {
     struct cow *cow;
     size_t bytes;
@@ -22,9 +22,9 @@ void json_tree_pool_free(struct json_pool *pool, void *block);
 struct json_tree {
     void *root;             /* a leaf if the height is 0 */
     struct flat *names;     /* from the hash of a name to its position; NULL in arrays and smaller objects */
-    struct flat *old_names; /* the previous table, while there are members that only it finds */
+    struct flat *old_names; /* during a resize, the previous table of names; otherwise NULL */
     uint64_t seed;
-    uint32_t old_count; /* those are the first so many */
+    uint32_t old_count; /* the members before this position are still found through old_names */
     uint32_t count;
     uint8_t height;
     bool is_object;
@@ -34,7 +34,7 @@ struct json_tree {
 struct json_tree *json_tree_new(struct json_pool *pool, bool is_object, void *to);
 void json_tree_free(struct json_pool *pool, struct json_tree *tree);
 
-/* Passes `count` items that are stored side by side. */
+/* Returns the address after `count` items that are stored side by side from `at`. */
 static inline const struct json_value *json_tree_skip(const struct json_value *at, size_t count,
                                                       bool is_object) {
     for (size_t left = count << is_object; left != 0; left--)
@@ -49,16 +49,17 @@ const struct json_value *json_tree_seek(const struct json_tree *tree, uint32_t i
 /* The position of a member, or UINT32_MAX. Requires tree->names. */
 uint32_t json_tree_find_name(const struct json_tree *tree, struct bytes name);
 
-/* In an array `name` is NULL. In an object it must be new, and `index` the count. */
+/* Inserts an item before `index`. In an array, `name` is NULL. In an object, the name must be new and `index` must be
+ * the count. */
 void json_tree_insert(struct json_pool *pool, struct json_tree *tree, uint32_t index,
                       const struct json_value *name, const struct json_value *value);
 
-/* Appends elements that are stored side by side, as whole leaves. Unless `is_last`, it leaves those that do not fill
- * one. Returns the rest. */
+/* Appends packed elements that are stored side by side, as whole leaves. Unless `is_last`, it skips the final elements
+ * that do not fill a leaf, and returns those. */
 struct bytes json_tree_append(struct json_pool *pool, struct json_tree *tree, struct bytes elements,
                               bool is_last);
 
-/* A member keeps its name. */
+/* Replaces the value of an existing item. A member keeps its name. */
 void json_tree_replace(struct json_pool *pool, struct json_tree *tree, uint32_t index,
                        const struct json_value *value);
 

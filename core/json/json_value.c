@@ -9,8 +9,8 @@
 #include <math.h>
 
 enum {
-    DECIMAL_DIGITS_MAX = 15,      /* so many always survive the round trip through a double */
-    COMPARED_BYTES_PER_STEP = 32, /* comparing them counts as one step */
+    DECIMAL_DIGITS_MAX = 15,      /* this many digits survive the round trip through a double */
+    COMPARED_BYTES_PER_STEP = 32, /* comparing this many bytes counts as one step */
 };
 
 _Static_assert(sizeof(struct json_value) == 1, "pointers to values count bytes");
@@ -64,7 +64,7 @@ double json_value_double(const struct json_value *v) {
 
 __extension__ typedef __int128 int128;
 
-/* Requires an integer, or a double that equals the nearest double of one. */
+/* The exact value of an integer. A double is allowed if it equals some integer's nearest double, and so is whole. */
 static int128 exact_integer(const struct json_value *v) {
     if (json_value_kind(v) == JSON_DOUBLE)
         return (int128)json_value_double(v);
@@ -120,7 +120,8 @@ static int64_t read_decimal(struct bytes text) {
 
 static const struct json_value *put_double(union json_scratch *s, const struct json_token *token) {
     double number = token->number;
-    int64_t decimal = fabs(number) >= 1e-5 ? read_decimal(token->text) : 0; /* smaller: with an exponent */
+    /* Smaller ones print with an exponent. */
+    int64_t decimal = fabs(number) >= 1e-5 ? read_decimal(token->text) : 0;
     if (decimal != 0 && decimal >= INT32_MIN && decimal <= INT32_MAX)
         return put(s, JSON_TAG_DECIMAL32, &(int32_t){(int32_t)decimal}, 4);
     if (decimal != 0)

@@ -124,14 +124,14 @@ static inline bool json_value_is_reference(const struct json_value *v) {
     return v->tag >= JSON_TAG_LONG_STRING;
 }
 
-/* NULL unless it references a tree. */
+/* The tree that `v` references, or NULL if it references none. */
 static inline struct json_tree *json_value_tree(const struct json_value *v) {
     return v->tag >= JSON_TAG_ARRAY_TREE ? json_value__pointer(v) : NULL;
 }
 
 /* ---- scalars; each function requires a value of its kind ---- */
 
-/* Valid UTF-8. */
+/* The decoded text of a string, which is valid UTF-8. */
 static inline struct bytes json_value_string(const struct json_value *v) {
     uint32_t len;
     if (v->tag < JSON_TAG_SMALL_INT)
@@ -142,7 +142,7 @@ static inline struct bytes json_value_string(const struct json_value *v) {
     return bytes_of(json_value__pointer(v), len);
 }
 
-/* With JSON_TAG_UINT64, cast the result. For a decimal, its payload. */
+/* The value of an integer; for JSON_TAG_UINT64, cast it to uint64_t. For a DECIMAL32 or DECIMAL64, the raw payload. */
 int64_t json_value_int(const struct json_value *v);
 
 /* The nearest double of any number. */
@@ -195,16 +195,19 @@ static inline bool json_iter_next(struct json_iter *it) {
     return true;
 }
 
-/* These return false if there is no such item. Otherwise it is the current one of *it_out. */
+/* These find an item by position or by name, and make it the current item of *it_out. They return false if there is
+ * none. */
 bool json_value_find_index(const struct json_value *container, uint32_t index, struct json_iter *it_out);
 bool json_value_find_name(const struct json_value *object, struct bytes name, struct json_iter *it_out);
 
-/* The work of either, which scans part of a block and reads the name. A step is about one value visited. */
+/* The work of json_value_find_index or json_value_find_name, which scan part of a block and read the name. A step is
+ * about one value visited. */
 static inline uint64_t json_value_find_steps(const struct json_value *container, size_t name_len) {
     return 2 + name_len / 16 +
            (json_value_is_reference(container) ? 4 : json_value_payload(container)[2] / 8u);
 }
 
-/* Members may be in any order. With `is_strict`, no integer equals a double. Adds the work done to *steps. */
+/* True if two values are equal, whatever the order of their members. With `is_strict`, no integer equals a double. Adds
+ * the work done to *steps. */
 bool json_value_equal(const struct json_value *a, const struct json_value *b, bool is_strict,
                       uint64_t *steps);

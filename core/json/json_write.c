@@ -1,4 +1,7 @@
-/* json_write.c: a value without references is written in one go, into room for the worst case. */
+/* json_write.c: writes stored values as JSON text.
+ *
+ * A packed value is at most 4,096 bytes, so it is written in one go, into room that is reserved for the worst case.
+ * Only references (trees and long strings) check the output limit, and can be continued later through a cursor. */
 #include "core/json/json_write.h"
 
 #include "core/base/min_max.h"
@@ -68,7 +71,7 @@ static char *put_string(char *to, const struct json_value *v) {
 
 static char *put_packed(char *to, const struct json_value *v);
 
-/* In an object, colons and commas alternate. */
+/* Writes a packed array or object. In an object, the separator alternates between a colon and a comma. */
 static char *put_container(char *to, const struct json_value *v) {
     bool is_object = v->tag == JSON_TAG_OBJECT;
     const struct json_value *end = json_value_after(v);
@@ -139,6 +142,8 @@ static bool step_string(const struct json_writer *w, struct bytes text, uint32_t
     return true;
 }
 
+/* Writes `v`, which is inside `depth` references, or continues it if the cursor has it open. Returns false if it has
+ * stopped at len_max. */
 static bool step(const struct json_writer *w, const struct json_value *v, const struct cow *cow,
                  struct json_write_cursor *cursor, unsigned depth) {
     enum json_kind kind = json_value_kind(v);

@@ -22,24 +22,25 @@ struct json_writer {
     unsigned level;                   /* of indentation */
 };
 
-/* Returns false if it has stopped early. */
+/* Appends the text of `v`. Returns false if it has stopped early at len_max. */
 bool json_write(struct json_writer *w, const struct json_value *v);
 
-/* For a container that the caller makes up: call json_write_item before each item, with a name unless it is NULL. */
+/* These write a container that is not a stored value, such as the array of a path's matches. Call json_write_item
+ * before each item; `name` is NULL in an array. */
 void json_write_open(struct json_writer *w, char bracket);
 void json_write_item(struct json_writer *w, bool is_first, const struct bytes *name);
 void json_write_close(struct json_writer *w, char bracket, bool is_empty);
 
 /* Progress of json_write_step. Initially `open` is 0. It holds no pointers. */
 struct json_write_cursor {
-    unsigned open;                   /* references that have been begun */
-    uint32_t at[JSON_DEPTH_MAX + 1]; /* in each of them */
+    unsigned open;                   /* the references that have been begun but not ended */
+    uint32_t at[JSON_DEPTH_MAX + 1]; /* for each open reference, its next item or byte */
 };
 
 /* Like json_write without white space, but can be called again after it has stopped. `cow` may be NULL. */
 bool json_write_step(const struct json_writer *w, const struct json_value *v, const struct cow *cow,
                      struct json_write_cursor *cursor);
 
-/* At least the length of the text without white space. O(size). Finding the digits of a double is slow, so it counts
- * with 17 unless it is whole or stored as a decimal. All else is exact. */
+/* An upper bound on the length of the text without white space. O(size). Finding the digits of a double is slow, so a
+ * double counts as 17 digits unless it is whole or stored as a decimal. All other values count exactly. */
 uint64_t json_write_bound(const struct json_value *v);

@@ -1,11 +1,27 @@
-/* cmd_json.c: keys, paths, arguments and replies of the JSON handlers. */
+/* cmd_json.c: keys, paths, arguments and replies of the JSON handlers.
+ *
+ * Almost every JSON command has a key and a path, and does one thing to each value that the path matches. The handlers
+ * share the steps before and after that. For `JSON.NUMINCRBY k $..n 1` on {"n":1,"a":{"n":"x"}} they are:
+ *
+ *   1. json_call_open opens the key and grants a work limit, in steps.
+ *   2. json_call_find parses the path and finds the matches, 1 and "x".
+ *   3. A write chooses the matches of the right kind, here only the number, and checks its limits (cmd_json_change.c).
+ *   4. The handler changes each chosen value, and replies for every match: [2,null].
+ *   5. json_change_end stores the document and propagates `JSON.NUMINCRBY k $["n"] 1`.
+ *
+ * A short path can ask for work or a reply that is far larger than the document, as `$..*..*` does. So both are limited
+ * to a fixed allowance plus an amount in proportion to the document.
+ *
+ *   I1  A write checks everything that can fail before its first change, so an error leaves the document unchanged.
+ *   I2  A replayed command has no limit on steps. It has passed the limits of the server that first ran it.
+ *   I3  A path that can have several matches is one that command_path_is_query recognizes. ACL checks rely on that. */
 #include "core/types/json/cmd_json.h"
 
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/json/json_string.h"
 
-enum { STEPS_PER_MATCH = 32 };
+enum { STEPS_PER_MATCH = 32 }; /* a command may have one match for this many of its steps */
 
 bool json_reply_error(struct exec *x, enum reply_err error) {
     if (error == JSON_REPLY_NIL)
@@ -24,7 +40,7 @@ uint64_t json_call_size(const struct json_call *call) {
 
 void json_call_grant_steps(struct json_call *call, uint64_t base) {
     call->matches.steps_left =
-        exec_is_replay(call->x) ? UINT64_MAX : base + JSON_STEPS_PER_BYTE * json_call_size(call);
+        exec_is_replay(call->x) ? UINT64_MAX : base + JSON_STEPS_PER_BYTE * json_call_size(call); /* I2 */
     call->matches.count_max = call->matches.steps_left / STEPS_PER_MATCH;
 }
 
@@ -33,7 +49,8 @@ bool json_call_spend(struct json_call *call, uint64_t steps) {
     return call->matches.steps_left != 0;
 }
 
-/* A replayed command has passed its own server's limits. Basalt propagates only paths that Redis reads alike. */
+/* In a replay, paths are evaluated as RedisJSON does, because the command may come from Redis. That is harmless for
+ * Basalt's own effects, which have only paths that both read alike. */
 bool json_call_try_open(struct json_call *call, struct exec *x, struct bytes key, bool is_write) {
     *call = (struct json_call){.x = x, .doc.seed = x->engine->hash_seed, .matches.wants_places = is_write};
     if (!(is_write ? key_open_write(x, key, &call->kv) : key_open_read(x, key, &call->kv)))
@@ -60,7 +77,7 @@ bool json_call_parse(struct json_call *call, struct bytes path) {
     json_path_deinit(&call->path);
     call->why.len = 0;
     bool is_valid = json_path_init(&call->path, path, &call->why);
-    dcheck(!is_valid || call->path.is_singular || command_path_is_query(path)); /* which ACLs rely on */
+    dcheck(!is_valid || call->path.is_singular || command_path_is_query(path)); /* I3 */
     return is_valid;
 }
 

@@ -1,7 +1,8 @@
 /* cmd_json_change.c: orders the matches of a write, checks its limits, and propagates it.
  *
- * Matches are changed from the inside out, and from the end of each array. Members are taken in the order of their
- * names, as in Redis; it shows in the order of those that remain after a deletion.
+ * One change must not move the place of a later one. So matches are changed from the inside out, and from the end of
+ * each array: deleting $[0,2] removes element 2 first. Members are changed in the order of their names, as in Redis.
+ * That order is visible, because the last member of an object moves into the position of a deleted one.
  *
  * A command with a plain path (json_path.h) is propagated unchanged. For any other path, a new command is built for
  * each place, since a Redis replica would refuse the path or find other matches. */
@@ -43,7 +44,8 @@ void json_change_place(const struct json_change *change, size_t nth, struct json
         place_out->steps[place_out->depth++] = (struct json_step){change->name, 0};
 }
 
-/* Compares the steps that both places have. */
+/* Orders two places by their first differing step: names ascending, indexes descending. Returns 0 if the places are
+ * equal or one is inside the other. */
 static int compare_steps(const struct json_place *a, const struct json_place *b) {
     for (unsigned i = 0; i < a->depth && i < b->depth; i++) {
         const struct json_step *x = &a->steps[i];
@@ -70,7 +72,8 @@ bool json_change_is_repeated(const struct json_change *change, size_t nth) {
     return nth != 0 && at[change->order[nth]].value == at[change->order[nth - 1]].value;
 }
 
-/* What is inside a match comes just before it. */
+/* Drops the chosen matches that are repeated or inside another. In the sorted order, those come just before the match
+ * that contains them. */
 static void keep_outermost(struct json_change *change) {
     struct json_place places[2];
     size_t kept = 0;
@@ -107,7 +110,7 @@ void json_change_note_numbers(struct json_change *change) {
     change->call.path.is_plain &= !change->is_by_value;
 }
 
-/* The places count too, because they may be propagated. */
+/* The paths of the places count as added bytes too, because each may be propagated as a command of its own. */
 bool json_change_fits(struct json_change *change, int first, int last, unsigned depth) {
     struct json_call *call = &change->call;
     struct exec *x = call->x;

@@ -11,14 +11,16 @@
 
 enum arithmetic { ARITHMETIC_ADD, ARITHMETIC_MULTIPLY, ARITHMETIC_POWER };
 
+/* One run of a command: how it changes a match, its arguments, and its state. */
 struct edit {
     const char *event;
     unsigned kinds;
-    enum reply_err no_match; /* of a legacy path */
+    enum reply_err no_match; /* the error if a legacy path matches nothing of these kinds */
     int path_at;
-    bool moves_elements;
+    bool moves_elements; /* the change shifts the later elements of an array */
     unsigned
-        widening_max; /* by how many bytes the text of a match can grow, apart from the values that are added */
+        /* The most bytes by which the text of a match can grow, apart from the values that are added. */
+        widening_max;
     bool (*check)(struct edit *e); /* may be NULL; called if there is a match */
     /* Changes the value `v` at the place, and records a result. Returns false if it has not changed it. */
     bool (*apply)(struct edit *e, const struct json_place *place, const struct json_value *v);
@@ -37,7 +39,7 @@ struct edit {
 
     struct json_change change;
     struct json_doc *results; /* for each match; the block may be NULL */
-    size_t current;           /* match */
+    size_t current;           /* the index of the match that is being changed */
 };
 
 static void set_result(struct edit *e, const struct json_value *value) {
@@ -122,7 +124,9 @@ static void edit_matches(struct edit *e) {
     struct exec *x = change->call.x;
     bool is_numeric = (e->kinds & JSON_KIND(INTEGER)) != 0;
     bool is_legacy = change->call.path.is_legacy && !(is_numeric && x->out->proto >= 3);
-    size_t last = 0; /* Redis reports the last match, or where elements move, the last that it changes */
+    /* The match that a legacy path replies for. As in Redis it is the last match or, if elements move, the one that is
+     * changed last. */
+    size_t last = 0;
     json_change_choose(change, e->kinds, e->moves_elements && is_legacy ? JSON_CHANGE_SORTED : 0);
     for (size_t i = 0; i < change->count; i++)
         last = e->moves_elements || change->order[i] > last ? change->order[i] : last;
@@ -148,7 +152,7 @@ static void edit_matches(struct edit *e) {
     }
 }
 
-/* Also frees the values. `is_ok` is false if an argument has been refused. */
+/* Runs the command, and frees e->values. `is_ok` is false if an argument has already been refused. */
 static void run_edit(struct exec *x, struct edit *e, bool is_ok) {
     if (is_ok && json_change_open(&e->change, x, x->argv[1], e->path_at) && json_change_find(&e->change)) {
         size_t count = e->change.call.matches.count;
@@ -220,7 +224,7 @@ void cmd_json_arrinsert(struct exec *x) {
     run_edit(x, &e, json_arg_int(x, 3, &e.index) && read_values(x, &e, 4, x->argc - 1));
 }
 
-/* The nearest index in an array that is not empty. */
+/* Resolves a negative index, and clamps the result to the array. Returns 0 for an empty array. */
 static uint32_t clamp_index(int64_t index, int64_t count) {
     index += index < 0 ? count : 0;
     return (uint32_t)MAX_OF(MIN_OF(index, count - 1), 0);
@@ -229,7 +233,7 @@ static uint32_t clamp_index(int64_t index, int64_t count) {
 static bool apply_pop(struct edit *e, const struct json_place *place, const struct json_value *v) {
     struct json_iter it;
     if (!json_value_find_index(v, clamp_index(e->index, json_value_count(v)), &it))
-        return e->change.call.path.is_legacy; /* Redis then counts it as a change */
+        return e->change.call.path.is_legacy; /* with a legacy path, Redis counts an empty array as changed */
     set_result(e, it.value);
     json_doc_cut(&e->change.call.doc, place, it.index, 1);
     return true;
@@ -247,8 +251,8 @@ static bool read_pop_format(struct exec *x, struct edit *e) {
 
 /* JSON.ARRPOP key [FORMAT STRINGS | EXPAND1 | EXPAND] [path [index]]. As in Redis, a bad index means the last.
  *
- * FORMAT is not propagated, because Redis would refuse it from a RESP2 stream. In Basalt's own AOF that word is
- * therefore a path; files of version 0.1.0 can have it. */
+ * FORMAT is not propagated, because Redis would refuse it from a RESP2 stream. So in Basalt's own AOF, a "format" in
+ * that position is a path. Files of version 0.1.0 can contain one. */
 void cmd_json_arrpop(struct exec *x) {
     struct edit e = array_edit("json.arrpop", apply_pop);
     e.as = JSON_AS_TEXT;
@@ -393,7 +397,8 @@ static bool compute_all(struct edit *e) {
         growth += (int64_t)json_value_bytes(result_of(e, e->current)) -
                   (int64_t)json_value_bytes(chosen_value(e, i));
     }
-    /* A full server allows these commands. A counter must go on working there, but many numbers must not widen. */
+    /* These commands are allowed at maxmemory, so that a single counter keeps working. But a command that makes many
+     * numbers larger needs the memory for that. */
     return change->count == 1 || growth <= 0 || cmd_memory_may_grow(change->call.x, (uint64_t)growth);
 }
 

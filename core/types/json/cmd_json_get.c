@@ -17,7 +17,8 @@ struct get {
     struct bytes paths[PATHS_MAX];
 };
 
-/* Returns false if the text grows too long. A legacy path needs a match. */
+/* Writes the matches as an array or, for a legacy path, only the first, which must exist. Returns false if the text
+ * grows too long. */
 static bool write_matches(struct json_writer *w, const struct json_matches *matches, bool is_legacy) {
     if (is_legacy)
         return json_write(w, matches->at[0].value);
@@ -48,7 +49,8 @@ static bool is_repeated(const struct get *get, size_t nth) {
     return false;
 }
 
-/* Several paths give an object, in which one JSONPath makes all values arrays. */
+/* Writes the result of one path as it is, and the results of several as an object. Unless all paths are legacy paths,
+ * every result is an array. */
 static bool write_paths(struct get *get, struct json_writer *w) {
     bool is_legacy = true;
     for (size_t i = 0; i < get->path_count; i++)
@@ -173,7 +175,7 @@ struct spare {
     size_t reply_bytes;
 };
 
-/* A limit fails only this key's element. */
+/* Replies for one key of JSON.MGET. Reaching a limit makes only this key's element an error. */
 static void reply_one_key(struct json_call *call, struct json_path *path, struct buf *text,
                           struct spare *spare) {
     size_t own_bytes =
@@ -203,7 +205,7 @@ void cmd_json_mget(struct exec *x) {
     struct buf text = {0};
     struct spare spare = {json_base_steps(x), x->engine->config->proto_max_bulk_len};
     bool is_valid = json_path_init(&path, x->argv[x->argc - 1], &text);
-    int64_t work = 0; /* of the previous key */
+    int64_t work = 0; /* the work done for the previous key */
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 1; i < x->argc - 1 && exec_spend(x, work); i++) {
         struct json_call call;

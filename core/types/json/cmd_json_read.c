@@ -1,14 +1,15 @@
 /* cmd_json_read.c: the commands that report one fact about each match, or about the first of a legacy path.
  *
- * They differ in their errors, without a pattern, so each has a row. Source: the replies of RedisJSON 8.8.0. */
+ * Their errors differ without any pattern, so each command lists its own in a struct reading. Source: the replies of
+ * RedisJSON 8.8.0. */
 #include "core/base/min_max.h"
 #include "core/types/json/cmd_json.h"
 
 struct reading {
     void (*reply)(const struct reading *how, struct json_call *call, const struct json_value *v);
-    unsigned kinds;
-    enum reply_err no_key;
-    /* With a legacy path. If `no_match` is nil, so is the reply to an invalid path. */
+    unsigned kinds;        /* the kinds of value (JSON_KIND) that `reply` accepts */
+    enum reply_err no_key; /* the reply to a missing key, unless the path is a legacy path */
+    /* The errors with a legacy path. If `no_match` is JSON_REPLY_NIL, an invalid path also gets nil. */
     enum reply_err legacy_no_key, no_match, wrong_kind;
     /* JSON.ARRINDEX */
     const struct json_value *wanted;

@@ -39,7 +39,8 @@ static bool read_options(struct exec *x, bool is_merge, struct set_options *opti
     return true;
 }
 
-/* Chooses the places to set, which may be none: the matches, or else a new member. A new key has the root. */
+/* Chooses the places to set, which may be none: the matches, or else a new member. For a missing key, the path must be
+ * the root. */
 static bool choose_places(struct json_change *change, const struct set_options *options, unsigned flags) {
     struct json_call *call = &change->call;
     struct exec *x = call->x;
@@ -72,7 +73,7 @@ static bool choose_places(struct json_change *change, const struct set_options *
     return true;
 }
 
-/* RFC 7396. The place may name a member that is still missing. */
+/* Applies a merge patch (RFC 7396) at `place`, which may name a member that is still missing. */
 static void merge(struct json_change *change, struct json_place *place, const struct json_value *patch) {
     const struct json_value *target = json_doc_find(change->call.doc, place);
     struct json_iter it;
@@ -94,7 +95,8 @@ static void merge(struct json_change *change, struct json_place *place, const st
     place->depth--;
 }
 
-/* A merge goes from the root to each member of the patch. `steps` lead from the match to `patch`. */
+/* Adds the work of a merge to change->visits and change->inner_steps: it walks from the root once for each member of
+ * the patch. `steps` is the work of going from the match to `patch`. */
 static void measure_merge(struct json_change *change, const struct json_value *patch, uint64_t steps) {
     struct json_iter it;
     if (json_value_kind(patch) != JSON_OBJECT)
@@ -115,7 +117,8 @@ static bool value_fits(struct json_change *change, const struct json_build *valu
     return (change->call.path.is_root && !is_merge) || json_change_fits(change, 3, 3, value->depth_max);
 }
 
-/* As in Redis, a new key or member is stored as it is even by a merge, with its nulls. */
+/* Stores or merges the value at each chosen place. As in Redis, a merge into a new key or member stores the patch as it
+ * is, including its nulls. */
 static void set_places(struct json_change *change, struct json_build *value, bool is_merge) {
     struct json_place place;
     if (change->is_new || (change->call.path.is_root && !is_merge)) {
@@ -173,13 +176,15 @@ void cmd_json_merge(struct exec *x) {
 
 enum { TRIPLE_WORK = 1000 }; /* estimated nanoseconds for finding or changing one place */
 
+/* One key, path and value of JSON.MSET. */
 struct triple {
     struct json_change change;
     struct json_doc value;
-    uint64_t steps; /* that it and the earlier ones have used for paths with several matches */
+    uint64_t steps; /* used by this and the earlier triples for paths that are not singular */
 };
 
-/* All triples are kept until the end, so they share the limits. `before` is the previous one, or zeroed. */
+/* Resolves the path, parses the value and checks the limits, without changing anything. All triples are kept until the
+ * end of the command, so they share the limits. `before` is the previous triple, or zeroed. */
 static bool prepare_triple(struct exec *x, int key_at, const struct triple *before, struct triple *t) {
     struct json_change *change = &t->change;
     uint64_t *steps_left = &change->call.matches.steps_left;
@@ -210,7 +215,8 @@ static bool can_still_set(const struct json_change *change, struct json_place *p
     return found != NULL && (!is_member || json_value_kind(found) == JSON_OBJECT);
 }
 
-/* Each place is propagated by itself: the keys may have different owners. */
+/* Applies a prepared triple. Each place is propagated as a command of its own, because the keys may be on different
+ * shards. */
 static void apply_triple(struct exec *x, struct triple *t) {
     struct json_change *change = &t->change;
     struct json_call *call = &change->call;

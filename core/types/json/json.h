@@ -31,7 +31,7 @@ const struct json_float_type *json_float_find(struct bytes name);
 struct json_float_filter {
     const struct json_float_type *type;
     struct json_build *build;
-    bool is_in_run; /* initially false */
+    bool is_in_run; /* all items of the current array so far were numbers; initially false */
 };
 
 /* A json_on_token for a struct json_float_filter. It stops at a number that is too large for the type. */

@@ -1,4 +1,4 @@
-/* json_float.c: the option FPHA of JSON.SET.
+/* json_float.c: the option FPHA of JSON.SET, which rounds arrays of numbers to a floating-point type such as FP16.
  *
  * Redis stores such arrays in the narrow type, and prints each number with the fewest digits that identify it in that
  * type. Basalt stores the printed number, so that every reader and every saved copy sees the same one. */
@@ -24,7 +24,7 @@ const struct json_float_type *json_float_find(struct bytes name) {
     return NULL;
 }
 
-/* To nearest, ties to even. The exponent may overflow the type. */
+/* Rounds to the type's precision: to nearest, ties to even. The result may be beyond the type's range. */
 static double round_to(const struct json_float_type *type, double number) {
     int exponent;
     (void)frexp(number, &exponent);

@@ -10,11 +10,12 @@ enum { VERSION_TEXT = 3, VERSION_CBOR = 4 };
 
 struct cursor {
     struct json_write_cursor text;
-    uint64_t left; /* of the announced length */
-    bool is_written;
+    uint64_t left;   /* the bytes of the announced length that are still to be written */
+    bool is_written; /* the text is complete, and only padding remains */
 };
 
-/* A text that takes several steps is not compressed. Its length comes first, so spaces fill it up to its bound. */
+/* A small text is written as one string. A large one takes several steps and is not compressed. Its length must come
+ * first, so the document's upper bound is announced, and spaces pad the text to it. */
 static bool json_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
     struct json_doc doc = json_doc_of(saver->entry, 0);
     struct cursor *cursor = RDB_SAVER_CURSOR(saver, struct cursor);
