@@ -2,6 +2,7 @@
 #include "core/types/vectorset/cmd_vectorset.h"
 
 #include "core/base/digest/crc64.h"
+#include "core/base/min_max.h"
 
 #include <math.h>
 
@@ -284,7 +285,7 @@ void cmd_vrandmember(struct exec *x) {
     } else if (set == NULL) {
         resp_array(x->out, 0);
     } else if (count > 0) {
-        reply_distinct(x, set, count < set->graph.count ? (uint32_t)count : set->graph.count);
+        reply_distinct(x, set, (uint32_t)MIN_OF(count, set->graph.count));
     } else {
         resp_array(x->out, (size_t)-count);
         for (; count < 0 && exec_spend(x, CMD_ELEMENT_WORK); count++)

@@ -1,4 +1,5 @@
 /* cmd_vectorset_search.c: VSIM. The search and its reply are one task, which may let other commands use the key. */
+#include "core/base/min_max.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 #include "core/types/vectorset/vectorset_filter.h"
 
@@ -173,7 +174,7 @@ static void begin_search(struct search_task *t) {
     const struct search_args *args = &t->args;
     const struct hnsw *graph = &t->set->graph;
     struct hnsw_query query = {.vector = t->vector,
-                               .count = args->count < graph->count ? (size_t)args->count : graph->count,
+                               .count = (size_t)MIN_OF(args->count, graph->count),
                                .breadth = (size_t)args->breadth,
                                .is_exact = args->is_exact};
     if (t->filter != NULL) {

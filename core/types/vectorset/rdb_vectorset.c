@@ -21,6 +21,7 @@
  * A large M asks for room for links that the input does not hold. The lists of a real graph are well filled unless
  * it is small, so the unused room is limited to a constant plus a multiple of the links. Lists beyond that limit get
  * the capacity of the default M. */
+#include "core/base/dynarray.h"
 #include "core/base/min_max.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
@@ -124,8 +125,9 @@ struct loader {
     uint64_t seed;
     bool has_attributes;
     uint64_t spare_links; /* for which lists may still get room */
-    struct buf ids;       /* struct hashtable_node, for each node: hash_of its ID in the file */
-    struct buf links;     /* uint64_t: the IDs in the file of all links, in order */
+    struct DYNARRAY(
+        struct hashtable_node) ids;  /* struct hashtable_node, for each node: hash_of its ID in the file */
+    struct DYNARRAY(uint64_t) links; /* uint64_t: the IDs in the file of all links, in order */
 };
 
 /* What follows a vector's data. */
@@ -146,16 +148,12 @@ static uint64_t hash_of(const struct loader *loader, uint64_t id) {
     return id;
 }
 
-static uint64_t *links_of(const struct loader *loader) {
-    return (uint64_t *)(void *)loader->links.ptr;
-}
-
 static uint16_t choose_capacity(struct loader *loader, uint32_t level, uint16_t count) {
     uint32_t usual = hnsw_capacity(&loader->set->graph, level);
     uint32_t granted = MAX_OF(count, CAPACITY_GRANTED);
     loader->spare_links += (uint64_t)count * SPARE_LINKS_PER_LINK;
     if (usual <= granted)
-        return count > usual ? count : (uint16_t)usual;
+        return (uint16_t)MAX_OF(count, usual);
     if (usual - granted > loader->spare_links)
         return (uint16_t)granted;
     loader->spare_links -= usual - granted;
@@ -165,11 +163,11 @@ static uint16_t choose_capacity(struct loader *loader, uint32_t level, uint16_t 
 static void read_links(struct loader *loader, struct node_fields *fields, uint32_t level, bool has_farthest) {
     struct rdb_reader *r = loader->r;
     uint64_t count = rdb_module_get_uint(r, HNSW_LINKS_MAX);
-    size_t first = loader->links.len / sizeof(uint64_t);
+    size_t first = loader->links.count;
     if (rdb_module_get_uint(r, UINT32_MAX) < count)
         rdb_reader_fail(r);
     for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i++)
-        buf_put(&loader->links, &(uint64_t){rdb_module_get_uint(r, UINT64_MAX)}, sizeof(uint64_t));
+        DYNARRAY_PUSH(&loader->links, rdb_module_get_uint(r, UINT64_MAX));
     uint64_t farthest = has_farthest ? rdb_module_get_uint(r, UINT64_MAX) : bits_of(INFINITY) << 32;
     if (count != 0 && (uint32_t)farthest >= count)
         rdb_reader_fail(r);
@@ -178,7 +176,7 @@ static void read_links(struct loader *loader, struct node_fields *fields, uint32
     if (count == 0 || rdb_reader_has_failed(r))
         return;
     fields->farthest[level] = distance_in_range(float_of(farthest >> 32));
-    uint64_t *ids = links_of(loader) + first, id = ids[(uint32_t)farthest];
+    uint64_t *ids = loader->links.items + first, id = ids[(uint32_t)farthest];
     ids[(uint32_t)farthest] = ids[0];
     ids[0] = id;
 }
@@ -199,8 +197,7 @@ static void read_node(struct loader *loader, struct node_fields *fields) {
     fields->scales = rdb_module_get_uint(r, UINT64_MAX);
     if (numbers != stated)
         rdb_reader_fail(r);
-    buf_put(&loader->ids, &(struct hashtable_node){.hash = hash_of(loader, id)},
-            sizeof(struct hashtable_node));
+    DYNARRAY_PUSH(&loader->ids, (struct hashtable_node){.hash = hash_of(loader, id)});
     if (id > loader->set->insertions && id <= INT64_MAX / 2)
         loader->set->insertions = id;
 }
@@ -263,7 +260,7 @@ static bool meter_node(const struct loader *loader, uint32_t id) {
 /* Replaces the file's IDs by the graph's. An unknown one becomes a number that is out of range. */
 static bool resolve_links(struct loader *loader) {
     struct hnsw *graph = &loader->set->graph;
-    struct hashtable_node *ids = (struct hashtable_node *)(void *)loader->ids.ptr;
+    struct hashtable_node *ids = loader->ids.items;
     struct hashtable table = {0};
     must(ids != NULL || graph->count == 0);
     bool is_valid = true;
@@ -278,7 +275,7 @@ static bool resolve_links(struct loader *loader) {
             struct hnsw_links *links = hnsw_links_of(node, level);
             for (uint32_t i = 0; i < links->count; i++) {
                 const struct hashtable_node *found =
-                    hashtable_find(&table, hash_of(loader, links_of(loader)[next++]));
+                    hashtable_find(&table, hash_of(loader, loader->links.items[next++]));
                 links->ids[i] = found != NULL ? (uint32_t)(found - ids) : UINT32_MAX;
             }
         }
@@ -322,8 +319,8 @@ static struct entry *vectorset_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_t
         read_element(&loader);
     if (!rdb_reader_has_failed(r) && !resolve_links(&loader))
         rdb_reader_fail(r);
-    buf_deinit(&loader.ids);
-    buf_deinit(&loader.links);
+    DYNARRAY_DEINIT(&loader.ids);
+    DYNARRAY_DEINIT(&loader.links);
     if (count == 0)
         *result_out = RDB_LOAD_EMPTY;
     return entry_set_expire(entry_new_object(how->key, VALUE_VECTORSET, 0, loader.set), how->expire_ms);

@@ -6,6 +6,7 @@
 #include "core/types/vectorset/vectorset_filter.h"
 
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/json/json_parse.h"
@@ -73,12 +74,12 @@ struct member {
 };
 
 struct vectorset_filter {
-    struct buf terms;   /* struct term, in postfix order */
-    struct buf members; /* struct member */
-    struct buf by_name; /* uint16_t: their indexes, in the order of their names */
+    struct DYNARRAY(struct term) terms;     /* struct term, in postfix order */
+    struct DYNARRAY(struct member) members; /* struct member */
+    struct DYNARRAY(uint16_t) by_name;      /* uint16_t: their indexes, in the order of their names */
     struct buf texts;
     struct buf items;                    /* struct value */
-    struct buf stack;                    /* room for a struct value for each term */
+    struct DYNARRAY(struct value) stack; /* room for a struct value for each term */
     size_t literal_texts, literal_items; /* the bytes of `texts` and `items` that belong to the expression */
 
     bool has_failed;
@@ -89,9 +90,6 @@ struct vectorset_filter {
     size_t next_term, depth; /* 0 between attributes */
     int64_t work;
 };
-
-#define ARRAY(type, buf)  ((type *)(void *)(buf).ptr)
-#define LENGTH(type, buf) ((buf).len / sizeof(type))
 
 /* Appends to a buffer whose size the client controls. */
 static bool try_put(struct vectorset_filter *filter, struct buf *to, struct bytes data) {
@@ -125,7 +123,7 @@ static struct value new_number(double number) {
 }
 
 static struct value new_list(const struct vectorset_filter *filter) {
-    return (struct value){.kind = KIND_LIST, .at = LENGTH(struct value, filter->items)};
+    return (struct value){.kind = KIND_LIST, .at = filter->items.len / sizeof(struct value)};
 }
 
 /* Only for the newest list. */
@@ -135,11 +133,10 @@ static void append(struct vectorset_filter *filter, struct value *list, struct v
 
 /* Returns NULL if there is none, and then outputs where it belongs in `by_name`. */
 static struct member *find_member(struct vectorset_filter *filter, struct bytes name, size_t *rank_out) {
-    size_t low = 0, high = LENGTH(uint16_t, filter->by_name);
+    size_t low = 0, high = filter->by_name.count;
     while (low < high) {
         size_t middle = (low + high) / 2;
-        struct member *member =
-            &ARRAY(struct member, filter->members)[ARRAY(uint16_t, filter->by_name)[middle]];
+        struct member *member = &filter->members.items[filter->by_name.items[middle]];
         int order = bytes_compare(name, text_of(filter, member->name));
         if (order == 0)
             return member;
@@ -155,9 +152,10 @@ static struct member *find_member(struct vectorset_filter *filter, struct bytes 
 struct compiler {
     struct vectorset_filter *filter;
     struct bytes rest;
-    struct buf pending; /* const struct symbol *: operators and open parentheses */
-    bool has_operand;   /* an operator must come next */
-    bool is_misplaced;  /* the tokens so far are in no valid order */
+    struct DYNARRAY(
+        const struct symbol *) pending; /* const struct symbol *: operators and open parentheses */
+    bool has_operand;                   /* an operator must come next */
+    bool is_misplaced;                  /* the tokens so far are in no valid order */
 };
 
 /* Returns the next character, or 0 at the end. */
@@ -223,13 +221,13 @@ static size_t read_member(struct compiler *c) {
     struct vectorset_filter *filter = c->filter;
     (void)take(c, 1);
     struct bytes name = take_run(c, 0, isalnum, "_-");
-    size_t rank, index = LENGTH(struct member, filter->members);
+    size_t rank, index = filter->members.count;
     const struct member *member = find_member(filter, name, &rank);
     if (member != NULL)
-        return (size_t)(member - ARRAY(struct member, filter->members));
-    buf_put(&filter->members, &(struct member){.name = new_text(filter, name)}, sizeof(struct member));
-    buf_put(&filter->by_name, &(uint16_t){0}, sizeof(uint16_t));
-    uint16_t *at = ARRAY(uint16_t, filter->by_name) + rank;
+        return (size_t)(member - filter->members.items);
+    DYNARRAY_PUSH(&filter->members, (struct member){.name = new_text(filter, name)});
+    DYNARRAY_PUSH(&filter->by_name, 0);
+    uint16_t *at = filter->by_name.items + rank;
     memmove(at + 1, at, (index - rank) * sizeof *at);
     *at = (uint16_t)index;
     return index;
@@ -238,16 +236,16 @@ static size_t read_member(struct compiler *c) {
 static void put_operand(struct compiler *c, struct term term) {
     c->is_misplaced |= c->has_operand;
     c->has_operand = true;
-    buf_put(&c->filter->terms, &term, sizeof term);
+    DYNARRAY_PUSH(&c->filter->terms, term);
 }
 
 /* Emits the pending operators that have at least this precedence, which is above that of a parenthesis. */
 static void emit_pending(struct compiler *c, int precedence) {
-    for (; c->pending.len != 0; c->pending.len -= sizeof(void *)) {
-        const struct symbol *top = ARRAY(const struct symbol *, c->pending)[LENGTH(void *, c->pending) - 1];
+    for (; c->pending.count != 0; c->pending.count--) {
+        const struct symbol *top = DYNARRAY_LAST(&c->pending);
         if (top->precedence < precedence)
             return;
-        buf_put(&c->filter->terms, &(struct term){.op = top->op}, sizeof(struct term));
+        DYNARRAY_PUSH(&c->filter->terms, (struct term){.op = top->op});
     }
 }
 
@@ -258,9 +256,9 @@ static void put_symbol(struct compiler *c, const struct symbol *symbol) {
     if (!is_prefix) /* powers group from the right */
         emit_pending(c, symbol->precedence + (symbol->op == OP_POWER || symbol->op == OP_CLOSE));
     if (symbol->op != OP_CLOSE)
-        buf_put(&c->pending, &symbol, sizeof(void *));
-    else if (c->pending.len != 0)
-        c->pending.len -= sizeof(void *);
+        DYNARRAY_PUSH(&c->pending, symbol);
+    else if (c->pending.count != 0)
+        c->pending.count--;
     else
         c->is_misplaced = true;
 }
@@ -300,7 +298,7 @@ static bool read_token(struct compiler *c) {
 }
 
 static bool is_too_long(const struct compiler *c) {
-    return LENGTH(struct term, c->filter->terms) + LENGTH(void *, c->pending) > VECTORSET_FILTER_TERMS_MAX;
+    return c->filter->terms.count + c->pending.count > VECTORSET_FILTER_TERMS_MAX;
 }
 
 static bool compile(struct compiler *c) {
@@ -308,7 +306,7 @@ static bool compile(struct compiler *c) {
         if (!read_token(c) || is_too_long(c))
             return false;
     emit_pending(c, 1);
-    return c->has_operand && !c->is_misplaced && c->pending.len == 0;
+    return c->has_operand && !c->is_misplaced && c->pending.count == 0;
 }
 
 struct vectorset_filter *vectorset_filter_new(struct bytes text, struct vectorset_filter_error *error_out) {
@@ -317,7 +315,7 @@ struct vectorset_filter *vectorset_filter_new(struct bytes text, struct vectorse
         return NULL;
     struct compiler c = {.filter = mem_zalloc(sizeof *c.filter), .rest = text};
     if (compile(&c)) {
-        buf_reserve(&c.filter->stack, LENGTH(struct term, c.filter->terms) * sizeof(struct value));
+        DYNARRAY_RESERVE(&c.filter->stack, c.filter->terms.count);
         c.filter->literal_texts = c.filter->texts.len;
         c.filter->literal_items = c.filter->items.len;
     } else {
@@ -325,19 +323,19 @@ struct vectorset_filter *vectorset_filter_new(struct bytes text, struct vectorse
         vectorset_filter_free(c.filter);
         c.filter = NULL;
     }
-    buf_deinit(&c.pending);
+    DYNARRAY_DEINIT(&c.pending);
     return c.filter;
 }
 
 void vectorset_filter_free(struct vectorset_filter *filter) {
     if (filter == NULL)
         return;
-    buf_deinit(&filter->terms);
-    buf_deinit(&filter->members);
-    buf_deinit(&filter->by_name);
+    DYNARRAY_DEINIT(&filter->terms);
+    DYNARRAY_DEINIT(&filter->members);
+    DYNARRAY_DEINIT(&filter->by_name);
     buf_deinit(&filter->texts);
     buf_deinit(&filter->items);
-    buf_deinit(&filter->stack);
+    DYNARRAY_DEINIT(&filter->stack);
     mem_free(filter);
 }
 
@@ -378,10 +376,10 @@ static bool read_members(struct vectorset_filter *filter, struct bytes attribute
     filter->texts.len = filter->literal_texts;
     filter->items.len = filter->literal_items;
     filter->current = NULL;
-    filter->missing_count = LENGTH(struct member, filter->members);
+    filter->missing_count = filter->members.count;
     filter->work += (int64_t)filter->missing_count;
     for (size_t i = 0; i < filter->missing_count; i++)
-        ARRAY(struct member, filter->members)[i].value.kind = KIND_ABSENT;
+        filter->members.items[i].value.kind = KIND_ABSENT;
     if (filter->missing_count != 0) {
         filter->work += PARSE_WORK + BYTE_WORK * (int64_t)attribute.len;
         (void)json_parse(attribute, on_token, filter, NULL);
@@ -419,7 +417,7 @@ static bool is_in(struct vectorset_filter *filter, struct value part, struct val
     }
     struct value converted = part; /* once, not for each number of the list */
     for (size_t i = 0; whole.kind == KIND_LIST && i < whole.len; i++) {
-        struct value item = ARRAY(struct value, filter->items)[whole.at + i];
+        struct value item = ((const struct value *)(const void *)filter->items.ptr)[whole.at + i];
         if (item.kind != KIND_TEXT && converted.kind == KIND_TEXT)
             converted = new_number(number_of(filter, part));
         if (is_equal(filter, item.kind == KIND_TEXT ? part : converted, item))
@@ -456,10 +454,10 @@ static double apply(struct vectorset_filter *filter, enum op op, struct value a,
 }
 
 static enum hnsw_verdict evaluate(struct vectorset_filter *filter, int64_t work_max) {
-    struct value *stack = ARRAY(struct value, filter->stack);
+    struct value *stack = filter->stack.items;
     size_t depth = filter->depth;
-    for (size_t i = filter->next_term; i < LENGTH(struct term, filter->terms); i++) {
-        const struct term *term = &ARRAY(struct term, filter->terms)[i];
+    for (size_t i = filter->next_term; i < filter->terms.count; i++) {
+        const struct term *term = &filter->terms.items[i];
         if (filter->work >= work_max && i > filter->next_term) {
             filter->next_term = i;
             filter->depth = depth;
@@ -469,7 +467,7 @@ static enum hnsw_verdict evaluate(struct vectorset_filter *filter, int64_t work_
         if (term->op == OP_LITERAL) {
             stack[depth++] = term->value;
         } else if (term->op == OP_MEMBER) {
-            stack[depth++] = ARRAY(struct member, filter->members)[term->member].value;
+            stack[depth++] = filter->members.items[term->member].value;
         } else {
             struct value last = stack[depth - 1];
             depth -= term->op != OP_NOT;
@@ -488,6 +486,3 @@ enum hnsw_verdict vectorset_filter_matches(struct vectorset_filter *filter, stru
     budget_charge(budget, filter->work);
     return verdict;
 }
-
-#undef ARRAY
-#undef LENGTH
