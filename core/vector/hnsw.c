@@ -1,11 +1,24 @@
 /* hnsw.c: the storage of the graph.
  *
- * A link is a 32-bit number, which a table of pages maps to the node's two blocks. The vector is a block of its own, so
- * that a change of links during a snapshot or a script copies only the lists. A list is allocated with its full
- * capacity, so that choosing links never allocates.
+ * Comparing a query with every vector is too slow for a large set. So each vector is a node with edges to some of its
+ * nearest neighbours, and a search follows the edges that lead closer to the query. To cross the graph in few steps,
+ * there are several levels. Every node is on level 0, and each higher level has 1 / degree of the nodes of the one
+ * below, so its edges span longer distances.
  *
- *   I1  If a links to b on a level, b has that level and links to a on it. No node links to itself, or twice to any.
- *   I2  There are as many pages as the nodes need, and no directory if there are none.
+ * Example: with degree 16, a million nodes have about 62,500 on level 1, 3,900 on level 2, and so on. In a tiny graph,
+ * a search for a vector near F goes from the entry A to E on level 1, and from E to F on level 0:
+ *
+ *     level 1    A --------------- E
+ *                |                 |
+ *     level 0    A - B - C - D --- E - F - G
+ *
+ * An edge is stored as the 32-bit number of the neighbour, which a table of pages maps to that node's two blocks: its
+ * vector, and its lists of edges. The vector is a block of its own, so that a change of links during a snapshot or a
+ * script copies only the lists. A list is allocated with its full capacity, so that choosing links never allocates.
+ *
+ *   I1  If a has an edge to b on a level, then b has that level and an edge to a on it. No node has an edge to itself,
+ *       or two edges to the same node on one level.
+ *   I2  There are as many pages as the nodes need, and `pages` is NULL if there are no nodes.
  *   I3  `bytes` is the usable size of all blocks. */
 #include "core/vector/hnsw.h"
 
@@ -19,12 +32,14 @@ static size_t page_count(const struct hnsw *graph) {
     return ((size_t)graph->count + HNSW_PAGE_SLOTS - 1) / HNSW_PAGE_SLOTS;
 }
 
+/* Counts a new block as part of the graph, and returns it. */
 static void *gain(struct hnsw *graph, void *block) {
     graph->bytes += mem_usable(block); /* I3 */
     cow_note_new(&graph->cow, block);
     return block;
 }
 
+/* Frees a block of the graph, unless a snapshot or a script's rollback still needs it. */
 static void lose(struct hnsw *graph, void *block) {
     graph->bytes -= mem_usable(block);
     cow_free(&graph->cow, block);
@@ -153,6 +168,7 @@ struct hnsw_node *hnsw_edit(struct hnsw *graph, uint32_t id) {
     return node;
 }
 
+/* Gives node `from` the unused number `to`, and updates the edges that lead to it. */
 static void renumber(struct hnsw *graph, uint32_t from, uint32_t to) {
     struct hnsw_slot slot = *hnsw_get(graph, from);
     for (uint32_t level = 0; level <= slot.node->level; level++) {
@@ -169,6 +185,7 @@ static void renumber(struct hnsw *graph, uint32_t from, uint32_t to) {
 
 void hnsw_remove(struct hnsw *graph, uint32_t id) {
     uint32_t last = graph->count - 1;
+    dcheck(hnsw_get_links(graph, id, 0)->count == 0); /* I1 */
     lose_node(graph, id);
     if (id != last)
         renumber(graph, last, id);
@@ -179,6 +196,7 @@ void hnsw_remove(struct hnsw *graph, uint32_t id) {
 
 void hnsw_replace_vector(struct hnsw *graph, uint32_t id, struct vector *vector) {
     struct hnsw_slot *slot = edit_slot(graph, id);
+    dcheck(hnsw_links_of(slot->node, 0)->count == 0); /* the edges were chosen for the old vector */
     lose(graph, slot->vector);
     slot->vector = gain(graph, vector);
 }
@@ -190,7 +208,8 @@ static int compare_ids(const void *a, const void *b) {
     return (first > second) - (first < second);
 }
 
-/* The farthest link stays in front. */
+/* Sorts each list for a binary search, except that the farthest edge stays in front. Also makes the highest node the
+ * entry. */
 void hnsw_sort_links(struct hnsw *graph, uint32_t id) {
     struct hnsw_node *node = hnsw_edit(graph, id);
     for (uint32_t level = 0; level <= node->level; level++) {

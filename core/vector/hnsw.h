@@ -1,10 +1,12 @@
 /* hnsw.h: a hierarchical navigable small world graph (Malkov and Yashunin, 2016), for finding near vectors (ADR 181).
  *
  * A node has a vector, an *item* that belongs to the graph's owner, and a list of links on each level from 0 up to its
- * own. Links are reciprocal. Nodes are numbered from 0 without gaps, so removing one renumbers another.
+ * own. Edges are reciprocal: each is stored at both of its ends. Nodes are numbered from 0 without gaps, so removing
+ * one renumbers another.
  *
  * This header stores the graph. hnsw_search.h searches it, and hnsw_update.h chooses its links. All changes are
- * reported to the slot `cow` (core/ds/cow.h); so the struct must be part of its owner's own block. Not thread-safe. */
+ * reported to the copy-on-write slot `cow` (core/ds/cow.h), so the struct must be embedded in the main block of its
+ * owner. Not thread-safe. */
 #pragma once
 
 #include "core/ds/cow.h"
@@ -21,15 +23,16 @@ enum {
     HNSW_PAGE_SLOTS = 256,
 };
 
+/* The edges of one node on one level. */
 struct hnsw_links {
     /* The distance to ids[0], which is the farthest link; infinite while that is unknown. Only a hint. */
     float farthest;
     uint16_t count;
     uint16_t capacity;
-    uint32_t ids[];
+    uint32_t ids[]; /* the neighbours */
 };
 
-/* Followed by level + 1 lists, the lowest first. */
+/* A node's header. It is followed in its block by level + 1 struct hnsw_links, the lowest level first. */
 struct hnsw_node {
     void *item;
     uint32_t level;
@@ -44,11 +47,12 @@ struct hnsw {
     struct cow *cow;
     struct vector_space space;
     struct hnsw_slot **pages; /* HNSW_PAGE_SLOTS each; the first begins smaller */
-    size_t bytes;             /* of all its blocks, without the items */
+    size_t bytes;             /* of all the graph's blocks, without the items */
     uint32_t count;
     uint32_t degree; /* a list has room for this many links, and on level 0 for twice as many */
-    /* A node chooses at most so many links; others may choose it. Initially all that fit, as in Redis's vector sets.
-     * The owner may lower it to `degree`, as in the paper: insertions cost less, and searches need more breadth. */
+    /* The most edges that a new node chooses; later nodes may add edges to it. Initially it is no limit, so a node
+     * fills its list, as in Redis's vector sets. The owner may lower it to `degree`, as in the paper: insertions then
+     * cost less, and searches need more breadth. */
     uint32_t choices_max;
     uint32_t entry; /* where searches begin, if there are nodes: one with a high level */
 };
@@ -103,15 +107,16 @@ static inline uint32_t hnsw_capacity(const struct hnsw *graph, uint32_t level) {
 
 /* ---- changing ---- */
 
-/* The level for a new node, given a hash of it. Each level has 1 / degree of the nodes of the one below. */
+/* The level for a new node, given a hash of it. Each level has about 1 / degree of the nodes of the one below. */
 uint32_t hnsw_choose_level(const struct hnsw *graph, uint64_t hash);
 
-/* Adds node count - 1, without links, and takes the vector. `capacities` is NULL, or has one for each level, of at
- * least HNSW_DEGREE_MIN. Returns false, changing and taking nothing, if there is no room. */
+/* Adds a node without edges, whose number is then count - 1, and takes the vector. `capacities` is NULL, or has one for
+ * each level, of at least HNSW_DEGREE_MIN. Returns false, changing and taking nothing, if there is no room. */
 bool hnsw_add(struct hnsw *graph, struct vector *vector, void *item, uint32_t level,
               const uint16_t *capacities) ATTR_MUST_USE;
 
-/* Frees a node that has no links, but not its item. The last node, if it is another, gets its number. */
+/* Frees a node that has no links, but not its item. Unless it was the last node, the last node takes over its
+ * number. */
 void hnsw_remove(struct hnsw *graph, uint32_t id);
 
 /* Takes the new vector of a node that has no links. */
@@ -120,8 +125,8 @@ void hnsw_replace_vector(struct hnsw *graph, uint32_t id, struct vector *vector)
 /* Returns a node that may then be changed. */
 struct hnsw_node *hnsw_edit(struct hnsw *graph, uint32_t id);
 
-/* For a loader that has filled the lists of all nodes with any numbers. Call hnsw_sort_links for each node, and then
- * hnsw_has_valid_links for each. Unless that is always true, the graph can only be freed. */
+/* These validate a loaded graph, whose lists may hold any numbers. Call hnsw_sort_links for each node, and then
+ * hnsw_has_valid_links for each. If that returns false for any node, the graph can only be freed. */
 void hnsw_sort_links(struct hnsw *graph, uint32_t id);
 bool hnsw_has_valid_links(const struct hnsw *graph, uint32_t id);
 

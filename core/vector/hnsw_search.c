@@ -1,25 +1,27 @@
 /* hnsw_search.c: a greedy descent through the upper levels, then a best-first search.
  *
  * A node and its distance form one *key*, an integer that sorts like the distance. The results are a heap with the
- * farthest on top. The candidates, whose links are still to be followed, are the same kind of heap, of inverted keys.
+ * farthest on top. The candidates, whose edges are still to be followed, are a heap of inverted keys, which puts the
+ * nearest on top. Following a node's edges is called *expanding* it. The search ends when the nearest candidate is
+ * farther than all results.
  *
- * The time goes to cache misses. The unvisited links of a node are therefore collected first, and their vectors are
- * prefetched together.
+ * The time goes to cache misses. The unvisited neighbours of a node are therefore collected first, and their vectors
+ * are prefetched together.
  *
  * A search that runs out of candidates before it has enough results goes on at any unvisited node. A graph in several
  * pieces thus cannot make a result short, and insertions join the pieces.
  *
- * Twins (hnsw_are_twins) lead nowhere new. If they could fill the results, the search would end as soon as it met many.
- * So it follows a run of twins only until it has as many as it is to return, and raises its breadth to make up for
- * them. A search for links takes none. */
+ * Twins, which are nodes with the same vector, lead nowhere new. If they could fill the results, the search would end
+ * as soon as it met many of them. So it follows a run of twins only until it has query.count of them, and raises its
+ * breadth to make up for them. A search for a new node's neighbours takes no twins of an expanded node. */
 #include "core/vector/hnsw_search.h"
 
 #include "core/base/min_max.h"
 
 enum {
     BATCH = 32,         /* nodes that are prefetched together */
-    AHEAD = 2,          /* vectors that are prefetched whole */
-    AHEAD_BYTES = 1024, /* of a longer vector, the CPU prefetches the rest */
+    AHEAD = 2,          /* how many vectors ahead are prefetched beyond their first lines */
+    AHEAD_BYTES = 1024, /* bytes prefetched of each; the CPU prefetches the rest itself */
     HEAP_WORK = 32,
 };
 
@@ -53,7 +55,8 @@ static void push(struct hnsw_words *heap, uint64_t key) {
     sift_up(heap->items, heap->count - 1, key);
 }
 
-/* Moves the gap to a leaf first, which needs no unpredictable branch. */
+/* Replaces the greatest key. It first moves the gap down to a leaf and then sifts up, which avoids unpredictable
+ * branches. */
 static void replace_top(struct hnsw_words *heap, uint64_t key) {
     uint64_t *keys = heap->items;
     size_t count = heap->count, at = 0;
@@ -113,7 +116,7 @@ static bool are_twins(const struct hnsw_search *search, uint64_t key, uint64_t o
            hnsw_are_twins(search->graph, (uint32_t)key, (uint32_t)other);
 }
 
-/* For a twin of the node whose links are being followed. Returns false if enough have been found. */
+/* Decides about a twin of the node that is being expanded. Returns false if enough twins have been found. */
 static bool admit_twin(struct hnsw_search *search, bool is_accepted) {
     if (search->query.excluded != NULL || search->twins_accepted >= search->query.count)
         return false;
@@ -147,7 +150,7 @@ static void offer_batch(struct hnsw_search *search, const uint32_t *ids, size_t 
         if (is_too_far(search, keys[i]))
             continue;
         prefetch_line(hnsw_get(search->graph, (uint32_t)keys[i])->node);
-        if (search->query.accepts != NULL) /* which may take long, so a step can end at each call */
+        if (search->query.accepts != NULL) /* a filter may take long, so it runs where a step can end */
             push(&search->unfiltered, ~keys[i]);
         else
             offer(search, keys[i],
@@ -178,6 +181,7 @@ static size_t batch_size(size_t done, size_t count) {
     return MIN_OF(count - done, BATCH);
 }
 
+/* Takes one step of the descent: moves to the nearest neighbour or, if none is nearer, down one level. */
 static void descend(struct hnsw_search *search) {
     uint64_t keys[BATCH];
     uint64_t before = search->nearest;
@@ -199,7 +203,7 @@ static void descend(struct hnsw_search *search) {
     search->level -= search->nearest == before;
 }
 
-/* Returns false if there is none. */
+/* Visits the next unvisited node by number. Returns false if there is none. */
 static bool visit_any(struct hnsw_search *search) {
     while (search->next_id < search->graph->count && hnsw__is_marked(&search->visited, search->next_id))
         search->next_id++;
@@ -226,7 +230,8 @@ static void follow_links(struct hnsw_search *search, uint32_t id) {
     }
 }
 
-/* Returns false at the limit. Twins form a chain, so as many of them as a list has links count as one node. */
+/* Counts the expansion of a node, and returns false at query.expansions_max. Twins form a chain with one useful edge
+ * each, so a run of as many twins as a list can hold counts as one node. */
 static bool count_expansion(struct hnsw_search *search, uint64_t key) {
     bool is_twin = are_twins(search, key, search->expanded);
     search->expanded = key;
@@ -237,14 +242,14 @@ static bool count_expansion(struct hnsw_search *search, uint64_t key) {
     return ++search->expansions != search->query.expansions_max;
 }
 
-/* Returns false if the search is over. */
+/* Expands the nearest candidate. Returns false if the search is over. */
 static bool expand(struct hnsw_search *search) {
     if (search->candidates.count == 0)
         return !is_full(search) && search->query.level == 0 && visit_any(search);
     uint64_t key = ~pop(&search->candidates);
     if (is_too_far(search, key) || !count_expansion(search, key))
         return false;
-    if (search->candidates.count != 0) /* probably the next */
+    if (search->candidates.count != 0) /* probably the next node to expand */
         prefetch_lines(hnsw_get(search->graph, (uint32_t)~search->candidates.items[0])->node,
                        2 * CACHE_LINE_BYTES);
     follow_links(search, (uint32_t)key);

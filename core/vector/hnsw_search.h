@@ -17,20 +17,23 @@ enum hnsw_verdict { HNSW_REJECTED, HNSW_ACCEPTED, HNSW_UNDECIDED };
 /* Everything is borrowed until the search ends. */
 struct hnsw_query {
     const struct vector *vector;
-    size_t count;   /* of results, at most; not 0 */
-    size_t breadth; /* the nearest nodes so far whose links are followed ("ef"); at least `count` is used */
-    size_t expansions_max; /* it ends instead of following the links of so many nodes; 0: no limit */
-    bool is_exact;         /* compare with every node */
-    /* If not NULL, only the nodes whose items it accepts are results. It charges its own work. After HNSW_UNDECIDED,
-     * the next call is for the same item. */
+    size_t count; /* the most results wanted; not 0 */
+    /* How many of the nearest nodes so far are kept for following their edges ("ef"). At least `count` is used. */
+    size_t breadth;
+    /* The search ends when it is about to follow the edges of this many nodes. 0 means no limit. */
+    size_t expansions_max;
+    bool is_exact; /* compare with every node */
+    /* An optional filter: only the nodes whose items it accepts are results. The callback charges its own work to the
+     * budget. After it returns HNSW_UNDECIDED, the next call is for the same item. */
     enum hnsw_verdict (*accepts)(void *ctx, const void *item, struct budget *budget);
     void *ctx;
 
-    /* For hnsw_update.c, without `accepts`. */
+    /* The last two fields are for hnsw_update.c, and cannot be combined with `accepts`. */
     uint32_t level;
-    const struct hnsw_node *excluded; /* may be NULL */
+    const struct hnsw_node *excluded; /* never a result; may be NULL */
 };
 
+/* An array of 64-bit words: a heap of keys (hnsw_search.c), or a set of nodes with one bit for each. */
 struct hnsw_words DYNARRAY(uint64_t);
 
 struct hnsw_result {
@@ -45,29 +48,30 @@ struct hnsw_search {
     const struct hnsw *graph;
     struct hnsw_query query;
     enum hnsw_search_phase phase;
-    uint32_t level;       /* while descending */
-    uint64_t nearest;     /* the same */
-    uint32_t next_id;     /* of a scan, or of the search for an unvisited node */
-    uint32_t node_count;  /* when it began */
-    uint32_t known_count; /* when it last resumed */
-    size_t expansions;
+    uint32_t level;       /* the current level of the descent */
+    uint64_t nearest;     /* the key of the nearest node of the descent so far */
+    uint32_t next_id;     /* the next node of a scan, or of the search for an unvisited node */
+    uint32_t node_count;  /* the graph's size when the search began */
+    uint32_t known_count; /* the graph's size when the search last resumed */
+    size_t expansions;    /* the nodes whose edges have been followed */
     uint64_t expanded; /* the key of the node whose links were followed last; UINT64_MAX before the first */
-    size_t twins_expanded; /* in a row, after the first of them */
-    size_t twins_accepted; /* of those, as results */
-    size_t spare_breadth;  /* that twins may still add to query.breadth */
+    size_t twins_expanded; /* twins expanded in a row, not counting the first */
+    size_t twins_accepted; /* twins in that run that became results */
+    size_t spare_breadth;  /* how much twins may still add to query.breadth */
     size_t result_count;
-    struct budget *budget; /* of the running step */
-    struct hnsw_words visited;
-    struct hnsw_words candidates;
-    struct hnsw_words results;
-    struct hnsw_words unfiltered;
+    struct budget *budget;        /* of the running step */
+    struct hnsw_words visited;    /* one bit for each node */
+    struct hnsw_words candidates; /* a heap of nodes whose edges are still to be followed */
+    struct hnsw_words results;    /* a heap of the nearest nodes; sorted at the end */
+    struct hnsw_words unfiltered; /* a heap of nodes that wait for query.accepts */
 };
 
 void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, const struct hnsw_query *query);
 void hnsw_search_deinit(struct hnsw_search *search);
 
-/* Goes on in a graph that may have moved, and gained nodes with their links. Those nodes are ignored. Returns false if
- * that would cost too many of the links. */
+/* Continues in a graph that may have moved in memory, and may have gained nodes with their edges. The new nodes are
+ * ignored. Returns false if the search must start again: the graph has grown during the descent, or by more than an
+ * eighth. */
 bool hnsw_search_resume(struct hnsw_search *search, const struct hnsw *graph);
 
 /* Returns true when the results are complete. */
@@ -93,7 +97,7 @@ static inline int64_t hnsw_distance_work(const struct hnsw *graph) {
 
 /* ---- a set of IDs, for this directory: one bit for each node ---- */
 
-/* Makes it empty, and as large as the graph needs. */
+/* Makes the set empty, with a bit for each node of the graph. */
 void hnsw__clear_marks(struct hnsw_words *marks, const struct hnsw *graph);
 
 static inline bool hnsw__is_marked(const struct hnsw_words *marks, uint32_t id) {

@@ -1,20 +1,22 @@
-/* hnsw_update.c: chooses links.
+/* hnsw_update.c: chooses the edges of a new node, and repairs those around a removed one.
  *
- * Links are reciprocal and lists are bounded, so a link to a node whose list is full displaces another link at both of
- * its ends. Dropping the farthest would cut the few links between clusters first.
+ * Edges are reciprocal and lists are bounded. So an edge to a node whose list is full displaces another edge, at both
+ * of its ends. Always dropping the farthest edge would cut the few edges between clusters first.
  *
- *   I1  Linking never disconnects two nodes. A displaced link either closes a triangle, or is *split*: both its ends
- *       are linked to the new node.
+ *   I1  Adding an edge never disconnects two nodes. A displaced edge either is part of a triangle, or is *split*: the
+ *       new node n is put between its ends, so that a - b becomes a - n - b.
  *
- * A node goes through its nearest neighbours in up to three passes (`passes`). The first takes only those that are
- * nearer to it than to any that it has taken, as in the paper, so that its links point in different directions.
+ * A search finds the new node's nearest neighbours, the *candidates*. The node goes through them in up to three passes
+ * (`passes`). As in the paper, the first pass takes a candidate only if it is nearer to the node than to every
+ * neighbour taken so far, so that the edges point in different directions. The later passes run only if the list is
+ * still short.
  *
- * Twins (hnsw_are_twins) would fill each other's lists and those of their neighbours. So only the first chooses links,
- * and later ones form a chain that hangs from it. A twin that has chosen links on a higher level does so on all lower
- * ones too, because searches descend through it.
+ * Twins, which are nodes with the same vector, would fill each other's lists and those of their neighbours. So only the
+ * first twin chooses edges, and later ones form a chain that hangs from it. A twin that has chosen edges on a higher
+ * level does so on all lower levels too, because searches descend through it.
  *
- * The neighbours of a removed node are *orphans*. Each has room for one link, and takes the nearest other orphan that
- * it is not linked to. One that is left with few links searches for more, like a new node. */
+ * The neighbours of a removed node are *orphans*. Each has room for one edge, and takes the nearest other orphan that
+ * is not yet its neighbour. An orphan that is left with few edges searches for more, like a new node. */
 #include "core/vector/hnsw_update.h"
 
 #include "core/base/min_max.h"
@@ -23,13 +25,13 @@
 
 enum {
     VICTIM_TRIES = 4,     /* the farthest links of a full list that are considered */
-    REPAIR_BREADTH = 100, /* at least */
+    REPAIR_BREADTH = 100, /* the breadth of an orphan's search, unless the degree is greater */
 };
 
 struct pass {
-    bool is_diverse;
-    bool is_forced;  /* it displaces even links that are nearer */
-    uint8_t eighths; /* the pass ends when the list is so full */
+    bool is_diverse; /* skips a candidate that is nearer to a neighbour already taken */
+    bool is_forced;  /* displaces even edges that are shorter than the new one */
+    uint8_t eighths; /* the pass ends when the list is this many eighths full */
 };
 
 static const struct pass passes[] = {
@@ -138,8 +140,8 @@ static bool has_marked_link(const struct hnsw_update *update, const struct hnsw_
     return false;
 }
 
-/* Returns the position of a link that is farther than `limit` and is part of a triangle once `id` is linked to the
- * current node, or links->count. */
+/* Returns the position of an edge of node `id` that is longer than `limit`, and that is part of a triangle once `id` is
+ * connected to the current node. Returns links->count if none of the VICTIM_TRIES longest is. */
 static uint32_t find_redundant(struct hnsw_update *update, uint32_t id, float *distances, float limit) {
     const struct hnsw_links *links = list(update, id);
     uint32_t tried[VICTIM_TRIES], found = links->count, tries = 0;
@@ -161,7 +163,7 @@ static uint32_t find_redundant(struct hnsw_update *update, uint32_t id, float *d
     return found;
 }
 
-/* Links the current node to one whose list is full, in place of a link that is farther than `limit` (I1). */
+/* Connects the current node to a node whose list is full, in place of an edge that is longer than `limit` (I1). */
 static void displace(struct hnsw_update *update, struct hnsw_result full, float limit) {
     float *distances = measure_links(update, full.id);
     uint32_t count = list(update, full.id)->count;
@@ -185,10 +187,10 @@ static void displace(struct hnsw_update *update, struct hnsw_result full, float 
     refresh(update, victim);
 }
 
-/* True if a link of the current node is nearer to the candidate than that node is. */
+/* True if the candidate is nearer to one of the current node's neighbours than to the current node. */
 static bool is_covered(struct hnsw_update *update, struct hnsw_result candidate) {
     const struct hnsw_links *own = list(update, update->id);
-    for (uint32_t i = 1; i <= own->count; i++) /* the farthest last */
+    for (uint32_t i = 1; i <= own->count; i++) /* the farthest, ids[0], comes last */
         if (distance_between(update, candidate.id, own->ids[i < own->count ? i : 0]) < candidate.distance)
             return true;
     return false;
@@ -207,7 +209,8 @@ static void consider(struct hnsw_update *update, const struct pass *pass, struct
         displace(update, candidate, limit);
 }
 
-/* Twins have the same distance, so they are next to each other among the candidates. */
+/* True if candidate `nth` is a twin of the previous one. Twins have the same distance, so they are next to each
+ * other. */
 static bool repeats_previous(const struct hnsw_update *update, size_t nth) {
     if (nth == 0)
         return false;
@@ -289,7 +292,8 @@ static void begin_search(struct hnsw_update *update) {
             .vector = slot->vector, .count = update->breadth, .level = name.level, .excluded = slot->node});
 }
 
-/* A node becomes the entry only when it has all its links, which the searches for them could not follow before. */
+/* Ends the work on one list. A node becomes the entry only after its level 0 is connected: before that, the searches
+ * for its own neighbours would start at a node without edges. */
 static void end_selection(struct hnsw_update *update) {
     struct hnsw *graph = update->graph;
     if (update->level == 0 &&
@@ -331,7 +335,7 @@ static void pair_orphan(struct hnsw_update *update, struct hnsw_list_name orphan
         DYNARRAY_PUSH(&update->unlinked, orphan);
 }
 
-/* Makes the highest neighbour the entry, or any other node. */
+/* Replaces the entry `id` by the highest of its former neighbours and one arbitrary other node. */
 static void replace_entry(struct hnsw_update *update, uint32_t id) {
     struct hnsw *graph = update->graph;
     graph->entry = id == 0 && graph->count > 1;
@@ -346,7 +350,7 @@ static void unlink_node(struct hnsw_update *update, uint32_t id) {
     struct hnsw_node *node = hnsw_edit(update->graph, id);
     for (update->level = 0; update->level <= node->level; update->level++) {
         struct hnsw_links *links = hnsw_links_of(node, update->level);
-        for (uint32_t i = 0; i < links->count; i++) { /* the farthest is first, and so has most choice */
+        for (uint32_t i = 0; i < links->count; i++) { /* the farthest neighbour chooses first */
             drop_link(edit_list(update, links->ids[i]), id);
             DYNARRAY_PUSH(&update->orphans, (struct hnsw_list_name){links->ids[i], update->level});
         }

@@ -1,13 +1,14 @@
-/* hnsw_update.h: links a new node, and repairs the graph after a removal, in steps (see hnsw_search.h for work).
+/* hnsw_update.h: connects a new node, and repairs the graph after a removal, in steps with a budget (hnsw_search.h).
  *
- * The function that begins an update changes the nodes at once. The steps change only links, and allocate nothing for
- * the graph. It is valid after each of them, but searches may miss nodes until the last. Nothing else may change it
- * meanwhile. The result depends only on the graph and the arguments. Not thread-safe. */
+ * The function that begins an update changes the nodes at once. The steps change only edges, and allocate nothing for
+ * the graph. The graph is valid after each step, but searches may miss nodes until the last. Nothing else may change
+ * the graph meanwhile. The result depends only on the graph and the arguments. Not thread-safe. */
 #pragma once
 
 #include "core/base/dynarray.h"
 #include "core/vector/hnsw_search.h"
 
+/* Identifies the list of edges of one node on one level. */
 struct hnsw_list_name {
     uint32_t id, level;
 };
@@ -19,29 +20,27 @@ struct hnsw_update {
     struct hnsw *graph;
     enum hnsw_update_phase phase;
     size_t breadth;
-    struct DYNARRAY(struct hnsw_list_name)
-        orphans; /* the lists that have lost a link to a removed node, grouped by level */
-    size_t orphans_done;
-    struct DYNARRAY(
-        struct hnsw_list_name) unlinked; /* a stack of the lists for which neighbours are to be searched */
-    uint32_t id, level;                  /* the one in progress */
-    bool has_chosen;                     /* it has gone through its candidates on a higher level */
-    unsigned pass;                       /* over its candidates */
-    size_t next;                         /* candidate */
-    struct budget *budget;               /* of the running step */
+    struct DYNARRAY(struct hnsw_list_name) orphans;  /* the lists that lost an edge to a removed node */
+    size_t orphans_done;                             /* how many of `orphans` have been handled */
+    struct DYNARRAY(struct hnsw_list_name) unlinked; /* a stack of the lists that need neighbours */
+    uint32_t id, level;                              /* the list in progress */
+    bool has_chosen;                                 /* the node has chosen edges on a higher level */
+    unsigned pass;                                   /* the current pass over the candidates */
+    size_t next;                                     /* the next candidate of this pass */
+    struct budget *budget;                           /* of the running step */
     struct hnsw_search search;
-    struct hnsw_words marks; /* empty between uses */
-    struct DYNARRAY(float) distances;
+    struct hnsw_words marks;          /* a set of nodes; empty between uses */
+    struct DYNARRAY(float) distances; /* scratch space for one list */
 };
 
-/* Begins to link a node that hnsw_add has added, to some of its `breadth` nearest neighbours. */
+/* Begins to connect a node that hnsw_add has added to some of its `breadth` nearest neighbours. */
 void hnsw_update_link(struct hnsw_update *update, struct hnsw *graph, uint32_t id, size_t breadth);
 
-/* Takes a new vector for a node, and begins to link it again. */
+/* Takes a new vector for a node, removes its edges, and begins to connect it again. */
 void hnsw_update_move(struct hnsw_update *update, struct hnsw *graph, uint32_t id, struct vector *vector,
                       size_t breadth);
 
-/* Unlinks a node, calls hnsw_remove, and begins to link its neighbours to each other. */
+/* Removes a node's edges, calls hnsw_remove, and begins to connect its former neighbours to each other. */
 void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t id);
 
 /* Returns true when done. */

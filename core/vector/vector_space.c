@@ -18,7 +18,7 @@ static const float *floats_of(const struct vector *vector) {
 
 static float distance_of_cosine(float cosine) {
     float distance = 1 - cosine;
-    distance = MIN_OF(distance, 2); /* also for NaN */
+    distance = MIN_OF(distance, 2); /* NaN becomes 2 */
     return MAX_OF(distance, 0);
 }
 

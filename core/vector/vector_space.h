@@ -35,10 +35,12 @@ struct vector_space {
 
 struct vector_space vector_space_of(enum vector_kind kind, uint32_t dimension);
 
-/* Gives the vector with these components, which may be any floats. Its norm shows whether they were finite. */
+/* Gives the vector with these components, which may be any floats. If one of them is not finite, neither is its
+ * norm. */
 struct vector *vector_new(const struct vector_space *space, const float *components);
 
-/* Gives a vector with a copy of `data`, which has data_bytes of any content. Values that are out of range are cut. */
+/* Gives a vector with a copy of `data`, which has data_bytes of any content. The byte -128 becomes -127, and padding
+ * bits are cleared. */
 struct vector *vector_from_data(const struct vector_space *space, const void *data, float norm, float range);
 
 /* Component `index`, as far as it can be restored; 1 or -1 for VECTOR_SIGNS. */

@@ -39,7 +39,7 @@ bool cmd_vectorset_parse_int(struct exec *x, int i, int64_t min, int64_t max, en
     return false;
 }
 
-/* Returns 0 if it is not a valid dimension. */
+/* Parses a dimension. Returns 0 if it is invalid. */
 static uint32_t parse_dimension(struct bytes text) {
     int64_t value;
     return num_parse_int(text, &value) && value > 0 && value <= VECTOR_DIMENSION_MAX ? (uint32_t)value : 0;
@@ -97,7 +97,7 @@ struct vector *cmd_vectorset_new_vector(struct exec *x, const struct vectorset *
         return NULL;
     }
     struct vector *vector = vectorset_new_vector(set, input->components, input->count);
-    if (isfinite(vector->norm) || exec_is_replay(x)) /* Redis accepts any */
+    if (isfinite(vector->norm) || exec_is_replay(x)) /* Redis also stores vectors that are not finite */
         return vector;
     mem_free(vector);
     resp_err(x->out, REPLY_ERR_VECTORSET_VECTOR);

@@ -5,16 +5,17 @@
 #include "core/types/vectorset/vectorset.h"
 
 enum {
-    CMD_VECTORSET_BREADTH_MAX = 1000000, /* EF */
+    CMD_VECTORSET_BREADTH_MAX = 1000000, /* the greatest EF */
 
-    /* A command does about a millisecond of work (hnsw_search.h) before it lets other commands run. */
+    /* The steps of its task that a command runs at once, about a millisecond of work. After that, other commands may
+     * run between its steps. */
     CMD_VECTORSET_FIRST_STEPS = 32,
 };
 
 /* Outputs the set of an open key, or NULL if the key is missing. */
 bool cmd_vectorset_get(struct key_view *kv, struct vectorset **set_out) ATTR_MUST_USE;
 
-/* The same for argv[1], which it opens for reading. */
+/* Opens argv[1] for reading, and outputs its set, or NULL if the key is missing. */
 bool cmd_vectorset_open(struct exec *x, struct vectorset **set_out) ATTR_MUST_USE;
 
 struct cmd_vectorset_input {

@@ -1,10 +1,15 @@
-/* cmd_vectorset_search.c: VSIM. The search and its reply are one task, which may let other commands use the key. */
+/* cmd_vectorset_search.c: VSIM.
+ *
+ * The search and the writing of its reply are one task (struct exec_task), which runs in steps. Unless NOTHREAD is
+ * given, other commands may use the key between the steps. The task then checks vectorset.version: it can continue
+ * after additions, but not after any other change. */
 #include "core/base/min_max.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 #include "core/types/vectorset/vectorset_filter.h"
 
 enum { COUNT_DEFAULT = 10, SEARCH_BREADTH_DEFAULT = 100, EXPANSIONS_PER_RESULT = 100, RESULT_WORK = 200 };
-enum { SHARD_INDEX_BITS = 10 }; /* of a version: a set can move to another shard */
+/* A version ends with the index of the shard that assigned it, so it stays unique when a set moves to another shard. */
+enum { SHARD_INDEX_BITS = 10 };
 
 struct search_args {
     int64_t count;
@@ -17,13 +22,13 @@ struct search_args {
 struct search_task {
     struct exec_task task;
     const struct vectorset *set;
-    uint64_t version; /* of the set */
+    uint64_t version; /* set->version when the search began */
     struct vector *vector;
     struct vectorset_filter *filter; /* may be NULL */
     struct search_args args;
     struct hnsw_search search;
-    size_t written;
-    struct buf results; /* that are written, RESP-encoded */
+    size_t written;     /* the number of results in `results` */
+    struct buf results; /* the results written so far, RESP-encoded */
 };
 
 static void put_result(const struct search_task *t, struct hnsw_result result, struct resp_out *out) {
@@ -90,7 +95,8 @@ static enum hnsw_verdict passes_filter(void *filter, const void *item, struct bu
 
 /* ---- arguments ---- */
 
-/* Gives the vector that VEMB shows, normalized again, as Redis does. Quantization has changed its length a little. */
+/* Gives the query vector for ELE. As in Redis, it is the vector that VEMB shows, normalized again, because quantization
+ * has changed its length a little. */
 static struct vector *query_of(const struct hnsw *graph, uint32_t id) {
     float *components = mem_alloc(graph->space.dimension * sizeof(float));
     for (uint32_t i = 0; i < graph->space.dimension; i++)

@@ -46,7 +46,7 @@ struct add_args {
     enum vector_kind kind;
     int64_t degree;
     int64_t breadth;
-    const struct bytes *attribute; /* NULL: keep it */
+    const struct bytes *attribute; /* NULL: an existing element keeps its attribute */
 };
 
 static const char *const kind_words[VECTOR_KIND_COUNT] = {
@@ -75,7 +75,7 @@ static bool parse_add_option(struct exec *x, int *at, struct add_args *args) {
         args->attribute = &x->argv[++*at];
         return true;
     }
-    if (bytes_is_word(word, "cas")) /* asks Redis to search on another thread */
+    if (bytes_is_word(word, "cas")) /* in Redis, CAS moves the search to a thread; it is ignored here */
         return true;
     resp_err(x->out, REPLY_ERR_VECTORSET_ADD_OPTION);
     return false;
@@ -131,7 +131,8 @@ static struct vectorset *new_set(struct exec *x, const struct add_args *args) {
                          (uint32_t)args->degree, projection);
 }
 
-/* Adds or updates the element, and gives the task that links it. Otherwise replies with an error, with no change. */
+/* Adds or updates the element, and gives the task that chooses its edges. On failure it changes nothing, replies with
+ * an error and returns NULL. */
 static struct update_task *put_element(struct exec *x, struct vectorset *set, const struct add_args *args) {
     struct bytes name = x->argv[args->input.end];
     struct vector *vector = cmd_vectorset_new_vector(x, set, &args->input);
@@ -195,7 +196,8 @@ void cmd_vadd(struct exec *x) {
 
 /* ---- VREM and VSETATTR ---- */
 
-/* Returns the element that argv[2] names. Otherwise replies with an error or false. */
+/* Returns the element that argv[2] names. If there is none, returns NULL after replying with WRONGTYPE or with the
+ * boolean false. */
 static struct vectorset_element *open_element_to_write(struct exec *x, struct key_view *kv_out,
                                                        struct vectorset **set_out) {
     (void)key_open_write(x, x->argv[1], kv_out);

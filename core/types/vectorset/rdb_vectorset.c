@@ -16,11 +16,13 @@
  *               << 32, plus its position. Nodes of version 0 lack this last number.
  *     unsigned  the bits of the vector's range << 32, plus those of its norm
  *
- * The graph is loaded as it is, without computing a distance. Links may point ahead, so they are resolved last.
+ * The graph is loaded as it is, without computing a distance. An edge may name a later element, so edges are resolved
+ * last.
  *
- * A large M asks for room for links that the input does not hold. The lists of a real graph are well filled unless
- * it is small, so the unused room is limited to a constant plus a multiple of the links. Lists beyond that limit get
- * the capacity of the default M. */
+ * A list is allocated with room for M edges, or 2 M on level 0. A small input with a large M and empty lists could
+ * therefore take a great deal of memory. The lists of a real graph are well filled unless it is small, so the loader
+ * limits the unused room to a constant plus a multiple of the edges that it has read. Lists beyond that limit get the
+ * capacity of the default M. */
 #include "core/base/dynarray.h"
 #include "core/base/min_max.h"
 #include "core/rdb/rdb_module.h"
@@ -45,7 +47,7 @@ static float float_of(uint64_t low_bits) {
     return value;
 }
 
-/* Redis may have saved NaN. */
+/* Replaces a distance outside [0, 2) by 2. Redis may have saved NaN, and an unknown distance is infinite. */
 static float distance_in_range(float distance) {
     return distance >= 0 && distance < 2 ? distance : 2;
 }
@@ -53,7 +55,7 @@ static float distance_in_range(float distance) {
 /* ---- saving ---- */
 
 struct cursor {
-    bool has_projection; /* written */
+    bool has_projection; /* the projection has been written */
     struct rdb_array_cursor projection;
     uint32_t id;
 };
@@ -124,10 +126,9 @@ struct loader {
     struct vectorset *set;
     uint64_t seed;
     bool has_attributes;
-    uint64_t spare_links; /* for which lists may still get room */
-    struct DYNARRAY(
-        struct hashtable_node) ids;  /* struct hashtable_node, for each node: hash_of its ID in the file */
-    struct DYNARRAY(uint64_t) links; /* uint64_t: the IDs in the file of all links, in order */
+    uint64_t spare_links;                       /* the unused room, in edges, that lists may still get */
+    struct DYNARRAY(struct hashtable_node) ids; /* for each node, hash_of its ID in the file */
+    struct DYNARRAY(uint64_t) links;            /* the file's IDs of all neighbours, in order */
 };
 
 /* What follows a vector's data. */
@@ -136,18 +137,20 @@ struct node_fields {
     uint16_t counts[HNSW_LEVEL_MAX + 1];
     uint16_t capacities[HNSW_LEVEL_MAX + 1];
     float farthest[HNSW_LEVEL_MAX + 1];
-    uint64_t scales;
+    uint64_t scales; /* the bits of the vector's range << 32, plus those of its norm */
 };
 
-/* A bijection, so equal hashes mean equal IDs. The seed keeps a file from choosing the buckets. */
+/* Hashes an ID of the file. The function is a bijection, so equal hashes mean equal IDs. The secret seed keeps a file
+ * from choosing the buckets. */
 static uint64_t hash_of(const struct loader *loader, uint64_t id) {
-    for (int round = 0; round < 2; round++) {
+    for (int pass = 0; pass < 2; pass++) {
         id = (id ^ loader->seed) * UINT64_C(0x9e3779b97f4a7c15);
         id ^= id >> 32;
     }
     return id;
 }
 
+/* The capacity for a loaded list of `count` edges: the usual one, as long as loader->spare_links allows it. */
 static uint16_t choose_capacity(struct loader *loader, uint32_t level, uint16_t count) {
     uint32_t usual = hnsw_capacity(&loader->set->graph, level);
     uint32_t granted = MAX_OF(count, CAPACITY_GRANTED);
@@ -251,7 +254,7 @@ static void read_element(struct loader *loader) {
     rdb_string_deinit(&fields.data);
 }
 
-/* Gives the loader's caller a turn, in which it may give up. */
+/* Reports the work for one node to the reader's meter. Returns false if the caller wants to abort the load. */
 static bool meter_node(const struct loader *loader, uint32_t id) {
     return rdb_meter_spend(loader->r->meter,
                            (size_t)hnsw_get_links(&loader->set->graph, id, 0)->count * CACHE_LINE_BYTES, 0);

@@ -1,5 +1,17 @@
 /* vectorset.c: the elements of a vector set, its projection, and its value_ops.
  *
+ * Commands address an element by name, while the graph (core/vector/hnsw.h) knows only numbered nodes. An element
+ * connects the two. It holds the name, the attribute and its node's number, and it is both the item of that node and an
+ * item of the ordered set `names`.
+ *
+ * Example: after `VADD s VALUES 2 1 0 pear` and `VADD s VALUES 2 0 1 apple SETATTR '{"red":true}'`:
+ *
+ *     names            elements                          graph
+ *     "apple"  ----->  id 1, "apple", {"red":true}  <--  node 1
+ *     "pear"   ----->  id 0, "pear", no attribute   <--  node 0
+ *
+ * Nodes are numbered without gaps, so `VREM s pear` gives the number 0 to apple.
+ *
  *   I1  Each node's item is an element with the node's ID, and `names` has exactly those elements.
  *   I2  `bytes` and `attribute_count` are exact. */
 #include "core/types/vectorset/vectorset.h"
@@ -25,6 +37,7 @@ static int compare_keys(const void *a, const void *b) {
 
 static const struct ordset_type names_type = {sizeof(void *), sizeof(void *), compare_names, compare_keys};
 
+/* Counts a new block, which may be NULL, as part of the set, and returns it. */
 static void *gain(struct vectorset *set, void *block) {
     if (block != NULL) {
         set->bytes += mem_usable(block); /* I2 */
@@ -33,6 +46,7 @@ static void *gain(struct vectorset *set, void *block) {
     return block;
 }
 
+/* Frees a block of the set, unless a snapshot or a script's rollback still needs it. NULL is allowed. */
 static void lose(struct vectorset *set, void *block) {
     if (block != NULL) {
         set->bytes -= mem_usable(block);
@@ -53,7 +67,7 @@ struct vectorset *vectorset_new(struct vector_space space, uint32_t degree, stru
 
 /* ---- projection ---- */
 
-/* The first rows and columns of a Hadamard matrix. */
+/* The projection is the first rows and columns of a Hadamard matrix, scaled by 1 / sqrt(input_dimension). */
 struct flat *vectorset_try_new_projection(uint32_t input_dimension, uint32_t dimension) {
     struct flat *projection = flat_try_new((size_t)input_dimension * dimension * sizeof(float));
     if (projection == NULL)
@@ -66,7 +80,9 @@ struct flat *vectorset_try_new_projection(uint32_t input_dimension, uint32_t dim
     return projection;
 }
 
-/* Each sum is taken in order, as in Redis. Several rows at once hide the latency of the additions. */
+/* Multiplies the input by the projection. Each sum is taken in order, so that it rounds as in Redis. Working on several
+ * rows at once hides the latency of the additions. `output` needs room for PROJECTED_ROWS more floats than the
+ * dimension. */
 static void project(const struct vectorset *set, const float *input, float *output) {
     uint32_t dimension = set->graph.space.dimension;
     for (uint32_t first = 0; first < dimension; first += PROJECTED_ROWS) {
@@ -139,6 +155,7 @@ struct vectorset_element *vectorset_add(struct vectorset *set, struct bytes name
 void vectorset_remove(struct vectorset *set, struct vectorset_element *element, struct hnsw_update *update) {
     struct bytes name = vectorset_name(element);
     uint32_t id = element->id;
+    dcheck(vectorset_get(set, id) == element); /* I1 */
     bool was_present = ordset_remove(&set->names, &name, NULL);
     must(was_present);
     set->attribute_count -= element->attribute != NULL;
@@ -245,7 +262,8 @@ static struct cow **ops_cow(void *object, ATTR_UNUSED uint8_t encoding) {
     return &((struct vectorset *)object)->graph.cow;
 }
 
-/* A sequence of the count and the dimension, and one for each element: its data, name and attribute. */
+/* Digests the count and the dimension together, and then each element's data, name and attribute together. The results
+ * are combined by XOR, so the order of the elements does not matter. */
 static void ops_digest(const void *object, ATTR_UNUSED uint8_t encoding, struct digest *digest) {
     const struct vectorset *set = object;
     struct digest sequence = {{0}};

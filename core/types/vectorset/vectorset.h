@@ -9,11 +9,11 @@
 #include "core/value/entry.h"
 #include "core/vector/hnsw_update.h"
 
-enum { VECTORSET_CLIENT_PROJECTION_MAX = 1 << 24 }; /* floats of a projection that a client may create */
+enum { VECTORSET_CLIENT_PROJECTION_MAX = 1 << 24 }; /* the most floats in a client's projection */
 
 struct vectorset_element {
     struct flat *attribute; /* immutable and not empty, or NULL */
-    uint32_t id;            /* of its node */
+    uint32_t id;            /* the number of the element's node in the graph */
     uint32_t name_len;
     char name[];
 };
@@ -22,13 +22,16 @@ struct vectorset {
     struct hnsw graph;   /* has the copy-on-write slot */
     struct ordset names; /* of struct vectorset_element *, by name */
     struct flat
-        *projection; /* REDUCE: immutable floats, a row of input_dimension for each dimension; or NULL */
+        /* The matrix of REDUCE, or NULL. It is immutable, and has a row of input_dimension floats for each
+         * dimension. */
+        *projection;
     uint32_t input_dimension; /* 0 without a projection */
     uint32_t attribute_count;
-    /* A unique number by which a search recognizes the set. 0 again once an element is changed or removed. */
+    /* A unique number by which a paused VSIM recognizes the set. VSIM assigns it. Changing or removing an element
+     * resets it to 0, so that the paused search cannot continue. Adding an element keeps it. */
     uint64_t version;
-    uint64_t insertions; /* including updates */
-    size_t bytes;        /* of its blocks, except its own and the graph's */
+    uint64_t insertions; /* successful VADD calls, including updates; for VINFO */
+    size_t bytes;        /* of the set's blocks, except this struct and the graph's blocks */
 };
 
 /* Gives an empty set, which takes the projection. */
@@ -38,7 +41,8 @@ void vectorset_free(struct vectorset *set);
 /* Gives Redis's projection between these dimensions, or NULL if there is no memory. */
 struct flat *vectorset_try_new_projection(uint32_t input_dimension, uint32_t dimension);
 
-/* Gives a vector for the set. `count` is its input_dimension, to project them, or else its dimension. */
+/* Gives a vector for the set. If `count` is the set's input_dimension, the components are projected. Otherwise it must
+ * be the set's dimension. */
 struct vector *vectorset_new_vector(const struct vectorset *set, const float *components, uint32_t count);
 
 static inline struct bytes vectorset_name(const struct vectorset_element *element) {
@@ -63,5 +67,5 @@ void vectorset_put_attribute(struct vectorset *set, struct vectorset_element *el
 struct vectorset_element *vectorset_add(struct vectorset *set, struct bytes name, struct vector *vector,
                                         uint32_t level, const uint16_t *capacities) ATTR_MUST_USE;
 
-/* Frees the element. */
+/* Frees the element, and begins `update` to repair the graph. */
 void vectorset_remove(struct vectorset *set, struct vectorset_element *element, struct hnsw_update *update);

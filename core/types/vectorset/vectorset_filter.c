@@ -1,8 +1,10 @@
 /* vectorset_filter.c: compiles an expression to postfix order with a stack of operators, and evaluates it with a stack
- * of values. Neither recurses.
+ * of values. Neither recurses. For example, `.year > 1980 and .rating > 7` becomes the terms `.year 1980 > .rating 7 >
+ * and`.
  *
  * An attribute is parsed only until it has given all members that the expression names. Their texts and list items are
- * appended to those of the expression's literals, so that a value is a pair of offsets, wherever it comes from. */
+ * appended to those of the expression's literals, so a text or list is an offset and a length, wherever it comes
+ * from. */
 #include "core/types/vectorset/vectorset_filter.h"
 
 #include "core/base/buf.h"
@@ -53,7 +55,7 @@ struct symbol {
     int precedence;
 };
 
-/* A symbol comes before those that it begins with. */
+/* The first match wins, so a longer symbol comes before any that is a prefix of it: "<=" before "<". */
 static const struct symbol symbols[] = {
     {"(", OP_OPEN, 0},     {")", OP_CLOSE, 0},      {"or", OP_OR, 1},       {"||", OP_OR, 1},
     {"and", OP_AND, 2},    {"&&", OP_AND, 2},       {"==", OP_EQ, 3},       {"!=", OP_NE, 3},
@@ -65,7 +67,7 @@ static const struct symbol symbols[] = {
 
 struct term {
     enum op op;
-    size_t member;      /* OP_MEMBER: its index */
+    size_t member;      /* OP_MEMBER: the index in `members` */
     struct value value; /* OP_LITERAL */
 };
 
@@ -74,24 +76,24 @@ struct member {
 };
 
 struct vectorset_filter {
-    struct DYNARRAY(struct term) terms;     /* struct term, in postfix order */
-    struct DYNARRAY(struct member) members; /* struct member */
-    struct DYNARRAY(uint16_t) by_name;      /* uint16_t: their indexes, in the order of their names */
-    struct buf texts;
-    struct buf items;                    /* struct value */
-    struct DYNARRAY(struct value) stack; /* room for a struct value for each term */
+    struct DYNARRAY(struct term) terms;     /* in postfix order */
+    struct DYNARRAY(struct member) members; /* the members that the expression names */
+    struct DYNARRAY(uint16_t) by_name;      /* indexes into `members`, sorted by name */
+    struct buf texts;                       /* the bytes of all texts; grows only through try_put */
+    struct buf items;                    /* the struct value items of all lists; grows only through try_put */
+    struct DYNARRAY(struct value) stack; /* reserved for one value per term; `depth` is its height */
     size_t literal_texts, literal_items; /* the bytes of `texts` and `items` that belong to the expression */
 
     bool has_failed;
 
     /* While an attribute is evaluated. */
-    struct member *current; /* whose value is being read, or NULL */
-    size_t missing_count;
-    size_t next_term, depth; /* 0 between attributes */
+    struct member *current;  /* the member whose value is being read, or NULL */
+    size_t missing_count;    /* the members that the attribute has not given yet */
+    size_t next_term, depth; /* where a paused evaluation continues; 0 between attributes */
     int64_t work;
 };
 
-/* Appends to a buffer whose size the client controls. */
+/* Appends to a buffer whose size the client controls. Without memory, it sets has_failed and returns false. */
 static bool try_put(struct vectorset_filter *filter, struct buf *to, struct bytes data) {
     if (!filter->has_failed && to->cap - to->len < data.len) {
         size_t cap = 2 * to->len + data.len + GROWTH_MIN_BYTES;
@@ -126,12 +128,12 @@ static struct value new_list(const struct vectorset_filter *filter) {
     return (struct value){.kind = KIND_LIST, .at = filter->items.len / sizeof(struct value)};
 }
 
-/* Only for the newest list. */
+/* Appends an item to a list, which must be the one created last. */
 static void append(struct vectorset_filter *filter, struct value *list, struct value item) {
     list->len += try_put(filter, &filter->items, bytes_of((const char *)&item, sizeof item));
 }
 
-/* Returns NULL if there is none, and then outputs where it belongs in `by_name`. */
+/* Finds a member by name. If there is none, returns NULL and outputs the position for it in `by_name`. */
 static struct member *find_member(struct vectorset_filter *filter, struct bytes name, size_t *rank_out) {
     size_t low = 0, high = filter->by_name.count;
     while (low < high) {
@@ -152,10 +154,9 @@ static struct member *find_member(struct vectorset_filter *filter, struct bytes 
 struct compiler {
     struct vectorset_filter *filter;
     struct bytes rest;
-    struct DYNARRAY(
-        const struct symbol *) pending; /* const struct symbol *: operators and open parentheses */
-    bool has_operand;                   /* an operator must come next */
-    bool is_misplaced;                  /* the tokens so far are in no valid order */
+    struct DYNARRAY(const struct symbol *) pending; /* a stack of operators and open parentheses */
+    bool has_operand;                               /* an operator must come next */
+    bool is_misplaced;                              /* the tokens so far are in no valid order */
 };
 
 /* Returns the next character, or 0 at the end. */
@@ -184,7 +185,7 @@ static bool read_number(struct compiler *c, struct value *value_out) {
     return num_parse_double_lenient(take_run(c, 1, isdigit, ".eE"), &value_out->number);
 }
 
-/* A backslash keeps the next character from ending the text, and stays in it. */
+/* Reads a quoted text. A backslash keeps the next character from ending the text, but is not removed. */
 static bool read_text(struct compiler *c, struct value *value_out) {
     size_t len = 1;
     while (len < c->rest.len && peek(c, len) != peek(c, 0))
@@ -275,7 +276,7 @@ static bool read_symbol(struct compiler *c) {
             put_symbol(c, symbol);
         return true;
     }
-    (void)take_run(c, 0, isalpha, "+-*%/!()<>=|&"); /* the error points after it */
+    (void)take_run(c, 0, isalpha, "+-*%/!()<>=|&"); /* the error message quotes what follows this run */
     return false;
 }
 
@@ -352,7 +353,8 @@ static struct value value_of(struct vectorset_filter *filter, const struct json_
     return new_number(is_boolean ? token->kind == JSON_TOKEN_TRUE : token->number);
 }
 
-/* Stops when no member is missing, or when one has a value that contains an object. Of equal names the first counts. */
+/* Collects the values of the members that the expression names. It stops the parser when none is missing, or when one
+ * of them contains an object. If a name is repeated, its first value counts. */
 static bool on_token(void *ctx, const struct json_token *token) {
     struct vectorset_filter *filter = ctx;
     struct member *member = filter->current;

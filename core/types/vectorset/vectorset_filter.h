@@ -14,7 +14,7 @@ struct vectorset_filter;
 
 struct vectorset_filter_error {
     bool is_too_long;
-    struct bytes near; /* of a syntax error: the text from there on, or all of it */
+    struct bytes near; /* for a syntax error: the text from there on, or all of it */
 };
 
 /* Gives the compiled expression, or NULL. */
@@ -27,7 +27,8 @@ bool vectorset_filter_has_failed(const struct vectorset_filter *filter);
 void vectorset_filter_free(struct vectorset_filter *filter);
 
 /* Accepts the attribute, which may be any text, if it has all members that the expression names, and the expression is
- * true. When the allowance of the budget is used up, it may return HNSW_UNDECIDED: call it again with the
- * same attribute. Parsing the attribute, and each operator, is one piece of work, linear in the size of its input. */
+ * true. When the budget's allowance is used up, the result may be HNSW_UNDECIDED; then call again with the same
+ * attribute. It can pause only between operators. Parsing the attribute, and each operator, takes time linear in its
+ * input. */
 enum hnsw_verdict vectorset_filter_matches(struct vectorset_filter *filter, struct bytes attribute,
                                            struct budget *budget);
