@@ -13,8 +13,8 @@
  *     level 0    A - B - C - D --- E - F - G
  *
  * An edge is stored as the 32-bit number of the neighbour, which a table of pages maps to that node's two blocks: its
- * vector, and its lists of edges. The vector is a block of its own, so that a change of links during a snapshot or a
- * script copies only the lists. A list is allocated with its full capacity, so that choosing links never allocates.
+ * vector, and its lists of edges. The vector is a block of its own, so that a change of edges during a snapshot or a
+ * script copies only the lists. A list is allocated with its full capacity, so that choosing edges never allocates.
  *
  *   I1  If a has an edge to b on a level, then b has that level and an edge to a on it. No node has an edge to itself,
  *       or two edges to the same node on one level.
@@ -97,7 +97,7 @@ static void lose_node(struct hnsw *graph, uint32_t id) {
 }
 
 void hnsw_init(struct hnsw *graph, struct vector_space space, uint32_t degree) {
-    *graph = (struct hnsw){.space = space, .degree = degree, .choices_max = HNSW_LINKS_MAX};
+    *graph = (struct hnsw){.space = space, .degree = degree, .choices_max = HNSW_EDGES_MAX};
 }
 
 bool hnsw_free_step(struct hnsw *graph, size_t nodes_max) {
@@ -150,14 +150,14 @@ bool hnsw_add(struct hnsw *graph, struct vector *vector, void *item, uint32_t le
         usual[i] = (uint16_t)hnsw_capacity(graph, i);
     capacities = capacities != NULL ? capacities : usual;
     for (uint32_t i = 0; i <= level; i++)
-        bytes += sizeof(struct hnsw_links) + capacities[i] * sizeof(uint32_t);
+        bytes += sizeof(struct hnsw_edges) + capacities[i] * sizeof(uint32_t);
     struct hnsw_node *node = graph->count < HNSW_COUNT_MAX ? mem_try_alloc(bytes) : NULL;
     if (node == NULL)
         return false;
     node->item = item;
     node->level = level;
     for (uint32_t i = 0; i <= level; i++)
-        *hnsw_links_of(node, i) = (struct hnsw_links){.capacity = capacities[i]};
+        *hnsw_edges_of(node, i) = (struct hnsw_edges){.capacity = capacities[i]};
     push_slot(graph, (struct hnsw_slot){vector, node});
     return true;
 }
@@ -172,9 +172,9 @@ struct hnsw_node *hnsw_edit(struct hnsw *graph, uint32_t id) {
 static void renumber(struct hnsw *graph, uint32_t from, uint32_t to) {
     struct hnsw_slot slot = *hnsw_get(graph, from);
     for (uint32_t level = 0; level <= slot.node->level; level++) {
-        const struct hnsw_links *links = hnsw_links_of(slot.node, level);
-        for (uint32_t i = 0; i < links->count; i++) {
-            uint32_t *back = hnsw_links_of(hnsw_edit(graph, links->ids[i]), level)->ids;
+        const struct hnsw_edges *edges = hnsw_edges_of(slot.node, level);
+        for (uint32_t i = 0; i < edges->count; i++) {
+            uint32_t *back = hnsw_edges_of(hnsw_edit(graph, edges->ids[i]), level)->ids;
             while (*back != from) /* I1 */
                 back++;
             *back = to;
@@ -185,7 +185,7 @@ static void renumber(struct hnsw *graph, uint32_t from, uint32_t to) {
 
 void hnsw_remove(struct hnsw *graph, uint32_t id) {
     uint32_t last = graph->count - 1;
-    dcheck(hnsw_get_links(graph, id, 0)->count == 0); /* I1 */
+    dcheck(hnsw_get_edges(graph, id, 0)->count == 0); /* I1 */
     lose_node(graph, id);
     if (id != last)
         renumber(graph, last, id);
@@ -196,7 +196,7 @@ void hnsw_remove(struct hnsw *graph, uint32_t id) {
 
 void hnsw_replace_vector(struct hnsw *graph, uint32_t id, struct vector *vector) {
     struct hnsw_slot *slot = edit_slot(graph, id);
-    dcheck(hnsw_links_of(slot->node, 0)->count == 0); /* the edges were chosen for the old vector */
+    dcheck(hnsw_edges_of(slot->node, 0)->count == 0); /* the edges were chosen for the old vector */
     lose(graph, slot->vector);
     slot->vector = gain(graph, vector);
 }
@@ -210,32 +210,32 @@ static int compare_ids(const void *a, const void *b) {
 
 /* Sorts each list for a binary search, except that the farthest edge stays in front. Also makes the highest node the
  * entry. */
-void hnsw_sort_links(struct hnsw *graph, uint32_t id) {
+void hnsw_sort_edges(struct hnsw *graph, uint32_t id) {
     struct hnsw_node *node = hnsw_edit(graph, id);
     for (uint32_t level = 0; level <= node->level; level++) {
-        struct hnsw_links *links = hnsw_links_of(node, level);
-        if (links->count > 2)
-            qsort(links->ids + 1, links->count - 1u, sizeof *links->ids, compare_ids);
+        struct hnsw_edges *edges = hnsw_edges_of(node, level);
+        if (edges->count > 2)
+            qsort(edges->ids + 1, edges->count - 1u, sizeof *edges->ids, compare_ids);
     }
     if (node->level > hnsw_get(graph, graph->entry)->node->level)
         graph->entry = id;
 }
 
-static bool has_sorted_link(const struct hnsw *graph, uint32_t from, uint32_t to, uint32_t level) {
+static bool has_sorted_edge(const struct hnsw *graph, uint32_t from, uint32_t to, uint32_t level) {
     if (from >= graph->count || hnsw_get(graph, from)->node->level < level)
         return false;
-    const struct hnsw_links *links = hnsw_get_links(graph, from, level);
-    return links->count != 0 && (links->ids[0] == to || bsearch(&to, links->ids + 1, links->count - 1u,
+    const struct hnsw_edges *edges = hnsw_get_edges(graph, from, level);
+    return edges->count != 0 && (edges->ids[0] == to || bsearch(&to, edges->ids + 1, edges->count - 1u,
                                                                 sizeof to, compare_ids) != NULL);
 }
 
-bool hnsw_has_valid_links(const struct hnsw *graph, uint32_t id) {
+bool hnsw_has_valid_edges(const struct hnsw *graph, uint32_t id) {
     for (uint32_t level = 0; level <= hnsw_get(graph, id)->node->level; level++) {
-        const struct hnsw_links *links = hnsw_get_links(graph, id, level);
-        for (uint32_t i = 0; i < links->count; i++) {
-            uint32_t other = links->ids[i];
-            bool is_repeated = i > 0 && (other == links->ids[0] || other == links->ids[i - 1]);
-            if (other == id || is_repeated || !has_sorted_link(graph, other, id, level)) /* I1 */
+        const struct hnsw_edges *edges = hnsw_get_edges(graph, id, level);
+        for (uint32_t i = 0; i < edges->count; i++) {
+            uint32_t other = edges->ids[i];
+            bool is_repeated = i > 0 && (other == edges->ids[0] || other == edges->ids[i - 1]);
+            if (other == id || is_repeated || !has_sorted_edge(graph, other, id, level)) /* I1 */
                 return false;
         }
     }
@@ -261,23 +261,23 @@ bool hnsw_defrag(struct hnsw *graph, bool moves_vectors, uint64_t *cursor, struc
     return *cursor >= graph->count;
 }
 
-static uint32_t count_links_to(const struct hnsw_links *links, uint32_t id) {
+static uint32_t count_edges_to(const struct hnsw_edges *edges, uint32_t id) {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < links->count; i++)
-        count += links->ids[i] == id;
+    for (uint32_t i = 0; i < edges->count; i++)
+        count += edges->ids[i] == id;
     return count;
 }
 
-static void check_links(const struct hnsw *graph, uint32_t id, uint32_t level) {
-    const struct hnsw_links *links = hnsw_get_links(graph, id, level);
-    must(links->count <= links->capacity);
-    must(links->capacity >= HNSW_DEGREE_MIN);
-    for (uint32_t i = 0; i < links->count; i++) { /* I1 */
-        uint32_t other = links->ids[i];
+static void check_edges(const struct hnsw *graph, uint32_t id, uint32_t level) {
+    const struct hnsw_edges *edges = hnsw_get_edges(graph, id, level);
+    must(edges->count <= edges->capacity);
+    must(edges->capacity >= HNSW_DEGREE_MIN);
+    for (uint32_t i = 0; i < edges->count; i++) { /* I1 */
+        uint32_t other = edges->ids[i];
         must(other < graph->count);
         must(other != id);
         must(hnsw_get(graph, other)->node->level >= level);
-        must(count_links_to(hnsw_get_links(graph, other, level), id) == 1);
+        must(count_edges_to(hnsw_get_edges(graph, other, level), id) == 1);
     }
 }
 
@@ -291,7 +291,7 @@ void hnsw_check(const struct hnsw *graph) {
         const struct hnsw_slot *slot = hnsw_get(graph, id);
         bytes += mem_usable(slot->vector) + mem_usable(slot->node);
         for (uint32_t level = 0; level <= slot->node->level; level++)
-            check_links(graph, id, level);
+            check_edges(graph, id, level);
     }
     must(bytes == graph->bytes); /* I3 */
 }

@@ -1,10 +1,10 @@
 /* hnsw.h: a hierarchical navigable small world graph (Malkov and Yashunin, 2016), for finding near vectors (ADR 181).
  *
- * A node has a vector, an *item* that belongs to the graph's owner, and a list of links on each level from 0 up to its
+ * A node has a vector, an *item* that belongs to the graph's owner, and a list of edges on each level from 0 up to its
  * own. Edges are reciprocal: each is stored at both of its ends. Nodes are numbered from 0 without gaps, so removing
  * one renumbers another.
  *
- * This header stores the graph. hnsw_search.h searches it, and hnsw_update.h chooses its links. All changes are
+ * This header stores the graph. hnsw_search.h searches it, and hnsw_update.h chooses its edges. All changes are
  * reported to the copy-on-write slot `cow` (core/ds/cow.h), so the struct must be embedded in the main block of its
  * owner. Not thread-safe. */
 #pragma once
@@ -18,21 +18,21 @@ enum {
     HNSW_DEGREE_MIN = 4,
     HNSW_DEGREE_MAX = 4096,
     HNSW_LEVEL_MAX = 16,
-    HNSW_LINKS_MAX = UINT16_MAX, /* in one list */
+    HNSW_EDGES_MAX = UINT16_MAX, /* in one list */
     HNSW_COUNT_MAX = INT32_MAX,
     HNSW_PAGE_SLOTS = 256,
 };
 
 /* The edges of one node on one level. */
-struct hnsw_links {
-    /* The distance to ids[0], which is the farthest link; infinite while that is unknown. Only a hint. */
+struct hnsw_edges {
+    /* The distance to ids[0], which is the farthest edge; infinite while that is unknown. Only a hint. */
     float farthest;
     uint16_t count;
     uint16_t capacity;
     uint32_t ids[]; /* the neighbours */
 };
 
-/* A node's header. It is followed in its block by level + 1 struct hnsw_links, the lowest level first. */
+/* A node's header. It is followed in its block by level + 1 struct hnsw_edges, the lowest level first. */
 struct hnsw_node {
     void *item;
     uint32_t level;
@@ -49,7 +49,7 @@ struct hnsw {
     struct hnsw_slot **pages; /* HNSW_PAGE_SLOTS each; the first begins smaller */
     size_t bytes;             /* of all the graph's blocks, without the items */
     uint32_t count;
-    uint32_t degree; /* a list has room for this many links, and on level 0 for twice as many */
+    uint32_t degree; /* a list has room for this many edges, and on level 0 for twice as many */
     /* The most edges that a new node chooses; later nodes may add edges to it. Initially it is no limit, so a node
      * fills its list, as in Redis's vector sets. The owner may lower it to `degree`, as in the paper: insertions then
      * cost less, and searches need more breadth. */
@@ -77,16 +77,16 @@ static inline const struct hnsw_slot *hnsw_get(const struct hnsw *graph, uint32_
 /* The node and vector as they were frozen, valid until cow_unlock. `cow` may be NULL. */
 struct hnsw_slot hnsw_read(const struct hnsw *graph, const struct cow *cow, uint32_t id);
 
-static inline struct hnsw_links *hnsw_links_of(struct hnsw_node *node, uint32_t level) {
+static inline struct hnsw_edges *hnsw_edges_of(struct hnsw_node *node, uint32_t level) {
     dcheck(level <= node->level);
-    struct hnsw_links *links = (struct hnsw_links *)(void *)(&node->level + 1);
+    struct hnsw_edges *edges = (struct hnsw_edges *)(void *)(&node->level + 1);
     for (; level > 0; level--)
-        links = (struct hnsw_links *)(void *)(links->ids + links->capacity);
-    return links;
+        edges = (struct hnsw_edges *)(void *)(edges->ids + edges->capacity);
+    return edges;
 }
 
-static inline const struct hnsw_links *hnsw_get_links(const struct hnsw *graph, uint32_t id, uint32_t level) {
-    return hnsw_links_of(hnsw_get(graph, id)->node, level);
+static inline const struct hnsw_edges *hnsw_get_edges(const struct hnsw *graph, uint32_t id, uint32_t level) {
+    return hnsw_edges_of(hnsw_get(graph, id)->node, level);
 }
 
 static inline float hnsw_distance(const struct hnsw *graph, const struct vector *from, uint32_t id) {
@@ -115,20 +115,20 @@ uint32_t hnsw_choose_level(const struct hnsw *graph, uint64_t hash);
 bool hnsw_add(struct hnsw *graph, struct vector *vector, void *item, uint32_t level,
               const uint16_t *capacities) ATTR_MUST_USE;
 
-/* Frees a node that has no links, but not its item. Unless it was the last node, the last node takes over its
+/* Frees a node that has no edges, but not its item. Unless it was the last node, the last node takes over its
  * number. */
 void hnsw_remove(struct hnsw *graph, uint32_t id);
 
-/* Takes the new vector of a node that has no links. */
+/* Takes the new vector of a node that has no edges. */
 void hnsw_replace_vector(struct hnsw *graph, uint32_t id, struct vector *vector);
 
 /* Returns a node that may then be changed. */
 struct hnsw_node *hnsw_edit(struct hnsw *graph, uint32_t id);
 
-/* These validate a loaded graph, whose lists may hold any numbers. Call hnsw_sort_links for each node, and then
- * hnsw_has_valid_links for each. If that returns false for any node, the graph can only be freed. */
-void hnsw_sort_links(struct hnsw *graph, uint32_t id);
-bool hnsw_has_valid_links(const struct hnsw *graph, uint32_t id);
+/* These validate a loaded graph, whose lists may hold any numbers. Call hnsw_sort_edges for each node, and then
+ * hnsw_has_valid_edges for each. If that returns false for any node, the graph can only be freed. */
+void hnsw_sort_edges(struct hnsw *graph, uint32_t id);
+bool hnsw_has_valid_edges(const struct hnsw *graph, uint32_t id);
 
 /* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.
  * An owner that has its own pointers to the vectors passes false, and moves them itself. */

@@ -191,10 +191,10 @@ static void descend(struct hnsw_search *search) {
         visit(search, (uint32_t)before);
         return;
     }
-    const struct hnsw_links *links = hnsw_get_links(search->graph, (uint32_t)before, search->level);
-    for (size_t done = 0; done < links->count; done += BATCH) {
-        size_t count = batch_size(done, links->count);
-        measure(search, links->ids + done, count, keys);
+    const struct hnsw_edges *edges = hnsw_get_edges(search->graph, (uint32_t)before, search->level);
+    for (size_t done = 0; done < edges->count; done += BATCH) {
+        size_t count = batch_size(done, edges->count);
+        measure(search, edges->ids + done, count, keys);
         for (size_t i = 0; i < count; i++)
             if (keys[i] < search->nearest && !are_twins(search, keys[i], before) &&
                 hnsw_get(search->graph, (uint32_t)keys[i])->node != search->query.excluded)
@@ -213,15 +213,15 @@ static bool visit_any(struct hnsw_search *search) {
     return true;
 }
 
-static void follow_links(struct hnsw_search *search, uint32_t id) {
-    const struct hnsw_links *links = hnsw_get_links(search->graph, id, search->query.level);
+static void follow_edges(struct hnsw_search *search, uint32_t id) {
+    const struct hnsw_edges *edges = hnsw_get_edges(search->graph, id, search->query.level);
     uint64_t *visited = search->visited.items;
     uint32_t fresh[BATCH];
-    budget_charge(search->budget, HEAP_WORK + 2 * links->count);
-    for (size_t done = 0; done < links->count; done += BATCH) {
+    budget_charge(search->budget, HEAP_WORK + 2 * edges->count);
+    for (size_t done = 0; done < edges->count; done += BATCH) {
         size_t count = 0;
-        for (size_t i = done, end = done + batch_size(done, links->count); i < end; i++) {
-            uint32_t other = fresh[count] = links->ids[i];
+        for (size_t i = done, end = done + batch_size(done, edges->count); i < end; i++) {
+            uint32_t other = fresh[count] = edges->ids[i];
             uint64_t word = visited[other / 64], bit = UINT64_C(1) << other % 64;
             visited[other / 64] = word | bit;
             count += !(word & bit);
@@ -252,7 +252,7 @@ static bool expand(struct hnsw_search *search) {
     if (search->candidates.count != 0) /* probably the next node to expand */
         prefetch_lines(hnsw_get(search->graph, (uint32_t)~search->candidates.items[0])->node,
                        2 * CACHE_LINE_BYTES);
-    follow_links(search, (uint32_t)key);
+    follow_edges(search, (uint32_t)key);
     return true;
 }
 

@@ -1,7 +1,7 @@
 /* hnsw_search.h: finds the nodes nearest to a vector, in steps.
  *
  * A step always advances, and returns soon after its budget (core/base/budget.h) has ended: it first completes the
- * distances to the links of one node.
+ * distances to the neighbours of one node.
  *
  * The graph must not change between hnsw_search_begin and the last step, except as hnsw_search_resume allows. The
  * result depends only on the graph and the query. Not thread-safe. */
@@ -54,7 +54,7 @@ struct hnsw_search {
     uint32_t node_count;  /* the graph's size when the search began */
     uint32_t known_count; /* the graph's size when the search last resumed */
     size_t expansions;    /* the nodes whose edges have been followed */
-    uint64_t expanded; /* the key of the node whose links were followed last; UINT64_MAX before the first */
+    uint64_t expanded; /* the key of the node whose edges were followed last; UINT64_MAX before the first */
     size_t twins_expanded; /* twins expanded in a row, not counting the first */
     size_t twins_accepted; /* twins in that run that became results */
     size_t spare_breadth;  /* how much twins may still add to query.breadth */

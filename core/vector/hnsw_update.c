@@ -24,7 +24,7 @@
 #include <math.h>
 
 enum {
-    VICTIM_TRIES = 4,     /* the farthest links of a full list that are considered */
+    VICTIM_TRIES = 4,     /* the farthest edges of a full list that are considered */
     REPAIR_BREADTH = 100, /* the breadth of an orphan's search, unless the degree is greater */
 };
 
@@ -42,16 +42,16 @@ static const struct pass passes[] = {
 
 /* ---- lists of the current level ---- */
 
-static const struct hnsw_links *list(const struct hnsw_update *update, uint32_t id) {
-    return hnsw_get_links(update->graph, id, update->level);
+static const struct hnsw_edges *list(const struct hnsw_update *update, uint32_t id) {
+    return hnsw_get_edges(update->graph, id, update->level);
 }
 
-static struct hnsw_links *edit_list(struct hnsw_update *update, uint32_t id) {
-    return hnsw_links_of(hnsw_edit(update->graph, id), update->level);
+static struct hnsw_edges *edit_list(struct hnsw_update *update, uint32_t id) {
+    return hnsw_edges_of(hnsw_edit(update->graph, id), update->level);
 }
 
-static uint32_t room(const struct hnsw_links *links) {
-    return (uint32_t)links->capacity - links->count;
+static uint32_t room(const struct hnsw_edges *edges) {
+    return (uint32_t)edges->capacity - edges->count;
 }
 
 static float distance_between(struct hnsw_update *update, uint32_t a, uint32_t b) {
@@ -59,58 +59,58 @@ static float distance_between(struct hnsw_update *update, uint32_t a, uint32_t b
     return hnsw_distance(update->graph, hnsw_get(update->graph, a)->vector, b);
 }
 
-static uint32_t position(const struct hnsw_links *links, uint32_t id) {
+static uint32_t position(const struct hnsw_edges *edges, uint32_t id) {
     uint32_t at = 0;
-    while (at < links->count && links->ids[at] != id)
+    while (at < edges->count && edges->ids[at] != id)
         at++;
     return at;
 }
 
-static bool has_link(const struct hnsw_links *links, uint32_t id) {
-    return position(links, id) < links->count;
+static bool has_edge(const struct hnsw_edges *edges, uint32_t id) {
+    return position(edges, id) < edges->count;
 }
 
-static void toggle_marks(struct hnsw_update *update, const struct hnsw_links *links) {
-    for (uint32_t i = 0; i < links->count; i++)
-        hnsw__toggle_mark(&update->marks, links->ids[i]);
+static void toggle_marks(struct hnsw_update *update, const struct hnsw_edges *edges) {
+    for (uint32_t i = 0; i < edges->count; i++)
+        hnsw__toggle_mark(&update->marks, edges->ids[i]);
 }
 
-static void set_farthest(struct hnsw_links *links, uint32_t at, float distance) {
-    uint32_t id = links->ids[at];
-    links->ids[at] = links->ids[0];
-    links->ids[0] = id;
-    links->farthest = distance;
+static void set_farthest(struct hnsw_edges *edges, uint32_t at, float distance) {
+    uint32_t id = edges->ids[at];
+    edges->ids[at] = edges->ids[0];
+    edges->ids[0] = id;
+    edges->farthest = distance;
 }
 
-static void add_link(struct hnsw_links *links, uint32_t id, float distance) {
-    must(room(links) > 0);
-    links->ids[links->count++] = id;
-    if (links->count == 1 || distance > links->farthest)
-        set_farthest(links, links->count - 1u, distance);
+static void add_edge(struct hnsw_edges *edges, uint32_t id, float distance) {
+    must(room(edges) > 0);
+    edges->ids[edges->count++] = id;
+    if (edges->count == 1 || distance > edges->farthest)
+        set_farthest(edges, edges->count - 1u, distance);
 }
 
-static void drop_link(struct hnsw_links *links, uint32_t id) {
-    uint32_t at = position(links, id);
-    must(at < links->count);
-    links->ids[at] = links->ids[--links->count];
+static void drop_edge(struct hnsw_edges *edges, uint32_t id) {
+    uint32_t at = position(edges, id);
+    must(at < edges->count);
+    edges->ids[at] = edges->ids[--edges->count];
     if (at == 0)
-        links->farthest = links->count != 0 ? INFINITY : 0;
+        edges->farthest = edges->count != 0 ? INFINITY : 0;
 }
 
 static void join(struct hnsw_update *update, uint32_t a, uint32_t b, float distance) {
-    add_link(edit_list(update, a), b, distance);
-    add_link(edit_list(update, b), a, distance);
+    add_edge(edit_list(update, a), b, distance);
+    add_edge(edit_list(update, b), a, distance);
 }
 
-/* Returns the distance of each link, valid until the next call. */
-static float *measure_links(struct hnsw_update *update, uint32_t id) {
-    const struct hnsw_links *links = list(update, id);
-    DYNARRAY_RESERVE(&update->distances, links->count);
+/* Returns the distance of each edge, valid until the next call. */
+static float *measure_edges(struct hnsw_update *update, uint32_t id) {
+    const struct hnsw_edges *edges = list(update, id);
+    DYNARRAY_RESERVE(&update->distances, edges->count);
     float *distances = update->distances.items;
-    for (uint32_t i = 0; i < links->count; i++)
-        prefetch_lines(hnsw_get(update->graph, links->ids[i])->vector, 2 * CACHE_LINE_BYTES);
-    for (uint32_t i = 0; i < links->count; i++)
-        distances[i] = distance_between(update, id, links->ids[i]);
+    for (uint32_t i = 0; i < edges->count; i++)
+        prefetch_lines(hnsw_get(update->graph, edges->ids[i])->vector, 2 * CACHE_LINE_BYTES);
+    for (uint32_t i = 0; i < edges->count; i++)
+        distances[i] = distance_between(update, id, edges->ids[i]);
     return distances;
 }
 
@@ -121,67 +121,67 @@ static uint32_t find_greatest(const float *distances, uint32_t count) {
     return at;
 }
 
-/* Finds the farthest link if it is unknown. */
+/* Finds the farthest edge if it is unknown. */
 static void refresh(struct hnsw_update *update, uint32_t id) {
     if (!isinf(list(update, id)->farthest))
         return;
-    const float *distances = measure_links(update, id);
-    struct hnsw_links *links = edit_list(update, id);
-    uint32_t at = find_greatest(distances, links->count);
-    set_farthest(links, at, distances[at]);
+    const float *distances = measure_edges(update, id);
+    struct hnsw_edges *edges = edit_list(update, id);
+    uint32_t at = find_greatest(distances, edges->count);
+    set_farthest(edges, at, distances[at]);
 }
 
-/* ---- linking ---- */
+/* ---- connecting ---- */
 
-static bool has_marked_link(const struct hnsw_update *update, const struct hnsw_links *links) {
-    for (uint32_t i = 0; i < links->count; i++)
-        if (hnsw__is_marked(&update->marks, links->ids[i]))
+static bool has_marked_edge(const struct hnsw_update *update, const struct hnsw_edges *edges) {
+    for (uint32_t i = 0; i < edges->count; i++)
+        if (hnsw__is_marked(&update->marks, edges->ids[i]))
             return true;
     return false;
 }
 
 /* Returns the position of an edge of node `id` that is longer than `limit`, and that is part of a triangle once `id` is
- * connected to the current node. Returns links->count if none of the VICTIM_TRIES longest is. */
+ * connected to the current node. Returns edges->count if none of the VICTIM_TRIES longest is. */
 static uint32_t find_redundant(struct hnsw_update *update, uint32_t id, float *distances, float limit) {
-    const struct hnsw_links *links = list(update, id);
-    uint32_t tried[VICTIM_TRIES], found = links->count, tries = 0;
+    const struct hnsw_edges *edges = list(update, id);
+    uint32_t tried[VICTIM_TRIES], found = edges->count, tries = 0;
     float saved[VICTIM_TRIES];
-    toggle_marks(update, links);
+    toggle_marks(update, edges);
     hnsw__toggle_mark(&update->marks, update->id);
-    for (; tries < VICTIM_TRIES && found == links->count; tries++) {
-        uint32_t at = tried[tries] = find_greatest(distances, links->count);
-        const struct hnsw_links *victim = list(update, links->ids[at]);
+    for (; tries < VICTIM_TRIES && found == edges->count; tries++) {
+        uint32_t at = tried[tries] = find_greatest(distances, edges->count);
+        const struct hnsw_edges *victim = list(update, edges->ids[at]);
         saved[tries] = distances[at];
-        if (distances[at] > limit && victim->count > victim->capacity / 4 && has_marked_link(update, victim))
+        if (distances[at] > limit && victim->count > victim->capacity / 4 && has_marked_edge(update, victim))
             found = at;
         distances[at] = -INFINITY;
     }
     while (tries-- > 0)
         distances[tried[tries]] = saved[tries];
-    toggle_marks(update, links);
+    toggle_marks(update, edges);
     hnsw__toggle_mark(&update->marks, update->id);
     return found;
 }
 
 /* Connects the current node to a node whose list is full, in place of an edge that is longer than `limit` (I1). */
 static void displace(struct hnsw_update *update, struct hnsw_result full, float limit) {
-    float *distances = measure_links(update, full.id);
+    float *distances = measure_edges(update, full.id);
     uint32_t count = list(update, full.id)->count;
     uint32_t at = find_redundant(update, full.id, distances, limit);
     bool is_split = at == count;
     at = is_split ? find_greatest(distances, count) : at;
     uint32_t victim = list(update, full.id)->ids[at];
-    const struct hnsw_links *own = list(update, update->id);
-    is_split = is_split && !has_link(own, victim);
+    const struct hnsw_edges *own = list(update, update->id);
+    is_split = is_split && !has_edge(own, victim);
     if (distances[at] <= limit || (is_split && room(own) < 2))
         return;
-    struct hnsw_links *links = edit_list(update, full.id);
-    links->ids[at] = update->id;
+    struct hnsw_edges *edges = edit_list(update, full.id);
+    edges->ids[at] = update->id;
     distances[at] = full.distance;
     at = find_greatest(distances, count);
-    set_farthest(links, at, distances[at]);
-    add_link(edit_list(update, update->id), full.id, full.distance);
-    drop_link(edit_list(update, victim), full.id);
+    set_farthest(edges, at, distances[at]);
+    add_edge(edit_list(update, update->id), full.id, full.distance);
+    drop_edge(edit_list(update, victim), full.id);
     if (is_split)
         join(update, update->id, victim, distance_between(update, update->id, victim));
     refresh(update, victim);
@@ -189,7 +189,7 @@ static void displace(struct hnsw_update *update, struct hnsw_result full, float 
 
 /* True if the candidate is nearer to one of the current node's neighbours than to the current node. */
 static bool is_covered(struct hnsw_update *update, struct hnsw_result candidate) {
-    const struct hnsw_links *own = list(update, update->id);
+    const struct hnsw_edges *own = list(update, update->id);
     for (uint32_t i = 1; i <= own->count; i++) /* the farthest, ids[0], comes last */
         if (distance_between(update, candidate.id, own->ids[i < own->count ? i : 0]) < candidate.distance)
             return true;
@@ -197,10 +197,10 @@ static bool is_covered(struct hnsw_update *update, struct hnsw_result candidate)
 }
 
 static void consider(struct hnsw_update *update, const struct pass *pass, struct hnsw_result candidate) {
-    const struct hnsw_links *own = list(update, update->id), *other = list(update, candidate.id);
+    const struct hnsw_edges *own = list(update, update->id), *other = list(update, candidate.id);
     float limit = pass->is_forced ? -INFINITY : candidate.distance;
     budget_charge(update->budget, 16 + own->count);
-    if ((room(other) == 0 && other->farthest <= limit) || has_link(own, candidate.id) ||
+    if ((room(other) == 0 && other->farthest <= limit) || has_edge(own, candidate.id) ||
         (pass->is_diverse && is_covered(update, candidate)))
         return;
     if (room(other) > 0)
@@ -219,27 +219,27 @@ static bool repeats_previous(const struct hnsw_update *update, size_t nth) {
     return a.distance == b.distance && hnsw_are_twins(update->graph, a.id, b.id);
 }
 
-/* Returns the position of a link to a twin of the current node, or links->count. */
-static uint32_t find_twin_link(const struct hnsw_update *update, const struct hnsw_links *links) {
+/* Returns the position of an edge to a twin of the current node, or edges->count. */
+static uint32_t find_twin_edge(const struct hnsw_update *update, const struct hnsw_edges *edges) {
     uint32_t at = 0;
-    while (at < links->count && !hnsw_are_twins(update->graph, update->id, links->ids[at]))
+    while (at < edges->count && !hnsw_are_twins(update->graph, update->id, edges->ids[at]))
         at++;
     budget_charge(update->budget, 8 * (int64_t)at);
     return at;
 }
 
-/* Puts the current node, which has no link to a twin, into the chain directly after `twin` (I1). */
+/* Puts the current node, which has no edge to a twin, into the chain directly after `twin` (I1). */
 static void join_chain(struct hnsw_update *update, struct hnsw_result twin) {
-    const struct hnsw_links *links = list(update, twin.id);
-    uint32_t at = find_twin_link(update, links);
-    if (at == links->count || room(list(update, update->id)) < 2) {
+    const struct hnsw_edges *edges = list(update, twin.id);
+    uint32_t at = find_twin_edge(update, edges);
+    if (at == edges->count || room(list(update, update->id)) < 2) {
         if (room(list(update, update->id)) > 0)
             consider(update, &(struct pass){.is_forced = true}, twin);
         return;
     }
-    uint32_t next = links->ids[at];
-    drop_link(edit_list(update, twin.id), next);
-    drop_link(edit_list(update, next), twin.id);
+    uint32_t next = edges->ids[at];
+    drop_edge(edit_list(update, twin.id), next);
+    drop_edge(edit_list(update, next), twin.id);
     join(update, update->id, twin.id, twin.distance);
     join(update, update->id, next, twin.distance);
     refresh(update, twin.id);
@@ -255,8 +255,8 @@ static bool try_join_twin(struct hnsw_update *update) {
             break;
         if (candidate.distance < distance || !hnsw_are_twins(update->graph, update->id, candidate.id))
             continue;
-        const struct hnsw_links *own = list(update, update->id);
-        if (find_twin_link(update, own) == own->count)
+        const struct hnsw_edges *own = list(update, update->id);
+        if (find_twin_edge(update, own) == own->count)
             join_chain(update, candidate);
         return true;
     }
@@ -266,7 +266,7 @@ static bool try_join_twin(struct hnsw_update *update) {
 /* Considers one candidate. Returns false after the last pass. */
 static bool select_next(struct hnsw_update *update) {
     const struct pass *pass = &passes[update->pass];
-    const struct hnsw_links *own = list(update, update->id);
+    const struct hnsw_edges *own = list(update, update->id);
     if (update->next < hnsw_search_count(&update->search) && own->count < update->graph->choices_max &&
         own->count * 8 < own->capacity * pass->eighths) {
         if (!repeats_previous(update, update->next))
@@ -279,7 +279,7 @@ static bool select_next(struct hnsw_update *update) {
 }
 
 static void begin_search(struct hnsw_update *update) {
-    struct hnsw_list_name name = DYNARRAY_POP(&update->unlinked);
+    struct hnsw_list_name name = DYNARRAY_POP(&update->unconnected);
     const struct hnsw_slot *slot = hnsw_get(update->graph, name.id);
     update->has_chosen &= update->id == name.id;
     update->id = name.id;
@@ -316,7 +316,7 @@ static void end_search(struct hnsw_update *update) {
 static void pair_orphan(struct hnsw_update *update, struct hnsw_list_name orphan) {
     update->level = orphan.level;
     refresh(update, orphan.id);
-    const struct hnsw_links *own = list(update, orphan.id);
+    const struct hnsw_edges *own = list(update, orphan.id);
     struct hnsw_result best = {orphan.id, INFINITY};
     budget_charge(update->budget, 8 * (int64_t)update->orphans.count);
     toggle_marks(update, own);
@@ -332,7 +332,7 @@ static void pair_orphan(struct hnsw_update *update, struct hnsw_list_name orphan
     if (best.id != orphan.id)
         join(update, orphan.id, best.id, best.distance);
     if (own->count < own->capacity / 4 && own->count + 1u < update->graph->count)
-        DYNARRAY_PUSH(&update->unlinked, orphan);
+        DYNARRAY_PUSH(&update->unconnected, orphan);
 }
 
 /* Replaces the entry `id` by the highest of its former neighbours and one arbitrary other node. */
@@ -346,16 +346,16 @@ static void replace_entry(struct hnsw_update *update, uint32_t id) {
     }
 }
 
-static void unlink_node(struct hnsw_update *update, uint32_t id) {
+static void disconnect_node(struct hnsw_update *update, uint32_t id) {
     struct hnsw_node *node = hnsw_edit(update->graph, id);
     for (update->level = 0; update->level <= node->level; update->level++) {
-        struct hnsw_links *links = hnsw_links_of(node, update->level);
-        for (uint32_t i = 0; i < links->count; i++) { /* the farthest neighbour chooses first */
-            drop_link(edit_list(update, links->ids[i]), id);
-            DYNARRAY_PUSH(&update->orphans, (struct hnsw_list_name){links->ids[i], update->level});
+        struct hnsw_edges *edges = hnsw_edges_of(node, update->level);
+        for (uint32_t i = 0; i < edges->count; i++) { /* the farthest neighbour chooses first */
+            drop_edge(edit_list(update, edges->ids[i]), id);
+            DYNARRAY_PUSH(&update->orphans, (struct hnsw_list_name){edges->ids[i], update->level});
         }
-        links->count = 0;
-        links->farthest = 0;
+        edges->count = 0;
+        edges->farthest = 0;
     }
     if (update->graph->entry == id)
         replace_entry(update, id);
@@ -369,22 +369,22 @@ static void begin(struct hnsw_update *update, struct hnsw *graph, size_t breadth
     hnsw__clear_marks(&update->marks, graph);
 }
 
-void hnsw_update_link(struct hnsw_update *update, struct hnsw *graph, uint32_t id, size_t breadth) {
+void hnsw_update_connect(struct hnsw_update *update, struct hnsw *graph, uint32_t id, size_t breadth) {
     begin(update, graph, MAX_OF(breadth, graph->degree));
     for (uint32_t level = 0; level <= hnsw_get(graph, id)->node->level; level++)
-        DYNARRAY_PUSH(&update->unlinked, (struct hnsw_list_name){id, level});
+        DYNARRAY_PUSH(&update->unconnected, (struct hnsw_list_name){id, level});
 }
 
 void hnsw_update_move(struct hnsw_update *update, struct hnsw *graph, uint32_t id, struct vector *vector,
                       size_t breadth) {
-    hnsw_update_link(update, graph, id, breadth);
-    unlink_node(update, id);
+    hnsw_update_connect(update, graph, id, breadth);
+    disconnect_node(update, id);
     hnsw_replace_vector(graph, id, vector);
 }
 
 void hnsw_update_remove(struct hnsw_update *update, struct hnsw *graph, uint32_t id) {
     begin(update, graph, MAX_OF(REPAIR_BREADTH, graph->degree));
-    unlink_node(update, id);
+    disconnect_node(update, id);
     hnsw_remove(graph, id);
     for (size_t i = 0; i < update->orphans.count; i++)
         if (update->orphans.items[i].id == graph->count)
@@ -401,7 +401,7 @@ static bool advance(struct hnsw_update *update) {
             end_selection(update);
     } else if (update->orphans_done < update->orphans.count) {
         pair_orphan(update, update->orphans.items[update->orphans_done++]);
-    } else if (update->unlinked.count != 0) {
+    } else if (update->unconnected.count != 0) {
         begin_search(update);
     } else {
         return false;
@@ -420,7 +420,7 @@ bool hnsw_update_step(struct hnsw_update *update, struct budget *budget) {
 void hnsw_update_deinit(struct hnsw_update *update) {
     hnsw_search_deinit(&update->search);
     DYNARRAY_DEINIT(&update->orphans);
-    DYNARRAY_DEINIT(&update->unlinked);
+    DYNARRAY_DEINIT(&update->unconnected);
     DYNARRAY_DEINIT(&update->marks);
     DYNARRAY_DEINIT(&update->distances);
 }

@@ -20,21 +20,21 @@ struct hnsw_update {
     struct hnsw *graph;
     enum hnsw_update_phase phase;
     size_t breadth;
-    struct DYNARRAY(struct hnsw_list_name) orphans;  /* the lists that lost an edge to a removed node */
-    size_t orphans_done;                             /* how many of `orphans` have been handled */
-    struct DYNARRAY(struct hnsw_list_name) unlinked; /* a stack of the lists that need neighbours */
-    uint32_t id, level;                              /* the list in progress */
-    bool has_chosen;                                 /* the node has chosen edges on a higher level */
-    unsigned pass;                                   /* the current pass over the candidates */
-    size_t next;                                     /* the next candidate of this pass */
-    struct budget *budget;                           /* of the running step */
+    struct DYNARRAY(struct hnsw_list_name) orphans;     /* the lists that lost an edge to a removed node */
+    size_t orphans_done;                                /* how many of `orphans` have been handled */
+    struct DYNARRAY(struct hnsw_list_name) unconnected; /* a stack of the lists that need neighbours */
+    uint32_t id, level;                                 /* the list in progress */
+    bool has_chosen;                                    /* the node has chosen edges on a higher level */
+    unsigned pass;                                      /* the current pass over the candidates */
+    size_t next;                                        /* the next candidate of this pass */
+    struct budget *budget;                              /* of the running step */
     struct hnsw_search search;
     struct hnsw_words marks;          /* a set of nodes; empty between uses */
     struct DYNARRAY(float) distances; /* scratch space for one list */
 };
 
 /* Begins to connect a node that hnsw_add has added to some of its `breadth` nearest neighbours. */
-void hnsw_update_link(struct hnsw_update *update, struct hnsw *graph, uint32_t id, size_t breadth);
+void hnsw_update_connect(struct hnsw_update *update, struct hnsw *graph, uint32_t id, size_t breadth);
 
 /* Takes a new vector for a node, removes its edges, and begins to connect it again. */
 void hnsw_update_move(struct hnsw_update *update, struct hnsw *graph, uint32_t id, struct vector *vector,

@@ -101,7 +101,7 @@ static void add_node(struct search_vectors *vectors, struct search_point *point)
     vectors->block_bytes -= mem_usable(vector);
     point->id = graph->count - 1;
     point->is_in_graph = vectors->is_updating = true;
-    hnsw_update_link(&vectors->update, graph, point->id, vectors->space.options->ef_construction);
+    hnsw_update_connect(&vectors->update, graph, point->id, vectors->space.options->ef_construction);
 }
 
 static void remove_node(struct search_vectors *vectors, struct search_point *point) {

@@ -235,13 +235,13 @@ void cmd_vlinks(struct exec *x) {
     const struct hnsw_slot *slot = hnsw_get(&set->graph, element->id);
     resp_array(x->out, slot->node->level + 1);
     for (uint32_t level = slot->node->level + 1; level-- > 0;) {
-        const struct hnsw_links *links = hnsw_links_of(slot->node, level);
-        (has_scores ? resp_map : resp_array)(x->out, links->count);
-        for (uint32_t i = 0; i < links->count; i++) {
-            resp_bulk(x->out, vectorset_name(vectorset_get(set, links->ids[i])));
+        const struct hnsw_edges *edges = hnsw_edges_of(slot->node, level);
+        (has_scores ? resp_map : resp_array)(x->out, edges->count);
+        for (uint32_t i = 0; i < edges->count; i++) {
+            resp_bulk(x->out, vectorset_name(vectorset_get(set, edges->ids[i])));
             if (has_scores)
                 resp_double(x->out,
-                            cmd_vectorset_score(hnsw_distance(&set->graph, slot->vector, links->ids[i])));
+                            cmd_vectorset_score(hnsw_distance(&set->graph, slot->vector, edges->ids[i])));
         }
     }
 }

@@ -1,6 +1,6 @@
 /* cmd_vectorset_write.c: VADD, VREM and VSETATTR, which are propagated verbatim.
  *
- * A write changes the element and emits its effect at once. Choosing the links, which may take long, is a task that
+ * A write changes the element and emits its effect at once. Choosing the edges, which may take long, is a task that
  * keeps the key locked and replies at its end. A node's level is a hash of its name, so the same commands build the
  * same graph on a replica and from the AOF.
  *
@@ -158,7 +158,7 @@ static struct update_task *put_element(struct exec *x, struct vectorset *set, co
     set->version = old == NULL ? set->version : 0;
     struct update_task *t = update_new(old == NULL);
     if (old == NULL)
-        hnsw_update_link(&t->update, &set->graph, element->id, (size_t)args->breadth);
+        hnsw_update_connect(&t->update, &set->graph, element->id, (size_t)args->breadth);
     else
         hnsw_update_move(&t->update, &set->graph, element->id, vector, (size_t)args->breadth);
     return t;

@@ -12,7 +12,7 @@
  *     unsigned  how many numbers follow
  *     unsigned  its ID: any unique number
  *     unsigned  its level, plus NODE_VERSION << 24
- *     each level, from 0: the number of links; the capacity; their IDs; the bits of the distance of the farthest link
+ *     each level, from 0: the number of edges; the capacity; their IDs; the bits of the distance of the farthest edge
  *               << 32, plus its position. Nodes of version 0 lack this last number.
  *     unsigned  the bits of the vector's range << 32, plus those of its norm
  *
@@ -33,7 +33,7 @@
 
 enum { HAS_PROJECTION = 1, HAS_ATTRIBUTES = 2 };
 enum { NODE_VERSION = 1, VERSION_SHIFT = 24, DEGREE_SHIFT = 8, DEGREE_UNSTATED = 16 };
-enum { SPARE_LINKS_FIRST = 4 << 20, SPARE_LINKS_PER_LINK = 16, CAPACITY_GRANTED = 2 * DEGREE_UNSTATED };
+enum { SPARE_EDGES_FIRST = 4 << 20, SPARE_EDGES_PER_EDGE = 16, CAPACITY_GRANTED = 2 * DEGREE_UNSTATED };
 
 static uint64_t bits_of(float value) {
     uint32_t bits;
@@ -73,18 +73,18 @@ static void put_header(struct rdb_writer *w, const struct vectorset *set) {
 static void put_node(struct rdb_writer *w, const struct hnsw *graph, struct hnsw_slot slot, uint32_t id) {
     uint64_t numbers = 3;
     for (uint32_t level = 0; level <= slot.node->level; level++)
-        numbers += 3u + hnsw_links_of(slot.node, level)->count;
+        numbers += 3u + hnsw_edges_of(slot.node, level)->count;
     rdb_module_put_uint(w, numbers);
     rdb_module_put_uint(w, id + 1);
     rdb_module_put_uint(w, slot.node->level | NODE_VERSION << VERSION_SHIFT);
     for (uint32_t level = 0; level <= slot.node->level; level++) {
-        const struct hnsw_links *links = hnsw_links_of(slot.node, level);
-        rdb_module_put_uint(w, links->count);
+        const struct hnsw_edges *edges = hnsw_edges_of(slot.node, level);
+        rdb_module_put_uint(w, edges->count);
         uint32_t usual = hnsw_capacity(graph, level);
-        rdb_module_put_uint(w, MAX_OF(links->capacity, usual));
-        for (uint32_t i = 0; i < links->count; i++)
-            rdb_module_put_uint(w, links->ids[i] + 1);
-        rdb_module_put_uint(w, bits_of(distance_in_range(links->farthest)) << 32);
+        rdb_module_put_uint(w, MAX_OF(edges->capacity, usual));
+        for (uint32_t i = 0; i < edges->count; i++)
+            rdb_module_put_uint(w, edges->ids[i] + 1);
+        rdb_module_put_uint(w, bits_of(distance_in_range(edges->farthest)) << 32);
     }
     rdb_module_put_uint(w, bits_of(slot.vector->range) << 32 | bits_of(slot.vector->norm));
 }
@@ -126,9 +126,9 @@ struct loader {
     struct vectorset *set;
     uint64_t seed;
     bool has_attributes;
-    uint64_t spare_links;                       /* the unused room, in edges, that lists may still get */
+    uint64_t spare_edges;                       /* the unused room, in edges, that lists may still get */
     struct DYNARRAY(struct hashtable_node) ids; /* for each node, hash_of its ID in the file */
-    struct DYNARRAY(uint64_t) links;            /* the file's IDs of all neighbours, in order */
+    struct DYNARRAY(uint64_t) edges;            /* the file's IDs of all neighbours, in order */
 };
 
 /* What follows a vector's data. */
@@ -150,27 +150,27 @@ static uint64_t hash_of(const struct loader *loader, uint64_t id) {
     return id;
 }
 
-/* The capacity for a loaded list of `count` edges: the usual one, as long as loader->spare_links allows it. */
+/* The capacity for a loaded list of `count` edges: the usual one, as long as loader->spare_edges allows it. */
 static uint16_t choose_capacity(struct loader *loader, uint32_t level, uint16_t count) {
     uint32_t usual = hnsw_capacity(&loader->set->graph, level);
-    uint32_t granted = MAX_OF(count, CAPACITY_GRANTED);
-    loader->spare_links += (uint64_t)count * SPARE_LINKS_PER_LINK;
+    uint32_t granted = MAX_OF((uint32_t)count, CAPACITY_GRANTED);
+    loader->spare_edges += (uint64_t)count * SPARE_EDGES_PER_EDGE;
     if (usual <= granted)
         return (uint16_t)MAX_OF(count, usual);
-    if (usual - granted > loader->spare_links)
+    if (usual - granted > loader->spare_edges)
         return (uint16_t)granted;
-    loader->spare_links -= usual - granted;
+    loader->spare_edges -= usual - granted;
     return (uint16_t)usual;
 }
 
-static void read_links(struct loader *loader, struct node_fields *fields, uint32_t level, bool has_farthest) {
+static void read_edges(struct loader *loader, struct node_fields *fields, uint32_t level, bool has_farthest) {
     struct rdb_reader *r = loader->r;
-    uint64_t count = rdb_module_get_uint(r, HNSW_LINKS_MAX);
-    size_t first = loader->links.count;
+    uint64_t count = rdb_module_get_uint(r, HNSW_EDGES_MAX);
+    size_t first = loader->edges.count;
     if (rdb_module_get_uint(r, UINT32_MAX) < count)
         rdb_reader_fail(r);
     for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i++)
-        DYNARRAY_PUSH(&loader->links, rdb_module_get_uint(r, UINT64_MAX));
+        DYNARRAY_PUSH(&loader->edges, rdb_module_get_uint(r, UINT64_MAX));
     uint64_t farthest = has_farthest ? rdb_module_get_uint(r, UINT64_MAX) : bits_of(INFINITY) << 32;
     if (count != 0 && (uint32_t)farthest >= count)
         rdb_reader_fail(r);
@@ -179,7 +179,7 @@ static void read_links(struct loader *loader, struct node_fields *fields, uint32
     if (count == 0 || rdb_reader_has_failed(r))
         return;
     fields->farthest[level] = distance_in_range(float_of(farthest >> 32));
-    uint64_t *ids = loader->links.items + first, id = ids[(uint32_t)farthest];
+    uint64_t *ids = loader->edges.items + first, id = ids[(uint32_t)farthest];
     ids[(uint32_t)farthest] = ids[0];
     ids[0] = id;
 }
@@ -194,7 +194,7 @@ static void read_node(struct loader *loader, struct node_fields *fields) {
     if (fields->level > HNSW_LEVEL_MAX)
         rdb_reader_fail(r);
     for (uint32_t i = 0; i <= fields->level && !rdb_reader_has_failed(r); i++) {
-        read_links(loader, fields, i, has_farthest);
+        read_edges(loader, fields, i, has_farthest);
         numbers += 2u + has_farthest + fields->counts[i];
     }
     fields->scales = rdb_module_get_uint(r, UINT64_MAX);
@@ -227,9 +227,9 @@ static bool add_element(struct vectorset *set, const struct element_fields *fiel
     }
     vectorset_put_attribute(set, element, attribute);
     for (uint32_t level = 0; level <= node->level; level++) {
-        struct hnsw_links *links = hnsw_links_of(hnsw_edit(&set->graph, element->id), level);
-        links->count = node->counts[level];
-        links->farthest = node->farthest[level];
+        struct hnsw_edges *edges = hnsw_edges_of(hnsw_edit(&set->graph, element->id), level);
+        edges->count = node->counts[level];
+        edges->farthest = node->farthest[level];
     }
     return true;
 }
@@ -257,11 +257,11 @@ static void read_element(struct loader *loader) {
 /* Reports the work for one node to the reader's meter. Returns false if the caller wants to abort the load. */
 static bool meter_node(const struct loader *loader, uint32_t id) {
     return rdb_meter_spend(loader->r->meter,
-                           (size_t)hnsw_get_links(&loader->set->graph, id, 0)->count * CACHE_LINE_BYTES, 0);
+                           (size_t)hnsw_get_edges(&loader->set->graph, id, 0)->count * CACHE_LINE_BYTES, 0);
 }
 
 /* Replaces the file's IDs by the graph's. An unknown one becomes a number that is out of range. */
-static bool resolve_links(struct loader *loader) {
+static bool resolve_edges(struct loader *loader) {
     struct hnsw *graph = &loader->set->graph;
     struct hashtable_node *ids = loader->ids.items;
     struct hashtable table = {0};
@@ -275,19 +275,19 @@ static bool resolve_links(struct loader *loader) {
     for (uint32_t id = 0; id < graph->count && is_valid; id++) {
         struct hnsw_node *node = hnsw_edit(graph, id);
         for (uint32_t level = 0; level <= node->level; level++) {
-            struct hnsw_links *links = hnsw_links_of(node, level);
-            for (uint32_t i = 0; i < links->count; i++) {
+            struct hnsw_edges *edges = hnsw_edges_of(node, level);
+            for (uint32_t i = 0; i < edges->count; i++) {
                 const struct hashtable_node *found =
-                    hashtable_find(&table, hash_of(loader, loader->links.items[next++]));
-                links->ids[i] = found != NULL ? (uint32_t)(found - ids) : UINT32_MAX;
+                    hashtable_find(&table, hash_of(loader, loader->edges.items[next++]));
+                edges->ids[i] = found != NULL ? (uint32_t)(found - ids) : UINT32_MAX;
             }
         }
-        hnsw_sort_links(graph, id);
+        hnsw_sort_edges(graph, id);
         is_valid = meter_node(loader, id);
     }
     hashtable_deinit(&table);
     for (uint32_t id = 0; id < graph->count && is_valid; id++)
-        is_valid = hnsw_has_valid_links(graph, id) && meter_node(loader, id);
+        is_valid = hnsw_has_valid_edges(graph, id) && meter_node(loader, id);
     return is_valid;
 }
 
@@ -314,16 +314,16 @@ static uint64_t read_header(struct loader *loader) {
 
 static struct entry *vectorset_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
                                     const struct rdb_load *how, enum rdb_loaded *result_out) {
-    struct loader loader = {.r = r, .seed = how->rules->zset.seed, .spare_links = SPARE_LINKS_FIRST};
+    struct loader loader = {.r = r, .seed = how->rules->zset.seed, .spare_edges = SPARE_EDGES_FIRST};
     uint64_t count = read_header(&loader);
     if (loader.set == NULL)
         return NULL;
     for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i++)
         read_element(&loader);
-    if (!rdb_reader_has_failed(r) && !resolve_links(&loader))
+    if (!rdb_reader_has_failed(r) && !resolve_edges(&loader))
         rdb_reader_fail(r);
     DYNARRAY_DEINIT(&loader.ids);
-    DYNARRAY_DEINIT(&loader.links);
+    DYNARRAY_DEINIT(&loader.edges);
     if (count == 0)
         *result_out = RDB_LOAD_EMPTY;
     return entry_set_expire(entry_new_object(how->key, VALUE_VECTORSET, 0, loader.set), how->expire_ms);

@@ -63,7 +63,7 @@ bool vectorset_try_new_attribute(struct bytes text, struct flat **attribute_out)
 void vectorset_put_attribute(struct vectorset *set, struct vectorset_element *element,
                              struct flat *attribute);
 
-/* Adds an element with a new name and without links, as hnsw_add does. Returns NULL if there is no room. */
+/* Adds an element with a new name and without edges, as hnsw_add does. Returns NULL if there is no room. */
 struct vectorset_element *vectorset_add(struct vectorset *set, struct bytes name, struct vector *vector,
                                         uint32_t level, const uint16_t *capacities) ATTR_MUST_USE;
 

@@ -53,7 +53,7 @@ static void add(struct fixture *f, unsigned count) {
         void *item = (void *)(uintptr_t)f->graph.count;
         cr_assert(hnsw_add(&f->graph, random_vector(f), item, hnsw_choose_level(&f->graph, rng_next(&f->rng)),
                            NULL));
-        hnsw_update_link(&update, &f->graph, f->graph.count - 1, BREADTH);
+        hnsw_update_connect(&update, &f->graph, f->graph.count - 1, BREADTH);
         finish(f, &update);
     }
 }
@@ -128,7 +128,7 @@ static uint32_t count_reachable(const struct hnsw *graph) {
     bool *is_seen = mem_zalloc(graph->count);
     is_seen[0] = true;
     for (uint32_t done = 0; done < count; done++) {
-        const struct hnsw_links *links = hnsw_get_links(graph, queue[done], 0);
+        const struct hnsw_edges *links = hnsw_get_edges(graph, queue[done], 0);
         for (uint32_t i = 0; i < links->count; i++) {
             if (!is_seen[links->ids[i]])
                 queue[count++] = links->ids[i];
@@ -200,7 +200,7 @@ Test(hnsw, a_node_that_chooses_fewer_links_is_still_found) {
     f.graph.choices_max = f.graph.degree;
     for (uint32_t id = 0; id < 1000; id++) {
         add(&f, 1);
-        cr_assert_leq(hnsw_get_links(&f.graph, id, 0)->count, f.graph.degree + 1); /* a split gives two */
+        cr_assert_leq(hnsw_get_edges(&f.graph, id, 0)->count, f.graph.degree + 1); /* a split gives two */
     }
     cr_expect_eq(count_reachable(&f.graph), 1000);
     expect_recall(&f, "new");
