@@ -1,5 +1,8 @@
-/* arena.c: a stack of blocks that grow with the arena. A large allocation gets a block of its own below the newest, so
- * that the room in that one is not lost. For ASan, all but the allocations is poisoned, and a gap follows each. */
+/* arena.c: a stack of blocks, which get larger as the arena grows.
+ *
+ * Allocations come from the newest block. A large allocation gets a block of its own, which is put below the newest so
+ * that the free room in the newest is not lost. Under ASan, a gap follows each allocation, and everything but the
+ * allocations is poisoned. */
 #include "core/base/arena.h"
 
 #include "core/base/mem.h"

@@ -6,20 +6,21 @@
 #include "core/base/bytes.h"
 
 struct arena {
-    size_t bytes; /* of all its blocks */
+    size_t bytes; /* the total size of the arena's blocks */
     /* private */
     struct arena_block *newest;
-    size_t used_bytes; /* of the newest block */
+    size_t used_bytes; /* bytes in use in the newest block */
 };
 
 /* Frees everything. The arena is empty and usable afterwards. */
 void arena_deinit(struct arena *arena);
 
-/* The same, but it may keep one block for what follows. */
+/* Invalidates all allocations, like arena_deinit, but may keep one block for the next allocations. */
 void arena_clear(struct arena *arena);
 
-/* Aligned to 8 bytes, and never NULL. */
+/* Allocate `bytes` bytes, aligned to 8, which arena_zalloc also zeroes. They never return NULL. */
 void *arena_alloc(struct arena *arena, size_t bytes) ATTR_MUST_USE;
 void *arena_zalloc(struct arena *arena, size_t bytes) ATTR_MUST_USE;
 
+/* Copies `text` into the arena and returns a view of the copy. No NUL is added. */
 struct bytes arena_copy(struct arena *arena, struct bytes text) ATTR_MUST_USE;

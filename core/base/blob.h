@@ -14,9 +14,10 @@ enum { BLOB_SHARE_MIN_BYTES = 16 << 10 }; /* shorter strings are cheaper to copy
 
 struct blob {
     atomic_uint refs;
-    atomic_bool is_stored; /* an entry holds a reference; publishes no other data */
-    bool is_counted;       /* for that entry only: blob_set_stored has added it to used_memory */
-    struct cow *cow;       /* for that entry only: its copy-on-write slot */
+    atomic_bool is_stored; /* a key's entry holds a reference; publishes no other data */
+    /* blob_set_stored has added the blob to used_memory; only the storing entry uses this field. */
+    bool is_counted;
+    struct cow *cow; /* the copy-on-write slot (core/ds/cow.h); only the storing entry uses this field */
     char data[];
 };
 
@@ -51,11 +52,12 @@ static inline bool blob_is_shared(const struct blob *blob) {
     return atomic_load_explicit(&blob->refs, memory_order_acquire) != 1;
 }
 
-/* A blob counts towards maxmemory while it is stored. Otherwise it is a request or a reply in transit, and those who
- * keep it are charged for it. Only the holder that stores it may call this. */
+/* Records whether a key's entry stores the blob. A stored blob counts towards maxmemory. Any other blob is a request or
+ * a reply in transit, and is charged to its holders instead (blob_charged_bytes). Only the entry that stores the blob
+ * may call this. */
 void blob_set_stored(struct blob *blob, bool is_stored);
 
-/* The memory to charge to one reference: an equal share, or nothing while it is stored. */
+/* The memory to charge to the holder of one reference: an equal share of the blob, or 0 while an entry stores it. */
 size_t blob_charged_bytes(const struct blob *blob);
 
 /* References to the blobs that hold the long arguments of some commands. All zero is empty. */
@@ -67,12 +69,13 @@ struct blob_list {
 /* Releases all references; the list is empty afterwards. */
 void blob_list_deinit(struct blob_list *list);
 
-/* Takes a reference. */
+/* Appends a blob to the list, which takes the caller's reference. */
 void blob_list_add(struct blob_list *list, struct blob *blob);
 
-/* Borrows the blob whose data starts at `data`, or returns NULL. `list` may be NULL. Linear, which costs less than
- * receiving the blobs did. */
+/* Returns the blob whose data starts at `data`, without a new reference, or NULL if the list has none. `list` may be
+ * NULL. The search is linear, which costs less than receiving the blobs did. */
 struct blob *blob_list_find(const struct blob_list *list, const char *data);
 
-/* Keeps `data` alive in `list`: shares its blob if `from` (may be NULL) has it, else copies it. Returns the view. */
+/* Adds a blob with `data` to `list`, and returns a view of the data in that blob. If `from` (may be NULL) has a blob
+ * that starts at `data`, that blob is shared. Otherwise the data is copied. */
 struct bytes blob_list_keep(struct blob_list *list, const struct blob_list *from, struct bytes data);

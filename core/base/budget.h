@@ -1,6 +1,8 @@
 /* budget.h: the one way in which a long loop learns that it must stop.
  *
- * Work is counted in estimated nanoseconds of CPU time. The loop reports what it has done and learns whether to go on:
+ * A shard serves all its clients on one thread, so a loop over a million items must pause from time to time. Reading a
+ * clock for each item would cost more than many items do. The loop therefore counts its work, in estimated nanoseconds
+ * of CPU time, and learns in return whether to go on:
  *
  *     while (has_more(job)) {
  *         do_one(job);
@@ -8,14 +10,16 @@
  *             return false;
  *     }
  *
- * Spending only subtracts from a small *allowance*. When that is used up, the budget's owner decides in a callback
- * whether there is another one. The callback may read a clock, so an estimate only has to be right within a factor of
- * a few, and the loop needs no clock of its own. A budget without a callback is a fixed amount of work.
+ * Spending only subtracts from a small *allowance*. When the allowance is used up, a callback of the budget's owner
+ * decides whether to grant another. With an allowance of 25,000 and an ITEM_WORK of 50, the callback runs once per 500
+ * items. It may read a clock, so an estimate only has to be right within a factor of a few. A budget without a callback
+ * is a fixed amount of work.
  *
- * What stopping means is part of each function's contract: a step pauses and is called again with a new budget, and
- * work that cannot pause gives up. A step advances with any budget that has not ended, however small.
+ * Each function's contract says what stopping means. A step pauses and is called again with a new budget, and work that
+ * cannot pause gives up. A step makes progress with any budget that has not ended, however small.
  *
- * A budget belongs to one thread at a time. An owner that needs more state embeds it, and uses CONTAINER_OF. */
+ * A budget belongs to one thread at a time. An owner that needs more state in its callback embeds the budget in a
+ * struct of its own, and uses CONTAINER_OF. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -27,7 +31,7 @@
 
 enum {
     BUDGET_ALLOWANCE = 25000, /* the usual allowance: about a thousand times the cost of reading a clock */
-    BUDGET_BLOCK_WORK = 50,   /* of freeing or examining one allocation */
+    BUDGET_BLOCK_WORK = 50,   /* the work of freeing or examining one allocation */
 };
 
 struct budget;
@@ -38,12 +42,12 @@ typedef int64_t budget_renewal(struct budget *budget);
 
 /* Fields are private. */
 struct budget {
-    int64_t left;    /* of the current allowance; negative when the last piece of work was larger */
+    int64_t left;    /* what remains of the allowance; negative after a larger piece of work */
     int64_t granted; /* `left` plus all work spent */
     budget_renewal *renew;
 };
 
-/* A budget that begins with `allowance` and then asks `renew`. */
+/* A budget that begins with `allowance` and then calls `renew` for each further one. */
 static inline struct budget budget_renewable(int64_t allowance, budget_renewal *renew) {
     return (struct budget){.left = allowance, .granted = allowance, .renew = renew};
 }

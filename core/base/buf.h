@@ -21,7 +21,7 @@ struct buf {
     char *ptr;             /* NULL until the first append */
     size_t len;            /* bytes in use */
     size_t cap;            /* bytes allocated */
-    struct buf_refs *refs; /* NULL: none */
+    struct buf_refs *refs; /* references to blobs (buf_ref.h), or NULL */
 };
 
 static inline void buf_init(struct buf *b) {
@@ -52,6 +52,7 @@ static inline void buf_reserve(struct buf *b, size_t cap) {
     buf__reserve(b, cap, BUF_IS_COUNTED);
 }
 
+/* Appends the `written` bytes that the caller has stored at the result of buf_room. */
 static inline void buf_commit(struct buf *b, size_t written) {
     dcheck(b->cap - b->len >= written);
     b->len += written;
@@ -75,7 +76,7 @@ static inline void buf_put_char(struct buf *b, char c) {
 
 #define BUF_PUT_LIT(b, text) buf_put((b), (text), sizeof(text) - 1)
 
-/* Appends formatted text. */
+/* Appends formatted text. A NUL follows it in the block, but is not counted in `len`. */
 void buf_printf(struct buf *b, const char *format, ...) ATTR_PRINTF(2, 3);
 void buf_vprintf(struct buf *b, const char *format, va_list args) ATTR_PRINTF(2, 0);
 

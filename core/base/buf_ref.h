@@ -1,10 +1,15 @@
 /* buf_ref.h: references to blobs between the bytes of a struct buf, so that replies do not copy long strings (ADR 74).
  *
- * The buffer's own bytes are its *text*; `len` and all offsets count only those. A reference is followed by at least
- * one byte of text and belongs to every range that contains that byte.
+ * The buffer's own bytes are its *text*. `len` and all offsets count only the text. For example, the reply to a GET of
+ * 100,000 bytes has 11 bytes of text and one reference, at offset 9:
  *
- * A reference without a blob is a *gap*: it stands for output that was dropped because the client is over its limit.
- * It counts like the output would have, and a connection closes instead of sending it. */
+ *     text:   $ 1 0 0 0 0 0 \r \n \r \n
+ *                                ^ the blob's 100,000 bytes are sent here
+ *
+ * A reference is followed by at least one byte of text, and belongs to every range that contains that byte.
+ *
+ * A reference without a blob is a *gap*. It stands for output that was dropped because the client is over its output
+ * limit. A gap counts with the size of that output, and a connection that reaches a gap closes. */
 #pragma once
 
 #include "core/base/blob.h"
@@ -78,13 +83,16 @@ static inline void buf_truncate(struct buf *b, size_t len) {
 /* Appends a new reference to `data`, which lies inside `blob`. The caller must append text next. */
 void buf_put_ref(struct buf *b, struct blob *blob, struct bytes data);
 
-/* Moves the text from offset `at` on, which has at least two bytes and no references, to a blob that replaces it. */
+/* Replaces the text from offset `at` on by a reference to a new blob with that text. Only the last byte stays as text.
+ * The range must have at least two bytes and no references. */
 void buf_move_to_blob(struct buf *b, size_t at);
 
 /* Replaces everything from offset `at` on by a gap of its size plus `more_bytes`. */
 void buf_replace_with_gap(struct buf *b, size_t at, size_t more_bytes);
 
+/* True if the span contains a gap, that is, if some of its output was dropped. */
 bool buf_span_has_gap(struct buf_span span);
 
-/* The sum of blob_charged_bytes over the references. */
+/* The memory to charge to the buffer's owner for its references: their own size, plus blob_charged_bytes of each
+ * blob. */
 size_t buf_charged_bytes(const struct buf *b);

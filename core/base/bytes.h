@@ -35,7 +35,7 @@ static inline bool bytes_equal_short(struct bytes a, struct bytes b) {
         return false;
     if (UNLIKELY(a.len < 8 || a.len > 64))
         return bytes_equal(a, b);
-    for (size_t at = a.len - 8; memcmp(a.ptr + at, b.ptr + at, 8) == 0; at -= 8) /* each is one comparison */
+    for (size_t at = a.len - 8; memcmp(a.ptr + at, b.ptr + at, 8) == 0; at -= 8) /* each memcmp is inlined */
         if (at <= 8)
             return memcmp(a.ptr, b.ptr, 8) == 0;
     return false;

@@ -15,7 +15,7 @@
 #endif
 
 enum {
-    COPY_COLD_MIN = 512, /* shorter copies are not worth it */
+    COPY_COLD_MIN = 512, /* copy_cold uses memcpy for fewer bytes than this */
     COPY_LINE_BYTES = 64,
     COPY_PREFAULT_MIN = 1 << 20, /* a shorter block is probably reused, and so already mapped */
 };

@@ -1,4 +1,4 @@
-/* dynarray.c: the slow paths of the typed array. They lend its block to a struct buf, so both grow by one policy. */
+/* dynarray.c: the slow paths of the typed array. They wrap its block in a struct buf, so both grow by one policy. */
 #include "core/base/dynarray.h"
 
 #include "core/base/mem.h"

@@ -15,10 +15,11 @@ enum err {
 /* A short text for a log line; never NULL. */
 const char *err_text(enum err e);
 
-/* The text and, if there is general advice, what an operator can do; for a message that has named the path. */
+/* err_text, followed by advice for the operator if there is any: "No space left on device; free some space". The advice
+ * assumes that the message has already named the path. */
 const char *err_explain(enum err e);
 
-/* The same for an errno value; strerror's text if there is no remedy for it. */
+/* err_explain for an errno value. Returns strerror's text if err.def has no advice for that value. */
 const char *err_explain_errno(int errno_value);
 
 /* Maps an errno value to the closest error code; 0 maps to ERR_OK. */

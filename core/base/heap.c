@@ -1,12 +1,22 @@
 /* heap.c: slabs of equal blocks, and frees from other threads.
  *
- * A slab is a short span (page_heap.h), so that it becomes empty soon. Each class allocates from the first of its
- * slabs with room. A full slab that loses a block goes to the front: it is the fullest one, and sparse slabs sink to
- * the back, where they drain. Blocks above the largest class are spans of their own and never need to move.
+ * A cache frees keys in random order, which leaves many pages almost empty. To return those pages to the system, the
+ * allocator must concentrate the live blocks on few of them.
  *
- * In a full cache every write frees one block and allocates another, and the descriptors of their slabs are cold. So
- * each small class has a short stack of recycled blocks, which bypass their slabs. Recycling keeps sparse slabs from
- * draining, so a class does it only while it is dense.
+ * A slab is a short span of pages (page_heap.h) that holds blocks of one size class. For example, a slab of 112-byte
+ * blocks has 3 pages and holds 109 blocks. Slabs are short so that they become empty soon. Each class lists its slabs
+ * that have room, and allocates from the first:
+ *
+ *     class 112 --> [108 used] --> [97 used] --> ... --> [3 used]       full slabs are on no list
+ *                   allocate here                        becomes empty
+ *
+ * When a block of a full slab is freed, that slab goes to the front, because it is the fullest one. Sparse slabs
+ * thereby sink to the back, where they get no new blocks and become empty. A block above the largest class is a span of
+ * its own and never needs to move.
+ *
+ * In a full cache every write frees one block and allocates another, and the descriptors of their slabs are not in the
+ * CPU cache. So each small class has a short stack of recycled blocks, which bypass their slabs. Recycling would keep
+ * sparse slabs from becoming empty, so a class recycles only while few of its blocks are free.
  *
  *   I1  A class lists exactly its slabs that are not full, and free_blocks is their total room.
  *   I2  Only the last slab of a list may be empty.
@@ -39,9 +49,9 @@ struct heap_class {
     struct link slabs;
     size_t free_blocks;
     size_t total_blocks; /* in all slabs, also the full ones */
-    uint32_t slab_count; /* in the list */
+    uint32_t slab_count; /* slabs in the list `slabs` */
     uint32_t slab_pages; /* 0 until the first slab */
-    void *recycled;      /* linked like a free list */
+    void *recycled;      /* a stack of recycled blocks; each holds the address of the next */
     size_t recycled_count;
     size_t block_bytes;
 };
@@ -51,15 +61,16 @@ enum { CLASS_COUNT = 2 * SIZE_CLASS_COUNT };
 
 struct heap {
     struct page_heap pages;
-    size_t counted_bytes; /* modulo 2^64 */
+    size_t counted_bytes; /* the count before heapless_freed_bytes is subtracted; it wraps around */
     bool has_slabs;
-    size_t capacity_bytes; /* of all blocks in used spans, allocated or not */
-    size_t releasable_pages;
+    size_t capacity_bytes;   /* of all blocks in used spans, allocated or not */
+    size_t releasable_pages; /* idle pages that heap_release_idle has yet to return */
     _Alignas(CACHE_LINE_BYTES) struct heap_class classes[CLASS_COUNT];
+    /* A stack of this heap's blocks that other heaps' users have freed (I4). */
     _Alignas(CACHE_LINE_BYTES) _Atomic(void *) remote_frees;
-    /* Counted blocks of this heap that threads without a heap have freed. Rarely written. */
+    /* The total size of this heap's counted blocks that threads without a heap have freed. Rarely written. */
     _Alignas(CACHE_LINE_BYTES) atomic_size_t heapless_freed_bytes;
-    /* One until heap_delete, and one for each counted block from malloc. */
+    /* The heap's reference count: one reference until heap_delete, and one for each counted block from malloc. */
     _Alignas(CACHE_LINE_BYTES) atomic_size_t references;
 };
 
@@ -117,7 +128,7 @@ void heap_count(struct heap *heap, int64_t bytes) {
     heap->counted_bytes += (size_t)bytes;
 }
 
-/* I6 */
+/* Subtracts a freed block from the current heap's count or, on a thread without a heap, from its owner's (I6). */
 static void heap_uncount(struct heap *current, struct heap *owner, size_t bytes) {
     if (current != NULL)
         current->counted_bytes -= bytes;
@@ -190,6 +201,7 @@ static inline void *class_pop(struct heap_class *c) {
     struct page_span *slab = slab_of(c->slabs.next);
     unsigned used = slab_used(slab);
     void *block = slab->free_list;
+    dcheck(used < slab->capacity); /* I1 */
     if (block)
         slab->free_list = block_next(block);
     else
@@ -199,7 +211,7 @@ static inline void *class_pop(struct heap_class *c) {
     if (used + 1 == slab->capacity) { /* I1 */
         link_remove(&slab->link);
         c->slab_count--;
-        if (c->slab_count != 0) /* after random deletions, most slabs have one free block, and it is cold */
+        if (c->slab_count != 0) /* after random deletions, a slab's only free block is rarely cached */
             prefetch_line(slab_of(c->slabs.next)->free_list);
     }
     return block;
@@ -304,7 +316,7 @@ ATTR_HOT_INLINE void heap_free_local(struct heap *heap, void *block) {
         span_free(heap, slab);
 }
 
-/* I4 */
+/* Frees a block of a heap that the caller is not using, by pushing it on that heap's remote_frees (I4). */
 ATTR_NOINLINE static void heap_free_remote(struct heap *current, struct heap *heap, void *block) {
     heap_uncount(current, heap, page_heap_span_of(block)->counted_bytes);
     void *top = atomic_load_explicit(&heap->remote_frees, memory_order_relaxed);
@@ -383,8 +395,8 @@ bool heap_should_move(const struct heap *heap, const void *block) {
     const struct heap_class *c = slab->size_class;
     if (room == 0 || c->slabs.next == &slab->link || c->free_blocks < slab->capacity)
         return false;
-    return room * c->slab_count * 16 >=
-           c->free_blocks * 15; /* not much fuller than the average of the list */
+    /* The block should move unless its slab is clearly fuller than the average slab of the list. */
+    return room * c->slab_count * 16 >= c->free_blocks * 15;
 }
 
 /* ---- returning memory ---- */

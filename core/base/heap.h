@@ -1,13 +1,15 @@
 /* heap.h: the memory of one shard: slabs with fine size classes (size_class.h), in regions from mimalloc.
  *
- * Unlike a mimalloc heap, it is not tied to a thread, and it can tell which blocks are worth moving (ADR 70). Most code
- * reaches it through mem.h, after mem_use_heap.
+ * Unlike a mimalloc heap, this heap is not tied to a thread, and it can tell which blocks defragmentation should move
+ * (ADR 70). Most code reaches it through mem.h, after mem_use_heap.
  *
  * A heap also keeps its shard's part of used_memory, called its count (ADR 188). A counted block is added to the count
- * of the heap that allocates it. It is subtracted at once from the count of the heap whose user frees it, which may be
- * another. One count can therefore be negative. The sum over a server's heaps is the size of its counted blocks.
+ * of the heap that allocates it, and subtracted from the count of the heap that is current when it is freed. For
+ * example, if shard 0 allocates 112 bytes and shard 1 frees them, the counts are 112 and -112. One count can therefore
+ * be negative, but the sum over a server's heaps is the size of its counted blocks.
  *
- * Thread: one user at a time, which for a shard is the holder of its baton, unless a function says otherwise. */
+ * Thread: one thread at a time, called the heap's user, unless a function says otherwise. The user of a shard's heap is
+ * the thread that holds the shard's baton, the exclusive right to access its data. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -17,7 +19,7 @@
 
 struct heap;
 
-/* In bytes. */
+/* The sizes that a heap reports, in bytes. */
 struct heap_stats {
     size_t allocated;   /* blocks in use, including those awaiting heap_collect */
     size_t active;      /* pages that hold such blocks */
@@ -52,7 +54,7 @@ void heap_count(struct heap *heap, int64_t bytes);
 /* Counts a block from malloc. The heap stays valid until the matching heap_uncount_malloc, even if it is deleted. */
 void heap_count_malloc(struct heap *heap, size_t bytes);
 
-/* Undoes heap_count_malloc(owner, bytes). `current` is as for heap_free. Any thread. */
+/* Undoes heap_count_malloc(owner, bytes). `current` is the heap that the caller is using, or NULL. Any thread. */
 void heap_uncount_malloc(struct heap *current, struct heap *owner, size_t bytes);
 
 /* ---- blocks ---- */
@@ -64,15 +66,17 @@ void *heap_alloc(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 /* Like heap_alloc, for a block that is not counted. Such blocks have their own slabs. */
 void *heap_alloc_uncounted(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 
-/* Enlarges a block of any heap in place to size_class_round(bytes), which is more than it has. False, changing nothing,
- * unless it is a large block of `current` with free pages after it. `current` is as for heap_free. */
+/* Tries to enlarge a block in place to size_class_round(bytes), which must exceed its size. This succeeds only for a
+ * large block that belongs to `current` and has free pages after it. Otherwise it changes nothing and returns false.
+ * `current` is the heap that the caller is using, or NULL. */
 bool heap_grow(struct heap *current, void *block, size_t bytes);
 
 /* Frees a block of any heap. `current` is the heap that the caller is using, or NULL. Any thread; lock-free. */
 void heap_free(struct heap *current, void *block);
 
-/* Like heap_free, for a counted block that was allocated with `bytes`. A few small blocks of each size are kept for
- * heap_alloc_recycled until heap_age, which saves both calls the cache misses on their slab. */
+/* Like heap_free, for a counted block that was allocated with `bytes`. Until the next heap_age, the heap keeps a few
+ * small blocks of each size for heap_alloc_recycled. Neither call then reads the slab's descriptor, which is usually
+ * not cached. */
 void heap_recycle(struct heap *current, void *block, size_t bytes);
 
 /* Like heap_alloc, but prefers the block of that size class that was recycled last. */
@@ -86,15 +90,16 @@ bool heap_should_move(const struct heap *heap, const void *block);
 
 /* ---- maintenance ---- */
 
-/* Reclaims the blocks that were freed by users of other heaps. One load if there are none. `heap` may be NULL. */
+/* Returns to their slabs the blocks of this heap that other heaps' users have freed. It costs one load if there are
+ * none. `heap` may be NULL. */
 void heap_collect(struct heap *heap);
 
 /* Limits the free pages that stay resident for reuse. The excess goes back to the operating system whenever pages are
  * freed. */
 void heap_set_retained_max(struct heap *heap, size_t bytes);
 
-/* Returns up to `bytes_max` of the free pages that were not needed between the last two calls of heap_age.
- * The result is true if there are more of them. */
+/* Returns idle pages to the operating system, up to `bytes_max` of them. A page is idle if it was free and not needed
+ * between the last two calls of heap_age. The result is true if idle pages remain. */
 bool heap_release_idle(struct heap *heap, size_t bytes_max);
 
 /* Frees the recycled blocks, and ends an observation period for heap_release_idle. */
@@ -103,7 +108,7 @@ void heap_age(struct heap *heap);
 /* Returns all free pages to the operating system. */
 void heap_purge(struct heap *heap);
 
-/* O(size classes). */
+/* Measures the heap. It takes time in proportion to the number of size classes. */
 struct heap_stats heap_stats(const struct heap *heap);
 
 /* Asserts all invariants. O(spans + free blocks). */

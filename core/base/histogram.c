@@ -14,7 +14,7 @@
 
 #include <stdbool.h>
 
-enum { GROUP_BUCKETS = 8 }; /* are tested for zero at once */
+enum { GROUP_BUCKETS = 8 }; /* this many buckets are tested for zero at once */
 
 static struct histogram *new_range(unsigned precision, unsigned first, unsigned end) {
     struct histogram *h = mem_zalloc(sizeof *h + (end - first) * sizeof *h->counts);

@@ -12,15 +12,16 @@ enum { HISTOGRAM_OCTAVES = 40 }; /* values from 2^(precision + 40) up count in t
 
 struct histogram {
     unsigned precision;  /* in bits */
-    unsigned first, end; /* the buckets that are stored: all, except in a sum */
+    unsigned first, end; /* `counts` holds buckets first .. end - 1: all of them, except in a sum */
     uint64_t counts[];
 };
 
 /* Gives an empty histogram, to be freed with mem_free. It takes 328 << precision bytes. */
 struct histogram *histogram_new(unsigned precision);
 
-/* Takes `sum`, which is NULL or an earlier result, and gives it with the counts of `h` added. Both must have the same
- * precision. A sum stores only the range of buckets in use, so it is read-only. Free it with mem_free. */
+/* Adds the counts of `h` to `sum`, which is NULL or an earlier result. Takes `sum` and gives the new sum, which may be
+ * at another address. Both histograms must have the same precision. A sum stores only the range of buckets in use, so
+ * do not add or remove single values in it. Free it with mem_free. */
 struct histogram *histogram_sum(struct histogram *sum, const struct histogram *h) ATTR_MUST_USE;
 
 static inline unsigned histogram_bucket_count(unsigned precision) {
@@ -47,10 +48,12 @@ static inline void histogram_remove(struct histogram *h, uint64_t value) {
     *slot -= *slot != 0;
 }
 
+/* The number of values recorded. */
 uint64_t histogram_count(const struct histogram *h);
 
-/* The value (end of its bucket) below or at which `percent` of all lie; 0 when there are none. */
+/* Returns a value that `percent` percent of the recorded values do not exceed, rounded up to the end of its bucket.
+ * Returns 0 for an empty histogram. */
 uint64_t histogram_percentile(const struct histogram *h, double percent);
 
-/* How many values are at most `limit`, by the ends of their buckets. */
+/* The number of values in the buckets that end at or below `limit`. */
 uint64_t histogram_count_to(const struct histogram *h, uint64_t limit);

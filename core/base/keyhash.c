@@ -47,7 +47,7 @@ static inline uint64_t word_at(const char *ptr) {
     return __builtin_bswap64(word);
 }
 
-/* Requires len >= 8. With `stops_at_brace`, returns -1 if there is a '{'. */
+/* The CRC16 of `len` >= 8 bytes. With `stops_at_brace`, it returns -1 instead if the bytes contain a '{'. */
 ATTR_PCLMUL static inline int crc_by_words(const char *ptr, size_t len, bool stops_at_brace) {
     size_t excess = -len % 8; /* bytes of the first word that belong to the second */
     uint64_t word = word_at(ptr) >> 8 * excess;
@@ -109,8 +109,9 @@ uint16_t keyhash_slot(struct bytes key) {
     return slot_of_any_key(key);
 }
 
-/* XXH3 has a separate algorithm for longer input. It needs unrelated secret words, but a seed is only added to public
- * ones (ADR 121). */
+/* XXH3 uses another algorithm for input that is longer than this. That algorithm resists collisions only if its secret
+ * words are unrelated, but XXH3 derives them by adding the seed to public constants. hash_long_key therefore generates
+ * the words itself (ADR 121). */
 enum { SEEDED_BYTES_MAX = 240 };
 
 ATTR_NOINLINE static uint64_t hash_long_key(struct bytes key, uint64_t seed) {

@@ -10,9 +10,10 @@
 
 enum { KEYHASH_SLOT_COUNT = 16384 };
 
-/* The slot of a key, 0 .. 16383. */
+/* The cluster slot of a key, 0 .. 16383. For example, "foo" and "{foo}:1" both have slot 12182. */
 uint16_t keyhash_slot(struct bytes key) ATTR_PURE;
 
+/* True if the key has a hash tag that is not empty. */
 bool keyhash_has_tag(struct bytes key) ATTR_PURE;
 
 /* CRC16 of plain bytes. */

@@ -1,5 +1,8 @@
-/* link.h: an intrusive doubly linked list. A struct link inside an object puts it on one list; CONTAINER_OF gets the
- * object back. The list head is a link too: an empty list points to itself. An unlinked node has NULL pointers. */
+/* link.h: an intrusive doubly linked list.
+ *
+ * A struct link is a list node. An object embeds one node for each list that it can be on, and the LINK_ macros get
+ * from a node back to its object. The head of a list is a node too, so an empty list points to itself. A node that is
+ * on no list has NULL pointers; a zeroed node is therefore ready for use, but a head needs link_init_head. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -72,7 +75,7 @@ static inline void link_move_all(struct link *head, struct link *from) {
         link_push_back(head, node);
 }
 
-/* The object whose link at `offset` is `node`, or NULL if `node` is the head of the list or NULL. */
+/* The object that has `node` at `offset`, or NULL if `node` is the head of the list or NULL. */
 static inline void *link__object(const struct link *head, struct link *node, size_t offset) {
     return node == head || node == NULL ? NULL : (char *)node - offset;
 }

@@ -64,7 +64,8 @@ enum {
     MEM_LAZY_ZERO_BYTES_MIN = 1 << 20,
 };
 
-/* The heap that counts this thread's blocks, and the same heap if it also provides them. */
+/* mem_counter is the heap that counts this thread's blocks, or NULL. mem_heap is that heap if it also provides the
+ * blocks, and NULL if they come from malloc. */
 static _Thread_local struct heap *mem_counter __attribute__((tls_model("initial-exec")));
 static _Thread_local struct heap *mem_heap __attribute__((tls_model("initial-exec")));
 
@@ -154,8 +155,10 @@ ATTR_NORETURN ATTR_COLD static void mem_exhausted(size_t bytes) {
 /* ---- blocks from malloc ----
  *
  * A shard takes its blocks from malloc in ASan builds and under a limit on address space (core/os/address_space.c). In
- * such a process, every block from malloc ends with a label. It tells mem_free what to subtract, and it gives a copy
- * the mem_usable of its original, on which callers rely and which glibc's malloc does not guarantee. */
+ * such a process, every block from malloc ends with a label, which has two uses:
+ *   - mem_free reads from the label how many bytes to subtract, and from which heap's count.
+ *   - mem_usable reads the size from the label. Callers rely on a copy of a block having the same mem_usable as the
+ *     original, which glibc's malloc does not guarantee. */
 
 struct __attribute__((packed)) mem_label {
     size_t bytes;
@@ -165,7 +168,7 @@ struct __attribute__((packed)) mem_label {
 static bool mem_has_labels = MEM_LIBC; /* constant once main runs */
 
 #if !MEM_LIBC
-static bool mem_is_replaced; /* the C library provides malloc; constant once main runs */
+static bool mem_is_replaced; /* true if malloc is not mimalloc's; constant once main runs */
 
 __attribute__((constructor(101))) static void mem_find_allocator(void) {
     Dl_info in_use, own;
@@ -180,7 +183,7 @@ static size_t mem_labelled_size(size_t bytes) {
     return MEM_LIBC ? bytes + (bytes == 0) : mem_good_size(bytes);
 }
 
-/* What to request from malloc. */
+/* The size to request from malloc for a block of `bytes`, including its label if there is one. */
 static size_t mem_padded(size_t bytes) {
     if (UNLIKELY(mem_has_labels) && bytes <= PTRDIFF_MAX)
         return mem_labelled_size(bytes) + sizeof(struct mem_label);
@@ -196,7 +199,8 @@ static struct mem_label *mem_label_of(const void *block) {
     return (struct mem_label *)((uintptr_t)block + mem_malloc_size(block)) - 1;
 }
 
-/* For ASan a label is poisoned, as part of the red zone. */
+/* The label of a block from malloc, or zeros if there is none. Under ASan the label is poisoned as part of the red
+ * zone, so this function is not instrumented. */
 ATTR_NOINLINE __attribute__((no_sanitize_address)) static struct mem_label mem_read_label(const void *block) {
     if (LIKELY(!mem_has_labels) || block == NULL)
         return (struct mem_label){0};
@@ -216,7 +220,8 @@ static void mem_uncount_malloc(struct mem_label label) {
         heap_uncount_malloc(mem_counter, label.counter, label.bytes);
 }
 
-/* Takes the result of malloc(mem_padded(bytes)), and returns it. */
+/* Labels and counts a new block, if this process uses labels. `block` is the result of malloc(mem_padded(bytes)) and
+ * may be NULL. Returns `block`. */
 static void *mem_put_label(void *block, size_t bytes, bool is_counted) {
     if (UNLIKELY(mem_has_labels) && block != NULL) {
         *mem_label_of(block) = mem_count_malloc(mem_labelled_size(bytes), is_counted);
@@ -225,7 +230,8 @@ static void *mem_put_label(void *block, size_t bytes, bool is_counted) {
     return block;
 }
 
-/* These are not inlined, so that the paths for heaps save no registers for them. */
+/* The four mem_malloc functions are not inlined, so that the fast paths through a heap need not save registers for
+ * them. */
 ATTR_NOINLINE static void *mem_malloc(size_t bytes, bool is_counted) {
     return mem_put_label(malloc(mem_padded(bytes)), bytes, is_counted);
 }
@@ -282,7 +288,8 @@ static bool mem_is_counted(const void *block) {
 
 static void *mem_heap_realloc(void *block, size_t bytes) {
     size_t usable = page_heap_span_of(block)->block_bytes;
-    /* Large blocks are sized by pages. This keeps the cost of growing one in small steps linear. */
+    /* A large block is rounded up only to a whole page. Moving it with 1/32 of slack keeps the total cost of growing it
+     * in small steps linear. */
     size_t slack = usable > SIZE_CLASS_BYTES_MAX ? usable >> SIZE_CLASS_STEP_BITS : 0;
     if (bytes <= usable && mem_good_size(bytes) + slack >= usable)
         return block;
@@ -426,7 +433,8 @@ static bool mem_should_move(enum mem_defrag_mode mode, const void *block) {
     return true;
 }
 
-/* A block with the same mem_usable, `bytes`, which is counted if `block` is. */
+/* Allocates a replacement for `block`, whose mem_usable is `bytes`. The new block has the same usable size, and is
+ * counted if `block` is. */
 static void *mem_alloc_twin(const void *block, size_t bytes) {
     if (!MEM_HEAPS)
         return mem_malloc(bytes, mem_is_counted(block));
@@ -481,8 +489,8 @@ void mem_allocator_name(char *text, size_t size) {
 #endif
 }
 
-/* Returns the whole system pages in a range to the system, after which they read as zeros. Gives their offsets in the
- * range, which are equal if it has failed. */
+/* Returns the whole system pages in a range to the system, after which they read as zeros. *begin_out and *end_out are
+ * the offsets of those pages in the range. Both are 0 if no page was dropped. */
 static void mem_drop_pages(void *from, size_t bytes, size_t *begin_out, size_t *end_out) {
     uintptr_t mask = (uintptr_t)sysconf(_SC_PAGESIZE) - 1;
     uintptr_t begin = ((uintptr_t)from + mask) & ~mask;
@@ -494,7 +502,7 @@ static void mem_drop_pages(void *from, size_t bytes, size_t *begin_out, size_t *
 
 void mem_discard(void *from, size_t bytes) {
     size_t begin, end;
-    mem_drop_pages(from, bytes, &begin, &end); /* on failure they just stay resident */
+    mem_drop_pages(from, bytes, &begin, &end); /* after a failure, the pages stay resident */
 }
 
 void *mem_try_zalloc_tight(size_t bytes) {

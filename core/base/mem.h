@@ -1,13 +1,22 @@
 /* mem.h: the allocator interface. All dynamic memory comes from here.
  *
- * A thread that runs a shard allocates from that shard's heap (heap.h); other threads use mimalloc directly.
+ * To enforce maxmemory, the server must know how much memory its data takes, and threads must not share a counter for
+ * that. So each shard has a heap of its own (heap.h), which both provides the shard's blocks and counts them. A thread
+ * that is not running a shard has no heap and uses malloc, which mimalloc provides.
+ *
+ *     mem_alloc(100)
+ *       +-- on a shard ------> heap.c: a 112-byte block from a slab; the shard's count grows by 112
+ *       |                        +--> page_heap.c: the pages of the slab, in a 64 MiB region from mimalloc
+ *       +-- other threads ---> malloc; nothing is counted
  *
  * mem_alloc and its variants never return NULL: when memory runs out they abort with a message, as Redis does.
  * Allocations whose size a client controls (a large value, a bitmap) use mem_try_*, and the caller turns NULL into an
  * error reply.
  *
  * Every block that a shard allocates is counted: it is part of used_memory and is compared with maxmemory, until any
- * thread frees it. A feature needs no sum of its own for that. The exceptions are under "counting" below (ADR 188).
+ * thread frees it. A feature therefore does not add up its own sizes for maxmemory. The exceptions are under "counting"
+ * below (ADR 188). heap.c and page_heap.c list the invariants.
+ *
  * Thread: any; a block may be freed by a thread other than the one that allocated it. */
 #pragma once
 
@@ -29,8 +38,9 @@ void mem_leave_heap(const struct heap *heap);
 /* Allocates at least `bytes` bytes; aborts when out of memory. */
 void *mem_alloc(size_t bytes) ATTR_MUST_USE;
 
-/* Like mem_alloc, for numerous blocks that rarely grow: allocates mem_tight_size(bytes) bytes, which is at most 7 bytes
- * or 1/32 more than `bytes` > 0. The block is 8-byte aligned, or 16-byte aligned if `bytes` is a multiple of 16. */
+/* Like mem_alloc, for numerous blocks that rarely grow. It allocates mem_tight_size(bytes) bytes, which is at most 7
+ * bytes or 1/32 more than `bytes`. `bytes` must not be 0. The block is 8-byte aligned, or 16-byte aligned if `bytes` is
+ * a multiple of 16. */
 void *mem_alloc_tight(size_t bytes) ATTR_MUST_USE;
 size_t mem_tight_size(size_t bytes);
 
@@ -63,11 +73,13 @@ void mem_free(void *block);
 /* Usable size of the block in bytes: the requested size rounded up to its size class. */
 size_t mem_usable(const void *block);
 
-/* The size of a heap block from mem_alloc(bytes): up to 15 bytes or 1/8 more, and 1/32 above 4 KiB. To use all of it
- * on any thread, request this size. */
+/* The size of the block that mem_alloc(bytes) takes from a heap. It exceeds `bytes` by up to 15 bytes or 1/8, and above
+ * 4 KiB by up to 1/32. A caller that wants to use the whole block should request this size, because a thread without a
+ * heap may not round up. */
 size_t mem_good_size(size_t bytes);
 
-/* True if `block` shares a slab of another shard's heap with other blocks. Copy it rather than keep it for long. */
+/* True if `block` lies in a slab of another shard's heap. Keeping such a block prevents that shard from freeing the
+ * slab, so copy the block if it must live for long. */
 bool mem_is_foreign(const void *block);
 
 /* ---- counting ----
@@ -76,22 +88,25 @@ bool mem_is_foreign(const void *block);
  * cause eviction. They are allocated uncounted. cmake/rules_structure.py lists the files that may use this section.
  * A block stays counted or uncounted when it is resized or moved. A thread without a heap counts nothing. */
 
-/* As the functions without the suffix. For mem_realloc_uncounted it matters only if `block` is NULL. */
+/* Like mem_alloc, mem_zalloc, mem_realloc and mem_try_alloc, but a new block is not counted. mem_realloc_uncounted
+ * differs from mem_realloc only if `block` is NULL. */
 void *mem_alloc_uncounted(size_t bytes) ATTR_MUST_USE;
 void *mem_zalloc_uncounted(size_t bytes) ATTR_MUST_USE;
 void *mem_realloc_uncounted(void *block, size_t bytes) ATTR_MUST_USE;
 void *mem_try_alloc_uncounted(size_t bytes) ATTR_MUST_USE;
 
-/* Adds `bytes`, which may be negative, to used_memory. It is for memory that changes its role, such as a deleted value
- * that a snapshot keeps. Any shard of the same server may undo it. Returns false, and does nothing, without a heap. */
+/* Adds `bytes`, which may be negative, to used_memory. Use it for memory that changes its role, such as a deleted value
+ * that a snapshot still reads. Any shard of the same server may undo the adjustment. On a thread without a heap, it
+ * does nothing and returns false. */
 bool mem_adjust_count(int64_t bytes);
 
 /* The count of the current heap, or 0 without one. It may be negative, and only differences have a meaning: read it
  * before and after some work on one shard to learn how many bytes that work has added. O(1). */
 int64_t mem_counted_bytes(void);
 
-/* realloc and free for an external library. The blocks are counted, but come from malloc, so that they pin no slabs.
- * They must not be passed to the other functions of this file. NULL when there is no memory. */
+/* realloc and free for an external library. The blocks are counted, but they come from malloc: defragmentation cannot
+ * move them, so in a heap they would keep slabs from being freed. Do not pass them to the other functions of this file.
+ * mem_library_realloc returns NULL when there is no memory. */
 void *mem_library_realloc(void *block, size_t bytes) ATTR_MUST_USE;
 void mem_library_free(void *block);
 

@@ -172,7 +172,7 @@ static double quotient(uint64_t digits, size_t decimals) {
     uint128 dividend = (uint128)digits << shift;
     uint64_t whole = (uint64_t)(dividend / divisor);
     bool has_remainder = (uint128)whole * divisor != dividend;
-    uint64_t scale_bits = (uint64_t)(1023 - shift) << 52; /* of 2^-shift */
+    uint64_t scale_bits = (uint64_t)(1023 - shift) << 52; /* the bits of the double 2^-shift */
     double scale;
     memcpy(&scale, &scale_bits, sizeof scale);
     return (double)(whole | has_remainder) * scale;
@@ -288,9 +288,9 @@ bool num_parse_longdouble(struct bytes text, long double *value_out) {
 /* ---- Printing floating point numbers ---- */
 
 enum {
-    DOUBLE_PLAIN_ZEROS = 7,     /* no exponent for integers with fewer trailing zeros, */
-    DOUBLE_PLAIN_DECIMALS = 7,  /* for fractions with fewer decimals, */
-    DOUBLE_PLAIN_MAGNITUDE = 4, /* or for fractions with a smaller absolute exponent */
+    DOUBLE_PLAIN_ZEROS = 7,     /* an integer with fewer trailing zeros has no exponent */
+    DOUBLE_PLAIN_DECIMALS = 7,  /* a fraction with fewer decimals has no exponent */
+    DOUBLE_PLAIN_MAGNITUDE = 4, /* a fraction with a smaller absolute exponent is printed without it */
     SCALE_POWER_MIN = -348,
     SCALE_POWER_STEP = 8,
     SCALED_EXPONENT_MIN = -60, /* leaves 4 to 32 bits before the binary point */
@@ -363,7 +363,8 @@ static struct interval scaled_interval(double value) {
                              .exponent = -power};
 }
 
-/* `digits` is `rest` below the upper bound, and its last digit is worth `unit`. Lowers it towards the double. */
+/* Lowers the last digit while that brings `digits` closer to the double and keeps it within the interval. `digits` lies
+ * `rest` below the interval's upper bound, and its last digit is worth `unit`. */
 static uint64_t closest_digits(uint64_t digits, uint64_t rest, uint64_t unit, const struct interval *in) {
     while (rest < in->distance && in->width - rest >= unit &&
            (rest + unit < in->distance || in->distance - rest > rest + unit - in->distance)) {
@@ -373,8 +374,9 @@ static uint64_t closest_digits(uint64_t digits, uint64_t rest, uint64_t unit, co
     return digits;
 }
 
-/* Takes at once the digits that a double of full precision has before its last two or three, unless this one ends among
- * them. A rest that has fallen below the width stays below it, so one test covers all of them. */
+/* A shortcut for num_decimal_of, which otherwise generates one digit at a time. A double of full precision needs many
+ * digits, and one multiplication generates all but the last two or three. If this double needs fewer, nothing is
+ * changed. One test detects that, because a remainder that has fallen below the interval's width stays below it. */
 static void take_many_digits(struct interval *in, uint64_t *digits, uint64_t *rest) {
     int count = ((__builtin_clzll(in->width) - (64 - in->shift)) * 1233 >> 12) - 1;
     if (count < 2)

@@ -31,7 +31,7 @@ bool num_parse_double_lenient(struct bytes text, double *value_out);
 /* Parses "100", "64kb", "1g", "10mb": Redis's memory units (k = 1000, kb = 1024). */
 bool num_parse_memory(struct bytes text, uint64_t *bytes_out);
 
-/* "00" to "99". */
+/* The numbers from "00" to "99" as one string, for formatting two digits at a time. */
 extern const char num_two_digits[];
 
 /* Writes decimal text without a NUL; returns its length (at most NUM_INT_TEXT_MAX). */
@@ -49,7 +49,7 @@ size_t num_from_double(char *text, double value);
 /* Like num_from_double, but a round integer also gets an exponent: "1e+17". */
 size_t num_from_double_digits(char *text, double value);
 
-/* digits * 10^exponent */
+/* The decimal number digits * 10^exponent. */
 struct num_decimal {
     uint64_t digits;
     int exponent;

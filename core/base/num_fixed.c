@@ -12,7 +12,8 @@ static size_t print_fixed(char *text, long double value, unsigned decimals) {
     return (size_t)printed;
 }
 
-/* Takes the next 64 bits off a number below 2^64, and scales what remains. Every step is exact. */
+/* Removes and returns the whole part of *rest, which is below 2^64, and multiplies the remaining fraction by 2^64.
+ * Every step is exact. */
 static uint64_t take_word(long double *rest) {
     if (!(*rest > 0)) /* the conversion is slow on x86 */
         return 0;

@@ -1,5 +1,7 @@
 /* page_heap.c: best-fit allocation of page runs, with coalescing.
  *
+ *     a region of 64 MiB:   | header | used | dirty | used |   clean   | used |      clean      |
+ *
  * Dirty spans are reused before clean ones, so a steady workload causes no page faults. The two kinds do not merge,
  * which keeps the count of resident pages exact. A dirty span that is too short to be reused becomes the oldest, is
  * released, and then merges with its clean neighbours. Gaps between used spans therefore cost only address space.
@@ -78,7 +80,8 @@ static void span_delete(struct page_span *span) {
     region->spares = span;
 }
 
-/* I2 */
+/* Makes span_of_page point to a used span from its leading pages, so that page_heap_span_of finds the span of any block
+ * in it (I2). */
 static void span_index_leading_pages(const struct page_span *span) {
     uint16_t *index = &page_heap_region_of(span)->span_of_page[span->first_page];
     for (size_t i = 1; i < span->page_count && i < PAGE_HEAP_INDEXED_PAGES; i++)
@@ -116,7 +119,7 @@ static void bin_remove(struct page_heap *heap, struct page_span *span) {
     span->state = PAGE_SPAN_USED;
 }
 
-/* About the shortest span of at least `page_count` pages, or NULL. */
+/* Returns a span of at least `page_count` pages that is close to the shortest such span, or NULL if there is none. */
 static struct page_span *bin_find(struct page_bins *bins, size_t page_count) {
     unsigned bin = bin_of(page_count);
     struct link *node = bins->lists[bin].next;

@@ -24,20 +24,20 @@ enum {
 enum page_span_state { PAGE_SPAN_DIRTY, PAGE_SPAN_CLEAN, PAGE_SPAN_USED };
 
 struct page_span {
-    _Alignas(CACHE_LINE_BYTES) struct link link; /* free: in its bin; used: for heap.c */
+    _Alignas(CACHE_LINE_BYTES) struct link link; /* a free span is in its bin; heap.c lists a used one */
     uint32_t page_count;
     uint16_t first_page;
     uint8_t state;
     union {
-        struct link age_link;              /* dirty */
-        struct page_span *next_spare;      /* the descriptor is not in use */
-        struct {                           /* used; these belong to heap.c */
+        struct link age_link;              /* a dirty span: in page_heap.dirty_by_age */
+        struct page_span *next_spare;      /* an unused descriptor: the next in page_region.spares */
+        struct {                           /* a used span: these fields belong to heap.c */
             struct heap_class *size_class; /* NULL: the span is one large block */
             void *free_list;
             size_t block_bytes;
             size_t counted_bytes; /* of one block: block_bytes, or 0 if its blocks are not counted */
-            atomic_uint used;     /* blocks; one writer, and other threads read it only as a hint */
-            unsigned capacity;
+            atomic_uint used;     /* allocated blocks; other threads read it only as a hint */
+            unsigned capacity;    /* blocks that fit into the span */
         };
     };
 };
@@ -45,13 +45,13 @@ struct page_span {
 struct page_region {
     struct page_heap *owner; /* constant; the only field of this cache line, which other threads read */
     _Alignas(CACHE_LINE_BYTES) struct link link;
-    struct page_span *spares;
-    uint32_t span_count; /* descriptors ever used */
-    uint16_t span_of_page[PAGE_HEAP_REGION_PAGES];
+    struct page_span *spares;                      /* descriptors that are free for reuse */
+    uint32_t span_count;                           /* how many of `spans` have ever been used */
+    uint16_t span_of_page[PAGE_HEAP_REGION_PAGES]; /* indexes into `spans`; see I2 in page_heap.c */
     struct page_span spans[PAGE_HEAP_REGION_PAGES];
 };
 
-/* Free spans by length. */
+/* Lists of free spans, by length. A bit of `occupied` is set if its list is not empty. */
 struct page_bins {
     uint64_t occupied[SIZE_CLASS_COUNT / 64];
     struct link lists[SIZE_CLASS_COUNT];
@@ -61,7 +61,7 @@ struct page_heap {
     size_t used_pages;
     size_t dirty_pages;
     size_t dirty_pages_max; /* freeing releases the pages above this number */
-    size_t idle_pages;      /* the minimum of dirty_pages since the caller last set this */
+    size_t idle_pages;      /* the minimum of dirty_pages since heap_age last reset this field */
     size_t metadata_bytes;
     size_t system_page_bytes;
     struct link regions;
@@ -104,7 +104,7 @@ bool page_heap_grow(struct page_heap *heap, struct page_span *span, size_t page_
 /* Frees a used span, which must not be linked. */
 void page_heap_free(struct page_heap *heap, struct page_span *span);
 
-/* Returns at least `page_count` dirty pages, or all, to the operating system, oldest first. */
+/* Returns at least `page_count` dirty pages to the operating system, oldest first, or all if there are fewer. */
 void page_heap_release(struct page_heap *heap, size_t page_count);
 
 /* Asserts all invariants. O(spans). */

@@ -1,5 +1,10 @@
-/* placement.h: the map from keys to shards. It never changes while a server runs, and each AOF generation records the
- * one that wrote it (ADR 61). Pure functions. */
+/* placement.h: the map from keys to shards.
+ *
+ * A key has a cluster slot (keyhash.h), and each slot belongs to one shard. For example, the key "foo" has slot 12182.
+ * With 8 shards, that slot belongs to shard 5 under PLACEMENT_RANGES and to shard 6 under PLACEMENT_STRIPED.
+ *
+ * The map never changes while a server runs. Each AOF generation records the map with which it was written (ADR 61).
+ * All functions are pure. */
 #pragma once
 
 #include "core/base/keyhash.h"
@@ -18,12 +23,15 @@ struct placement {
     /* slot * step, modulo 2^32, is the slot's position among the shards as a fraction. This expresses both kinds
      * without a branch or a division (Lemire, Kaser and Kurz, "Faster Remainder by Direct Computation", 2019). */
     uint32_t step;
-    /* Patterns separated by spaces (ADR 87); usually empty. A key without a hash tag is placed as if its prefix that
-     * matches the first possible pattern were its tag. `*` matches up to the first occurrence of the next character. */
+    /* The patterns of key-placement-prefixes, separated by spaces (ADR 87); usually empty. They apply to keys without a
+     * hash tag. The first pattern that matches a prefix of the key makes that prefix act as the key's tag. A `*`
+     * matches up to the first occurrence of the next character. For example, `bull:*:` places "bull:mail:42" by
+     * "bull:mail:". */
     char prefixes[PLACEMENT_PREFIXES_BYTES_MAX + 1];
 };
 
-/* With one shard all kinds are the same map, and the result is of PLACEMENT_RANGES. */
+/* Returns a placement without prefixes. With one shard all kinds are the same map, so the result's kind is then always
+ * PLACEMENT_RANGES. */
 static inline struct placement placement_of(enum placement_kind kind, unsigned shard_count) {
     if (kind == PLACEMENT_STRIPED && shard_count > 1)
         return (struct placement){kind, shard_count, UINT32_MAX / shard_count + 1, ""};
@@ -40,12 +48,13 @@ static inline bool placement_equal(struct placement a, struct placement b) {
     return a.kind == b.kind && a.shard_count == b.shard_count && strcmp(a.prefixes, b.prefixes) == 0;
 }
 
-/* The name in the manifest and in the log. */
+/* The name of a kind of placement, as the AOF manifest and the log show it. */
 static inline const char *placement_name(enum placement_kind kind) {
     static const char *const names[PLACEMENT_KIND_COUNT] = {"ranges", "striped"};
     return names[kind];
 }
 
+/* The index of the shard that owns `slot`. */
 static inline unsigned placement_slot_owner(const struct placement *p, unsigned slot) {
     return (unsigned)((uint64_t)(slot * p->step) * p->shard_count >> 32);
 }
@@ -58,6 +67,7 @@ static inline unsigned placement_slot(const struct placement *p, struct bytes ke
     return keyhash_slot(UNLIKELY(p->prefixes[0] != '\0') ? placement_find_prefix(p, key) : key);
 }
 
+/* The index of the shard that owns `key`. */
 static inline unsigned placement_owner(const struct placement *p, struct bytes key) {
     return p->shard_count == 1 ? 0 : placement_slot_owner(p, placement_slot(p, key));
 }

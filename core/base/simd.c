@@ -11,12 +11,12 @@
 /* ---- bits ---- */
 
 enum {
-    STEP_BYTES = 4 * VECTOR_BYTES, /* of an unrolled loop */
+    STEP_BYTES = 4 * VECTOR_BYTES, /* bytes per iteration of an unrolled loop */
     STREAMS = 4,
     AHEAD_BYTES = 1024,
 };
 
-/* A long count waits for memory. Reading the four quarters in turn keeps more loads in flight. */
+/* Counting a long array is limited by memory latency. Reading its four quarters in turn keeps more loads in flight. */
 VECTOR_TARGET static uint64_t count_bits(const uint8_t *at, size_t len) {
     size_t quarter = len / (STREAMS * STEP_BYTES) * STEP_BYTES;
     uint64_t count = 0;
@@ -76,7 +76,7 @@ VECTOR_TARGET static void combine(enum simd_op op, uint8_t *to, const uint8_t *a
         simd_portable.combine(op, to, a, b, len);
         return;
     }
-    switch (op) { /* one loop for each */
+    switch (op) { /* a constant `op` gives each operation a loop of its own */
     case SIMD_AND: combine_by(SIMD_AND, to, a, b, len); break;
     case SIMD_OR: combine_by(SIMD_OR, to, a, b, len); break;
     case SIMD_XOR: combine_by(SIMD_XOR, to, a, b, len); break;
@@ -151,7 +151,8 @@ VECTOR_TARGET static void count_sextets(uint32_t counts[SIMD_SEXTET_VALUES], con
      : (sorted).width == 4 ? function((struct simd_sorted){(sorted).at, (sorted).count, 4}, __VA_ARGS__)     \
                            : function((struct simd_sorted){(sorted).at, (sorted).count, 8}, __VA_ARGS__))
 
-/* Compares the vector that begins with integer `index` to `value`: for equality, or else for being below it. */
+/* Compares each integer in the vector that begins at `index` with `value`. The comparison is == if `is_equality` is
+ * set, and < otherwise. */
 VECTOR_INLINE vector compare(struct simd_sorted sorted, size_t index, int64_t value, bool is_equality) {
     vector v = vector_load(sorted.at + index * sorted.width);
     if (sorted.width == 2)
@@ -179,7 +180,8 @@ VECTOR_TARGET static size_t rank(struct simd_sorted sorted, int64_t value) {
     return BY_WIDTH(rank_by, sorted, value);
 }
 
-/* Moves one vector along `sorted` and compares each value with all of it. If the values are few, it searches. */
+/* Moves a window of one vector along `sorted`, and compares each value with the whole window. If there are few values,
+ * a binary search positions the window instead. */
 VECTOR_INLINE size_t filter_by(struct simd_sorted sorted, int64_t *values, size_t count, bool is_present) {
     size_t per_vector = VECTOR_BYTES / sorted.width;
     if (sorted.count < per_vector)
@@ -207,7 +209,7 @@ VECTOR_TARGET static size_t filter(struct simd_sorted sorted, int64_t *values, s
 
 /* ---- distances ---- */
 
-enum { WORDS = VECTOR_BYTES / 4 }; /* of 32 bits in a vector */
+enum { WORDS = VECTOR_BYTES / 4 }; /* 32-bit words in a vector */
 
 /* The arrays are short, so the scalar instruction is faster than adding up the bytes of a vector. */
 VECTOR_TARGET static uint64_t count_differences(const uint8_t *a, const uint8_t *b, size_t len) {

@@ -24,8 +24,8 @@ enum simd_op {
     SIMD_NOT,     /* ~a; b is ignored, but must be valid */
 };
 
-/* How a word of 32 bits holds one, two or four numbers, the first in its lowest bits. The highest exponent of
- * SIMD_FLOAT16 is an ordinary one. */
+/* The format of the numbers in a 32-bit word. A word holds one, two or four numbers, the first in its lowest bits.
+ * SIMD_FLOAT16 has no infinity and no NaN: its highest exponent is an ordinary one. */
 enum simd_format { SIMD_FLOAT32, SIMD_BFLOAT16, SIMD_FLOAT16, SIMD_INT8, SIMD_UINT8 };
 
 static inline unsigned simd_format_bits(enum simd_format format) {
@@ -62,21 +62,23 @@ struct simd_kernels {
     /* The number of integers below `value`, which must fit the width. */
     size_t (*rank)(struct simd_sorted sorted, int64_t value);
 
-    /* Keeps those of `count` ascending values, which must fit the width, whose presence in `sorted` equals
-     * `is_present`. Moves them to the front and returns their number. */
+    /* Filters `count` ascending values, which must fit the width of `sorted`. It keeps the values that are in `sorted`
+     * if `is_present` is true, and the other values if it is false. Moves the kept values to the front and returns
+     * their number. */
     size_t (*filter)(struct simd_sorted sorted, int64_t *values, size_t count, bool is_present);
 
-    /* The number of bits that differ. */
+    /* The number of bits in which `a` and `b` differ (their Hamming distance). */
     uint64_t (*count_differences)(const uint8_t *a, const uint8_t *b, size_t len);
 
     /* The dot product of at most 2^17 integers from -127 to 127. */
     int32_t (*dot_bytes)(const int8_t *a, const int8_t *b, size_t count);
 
-    /* The dot product of the numbers in `count` words, rounded alike everywhere. Each product of word i is rounded and
-     * added to sum i % SIMD_FLOAT_SUMS. Then the upper half of the sums is added to the lower, until one is left. */
+    /* The dot product of the numbers in `count` words. The order of the additions is fixed, so that every CPU rounds
+     * the same way. Each product of word i is rounded and added to sum i % SIMD_FLOAT_SUMS. Then the upper half of the
+     * sums is added to the lower half, repeatedly, until one sum is left. */
     float (*dot_floats)(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count);
 
-    /* The sum of the squares of their differences, rounded likewise. */
+    /* The squared Euclidean distance between two arrays of `count` words. It adds in the same order as dot_floats. */
     float (*squared_distance)(enum simd_format format, const uint8_t *a, const uint8_t *b, size_t count);
 };
 

@@ -1,7 +1,8 @@
 /* size_class.h: the block sizes of a heap (heap.h).
  *
- * Sizes advance by 8 bytes up to 512, by 32 steps per doubling up to 128 KiB, and by one page from there. Rounding
- * therefore adds at most 7 bytes or 1/32. Every step is a power of two, so rounding preserves a size's alignment. */
+ * Sizes advance by 8 bytes up to 512, by 32 steps per doubling up to 128 KiB, and by one page from there. For example,
+ * 100 bytes become 104, and 1,000 become 1,008. Rounding therefore adds at most 7 bytes or 1/32. Every step is a power
+ * of two, so rounding preserves a size's alignment. */
 #pragma once
 
 #include "core/base/attr.h"

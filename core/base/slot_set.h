@@ -24,7 +24,8 @@ static inline void slot_set_add_all(struct slot_set *set, const struct slot_set 
         set->words[i] |= more->words[i];
 }
 
-/* The first slot from `from` on whose bit differs from those of `skipped`, which is 0 or UINT64_MAX. */
+/* Returns the first slot at or after `from` that is a member (if `skipped` is 0) or is not a member (if `skipped` is
+ * UINT64_MAX). Returns KEYHASH_SLOT_COUNT if there is none. */
 static inline unsigned slot_set__skip(const struct slot_set *set, unsigned from, uint64_t skipped) {
     for (; from < KEYHASH_SLOT_COUNT; from = (from | 63) + 1) {
         uint64_t bits = (set->words[from / 64] ^ skipped) >> from % 64;

@@ -1,10 +1,13 @@
 /* io.c: backend selection and forwarding, plus the code that backends share: clocks and short sends.
  *
- * A backend is a vtable, so one binary contains io_uring, epoll and the simulator and can fall back at start-up.
- *   I1  stream->backend is the io that the stream was started on, until on_closed.
- *   I2  IO_STREAM_BUSY is set exactly while `rest` is allocated; unsent_bytes counts its bytes not yet sent.
+ * A backend is a vtable, so one binary contains io_uring, epoll and the simulator and can fall back at start-up. Each
+ * poll reads both clocks, so a step of the wall clock applies to the next command.
  *
- * Each poll reads both clocks, so a step of the wall clock applies to the next command. */
+ *   I1  stream->backend is the io that the stream was started on, until on_closed.
+ *   I2  IO_STREAM_BUSY is set exactly while `rest` is allocated. unsent_bytes counts the bytes of `rest` that are not
+ *       yet sent.
+ *   I3  A stream queues at most one send per iteration, and none while it is busy. Its bytes therefore leave in
+ *       order. */
 #include "core/io/io_backend.h"
 
 #include "core/base/mem.h"
@@ -135,7 +138,7 @@ uint64_t io_syscalls(const struct io *io) {
 
 /* ---- event loop ---- */
 
-/* Counts the events that the backend does not know of. */
+/* Counts the events that the backend does not know of: completed file operations and postponed TLS work. */
 static unsigned reap_others(struct io *io) {
     return (io->pool ? io_pool_reap(io->pool) : 0) + (io->tls && io_tls__is_due(io->tls));
 }
@@ -218,7 +221,7 @@ void io_stream_expect_backlog(struct io_stream *stream) {
 
 void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes) {
     dcheck(bytes != 0);
-    if (stream->undelivered != 0 || stream->tls) /* other data comes first, or needs decrypting */
+    if (stream->undelivered != 0 || stream->tls) /* earlier data is queued, or TLS must decrypt */
         return;
     stream->recv_to = to;
     stream->recv_bytes = (uint32_t)MIN_OF(bytes, IO_TRANSFER_BYTES_MAX);
@@ -252,9 +255,9 @@ ATTR_LINK_INLINE void io__queue_send(struct io_stream *stream, struct bytes data
 }
 
 ATTR_LINK_INLINE void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data) {
-    must(stream->backend == io);
+    must(stream->backend == io); /* I1 */
     must(data.len > 0);
-    must(io_stream_can_send(stream));
+    must(io_stream_can_send(stream)); /* I3 */
     if (stream->tls)
         io_tls__send(stream, data);
     else
@@ -359,6 +362,7 @@ void io__keep_rest(struct io_stream *stream, size_t sent) {
 }
 
 void io__drop_rest(struct io_stream *stream) {
+    dcheck((stream->rest != NULL) == ((stream->flags & IO_STREAM_BUSY) != 0)); /* I2 */
     mem_free(stream->rest);
     stream->rest = NULL;
     stream->rest_bytes = stream->unsent_bytes = 0;

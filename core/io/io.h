@@ -2,20 +2,31 @@
  *
  * A struct io belongs to one thread, its owner. One event loop iteration has three steps:
  *   1. io_poll submits queued operations, optionally sleeps, and reaps completions with their received data.
- *   2. The caller drains its inbox, so messages sent before this data arrived run before it.
+ *   2. The caller processes its inbox, the queue of messages from other shards.
  *   3. io_dispatch calls the handlers of the reaped events.
  *
- * Step 2 requires that a backend has read the data before io_poll returns, so the epoll backend calls recv there.
+ * Polling and dispatching are separate so that a message that was sent before some data arrived runs before that data
+ * does. A backend must therefore have read the data when io_poll returns; the epoll backend calls recv there.
  *
- * Backends: io_uring, epoll (both run file operations on two threads that io_open creates) and a deterministic
- * simulator (io_sim.h). IO_AUTO tries io_uring and falls back to epoll.
+ * For example, a client sends PING. Its stream sees these calls:
  *
- * Handlers run on the owner's thread, inside io_dispatch only, and may start, send on and close any stream. An
- * on_data handler may call io_poll and io_dispatch, one level deep, to serve other clients during a long command.
- * Its own data stays valid meanwhile; events it leaves undispatched follow after it returns.
+ *     iteration 1   io_poll       reads "PING\r\n" into a buffer of the backend
+ *                   io_dispatch   calls on_data with those bytes
+ *                   the owner     calls io_stream_send with "+PONG\r\n", which only queues the send
+ *     iteration 2   io_poll       sends the reply; afterwards the owner may reuse the reply's buffer
  *
- * While io_poll runs, other threads may call only functions marked "any thread". This includes a thread that runs
- * the shard on behalf of its sleeping owner: io_poll updates the streams and the cached clocks.
+ * If the socket takes only a part of a send (a short send), the backend copies the rest, sends it later and then calls
+ * on_drained. io.c lists the invariants of a stream.
+ *
+ * There are three backends: io_uring, epoll and a deterministic simulator (io_sim.h). The first two run file operations
+ * on two threads that io_open creates. IO_AUTO tries io_uring and falls back to epoll.
+ *
+ * Handlers run on the owner's thread, inside io_dispatch only, and may start, send on and close any stream. An on_data
+ * handler may call io_poll and io_dispatch, one level deep, to serve other clients during a long command. The handler's
+ * own data stays valid meanwhile. Events that it reaps but does not dispatch are dispatched after it returns.
+ *
+ * While io_poll runs, other threads may call only functions marked "any thread", because io_poll updates the streams
+ * and the cached clocks. This rule also binds a thread that runs the shard on behalf of its sleeping owner.
  *
  * Functions are for the owner's thread unless noted. Monotonic times are in nanoseconds, wall times in Unix
  * milliseconds. */
@@ -39,7 +50,7 @@ struct io_options {
     enum io_backend backend;
     struct io_sim *sim;       /* the simulator for IO_SIM, else NULL; borrowed */
     size_t recv_memory_bytes; /* limit for all receive buffers, at least 256 KiB; 0: the backend's default */
-    unsigned io_count;        /* of the process, whose rings share RLIMIT_MEMLOCK; 0: one */
+    unsigned io_count;        /* ios in the process, which share RLIMIT_MEMLOCK; 0 means one */
 
     /* io_uring only; 0 selects the default. Tests use small values to reach the overflow paths. */
     unsigned ring_entries;   /* submission queue size; the completion queue is 8 times larger */
@@ -142,15 +153,15 @@ struct io_stream {
     uint32_t flags;
     size_t unsent_bytes;     /* bytes of a short send that the backend still holds; readable by the owner */
     uint64_t sent_iteration; /* iteration of the last io_stream_send */
-    struct bytes sending;    /* data of that send */
+    struct bytes sending;    /* the data of the last io_stream_send */
     char *rest;              /* remainder of a short send; its last unsent_bytes are pending */
     size_t rest_bytes;
     char *recv_to;        /* see io_stream_plan_receive */
-    uint32_t recv_bytes;  /* 0: no plan */
+    uint32_t recv_bytes;  /* the limit of the planned receive; 0 if none is planned */
     uint32_t undelivered; /* receives that were reaped and not yet dispatched (io_reaped.h) */
     struct io *backend;
-    struct io_tls_stream *tls; /* NULL: plain text, or closed; the owner may test it */
-    struct link link;          /* the backend's list */
+    struct io_tls_stream *tls; /* NULL without TLS and after closing; the owner may test it */
+    struct link link;          /* in a list of the backend */
 };
 
 /* Takes fd and begins receiving. The stream must stay at its address until on_closed. After a failure fd is closed and
@@ -163,9 +174,9 @@ enum err io_stream_start(struct io *io, struct io_stream *stream, const struct i
 void io_stream_pause(struct io *io, struct io_stream *stream);
 void io_stream_resume(struct io *io, struct io_stream *stream);
 
-/* A hint that much input may pile up in the kernel. Until a short receive empties the socket, each poll then
- * receives at most 256 KiB from it, so that copying the backlog does not delay other streams. A receive that is already
- * under way ignores this. A new stream starts with the hint. */
+/* Tells the backend that much input may pile up in the kernel. Each poll then receives at most 256 KiB from this
+ * stream, so that copying its backlog does not delay other streams. The hint lasts until a short receive empties the
+ * socket, and does not affect a receive that is already under way. A new stream starts with the hint. */
 void io_stream_expect_backlog(struct io_stream *stream);
 
 /* Asks that the next receive takes at most `bytes` (not 0) and, unless `to` is NULL, stores them there. A receive that
@@ -176,8 +187,8 @@ void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes);
 /* Turns Nagle's algorithm on. Does nothing unless the stream is a real TCP socket. */
 void io_stream_enable_nagle(struct io *io, const struct io_stream *stream);
 
-/* Lets input wait in the kernel until there are `bytes` of it, or it has ended; 1 is the default. A hint, which only a
- * real TCP socket follows. */
+/* Sets SO_RCVLOWAT: input waits in the kernel until `bytes` bytes have arrived or the input has ended. The default is
+ * 1. This is a hint, which only a real TCP socket follows. */
 void io_stream_set_low_water(struct io *io, const struct io_stream *stream, int bytes);
 
 /* True if io_stream_send is allowed: the stream is usable, has no send in flight and has not sent in this iteration. */
@@ -187,7 +198,7 @@ bool io_stream_can_send(const struct io_stream *stream);
  * on_drained. */
 bool io_stream_has_sent(const struct io_stream *stream);
 
-/* True from io_stream_send until the next io_poll returns: its bytes must stay valid. */
+/* True from io_stream_send until the next io_poll returns. During that time the data of the send must stay valid. */
 bool io_stream_is_borrowing(const struct io_stream *stream);
 
 /* True once the socket has failed: nothing can be sent any more. */
@@ -206,9 +217,10 @@ size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes 
 /* io_stream_send_now for `count` pieces, at most IOV_MAX. */
 size_t io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec *pieces, size_t count);
 
-/* Ends the use of a paused stream without TLS but leaves its socket open: stream->fd can go to io_stream_start of any
- * io. No handler is called afterwards. Returns false, and does nothing, while the backend still receives or sends; a
- * poll returns when that ends. Call between io_dispatch and io_poll, outside handlers. */
+/* Removes a paused stream without TLS from this io, but leaves its socket open, so that stream->fd can be passed to
+ * io_stream_start of any io. No handler is called afterwards. While the backend is still receiving or sending, it does
+ * nothing and returns false; a poll returns when that operation ends, so try again then. Call it between io_dispatch
+ * and io_poll, outside handlers. */
 bool io_stream_detach(struct io *io, struct io_stream *stream) ATTR_MUST_USE;
 
 /* Closes the socket. A send queued earlier in this iteration is attempted once, without blocking. on_closed follows
@@ -217,11 +229,12 @@ void io_stream_close(struct io *io, struct io_stream *stream);
 
 /* ---- TLS ---- */
 
-/* Runs TLS on a stream that was started since the last dispatch; the owner goes on using it with plain text. Takes
- * `ssl`, an OpenSSL connection in accept or connect state; NULL makes the stream fail. Sending is possible after the
- * handshake, which on_drained reports. The handshake advances only among the first `steps_max` handshake steps of a
- * dispatch, and has no time limit. A TLS failure breaks the stream and calls on_end. Lookahead and planned receives
- * are not available. */
+/* Starts TLS on a stream that was started since the last dispatch. The owner goes on sending and receiving plain text.
+ * Takes `ssl`, an OpenSSL connection in accept or connect state; NULL makes the stream fail.
+ *
+ * Sending is possible after the handshake, which on_drained reports. The handshake has no time limit. Its steps are
+ * expensive, so it waits for the next dispatch if `steps_max` handshake steps have already run in this one. A TLS
+ * failure breaks the stream and calls on_end. Lookahead and planned receives are not available. */
 void io_stream_secure(struct io *io, struct io_stream *stream, struct ssl_st *ssl, unsigned steps_max);
 
 /* True while the handshake waits for the peer. */
@@ -230,14 +243,16 @@ bool io_stream_awaits_handshake(const struct io_stream *stream);
 /* A string constant that says why TLS failed, or NULL. */
 const char *io_stream_tls_error(const struct io_stream *stream);
 
-/* Appends the common name in the peer's verified certificate, as UTF-8. False if there is none. From on_secured on. */
+/* Appends the common name in the peer's verified certificate, as UTF-8. Returns false if there is none. Do not call it
+ * before on_secured. */
 bool io_stream_peer_name(const struct io_stream *stream, struct buf *name);
 
-/* The same for the n-th URI among its subject alternative names, counted from 0. */
+/* Appends the n-th URI, counted from 0, among the subject alternative names of the peer's verified certificate. Returns
+ * false if there is no such URI. Do not call it before on_secured. */
 bool io_stream_peer_uri(const struct io_stream *stream, unsigned n, struct buf *uri);
 
-/* The memory of the TLS data that waits in the stream, apart from unsent_bytes. OpenSSL's state for the session is left
- * out, as in Redis: every connection needs it, whatever its client does. Requires `tls`. */
+/* The memory that the stream's buffered TLS data takes, not including unsent_bytes. As in Redis, OpenSSL's state for
+ * the session is left out, because every connection needs that whatever its client does. The stream must use TLS. */
 size_t io_stream_tls_bytes(const struct io_stream *stream);
 
 /* ---- files ---- */
@@ -281,7 +296,7 @@ int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue);
 void io_file_block_begin(struct io *io);
 void io_file_block_end(struct io *io);
 
-/* How long that synchronous I/O has been running; 0 if there is none, and in a simulation. Any thread. */
+/* How long ago io_file_block_begin was called; 0 outside such a bracket, and in a simulation. Any thread. */
 int64_t io_file_blocked_ns(const struct io *io);
 
 /* ---- synchronous files: start-up, manifest, recovery (real or simulated disk) ---- */

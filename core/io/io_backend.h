@@ -8,26 +8,29 @@
 
 #include <sched.h>
 
-/* See io_sender.h. */
+/* The sending half of a socket that has left its event loop (io_sender.h). */
 struct io_sender {
     const struct io_sender_ops *ops;
     int fd;
     enum err error;            /* why the connection is broken */
     struct io_tls_stream *tls; /* NULL: plain text */
-    void *backend;             /* private to the backend, like `link` */
+    void *backend;             /* this field and `link` are private to the backend */
     struct link link;
 };
 
-/* For the bytes on the wire. Only `open` runs on the io's thread. */
+/* How a backend sends for a sender. `write` gets the bytes as they go on the wire, after any encryption. Only `open`
+ * runs on the io's thread. */
 struct io_sender_ops {
     void (*open)(struct io_sender *sender, struct io *io); /* may be NULL */
     enum err (*write)(struct io_sender *sender, struct bytes data, size_t *sent_out);
     void (*close)(struct io_sender *sender);
 };
 
-/* For the backends with kernel sockets. */
+/* The sender operations of the backends with kernel sockets: io_uring and epoll. */
 extern const struct io_sender_ops io_sender__socket_ops;
 
+/* A backend. Each function implements the function of io.h with the matching name, after io.c has updated the stream's
+ * flags. */
 struct io_ops {
     const char *name;
     bool has_sockets; /* streams use kernel file descriptors */
@@ -45,9 +48,9 @@ struct io_ops {
     void (*stream_pause)(struct io *io, struct io_stream *stream);
     void (*stream_resume)(struct io *io, struct io_stream *stream);
     void (*stream_send)(struct io *io, struct io_stream *stream);
-    bool (*stream_detach)(struct io *io, struct io_stream *stream); /* paused and not sending */
+    bool (*stream_detach)(struct io *io, struct io_stream *stream); /* the stream is paused and not sending */
     void (*stream_close)(struct io *io, struct io_stream *stream);
-    void (*file_submit)(struct io *io, struct io_file_op *op); /* NULL: io_pool.h runs them */
+    void (*file_submit)(struct io *io, struct io_file_op *op); /* NULL: io_pool.h runs file operations */
     const struct io_sender_ops *sender;
 };
 
@@ -62,7 +65,7 @@ struct io {
     _Atomic int64_t blocked_since_ns; /* see io_file_block_begin; 0: not blocked. Publishes no other data */
 };
 
-/* Bits of io_stream.flags. The first group means the same everywhere. */
+/* Bits of io_stream.flags. The first group has the same meaning in all backends. */
 enum {
     IO_STREAM_BUSY = 1 << 0,        /* the remainder of a short send is pending */
     IO_STREAM_PAUSED = 1 << 1,      /* by io_stream_pause */
@@ -70,8 +73,8 @@ enum {
     IO_STREAM_BROKEN = 1 << 3,      /* the socket failed: nothing can be sent */
     IO_STREAM_CLOSING = 1 << 4,     /* by io_stream_close; only on_closed may be called */
     IO_STREAM_HANDSHAKING = 1 << 5, /* TLS: the owner cannot send yet */
-    IO_STREAM_HAS_BACKLOG =
-        1 << 6, /* by io_stream_expect_backlog; only io_uring reads without a bound otherwise */
+    /* Set by io_stream_expect_backlog. Only io_uring needs it, because the other backends bound every read. */
+    IO_STREAM_HAS_BACKLOG = 1 << 6,
 
     /* io_uring: operations in flight. */
     IO_STREAM_RECV_ARMED = 1 << 8,
@@ -117,11 +120,11 @@ int64_t io__monotonic_ns(void);
 /* Gets the CPU affinity of the process, regardless of the calling thread's pinning. Returns false on failure. */
 bool io__process_cpus(cpu_set_t *cpus_out);
 
-/* io_stream_send and io_stream_send_now for the bytes on the wire. */
+/* Like io_stream_send and io_stream_send_now, but below TLS: `data` goes on the wire as it is. */
 void io__queue_send(struct io_stream *stream, struct bytes data);
 size_t io__send_now(struct io_stream *stream, struct bytes data);
 
-/* io_stream_detach; the caller takes over the stream's TLS state. */
+/* Like io_stream_detach, but also for a TLS stream, whose TLS state the caller takes over. */
 bool io__detach(struct io *io, struct io_stream *stream);
 
 /* After a short send of `sent` bytes, copies the remainder of stream->sending and marks the stream busy. */
@@ -132,7 +135,7 @@ static inline struct bytes io__rest(const struct io_stream *stream) {
     return bytes_of(stream->rest + (stream->rest_bytes - stream->unsent_bytes), stream->unsent_bytes);
 }
 
-/* Frees the copy; the stream is not busy afterwards. */
+/* Frees the remainder of a short send, if there is one. The stream is not busy afterwards. */
 void io__drop_rest(struct io_stream *stream);
 
 /* Marks the stream broken after a failed send and shuts the socket down, so that the input ends after the bytes

@@ -14,5 +14,6 @@ struct io_fs *io_fs_at_new(int dir_fd);
 /* Does nothing for NULL. */
 void io_fs_at_free(struct io_fs *fs);
 
-/* False for a simulated disk. Code that may get such a file system must not compare with io_fs_real instead. */
+/* True for io_fs_real and for a result of io_fs_at_new; false for a simulated disk. Use this instead of comparing with
+ * io_fs_real wherever a file system from io_fs_at_new can occur. */
 bool io_fs_is_real(const struct io_fs *fs);

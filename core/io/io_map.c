@@ -1,4 +1,7 @@
-/* io_map.c: the kernel reports a failed store to a mapping as SIGBUS; a jump out of the handler makes it an error. */
+/* io_map.c: stores through a shared mapping.
+ *
+ * If the file system refuses a store to a mapping, the kernel raises SIGBUS. store_mapped sets a jump target before the
+ * store, and io_map_on_sigbus jumps there from the signal handler, which turns the signal into ERR_IO. */
 #include "core/io/io_map.h"
 
 #include "core/io/io_fs_at.h"

@@ -21,5 +21,5 @@ unsigned io_pool_reap(struct io_pool *pool);
 /* Calls on_done of the reaped operations. */
 void io_pool_dispatch(struct io_pool *pool);
 
-/* See io_file_busy_ns. Any thread. */
+/* How long the queue's current operation has been running; 0 when it is idle. Any thread. */
 int64_t io_pool_busy_ns(const struct io_pool *pool, enum io_file_queue queue);

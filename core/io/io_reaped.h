@@ -44,19 +44,19 @@ static inline char *io_reaped__follow_plan(const struct io_stream *stream, char 
     return stream->recv_to ? stream->recv_to : to;
 }
 
-/* Queues the first `len` bytes received there as data for the stream. */
+/* Queues on_data for `len` bytes that were received at the address that io_reaped__follow_plan returned. */
 void io_reaped__data(struct io_reaped *r, struct io_stream *stream, size_t len);
 
-/* The stream ended: in an orderly way if why is ERR_CLOSED and is_broken is not set. */
+/* Queues on_end. The end is an orderly close if `why` is ERR_CLOSED and `is_broken` is false. */
 void io_reaped__end(struct io_reaped *r, struct io_stream *stream, enum err why, bool is_broken);
 void io_reaped__drained(struct io_reaped *r, struct io_stream *stream);
 void io_reaped__closed(struct io_reaped *r, struct io_stream *stream);
 
-/* A new connection; the list owns fd until it is dispatched. */
+/* Queues on_accept. The queue owns `fd` until the event is dispatched. */
 void io_reaped__accepted(struct io_reaped *r, struct io_listener *listener, int fd);
 void io_reaped__accept_failed(struct io_reaped *r, struct io_listener *listener, int errno_value);
 
-/* op->result and op->done_bytes say how it ended. */
+/* Queues on_done for a file operation, whose `result` and `done_bytes` must be set. */
 void io_reaped__file(struct io_reaped *r, struct io_file_op *op);
 
 /* Cancels a listener's events; calls close_fd for each connection not yet delivered. */

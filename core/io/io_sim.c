@@ -315,7 +315,8 @@ static void sim_wake(struct io *io) {
     sim_io_of(io)->is_awake = true;
 }
 
-/* As on a real machine, two readings differ. The order of the replication stream depends on that (ADR 50). */
+/* Each reading advances the clock by a nanosecond, so that two readings differ, as on a real machine. The order of the
+ * replication stream depends on that (ADR 50). */
 static int64_t sim_fresh_ns(const struct io *io) {
     return sim_io_of(io)->sim->now_ns++;
 }
@@ -404,7 +405,7 @@ static enum err sim_sender_write(struct io_sender *sender, struct bytes data, si
 static void sim_sender_close(struct io_sender *sender) {
     struct sim_endpoint *end = io_sim__fd_object(sender->backend, sender->fd, SIM_FD_END);
     link_remove(&sender->link);
-    if (!end) /* killed */
+    if (!end) /* io_sim_kill has already closed it */
         return;
     io_sim_net__discard_input(end);
     io_sim_net__close(sender->backend, end);

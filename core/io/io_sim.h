@@ -12,17 +12,19 @@
 
 #define IO_SIM_FD_BASE (1 << 20)
 
-/* Times in nanoseconds; a field left 0 takes its default. */
+/* The settings of a simulation. A field that is left 0 takes its default. */
 struct io_sim_options {
     uint64_t seed;
-    int64_t wall_start_ms;    /* initial wall clock; default 1700000000000 */
-    int64_t net_delay_min_ns; /* one-way delay per chunk, uniform in [min, max]; */
-    int64_t net_delay_max_ns; /* default 10 us to 200 us */
+    int64_t wall_start_ms; /* initial wall clock; default 1700000000000 */
+    /* The one-way delay of each chunk of data is uniform in this range; default 10 us to 200 us. */
+    int64_t net_delay_min_ns;
+    int64_t net_delay_max_ns;
     /* Maximum unread bytes per direction; default 64 KiB. */
     size_t net_window_bytes;
-    bool net_whole;            /* transfers are neither split nor read in parts */
-    int64_t disk_delay_min_ns; /* from io_file_submit to its completion; */
-    int64_t disk_delay_max_ns; /* default 20 us to 2 ms */
+    bool net_whole; /* transfers are neither split nor read in parts */
+    /* The time from io_file_submit to its completion is uniform in this range; default 20 us to 2 ms. */
+    int64_t disk_delay_min_ns;
+    int64_t disk_delay_max_ns;
 };
 
 /* Creates a simulator; release it with io_sim_free. Copies options. */
@@ -46,8 +48,10 @@ void io_sim_jump_wall(struct io_sim *sim, int64_t ms);
 struct io *io_sim_step(struct io_sim *sim);
 
 /* Simulates a process crash: frees the io, its streams and its file operations without calling handlers. Connections
- * are reset or, if `silent` (power loss), stop responding. Senders opened from its streams break; unless `silent` or
- * they have unread input, what they have sent still arrives. */
+ * are reset or, if `silent` is set (power loss), stop responding.
+ *
+ * Senders that were opened from the io's streams break too. What a sender has already sent still arrives, unless
+ * `silent` is set or the sender has unread input. */
 void io_sim_kill(struct io *io, bool silent);
 
 /* ---- network ---- */

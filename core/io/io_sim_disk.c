@@ -29,8 +29,8 @@ struct sim_change {
     struct link link;
     enum sim_change_kind kind;
     char *path;
-    char *to;              /* of CHANGE_MOVE */
-    struct sim_file *file; /* of CHANGE_PUT */
+    char *to;              /* the new path, for CHANGE_MOVE */
+    struct sim_file *file; /* for CHANGE_PUT; NULL creates a directory */
 };
 
 struct sim_handle {
@@ -179,7 +179,7 @@ static void free_change(struct sim_change *c) {
     mem_free(c);
 }
 
-/* Takes the paths. */
+/* Applies a change to the current names and appends it to the journal. Takes `path` and `to`. */
 static void change_names(struct sim_disk *disk, enum sim_change_kind kind, char *path, char *to,
                          struct sim_file *file) {
     struct sim_change *c = mem_zalloc_uncounted(sizeof *c);

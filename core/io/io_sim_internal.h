@@ -39,12 +39,12 @@ struct sim_io {
     struct io base;
     struct io_sim *sim;
     struct link link;      /* in io_sim.ios */
-    struct link streams;   /* all that were started and not yet closed */
-    struct link senders;   /* those opened from its streams, for io_sim_kill */
+    struct link streams;   /* streams that were started and are not yet closed */
+    struct link senders;   /* senders that were opened from this io's streams, for io_sim_kill */
     struct link listeners; /* of struct sim_listener */
     struct link file_ops;  /* of struct sim_file_op */
     struct io_reaped reaped;
-    bool is_awake; /* woken, or its last poll would not have slept */
+    bool is_awake; /* io_wake was called, or the last poll would not have slept */
     int64_t sleeps_until_ns;
 };
 
@@ -97,7 +97,7 @@ int64_t io_sim_disk__stalled_until(const struct io_sim *sim, int fd);
 void io_sim_disk__interrupt(struct io_sim *sim, struct io_file_op *op);
 bool io_sim_disk__is_on_node(const struct io_sim *sim, int fd, unsigned node);
 
-/* What io_sim_power_cut does to the disk. */
+/* Applies a power cut to the node's disk: closes its files, and loses a random part of what is not durable. */
 void io_sim_disk__power_cut(struct io_sim *sim, unsigned node);
 
 void io_sim_disk__free_all(struct io_sim *sim);

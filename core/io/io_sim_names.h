@@ -9,8 +9,8 @@
 /* File contents, maintained by io_sim_disk.c. */
 struct sim_file {
     unsigned refs;
-    struct buf data;
-    struct buf stable;
+    struct buf data;       /* the contents in the page cache, which reads see */
+    struct buf stable;     /* the contents on the disk, which survive a power cut */
     struct buf dirty;      /* one byte per page of data: 1 = not synced */
     bool is_size_unsynced; /* truncated since the last fsync */
 };

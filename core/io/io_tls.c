@@ -31,40 +31,41 @@ enum {
     RECORD_BYTES = 16 << 10,    /* the most plaintext in a record */
     RECORD_OVERHEAD_BYTES = 32, /* of the AEAD ciphers; for sizing buffers */
     SEND_NOW_BYTES = 128 << 10, /* plaintext per synchronous send; it stays in the CPU cache */
-    HANDSHAKE_INPUT_BYTES =
-        64 << 10, /* with more stored input, a handshake step does not wait for its turn */
-    OWN_OUTPUT_BYTES_MAX = 256 << 10, /* of TLS's own messages to a peer that does not read */
+    /* With more stored input than this, a handshake step runs at once instead of being queued. */
+    HANDSHAKE_INPUT_BYTES = 64 << 10,
+    OWN_OUTPUT_BYTES_MAX = 256 << 10, /* limit on TLS's own messages that a peer has not read */
     PLAINTEXT_KEEP_BYTES = 128 << 10,
 };
 
+/* Ciphertext that the backend borrows for a queued send. It is freed after a later poll (I3). */
 struct lent_block {
     void *block;
     uint64_t iteration;
 };
 
-/* Per io. */
+/* The TLS state that all streams of one io share. */
 struct io_tls {
     struct link handshakes;                  /* streams with stored input */
     struct link due;                         /* streams with unsent `out` or a postponed call */
     struct DYNARRAY(struct lent_block) lent; /* oldest first (I3) */
-    struct buf plaintext;                    /* taken out while on_data reads it */
+    struct buf plaintext;                    /* a buffer for decrypting; moved out while on_data reads it */
 };
 
 struct io_tls_stream {
-    struct io_stream *stream; /* NULL after io_tls__detach */
-    const struct io_stream_ops *owner;
+    struct io_stream *stream;          /* NULL after io_tls__detach */
+    const struct io_stream_ops *owner; /* the handlers that get the plain text */
     SSL *ssl;
     BIO_METHOD *method;
     struct link handshake_link;
     struct link due_link;
     struct bytes unread; /* what the BIO reads */
     struct buf stored;   /* input for the next handshake step */
-    struct buf out;
-    unsigned steps_max;
+    struct buf out;      /* ciphertext that has not been passed to the socket or the backend */
+    unsigned steps_max;  /* see io_stream_secure */
     const char *error;
     enum err end;      /* why the input has ended; ERR_OK: it has not */
     bool has_ended;    /* the owner's on_end was called */
-    bool owes_drained; /* the owner may be waiting to send */
+    bool owes_drained; /* on_drained is due: the owner may be waiting to send */
     bool has_partial_record;
 };
 
@@ -343,7 +344,7 @@ static void on_end(struct io_stream *stream, enum err why) {
     struct io_tls_stream *t = stream->tls;
     if (t->end == ERR_OK)
         t->end = why;
-    if (t->ssl && SSL_in_before(t->ssl)) /* a client that gave up before its turn costs no signature */
+    if (t->ssl && SSL_in_before(t->ssl)) /* skips the signature for a client that has already left */
         link_remove(&t->handshake_link);
     t->owes_drained |= t->has_ended;
     mark_due(t);

@@ -20,13 +20,15 @@ void io_tls__close(struct io_stream *stream);
 
 /* ---- for io_sender.c ---- */
 
-/* Separates the state of a stream that has been detached from its io. Any one thread may then use the calls below. */
+/* Separates the TLS state from a stream that has been detached from its io. Afterwards any thread, but only one at a
+ * time, may call io_tls__output, io_tls__encrypt, io_tls__put_close_notify and io_tls__free_stream. */
 void io_tls__detach(struct io_tls_stream *t);
 
 /* The ciphertext to be sent. The caller removes what it has sent. */
 struct buf *io_tls__output(struct io_tls_stream *t);
 
-/* Both append to that output. After a failure only io_tls__free_stream may be called. */
+/* These two functions append ciphertext to io_tls__output. After io_tls__encrypt has failed, only io_tls__free_stream
+ * may be called. */
 bool io_tls__encrypt(struct io_tls_stream *t, struct bytes data) ATTR_MUST_USE;
 void io_tls__put_close_notify(struct io_tls_stream *t);
 

@@ -38,8 +38,9 @@
 #define WHOLE_BYTES       (64U << 10)
 
 #define BACKLOG_RECV_BYTES (256U << 10)
-#define BACKLOG_END_BYTES                                                                                    \
-    (16U << 10) /* a longer receive may have emptied the socket only by outrunning the sender */
+/* A stream's backlog ends with a receive of fewer bytes than this that empties the socket. A longer receive may have
+ * emptied the socket only by outrunning the sender. */
+#define BACKLOG_END_BYTES (16U << 10)
 
 #define BUF_COUNT_MAX (1U << 15)
 #define BUF_ALIGNMENT 4096
@@ -214,7 +215,8 @@ static void deliver_received(struct io_stream *stream, int result, struct bytes 
     }
 }
 
-/* Calls the handler, then gives the buffer back if nothing in it is left to be read. */
+/* Calls the stream's handler with data in a provided buffer. Recycles the buffer once the kernel has finished with it
+ * and no handler is reading it. */
 static void deliver_view(struct uring *u, struct io_stream *stream, const struct io_uring_cqe *cqe,
                          struct bytes data) {
     unsigned outer = u->buf_viewed;

@@ -50,11 +50,13 @@ static void explain_refusal(const struct io_options *options, int error) {
     }
 }
 
-/* Linux 6.15 added these. Without the flag, a wait for the network is accounted as a wait for the disk. */
+/* Linux 6.15 added this feature bit and flag. Without the flag, the kernel accounts a wait for the network as a wait
+ * for the disk (iowait). */
 enum { FEATURE_NO_IOWAIT = 1 << 17, ENTER_NO_IOWAIT = 1 << 7 };
 
-/* Recent kernels charge rings to their user's RLIMIT_MEMLOCK, whose default of 8 MiB holds ten of full size. The first
- * rings must not leave the last without any, and half is left for the user's other processes. */
+/* Chooses the size of the submission queue. Recent kernels charge rings to their user's RLIMIT_MEMLOCK, whose default
+ * of 8 MiB holds ten rings of full size. All `ring_count` rings get the same size, so that the first cannot use up the
+ * limit. Half of the limit is left for the user's other processes. */
 static unsigned fit_entries(unsigned ring_count) {
     const rlim_t entry_bytes = sizeof(struct io_uring_sqe) + CQ_PER_SQ * sizeof(struct io_uring_cqe);
     unsigned entries = SQ_ENTRIES;

@@ -41,8 +41,8 @@ struct uring {
     unsigned enter_flags; /* for every io_uring_enter; they depend on the kernel */
     int wake_fd;
 
-    /* Completions. Those up to `scanned` were looked through for short sends; those up to `reaped` may be
-     * dispatched. */
+    /* Two positions in the completion queue. The completions before `scanned` have been checked for short sends, and
+     * the completions before `reaped` may be dispatched. */
     unsigned scanned;
     unsigned reaped;
     struct io_uring_cqe *spill; /* completions moved out of a ring that overflowed; dispatched first */
@@ -52,9 +52,9 @@ struct uring {
 
     struct uring_slot *slots;
     uint32_t slot_count;
-    uint32_t slot_free; /* first of the free list, or UINT32_MAX */
+    uint32_t slot_free; /* the first free slot, or UINT32_MAX */
 
-    /* Provided buffers. */
+    /* The provided buffers, into which the kernel receives (io_uring_recv.c). */
     struct io_uring_buf_ring *bufs;
     char *buf_memory;
     unsigned buf_count;
@@ -62,9 +62,9 @@ struct uring {
     bool buf_incremental;     /* the kernel fills one buffer with several receives */
     uint32_t *buf_offset;     /* bytes used in each buffer; incremental mode only */
     unsigned buf_filled;      /* total buffers filled: the kernel's ring position */
-    unsigned buf_unpublished; /* recycled but not yet published */
+    unsigned buf_unpublished; /* buffers that are recycled, but not yet visible to the kernel */
     unsigned buf_viewed;      /* 1 + index of the buffer that a handler is reading; 0: none */
-    bool buf_viewed_is_done;  /* a nested dispatch saw its final completion */
+    bool buf_viewed_is_done;  /* a nested dispatch has handled that buffer's final completion */
 
     struct link closed;    /* streams that only wait for on_closed */
     struct link listeners; /* of struct uring_listener */
@@ -90,7 +90,8 @@ bool io_uring_ring__is_due(const struct uring *u);
 /* Cancels the request whose user_data is `target`. */
 void io_uring_ring__cancel(struct uring *u, uint64_t target, uint64_t user_data);
 
-/* Slots. `object` is found by the user_data of any kind until the slot is freed. */
+/* A slot stands for a stream or listener in the user_data of its requests. io_uring_ring__object returns the `object`
+ * that the slot was taken for, or NULL if the slot has been freed since the request was made. */
 uint32_t io_uring_ring__take_slot(struct uring *u, void *object);
 void io_uring_ring__free_slot(struct uring *u, uint32_t slot);
 void *io_uring_ring__object(const struct uring *u, uint64_t user_data);
@@ -112,7 +113,7 @@ void io_uring_recv__lookahead(struct uring *u, unsigned head, unsigned count);
 /* Makes the buffers that were given back visible to the kernel. */
 void io_uring_recv__publish(struct uring *u);
 
-/* See io_trim. */
+/* Returns the pages of the provided buffers to the operating system, unless they hold data (io_trim). */
 void io_uring_recv__trim(struct uring *u);
 
 /* Starts receiving unless the stream is already armed, paused, ended or closing. */
@@ -141,7 +142,7 @@ void io_uring_send__check_closed(struct uring *u, struct io_stream *stream);
 /* Calls on_closed for the `closed` list. */
 void io_uring_send__finish_closed(struct uring *u);
 
-/* A request to cancel found nothing; repeats it if it is still needed. */
+/* Handles a cancellation that found no request, by repeating the cancellation if it is still needed. */
 void io_uring_send__cancel_missed(struct uring *u, struct io_stream *stream);
 
 /* ---- io_uring_accept.c ---- */

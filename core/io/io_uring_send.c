@@ -35,8 +35,7 @@ static void prepare(struct uring *u, struct io_stream *stream, enum uring_kind k
 }
 
 void io_uring_send__start(struct uring *u, struct io_stream *stream) {
-    prepare(u, stream, URING_SEND, stream->sending,
-            MSG_DONTWAIT | MSG_WAITALL); /* I1: io.c has checked can_send */
+    prepare(u, stream, URING_SEND, stream->sending, MSG_DONTWAIT | MSG_WAITALL); /* I1: io.c has checked it */
 }
 
 static void resend(struct uring *u, struct io_stream *stream) {
@@ -119,7 +118,8 @@ void io_uring_send__cancel_missed(struct uring *u, struct io_stream *stream) {
 }
 
 void io_uring_send__finish_closed(struct uring *u) {
-    /* on_closed may free the stream and close others, which wait for the next round: their sends are not submitted. */
+    /* on_closed may free the stream and close other streams. Those streams wait for the next dispatch, because their
+     * last sends have not been submitted yet. */
     struct link *last = u->closed.prev;
     for (bool more = !link_is_empty(&u->closed); more;) {
         struct link *node = link_pop_front(&u->closed);

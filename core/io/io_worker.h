@@ -29,13 +29,14 @@ void io_worker_free(struct io_worker *worker);
 /* Queues a task and borrows it until it runs. Any thread. */
 void io_worker_submit(struct io_worker *worker, struct link *task);
 
-/* For a task: calls `call(arg)`, which may block for long, in a way that io_worker_abandon need not wait for. If the
- * worker is abandoned meanwhile, this never returns, so `call` may access only the thread's stack. If it has been
- * abandoned before, `call` is left out. */
+/* Calls `call(arg)`, which may block for a long time, in a way that io_worker_abandon need not wait for. Only a running
+ * task may use this. If the worker is abandoned during the call, this function never returns, so `call` may access only
+ * the thread's stack. If the worker has been abandoned before, `call` is skipped. */
 void io_worker_call_abandonable(struct io_worker *worker, void (*call)(void *arg), void *arg);
 
-/* Stops waiting for abandonable calls, now and later. If one is running, its thread is lost, and its task and the
- * queued ones are appended to `unfinished`. Submit nothing afterwards. Any one thread. */
+/* Stops waiting for abandonable calls, now and later. If such a call is running, the worker's thread is given up, and
+ * the running task and the queued ones are appended to `unfinished`. Submit nothing afterwards. Only one thread may
+ * call this, but it can be any thread. */
 void io_worker_abandon(struct io_worker *worker, struct link *unfinished);
 
 /* How long the current task has been running; 0 when idle. Any thread. */

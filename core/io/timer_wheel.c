@@ -103,7 +103,8 @@ static void enter_slot(struct timer_wheel *wheel, unsigned level,
     for (struct timer_node *node; (node = LINK_FIRST(struct timer_node, head, link)) != NULL;) {
         remove_node(wheel, node);
         if (node->deadline > wheel->now) {
-            insert_node(wheel, node); /* lower: the digits from `level` up are equal now */
+            /* To a lower level: its digits from `level` up now equal those of `now`. */
+            insert_node(wheel, node);
         } else {
             wheel->count--;
             fire(ctx, node);

@@ -18,8 +18,8 @@ void sha1_feed(struct sha1 *s, const void *data, size_t len);
 /* Writes the digest of everything fed. The state must be initialised again before it is used again. */
 void sha1_end(struct sha1 *s, uint8_t digest[SHA1_DIGEST_BYTES]);
 
-/* All in one. */
+/* Writes the SHA-1 digest of `data` in one call. */
 void sha1_digest(struct bytes data, uint8_t digest[SHA1_DIGEST_BYTES]);
 
-/* The same as 40 lower-case hexadecimal digits, without a NUL. */
+/* Writes the SHA-1 digest of `data` as 40 lower-case hexadecimal digits, without a NUL. */
 void sha1_hex(struct bytes data, char hex[SHA1_HEX_BYTES]);
