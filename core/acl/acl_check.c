@@ -1,7 +1,21 @@
-/* acl_check.c: checks a call against each selector. Key positions are extracted on demand, once for all selectors.
+/* acl_check.c: decides whether a user may run a command.
  *
- * Arguments that do not match the key specification are treated as having no keys; the handler rejects them later.
- * PSUBSCRIBE patterns are compared literally: `&news.*` allows the pattern `news.*`, but `&*.*` does not. */
+ * A user has one or more selectors, each with its own commands, databases, keys and channels. One selector must allow
+ * the whole call; the permissions of several selectors never add up. For example:
+ *
+ *     ACL SETUSER app on +get +copy ~cache:* (+set +copy ~log:*)
+ *
+ *     GET cache:1          allowed by the root selector
+ *     SET log:1 x          allowed by the second selector
+ *     SET cache:1 x        denied: one selector lacks the command, and the other the key
+ *     COPY cache:1 log:1   denied: each selector lacks one of the keys
+ *
+ * Key positions are extracted on demand, once for all selectors. Arguments that do not match the key specification are
+ * treated as having no keys; the handler rejects them later. PSUBSCRIBE patterns are compared literally: `&news.*`
+ * allows the pattern `news.*`, but `&*.*` does not.
+ *
+ *   I1  A user has at least one selector, the root selector.
+ *   I2  An allowed call reports no position. A denied call reports the highest verdict of any selector. */
 #include "core/acl/acl_check.h"
 
 #include "core/base/num.h"
@@ -101,8 +115,8 @@ static bool has_option(const struct call *call, int from, int end, const char *w
     return false;
 }
 
-/* True for the writes whose reply has stored values although their key specifications, which COMMAND must print as
- * Redis does, lack KEY_ACCESS. */
+/* True for a write whose reply contains stored values, and which therefore also needs read permission. The key
+ * specifications of these commands lack KEY_ACCESS, because COMMAND must print them as Redis does. */
 static bool returns_values(const struct call *call) {
     enum { CLAIM_IDS_AT = 5 };
     switch (call->command->id) {
@@ -209,6 +223,7 @@ enum acl_verdict acl_check(const struct acl_user *user, const struct acl_call *g
     *at_out = 0;
     if (user->is_unlimited)
         return ACL_ALLOWED;
+    dcheck(user->selector_count >= 1); /* I1 */
     call_init(&call, given);
     for (size_t i = 0; i < user->selector_count; i++) {
         enum acl_verdict verdict = check_selector(&user->selectors[i], &call);
@@ -222,6 +237,7 @@ enum acl_verdict acl_check(const struct acl_user *user, const struct acl_call *g
             *at_out = call.at;
         }
     }
+    dcheck(worst != ACL_ALLOWED || *at_out == 0); /* I2 */
     command_keys_deinit(&call.keys);
     return worst;
 }
@@ -237,7 +253,7 @@ static bool reads_all(const struct acl_selector *selector) {
     return false;
 }
 
-/* `key` is NULL for any key. */
+/* True if one selector allows both the call and reading `key`, or reading every key if `key` is NULL. */
 static bool may_read(const struct acl_user *user, const struct acl_call *given, const struct bytes *key) {
     struct call call;
     bool is_allowed = user->is_unlimited;
@@ -259,8 +275,9 @@ bool acl_may_read(const struct acl_user *user, const struct acl_call *call, stru
     return may_read(user, call, &key);
 }
 
-/* A pattern that ends in a wildcard matches whatever follows a match. A backslash, or a bracket that is not closed,
- * could make that star a plain character. */
+/* True if the selector has `permission` for every key that starts with `prefix`. That holds if a pattern matches the
+ * prefix and ends in a `*`, which then also matches whatever follows. Patterns with a backslash or a bracket are
+ * skipped, because their last `*` might be a plain character. */
 static bool allows_prefix(const struct acl_selector *selector, struct bytes prefix,
                           enum acl_permission permission) {
     for (size_t i = 0; i < selector->keys.count; i++) {

@@ -14,7 +14,7 @@ enum acl_verdict {
     ACL_DENIED_KEY,
     ACL_DENIED_CHANNEL,
     ACL_DENIED_LOGIN,       /* failed authentication; never returned by acl_check */
-    ACL_DENIED_CERTIFICATE, /* it names no usable user; never returned by acl_check */
+    ACL_DENIED_CERTIFICATE, /* a client's certificate names no usable user; never returned by acl_check */
     ACL_VERDICT_COUNT
 };
 
@@ -24,25 +24,28 @@ struct acl_call {
     int argc;
     const struct bytes *argv;
     int db;       /* the selected database */
-    int db_count; /* of the server */
+    int db_count; /* the number of databases of the server */
 };
 
-/* Sets *at_out to the argv index of the denied database, key or channel, or to 0. */
+/* Checks whether the user may make the call. Sets *at_out to the argv index of the denied database, key or channel, or
+ * to 0. */
 enum acl_verdict acl_check(const struct acl_user *user, const struct acl_call *call,
                            int *at_out) ATTR_MUST_USE;
 
 /* True if one selector allows both this call and reading any key, as SORT with BY or GET patterns requires. */
 bool acl_may_read_all(const struct acl_user *user, const struct acl_call *call) ATTR_MUST_USE;
 
-/* The same for reading one key that the arguments do not name. */
+/* True if one selector allows both this call and reading `key`, a key that the call's arguments do not name. */
 bool acl_may_read(const struct acl_user *user, const struct acl_call *call, struct bytes key) ATTR_MUST_USE;
 
-/* True if one selector allows both this call and reading, or writing, every key with this prefix. In doubt, false. */
+/* True if one selector allows both this call and access to every key with this prefix: writing if `is_write` is set,
+ * and otherwise reading. Returns false if the key patterns are too complex to tell. */
 bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *call, struct bytes prefix,
                         bool is_write) ATTR_MUST_USE;
 
 /* True if the user may subscribe to this channel or pattern. */
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) ATTR_MUST_USE;
 
-/* True if `after` has all channels, or `before` had none. After any other change Redis 8.8 checks the subscriptions. */
+/* True if changing a user from `before` to `after` needs no check of its subscriptions: `after` has all channels, or
+ * `before` had none. After any other change the subscriptions are checked, as in Redis 8.8. */
 bool acl_keeps_channels(const struct acl_user *before, const struct acl_user *after) ATTR_MUST_USE;

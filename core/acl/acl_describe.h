@@ -5,17 +5,17 @@
 
 #include "core/acl/acl_user.h"
 
-/* "-@all +@read -get": the rules as they were given, without those that a later one replaced */
+/* Appends the command rules as they were given, without those that a later rule replaced: "-@all +@read -get". */
 void acl_describe_commands(const struct acl_selector *selector, struct buf *text);
 
-/* "db=0,2"; "alldbs" for all databases; nothing for none */
+/* Appends the allowed databases: "db=0,2", "alldbs" for all, or nothing for none. */
 void acl_describe_databases(const struct acl_selector *selector, struct buf *text);
 
-/* "~a* %R~b*"; "~*" for all keys */
+/* Appends the key patterns: "~a* %R~b*", or "~*" for all keys. */
 void acl_describe_keys(const struct acl_selector *selector, struct buf *text);
 
-/* "&a* &b"; "&*" for all channels */
+/* Appends the channel patterns: "&a* &b", or "&*" for all channels. */
 void acl_describe_channels(const struct acl_selector *selector, struct buf *text);
 
-/* "on nopass sanitize-payload ~* &* +@all", without the name. */
+/* Appends all rules of the user, without its name: "on nopass sanitize-payload ~* &* +@all". */
 void acl_describe_user(const struct acl_user *user, struct buf *text);

@@ -143,7 +143,7 @@ static const struct {
 
 /* ---- commands ---- */
 
-/* I1 */
+/* Removes the first-argument rules, such as `+select|0`, of the commands in `of` (I1). */
 static void remove_first_args(struct acl_selector *selector, const struct acl_commands *of) {
     struct acl_patterns *list = &selector->first_args;
     size_t kept = 0;
@@ -229,7 +229,8 @@ static enum acl_error change_named(struct acl_selector *selector, const struct a
     return ACL_ERROR_NONE;
 }
 
-/* I2. As in Redis, a rule replaces the earlier ones for its name and for that name's subcommands. */
+/* Appends a command rule to the list (I2). As in Redis, the rule replaces the earlier rules for its name and for that
+ * name's subcommands. */
 static void record_rule(struct acl_patterns *rules, struct bytes name, char sign) {
     size_t kept = 0;
     for (size_t i = 0; i < rules->count; i++) {
@@ -246,8 +247,9 @@ static void record_rule(struct acl_patterns *rules, struct bytes name, char sign
         *at = (char)tolower((unsigned char)*at);
 }
 
-/* I2. `+@write` replaces an earlier `-@write` in the list, although it grants less than that one has taken away. The
- * commands are therefore computed again from the list. */
+/* Computes the allowed commands again from the list of rules (I2). This is needed when a category rule has replaced an
+ * earlier one: `+@write` replaces `-@write` in the list, although it grants less than `-@write` had taken away (see
+ * struct acl_catalog). */
 static void apply_recorded_rules(struct acl_selector *selector, const struct acl_catalog *catalog) {
     selector->commands = acl_commands_all(acl_commands_has(&selector->commands, COMMAND_NONE));
     patterns_clear(&selector->first_args);

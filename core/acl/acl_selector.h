@@ -25,10 +25,12 @@ const char *acl_error_text(enum acl_error error);
 
 enum acl_permission { ACL_READ = 1, ACL_WRITE = 2 };
 
+/* A key pattern, a channel pattern, an allowed first argument or a command rule. `tag` depends on the kind: the enum
+ * acl_permission bits of a key pattern, the command ID of a first argument, and the sign ('+' or '-') of a rule. */
 struct acl_pattern {
     char *text;
     size_t len;
-    unsigned tag; /* key pattern: enum acl_permission bits; first argument: the command id; rule: its sign */
+    unsigned tag;
 };
 
 struct acl_patterns {
@@ -43,7 +45,8 @@ struct acl_selector {
     bool has_all_databases;
     int *databases; /* ascending, without duplicates */
     size_t database_count;
-    struct acl_patterns command_rules; /* since the last `+@all` or `-@all`, in lower case, for listings */
+    /* The rules since the last `+@all` or `-@all`, in lower case, for ACL LIST. */
+    struct acl_patterns command_rules;
     struct acl_patterns keys;
     struct acl_patterns channels;
     struct acl_patterns first_args; /* `+select|0`: commands that may run with these first arguments only */

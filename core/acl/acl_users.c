@@ -17,9 +17,9 @@
 #include "core/base/mem.h"
 
 struct acl_users_node {
-    struct acl_users_node *children[2]; /* those before it, and those after it */
+    struct acl_users_node *children[2]; /* the subtrees of the smaller and of the greater users */
     struct acl_user *user;
-    uint32_t id; /* of the user */
+    uint32_t id; /* the user's ID */
     uint32_t references;
 };
 
@@ -71,7 +71,8 @@ const struct acl_user *acl_users_next(const struct acl_users *users, const struc
     return next;
 }
 
-/* A node that both tables have is the root of a subtree without changes. */
+/* Appends the IDs of the changed users in a subtree of the old table. If the new table shares a node, nothing below
+ * that node has changed. */
 static void list_changed(const struct acl_users_node *node, const struct acl_users *after,
                          struct acl_user_ids *ids) {
     const struct acl_users_node *now =
@@ -148,7 +149,8 @@ static struct acl_users_node *new_node(struct acl_user *user, struct acl_users_n
     return node;
 }
 
-/* I1. Gives a node that may be changed. */
+/* Takes a reference to `node`, and gives a node that may be changed: `node` itself if that was its only reference, and
+ * otherwise a copy (I1). */
 static struct acl_users_node *unshare(struct acl_users_node *node) {
     if (node->references == 1)
         return node;
@@ -172,12 +174,13 @@ static struct acl_users_node *put(struct acl_users_node *node, struct probe prob
     struct acl_users_node *child = node->children[side] = put(node->children[side], probe, user);
     if (priority(child) <= priority(node))
         return node;
+    dcheck(child->references == 1);                /* I1 */
     node->children[side] = child->children[!side]; /* I2: a rotation */
     child->children[!side] = node;
     return child;
 }
 
-/* All users of `before` must precede those of `after`. */
+/* Joins two trees into one. All users of `before` must precede those of `after`. */
 static struct acl_users_node *join(struct acl_users_node *before, struct acl_users_node *after) {
     if (before == NULL || after == NULL)
         return before != NULL ? before : after;
@@ -191,7 +194,7 @@ static struct acl_users_node *join(struct acl_users_node *before, struct acl_use
     return after;
 }
 
-/* The user must be in the tree. */
+/* Removes the user that `probe` finds, which must be in the tree. */
 static struct acl_users_node *erase(struct acl_users_node *node, struct probe probe) {
     node = unshare(node);
     int order = compare(probe, node);

@@ -40,7 +40,7 @@ enum {
     SLAB_WASTE_DIVISOR = 64,      /* at most this fraction of a slab is too short for a block */
     SLAB_KEPT_BLOCK_BYTES = 4096, /* classes up to this size keep their only slab when it is empty */
     RECYCLED_BLOCK_BYTES_MAX = 4096,
-    RECYCLED_COUNT_MAX = 16, /* per class */
+    RECYCLED_COUNT_MAX = 16, /* recycled blocks per class */
     DENSE_FREE_DIVISOR = 16, /* at most this fraction of a dense class's blocks is free */
     RETAINED_BYTES_DEFAULT = 1 << 20,
 };
@@ -48,7 +48,7 @@ enum {
 struct heap_class {
     struct link slabs;
     size_t free_blocks;
-    size_t total_blocks; /* in all slabs, also the full ones */
+    size_t total_blocks; /* blocks in all slabs, including the full ones */
     uint32_t slab_count; /* slabs in the list `slabs` */
     uint32_t slab_pages; /* 0 until the first slab */
     void *recycled;      /* a stack of recycled blocks; each holds the address of the next */
@@ -63,7 +63,7 @@ struct heap {
     struct page_heap pages;
     size_t counted_bytes; /* the count before heapless_freed_bytes is subtracted; it wraps around */
     bool has_slabs;
-    size_t capacity_bytes;   /* of all blocks in used spans, allocated or not */
+    size_t capacity_bytes;   /* the total size of all blocks in used spans, allocated or not */
     size_t releasable_pages; /* idle pages that heap_release_idle has yet to return */
     _Alignas(CACHE_LINE_BYTES) struct heap_class classes[CLASS_COUNT];
     /* A stack of this heap's blocks that other heaps' users have freed (I4). */

@@ -75,7 +75,7 @@ size_t mem_usable(const void *block);
 
 /* The size of the block that mem_alloc(bytes) takes from a heap. It exceeds `bytes` by up to 15 bytes or 1/8, and above
  * 4 KiB by up to 1/32. A caller that wants to use the whole block should request this size, because a thread without a
- * heap may not round up. */
+ * heap might not round up. */
 size_t mem_good_size(size_t bytes);
 
 /* True if `block` lies in a slab of another shard's heap. Keeping such a block prevents that shard from freeing the

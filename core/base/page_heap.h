@@ -35,7 +35,7 @@ struct page_span {
             struct heap_class *size_class; /* NULL: the span is one large block */
             void *free_list;
             size_t block_bytes;
-            size_t counted_bytes; /* of one block: block_bytes, or 0 if its blocks are not counted */
+            size_t counted_bytes; /* what one block adds to the count: block_bytes or 0 */
             atomic_uint used;     /* allocated blocks; other threads read it only as a hint */
             unsigned capacity;    /* blocks that fit into the span */
         };

@@ -108,7 +108,8 @@ static const struct command table[COMMAND_COUNT] = {
 
 const struct command *command_get(enum command_id id) {
     must(id > COMMAND_NONE && id < COMMAND_COUNT);
-    return &table[id]; /* I1 */
+    dcheck(table[id].id == id); /* I1 */
+    return &table[id];
 }
 
 /* Compares eight bytes case-insensitively. `own` comes from a lower-case command name, whose letters are the bytes
@@ -133,6 +134,7 @@ static inline const struct command *find_top(struct bytes name) {
     size_t at = command_hash(words, name.len) & (COMMAND_INDEX_SIZE - 1);
     for (; command_index[at] != COMMAND_NONE; at = (at + 1) & (COMMAND_INDEX_SIZE - 1)) { /* I3 */
         const struct command *c = &table[command_index[at]];
+        dcheck(c->parent == COMMAND_NONE);
         if (LIKELY(is_named(c, name, words)))
             return c;
     }
@@ -282,7 +284,8 @@ static bool find_streams(const struct command_keyspec *spec, int argc, const str
     return false;
 }
 
-/* Options start at argument 6. A password may be the word KEYS. */
+/* Finds the keys of MIGRATE. Its options start at argument 6. The values of AUTH and AUTH2 are skipped, because a
+ * password may be the word KEYS. */
 static bool find_migrate(int argc, const struct bytes *argv, struct key_range *range) {
     int i = 6;
     while (i < argc && !bytes_is_word(argv[i], "keys"))

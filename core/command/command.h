@@ -1,8 +1,16 @@
 /* command.h: command metadata, lookup by name, and key extraction.
  *
- * commands.def has one row per command and subcommand. It is expanded into this module's table and the handler
- * table, and also drives COMMAND replies and the test coverage check. The router dispatches on `scope`, so adding a
- * command does not change it.
+ * Before a command runs, the server must know where its keys are, which shards it needs and whether it writes. All such
+ * facts are columns of one table, commands.def, with a row for each command and subcommand. For example:
+ *
+ *     call          scope         keys               how it runs
+ *     GET a         SCOPE_KEY     argv[1]            on the shard that owns a
+ *     MGET a b c    SCOPE_SPLIT   argv[1] onwards    each owner reads its keys; MERGE_KEYS restores the order
+ *     RENAME a b    SCOPE_LEND    argv[1], argv[2]   both keys are brought to one shard, which runs the handler
+ *     DBSIZE        SCOPE_ALL     none               on every shard; MERGE_SUM adds the replies
+ *
+ * The router dispatches on `scope`, so adding a command does not change the router. commands.def is also expanded into
+ * the handler table, and drives COMMAND replies and the test coverage check. command.c lists the table's invariants.
  *
  * All metadata is constant and may be read from any thread. */
 #pragma once
@@ -12,7 +20,8 @@
 
 #include <stdint.h>
 
-/* Where and how a command runs. */
+/* Where and how a command runs. The owner of a key is the shard that stores it. The coordinator is the shard that has
+ * the client's connection. */
 enum command_scope {
     SCOPE_KEY,         /* single key: runs on the key's owner */
     SCOPE_SPLIT,       /* independent keys: each owner runs the handler on its keys; replies are merged */
@@ -78,32 +87,37 @@ enum command_flag {
 
 /* What Basalt must know about a command beyond Redis's flags. COMMAND does not print these. */
 enum command_trait {
-    TRAIT_USES_CLOCK = 1 << 0,       /* its reply or effect depends on the time; see command_uses_clock */
-    TRAIT_TTL_OPTION = 1 << 1,       /* the same, but only with an option and its value: SET, GETEX */
+    TRAIT_USES_CLOCK = 1 << 0,       /* the reply or effect depends on the time; see command_uses_clock */
+    TRAIT_TTL_OPTION = 1 << 1,       /* uses the clock only if it has an option with a value: SET, GETEX */
     TRAIT_BLOCKING_POP = 1 << 2,     /* takes from the first of its keys that is not empty, or blocks */
     TRAIT_KEY_PATTERNS = 1 << 3,     /* BY and GET may read keys that the arguments do not name */
     TRAIT_FLUSHES = 1 << 4,          /* empties databases */
     TRAIT_NOT_QUEUED = 1 << 5,       /* runs at once after MULTI */
-    TRAIT_WHILE_SUBSCRIBED = 1 << 6, /* a RESP2 subscriber may send it */
-    TRAIT_SHARD_CHANNELS = 1 << 7,   /* its channels are shard channels */
+    TRAIT_WHILE_SUBSCRIBED = 1 << 6, /* a RESP2 subscriber may send the command */
+    TRAIT_SHARD_CHANNELS = 1 << 7,   /* the channels are shard channels, as in SPUBLISH */
     TRAIT_SETS_TRACKING = 1 << 8,    /* changes which later reads of the connection are tracked */
-    TRAIT_FROM_REPLICA = 1 << 9,     /* a replica may send it on its replication link */
+    TRAIT_FROM_REPLICA = 1 << 9,     /* a replica may send the command on its replication link */
     TRAIT_FROM_PRIMARY = 1 << 10,    /* not CMD_WRITE, but may occur in a replication stream */
     TRAIT_SCRIPT_SOURCE = 1 << 11,   /* runs the script whose source is argv[1] */
     TRAIT_SCRIPT_SHA = 1 << 12,      /* runs the script whose SHA-1 is argv[1] */
     TRAIT_CALLS_FUNCTION = 1 << 13,  /* runs the function named argv[1] */
-    TRAIT_UNORDERED = 1 << 14, /* SCOPE_CONN, and independent of commands in flight; see command_is_ordered */
+    /* Has SCOPE_CONN, and is independent of the connection's commands in flight; see command_is_ordered. */
+    TRAIT_UNORDERED = 1 << 14,
     TRAIT_QUERIES_SHARDS = 1 << 15, /* SCOPE_CONN and not CMD_ADMIN, but needs the state of all shards */
-    TRAIT_FOLLOWS_LINKS =
-        1 << 16,                 /* it may use the keys that its keys are linked to (core/exec/key_links.h) */
-    TRAIT_MAKES_LINKS = 1 << 17, /* with the previous one: it links its keys to each other */
-    TRAIT_MOVES_LINKS = 1 << 18, /* likewise: it gives the links of argv[1] to argv[2] */
-    TRAIT_FINDS_KEYS = 1 << 19,  /* it has no keys, but reads those that the indexes of all shards name */
-    TRAIT_WAITS_UNORDERED = 1 << 20, /* it may wait for a long command, or be one, and restart (ADR 181) */
-    TRAIT_SETS_DIRECTIVES = 1 << 21, /* from argv[2] on it has pairs of a directive and its value */
-    TRAIT_CONSTANT_COST = 1 << 22,   /* it is fast whatever the data, so turns need not time it (ADR 189) */
-    TRAIT_STOPS_SERVER = 1 << 23,    /* it has the options of SHUTDOWN */
-    TRAIT_LOGS_IN = 1 << 24,         /* its arguments are an optional user name and a password */
+    /* May use the linked keys of its keys, such as the destination of a compaction rule (core/exec/key_links.h). */
+    TRAIT_FOLLOWS_LINKS = 1 << 16,
+    TRAIT_MAKES_LINKS = 1 << 17, /* with TRAIT_FOLLOWS_LINKS: links its keys to each other */
+    TRAIT_MOVES_LINKS = 1 << 18, /* with TRAIT_FOLLOWS_LINKS: gives argv[1]'s linked keys to argv[2] */
+    /* Has no key arguments, but reads the keys that the indexes of all shards name. */
+    TRAIT_FINDS_KEYS = 1 << 19,
+    /* May wait for a long command on its key, or be one. It may then start again, as if it had just arrived (ADR
+     * 181). */
+    TRAIT_WAITS_UNORDERED = 1 << 20,
+    TRAIT_SETS_DIRECTIVES = 1 << 21, /* has pairs of a directive and its value from argv[2] on */
+    /* Is fast whatever the data, so the router need not time it to share a shard fairly among connections (ADR 189). */
+    TRAIT_CONSTANT_COST = 1 << 22,
+    TRAIT_STOPS_SERVER = 1 << 23, /* has the options of SHUTDOWN */
+    TRAIT_LOGS_IN = 1 << 24,      /* the arguments are an optional user name and a password */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */
@@ -115,8 +129,9 @@ enum command_secret {
     SECRET_DIRECTIVES, /* at the value of the first sensitive directive */
 };
 
-/* An argument with which a write can ask about the value. The row has KEY_ACCESS and KEY_VARIABLE_FLAGS, and a call
- * without such an argument needs only write access. */
+/* Some writes reveal something about the stored value, but only with a certain kind of argument, such as a JSONPath
+ * with a filter. This enum names that kind. The command's row has KEY_ACCESS and KEY_VARIABLE_FLAGS, and a call without
+ * such an argument needs only write permission. */
 enum command_query {
     QUERY_NONE,
     QUERY_PATH,   /* the argument after a key, if command_path_is_query */
@@ -150,7 +165,7 @@ enum command_key_flag {
 #undef X
 };
 
-/* Command groups, as in COMMAND DOCS. That of a data type has the number of its enum value_type. */
+/* Command groups, as in COMMAND DOCS. The group of a data type has the same number as its enum value_type. */
 enum command_group {
 #define TYPE(id, ...)        GROUP_##id,
 #define MODULE_TYPE(id, ...) GROUP_##id,
@@ -219,13 +234,14 @@ struct command {
     uint8_t group;   /* enum command_group */
     uint8_t keyspec_count;
     uint8_t name_len;
-    uint8_t
-        element_at; /* argv index of the first member or index that it looks up, for prefetching; 0: none */
+    /* For prefetching: the argv index of the first member or index that the command looks up; 0 if there is none. */
+    uint8_t element_at;
     uint8_t secret; /* enum command_secret */
     uint8_t query;  /* enum command_query */
-    uint8_t repl_level; /* enum repl_level: the oldest replica that can apply it, if newer than its type's */
-    uint32_t
-        categories; /* ACL categories in place of its group's, also for its subcommands; 0: the group's */
+    /* The oldest enum repl_level that can apply the command, if that is newer than the level of its data type. */
+    uint8_t repl_level;
+    /* ACL categories that replace those of the command's group, also for its subcommands; 0 keeps the group's. */
+    uint32_t categories;
     struct command_keyspec keys[COMMAND_KEYSPECS_MAX];
 };
 
@@ -284,9 +300,10 @@ static inline bool command_queries_all_shards(const struct command *c) {
     return c->scope == SCOPE_CONN && ((c->flags & CMD_ADMIN) || (c->traits & TRAIT_QUERIES_SHARDS));
 }
 
-/* True if no key gives the command its place in the serial order, so that it must start after the earlier commands of
- * its connection have finished, and finish before the later ones start. That is the default for commands without keys.
- * The exceptions use no state, or only state that each request carries with it, such as the database. */
+/* True if the command must start after the earlier commands of its connection have finished, and finish before the
+ * later ones start. A command with keys needs no such rule, because its keys give it a place in the serial order.
+ * Commands of SCOPE_CONN and SCOPE_NODE are ordered unless they have TRAIT_UNORDERED. Commands with that trait use no
+ * state, or only state that each request carries with it, such as the selected database. */
 static inline bool command_is_ordered(const struct command *c) {
     return (c->scope == SCOPE_CONN || c->scope == SCOPE_NODE) && !(c->traits & TRAIT_UNORDERED);
 }
@@ -311,7 +328,7 @@ void command_keys_deinit(struct command_keys *keys);
 bool command_keys_find(const struct command *c, int argc, const struct bytes *argv,
                        struct command_keys *keys) ATTR_MUST_USE;
 
-/* True if a JSONPath has a filter, wildcard, slice, union or descendant segment, so that its matches depend on more of
+/* True if a JSONPath has a filter, wildcard, slice, union or recursive descent, so that its matches depend on more of
  * the document than the one place that it names. The result for an invalid path is unspecified. */
 bool command_path_is_query(struct bytes path);
 

@@ -1,4 +1,4 @@
-/* command_absent.c: lists of names. */
+/* command_absent.c: the names of the commands that Redis or Valkey has and Basalt lacks. */
 #include "core/command/command_absent.h"
 
 #include "core/base/attr.h"

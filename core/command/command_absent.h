@@ -6,9 +6,9 @@
 
 #include "core/base/bytes.h"
 
-/* `name` is a full name (such as "clusterscan") or a category with its "@", in any case. Ask only after the lookup in
- * the command table has failed. */
+/* True if `name` is a command or category that only those servers have. `name` is a full name (such as "clusterscan")
+ * or a category with its "@", in any case. Ask only after the lookup in the command table has failed. */
 bool command_absent_has(struct bytes name);
 
-/* The same, for the FT.* commands only. */
+/* Like command_absent_has, but true only for the FT.* commands. */
 bool command_absent_is_search(struct bytes name);

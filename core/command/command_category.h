@@ -54,6 +54,6 @@ enum command_category command_category_find(struct bytes name);
 /* Returns the command's categories as a mask of 1 << enum command_category. */
 uint32_t command_category_bits(const struct command *c);
 
-/* The same mask, and also the categories that the command's flags imply. The two differ for search commands: FT.CREATE
- * is a write, but as in Redis it is not a member of @write. */
+/* Returns command_category_bits, plus the categories that the command's flags imply. The two results differ for search
+ * commands: FT.CREATE is a write, but as in Redis it is not a member of @write. */
 uint32_t command_category_implied_bits(const struct command *c);

@@ -25,11 +25,11 @@ bool command_names_rename(struct command_names *names, struct bytes from, struct
 /* Borrows the name by which clients call `command` or its container; empty if it is disabled. */
 struct bytes command_names_current(const struct command_names *names, const struct command *command);
 
-/* Like command_find, with the renames applied. */
+/* The slow path of command_names_find, for a mapping that is not NULL. */
 const struct command *command_names_find_changed(const struct command_names *names, int argc,
                                                  const struct bytes *argv);
 
-/* As above, but `names` may be NULL if nothing is renamed. */
+/* Like command_find, with the renames in `names` applied. `names` may be NULL if nothing is renamed. */
 static inline const struct command *command_names_find(const struct command_names *names, int argc,
                                                        const struct bytes *argv) {
     return LIKELY(!names) ? command_find(argc, argv) : command_names_find_changed(names, argc, argv);
@@ -38,8 +38,8 @@ static inline const struct command *command_names_find(const struct command_name
 /* The static name under which Redis propagates a search command that writes. */
 struct bytes command_names_propagated(const struct command *command);
 
-/* For an AOF or a replication stream, which may have both kinds of names. `prefers_renamed` decides about a name that
- * was taken from one command and given to another. Also knows the names that Redis uses only there. `names` may be
- * NULL. */
+/* Looks up a command from an AOF or a replication stream, which may contain both original and renamed names. If a name
+ * was taken from one command and given to another, `prefers_renamed` selects the latter. It also knows the names that
+ * Redis uses only for propagation, such as _FT._CREATEIFNX. `names` may be NULL. */
 const struct command *command_names_find_either(const struct command_names *names, bool prefers_renamed,
                                                 int argc, const struct bytes *argv);

@@ -1,10 +1,17 @@
 /* config.h: the server configuration, set from a redis.conf-format file, the command line and CONFIG SET.
  *
- * Each directive is a row of config.def and a field of struct config with the same name, using underscores. A
- * directive may have an alias, which CONFIG GET also lists.
+ * Each directive must be parsed, validated, printed, copied and written back to the file. One row of config.def
+ * provides all of that. The row also defines a field of struct config, whose name is the directive's with underscores:
  *
- * Thread: one thread owns and modifies the primary instance; others use copies (config_copy). A struct config owns
- * all its strings, and each is valid until its directive changes.
+ *     maxmemory 100mb              in the file        --+
+ *     --maxmemory 100mb            as an option       --+-->  ROW_MEMORY(maxmemory, ...)  -->  cfg->maxmemory
+ *     CONFIG SET maxmemory 100mb   while it runs      --+
+ *
+ * The field then holds 104857600, which CONFIG GET prints, while CONFIG REWRITE writes "100mb". A directive may have an
+ * alias, which CONFIG GET also lists. config_value.c and config_set.c list the invariants.
+ *
+ * Thread: one thread owns and modifies the primary instance; others use copies (config_copy). A struct config owns all
+ * its strings, and each is valid until its directive changes.
  *
  * Errors: on invalid input, functions append a message to `error_out` and return false. */
 #pragma once
@@ -113,7 +120,7 @@ enum config_notify {
     CONFIG_NOTIFY_SUBKEYSPACE_EVENT = 1 << 21, /* V */
     CONFIG_NOTIFY_SUBKEY_CHANNELS = CONFIG_NOTIFY_SUBKEYSPACE | CONFIG_NOTIFY_SUBKEYEVENT |
                                     CONFIG_NOTIFY_SUBKEYSPACE_ITEM | CONFIG_NOTIFY_SUBKEYSPACE_EVENT,
-    /* A: all but m and n */
+    /* The classes that the letter A stands for. */
     CONFIG_NOTIFY_ALL = CONFIG_NOTIFY_GENERIC | CONFIG_NOTIFY_STRING | CONFIG_NOTIFY_LIST |
                         CONFIG_NOTIFY_SET | CONFIG_NOTIFY_HASH | CONFIG_NOTIFY_ZSET | CONFIG_NOTIFY_EXPIRED |
                         CONFIG_NOTIFY_EVICTED | CONFIG_NOTIFY_STREAM | CONFIG_NOTIFY_MODULE |
@@ -243,7 +250,7 @@ bool config_load_text(struct config *cfg, struct bytes text, struct buf *error_o
 enum config_finding {
     CONFIG_FINDING_ERROR,
     CONFIG_FINDING_IGNORED,
-    CONFIG_FINDING_DIFFERENT, /* works otherwise than in Redis */
+    CONFIG_FINDING_DIFFERENT, /* the directive behaves differently from Redis's */
     CONFIG_FINDING_KINDS
 };
 
@@ -253,7 +260,8 @@ struct config_checker {
     void *context;
 };
 
-/* Like config_load_args, but skips wrong lines, and reports every finding. */
+/* Loads a command line like config_load_args, for --check-config. It does not stop at a wrong line, and reports every
+ * finding to `checker`. */
 void config_check_args(struct config *cfg, int argc, char *const argv[], FILE *standard_input,
                        const struct config_checker *checker);
 
@@ -326,7 +334,8 @@ bool config_is_host(struct bytes text);
 /* Appends a line for the startup log for each directive that has a non-default value but no effect in Basalt. */
 void config_print_notes(const struct config *cfg, struct buf *lines_out);
 
-/* The same for one directive, without the newline. Returns false, and appends nothing, if it needs no line. */
+/* Appends the line of config_print_notes for one directive, without the newline. Returns false, and appends nothing, if
+ * the directive needs no line. */
 bool config_print_note(const struct config *cfg, enum config_id id, struct buf *line_out);
 
 /* The text of --help. */

@@ -65,7 +65,9 @@ static struct modes options_to_lines(int argc, char *const argv[], int first, st
     return modes;
 }
 
-/* The container image sets the variable. An option would override the file, and be lost with another entrypoint. */
+/* Changes the defaults that depend on how the server was started. The container image turns protected mode off with
+ * BASALT_PROTECTED_MODE. It cannot use an option for that, because an option would override the configuration file, and
+ * would be lost with another entrypoint. */
 static void set_defaults(struct config *cfg, bool is_sentinel) {
     enum { SENTINEL_PORT = 26379 };
     const char *protected_mode = getenv("BASALT_PROTECTED_MODE");

@@ -22,7 +22,8 @@ struct parser {
     struct config *cfg;
     struct buf *error_out;
     int depth;
-    bool is_too_deep; /* no further include is followed: a cycle with several would take exponential time */
+    /* The depth limit was reached, so no more includes are followed; a cycle of several would take exponential time. */
+    bool is_too_deep;
     const struct config_checker *checker; /* NULL: stop at the first error */
     const char *source; /* a path, CONFIG__COMMAND_LINE or CONFIG__STANDARD_INPUT; may be NULL */
 };
@@ -63,7 +64,9 @@ static bool add_user(struct parser *parser, const struct config__tokens *tokens,
     return true;
 }
 
-/* Redis 8's packages load the modules that are built in here. Their arguments are settings, which must not be lost. */
+/* Accepts a `loadmodule` line for a module that is built into Basalt, because the configuration files of Redis 8's
+ * packages have such lines. A line with arguments is refused: the arguments are settings, which must not be ignored
+ * silently. */
 static bool load_module(ATTR_UNUSED struct parser *parser, const struct config__tokens *tokens,
                         struct buf *why) {
     static const char *const built_in[] = {
@@ -176,7 +179,8 @@ static struct bytes up_to_equals(struct bytes word) {
     return equals ? bytes_of(word.ptr, (size_t)(equals - word.ptr)) : word;
 }
 
-/* Begins with Redis's words, which tools look for. */
+/* Explains an unknown directive, and suggests the nearest known one. The message begins with Redis's words, which tools
+ * look for. */
 static bool reject_unknown(const struct parser *parser, struct bytes word, struct buf *why) {
     const char *dashes = is_command_line(parser) ? "--" : "";
     struct bytes name = up_to_equals(word);
@@ -239,7 +243,8 @@ static void report(const struct parser *parser, unsigned line_number, struct byt
     buf_put_char(out, '\n');
 }
 
-/* Appends what an operator should know about a valid line. CONFIG_FINDING_KINDS: nothing. */
+/* Appends what an operator should know about a valid directive, and returns the kind of that finding. Returns
+ * CONFIG_FINDING_KINDS if there is nothing to report. */
 static enum config_finding describe_directive(struct bytes name, struct buf *text) {
     static const char *const differences[CONFIG_COUNT] = {
 #define ROW_DIFFERENCE(id, how) [CONFIG_##id] = how,
@@ -247,14 +252,14 @@ static enum config_finding describe_directive(struct bytes name, struct buf *tex
     };
     enum config_id id = config_find(name);
     if (id == CONFIG_COUNT) {
-        config__reject(text, "Obsolete.");
+        BUF_PUT_LIT(text, "Obsolete.");
         return find_statement(name)->apply == NULL ? CONFIG_FINDING_IGNORED : CONFIG_FINDING_KINDS;
     }
     if (config__rows[id].flags & CONFIG_ACCEPTED) {
-        config__reject(text, config__rows[id].help);
+        buf_put_bytes(text, bytes_cstr(config__rows[id].help));
         return CONFIG_FINDING_IGNORED;
     }
-    config__reject(text, differences[id] ? differences[id] : "");
+    buf_put_bytes(text, bytes_cstr(differences[id] ? differences[id] : ""));
     return differences[id] ? CONFIG_FINDING_DIFFERENT : CONFIG_FINDING_KINDS;
 }
 

@@ -103,9 +103,8 @@ struct config__row {
     const char *alias;
     enum config__kind kind;
     unsigned flags;
-    size_t offset;                          /* of the field in struct config */
-    uint64_t min;                           /* cast from int64_t for signed kinds */
-    uint64_t max;                           /* likewise */
+    size_t offset;                          /* the offset of the field in struct config */
+    uint64_t min, max;                      /* the bounds; cast from int64_t for signed kinds */
     uint64_t number;                        /* default of a bool, a number or an enum */
     const char *text;                       /* default of a string or a special row */
     const struct config__enum_value *words; /* enum values, terminated by a NULL text */

@@ -199,7 +199,10 @@ static void oom_values_print(const void *field, struct buf *out) {
 
 const struct config__special config__special_oom_score_adj_values = {oom_values_set, oom_values_print, NULL};
 
-/* ---- sets of flags: words[0] names the empty set, and a word for several bits precedes those for its parts */
+/* ---- sets of flags ----
+ *
+ * Each directive has a table of words. words[0] names the empty set, and a word for several bits precedes the words for
+ * its parts. */
 
 /* Returns the union of the named bits, or -1 if there is no argument or an unknown one. */
 static int flags_parse(const struct config__enum_value *words, size_t word_count, const struct bytes *args,

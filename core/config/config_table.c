@@ -72,7 +72,8 @@ const struct config__row config__rows[CONFIG_COUNT] = {
 };
 #undef NUMBER_ROW
 
-/* The first letter, in either case, rules out most rows. */
+/* True if `name` equals `word`, which may be NULL, in any case. Comparing the first letter rules out most rows
+ * quickly. */
 static bool is_named(struct bytes name, const char *word) {
     return word && name.len != 0 && ((name.ptr[0] ^ word[0]) & ~0x20) == 0 && bytes_is_word(name, word);
 }

@@ -147,7 +147,7 @@ static bool set_int(enum config_id id, int *field, struct bytes text, struct buf
     return true;
 }
 
-/* The texts are those of Redis 8.8 for bf-error-rate. */
+/* Parses a floating-point value and checks its range. The error texts are those of Redis 8.8 for bf-error-rate. */
 static bool set_double(const struct config__row *row, double *field, struct bytes text,
                        struct buf *error_out) {
     const struct config__real *real = row->real;
@@ -207,6 +207,7 @@ static bool set_string(enum config_id id, char **field, struct bytes text, enum 
         mem_free(copy);
         copy = NULL; /* I3 */
     }
+    dcheck(copy == NULL || *copy != '\0'); /* I3 */
     *field = copy;
     return true;
 }

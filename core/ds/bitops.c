@@ -103,6 +103,7 @@ static const uint8_t *fold(const struct block *b, enum simd_op op, const struct 
     return result;
 }
 
+/* BITOP ONE: the bits that are set in exactly one source. */
 static const uint8_t *fold_one(const struct block *b, const struct bytes *sources, size_t count,
                                uint8_t *to) {
     uint8_t scratch[BLOCK_BYTES];
@@ -139,8 +140,8 @@ static int compare_sources(const void *left, const void *right) {
     return ((uintptr_t)a->ptr > (uintptr_t)b->ptr) - ((uintptr_t)a->ptr < (uintptr_t)b->ptr);
 }
 
-/* No operator depends on the order of the sources after the first. For each, two more copies of a source that is there
- * twice change nothing. */
+/* No operator depends on the order of the sources after the first, so those can be sorted. And if a source occurs at
+ * least twice among them, two more copies of it change no result, so at most three copies are kept. */
 size_t bitops_reduce(struct bytes *sources, size_t count) {
     enum { COPIES_MAX = 3 };
     if (count <= 1 + COPIES_MAX)

@@ -20,11 +20,12 @@ bool compress_unpack(struct bytes packed, void *to, size_t len) {
     return lzf_decompress(packed.ptr, (unsigned)packed.len, to, (unsigned)len) == len;
 }
 
-/* liblzf cannot resume. A token's first byte has a kind in its three high bits and a number n in the others:
+/* liblzf cannot work in pieces, so the functions below read and write the LZF format themselves. It is a sequence of
+ * tokens. A token's first byte has a kind in its three high bits and a number n in the others:
  *
  *   0       n + 1 literal bytes follow
  *   1 to 6  repeat kind + 2 bytes of the output; with the next byte b, they start 256 n + b + 1 bytes back
- *   7       the same, but a byte before b is added to the count */
+ *   7       like 1 to 6, but an extra byte before b is added to the count */
 enum {
     NUMBER_BITS = 5,
     KIND_LITERAL = 0,

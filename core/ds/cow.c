@@ -8,7 +8,8 @@
  *   I5  What is kept only for the reader is left out of used_memory until it has been freed. Otherwise evicting a
  *       frozen value would free nothing, and changing one would cause eviction.
  *
- * The lock is contended only if the key has been lent or renamed to another shard. */
+ * The lock is contended only if the value has moved to another shard, by RENAME or because its key was lent to a
+ * cross-shard transaction. */
 #include "core/ds/cow.h"
 
 #include "core/base/min_max.h"
@@ -36,7 +37,7 @@ struct cow {
     struct journal *journal; /* I4 */
     struct cow_charge charge;
     size_t bytes;           /* added to the account so far */
-    size_t uncounted_bytes; /* I5 */
+    size_t uncounted_bytes; /* taken out of used_memory so far (I5) */
     struct cow_record *newest;
     struct hashtable records;
 };
@@ -74,7 +75,7 @@ static void add_to_account(struct cow *cow, size_t bytes) {
     atomic_fetch_add_explicit(&cow->charge.account->bytes, bytes, memory_order_relaxed);
 }
 
-/* I5 */
+/* Takes `bytes` out of used_memory until cow_free_step (I5). */
 static void uncount(struct cow *cow, size_t bytes) {
     if (mem_adjust_count(-(int64_t)bytes))
         cow->uncounted_bytes += bytes;
@@ -98,7 +99,7 @@ static struct cow *lock_slot(struct cow **slot) {
     return NULL;
 }
 
-/* The same, but also returns NULL if the address has a record (I1). */
+/* Like lock_slot, but also returns NULL if the block's address already has a record (I1). */
 static struct cow *lock_if_unrecorded(struct cow **slot, const void *block) {
     struct cow *cow = lock_slot(slot);
     if (cow == NULL || hashtable_find(&cow->records, hash_of_address(block)) == NULL)
@@ -125,7 +126,8 @@ static void copy_for_reader(struct cow **slot, const void *key, const void *star
         record_and_unlock(cow, key, memcpy(mem_alloc(bytes), start, bytes));
 }
 
-/* What a page is recorded by. Its address will not do, since that of the first may also be its block's. */
+/* The key of a page's record. The page's address cannot be the key, because the first page may have the same address as
+ * its block. */
 static const void *page_key(const char *page) {
     return (const void *)~(uintptr_t)page;
 }

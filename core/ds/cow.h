@@ -1,14 +1,23 @@
 /* cow.h: copy-on-write for the blocks of one data structure, so that a snapshot can read it as it was (ADR 75).
  *
- * The structure has a `struct cow *` field, its *slot*, which is NULL unless it is *frozen*. The *writer* is whichever
- * thread has the structure. It changes blocks in place, after calling cow_preserve. The *reader* follows the pointers
- * that the structure had when it was frozen, passing each through cow_read.
+ * Basalt does not fork for a snapshot. A large value is written in many steps, and commands change it between the
+ * steps. The snapshot therefore *freezes* the value: from then on, each block is copied before its first change.
+ *
+ * The structure has a `struct cow *` field, its *slot*, which is NULL unless the structure is frozen. The *writer* is
+ * whichever thread has the structure. It changes blocks in place, after calling cow_preserve. The *reader* is the
+ * snapshot. It follows the pointers that the structure had when it was frozen, and passes each through cow_read. For
+ * example, with a list of the blocks A and B:
+ *
+ *     reader   cow_begin                  freezes the list
+ *     writer   cow_preserve(B), RPUSH     saves a copy of B, and then changes B in place
+ *     reader   cow_read(A), cow_read(B)   gets A itself, and the copy of B
+ *     reader   cow_finish                 later writes copy nothing
  *
  * Invariant: a block that the reader can reach is either unchanged and allocated, or has an immutable copy. The copy is
- * made under a lock that the reader holds while it reads, so the two may be different threads.
+ * made under a lock that the reader holds while it reads, so reader and writer may be different threads.
  *
- * The same calls fill the structure's journal (journal.h), if it has one, with or without a reader. For that the writer
- * must report every block that it changes, gains or loses, except the one that holds the slot. */
+ * The same calls also fill the structure's journal (journal.h), if it has one, with or without a reader. The journal
+ * needs the writer to report every block that it changes, gains or drops, except the block that holds the slot. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -17,8 +26,9 @@
 
 struct cow;
 
-/* The memory kept for the readers of several structures: copies, and abandoned structures. Writers
- * add to it under their structure's lock and only before cow_finish, so it need not outlive that call. */
+/* A counter of the memory that is kept only for the readers of several structures: copied blocks, and structures that
+ * were deleted while frozen. Writers add to it under their structure's lock and only before cow_finish, so the account
+ * need not outlive that call. */
 struct cow_account;
 
 /* Gives an empty account; release it with mem_free. */
@@ -28,9 +38,9 @@ size_t cow_account_bytes(const struct cow_account *account);
 /* What a frozen structure costs its account. */
 struct cow_charge {
     struct cow_account *account; /* borrowed until cow_finish */
-    size_t reader_bytes;         /* at once, for the reader's own state */
-    size_t structure_bytes;      /* if it is abandoned */
-    bool is_counted;             /* an abandoned structure would otherwise stay part of used_memory */
+    size_t reader_bytes;         /* charged by cow_begin, for the reader's own state */
+    size_t structure_bytes;      /* charged if the structure is deleted while frozen (cow_abandon) */
+    bool is_counted;             /* structure_bytes is in used_memory, so cow_abandon subtracts it */
 };
 
 /* ---- the writer; a slot is reset to NULL once the reader has finished ---- */
@@ -50,17 +60,19 @@ static inline void cow_preserve(struct cow **slot, const void *block) {
 
 enum { COW_PAGE_BYTES = 4096 };
 
-/* The same for `len` bytes at `offset` of `area`, which is the block or a part of it. It is copied in pages, which
- * are counted from the start of the area. */
+/* Like cow_preserve, before changing `len` bytes at `offset` of `area`, which is the block or a part of it. Only the
+ * affected pages are copied. Pages are counted from the start of the area. */
 void cow_preserve_pages(struct cow **slot, const void *block, struct bytes area, size_t offset, size_t len);
 
-/* Declares a block new, so that it is neither copied nor kept. */
+/* Call for a block that the structure has just gained. The reader cannot reach it, so it is never copied, and cow_free
+ * frees it at once. */
 static inline void cow_note_new(struct cow **slot, const void *block) {
     if (UNLIKELY(*slot != NULL))
         cow__note_new(slot, block);
 }
 
-/* mem_free, except that an unchanged block goes to the reader instead of being copied. */
+/* Frees a block that the structure drops. If the reader or the journal still needs the block, it takes the block
+ * instead. */
 static inline void cow_free(struct cow **slot, void *block) {
     if (UNLIKELY(*slot != NULL))
         cow__free(slot, block);
@@ -68,25 +80,27 @@ static inline void cow_free(struct cow **slot, void *block) {
         mem_free(block);
 }
 
-/* Gives the block, which may be NULL, or a copy of it, for the caller to change, reallocate or free without further
- * calls. If the structure gets it back, declare it with cow_note_new. */
+/* Gives the caller a block that it may change, reallocate or free without further calls: `block` itself, which may be
+ * NULL, or a copy of it. If the result becomes part of the structure again, report it with cow_note_new. */
 static inline void *cow_take(struct cow **slot, void *block) {
     return UNLIKELY(*slot != NULL) ? cow__take(slot, block) : block;
 }
 
-/* The structure's journal, or NULL. Blocks that no reader needs are reported only to it. */
+/* The structure's journal, or NULL. A writer reports directly to the journal the blocks that no reader needs, such as
+ * those of an index. */
 static inline struct journal *cow_journal(struct cow *const *slot) {
     return UNLIKELY(*slot != NULL) ? cow__journal(*slot) : NULL;
 }
 
-/* Between these calls the structure has this journal, which it borrows. */
+/* Attach a journal to the structure, and detach it again. The journal is borrowed between the two calls. */
 void cow_begin_journal(struct cow **slot, struct journal *journal);
 void cow_end_journal(struct cow **slot);
 
 /* True while the reader or a journal needs the structure. */
 bool cow_is_frozen(struct cow **slot);
 
-/* Call before freeing the structure. If it returns true, the reader or journal has taken it: leave it alone. */
+/* Call before freeing the structure. If it returns true, the reader or the journal has taken the structure and sees to
+ * its freeing, so the caller must not touch it again. */
 bool cow_abandon(struct cow **slot) ATTR_MUST_USE;
 
 /* ---- the reader ---- */
@@ -94,7 +108,7 @@ bool cow_abandon(struct cow **slot) ATTR_MUST_USE;
 /* Freezes a structure that is not frozen, on the writer's thread. End with cow_finish and cow_free_step. */
 struct cow *cow_begin(struct cow **slot, struct cow_charge charge);
 
-/* Bracket calls of cow_read. The writer may be waiting meanwhile. */
+/* Hold this lock around calls of cow_read. A writer that wants to change the structure waits meanwhile. */
 void cow_lock(struct cow *cow);
 void cow_unlock(struct cow *cow);
 

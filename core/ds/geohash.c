@@ -73,7 +73,7 @@ uint64_t geohash_encode(struct geohash_point point) {
                       stripe(point.lat, GEOHASH_LAT_MAX, GEOHASH_STEP_MAX));
 }
 
-/* The nearest of the finest stripes. */
+/* The stripe of the finest grid that contains `value`, or the nearest one if `value` is outside the grid. */
 static uint32_t stripe_in_grid(double value, double max) {
     uint32_t number = stripe(fmin(fmax(value, -max), max), max, GEOHASH_STEP_MAX);
     return number - (number >> GEOHASH_STEP_MAX);
@@ -318,7 +318,7 @@ unsigned geohash_cover(const struct geohash_shape *shape,
 
 unsigned geohash_cover_circle(const struct geohash_shape *circle,
                               struct geohash_range ranges_out[GEOHASH_CELLS_MAX]) {
-    double lon = circle->centre.lon + 2 * GEOHASH_LON_MAX; /* a turn further, so no column is negative */
+    double lon = circle->centre.lon + 2 * GEOHASH_LON_MAX; /* plus 360, so that no column is negative */
     double lat = circle->centre.lat;
     double angle = circle->radius / EARTH_RADIUS;
     bool has_pole = fabs(lat) + degrees(angle) >= 90;

@@ -50,7 +50,7 @@ bool geohash_parse_unit(struct bytes name, double *metres_out);
 /* The geohash of a valid point. */
 uint64_t geohash_encode(struct geohash_point point);
 
-/* The same, but a point on an upper edge gets the last cell of the grid, and not the one beyond it. */
+/* Like geohash_encode, but a point on an upper edge of the grid gets the last cell, and not the one beyond it. */
 uint64_t geohash_encode_in_grid(struct geohash_point point);
 
 /* The middle of a geohash's cell. */
@@ -74,8 +74,8 @@ bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point p
  * outside it. Order: centre, north, south, east, west, corners. */
 unsigned geohash_cover(const struct geohash_shape *shape, struct geohash_range ranges_out[GEOHASH_CELLS_MAX]);
 
-/* The same for a circle and the hashes of geohash_encode_in_grid, in any order. Unlike Redis's choice of cells, it
- * misses no point near a pole or the antimeridian. */
+/* Like geohash_cover, for a circle and for hashes from geohash_encode_in_grid. The ranges are in any order. Unlike
+ * Redis's choice of cells, which geohash_cover follows, they miss no point near a pole or the antimeridian. */
 unsigned geohash_cover_circle(const struct geohash_shape *circle,
                               struct geohash_range ranges_out[GEOHASH_CELLS_MAX]);
 

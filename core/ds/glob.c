@@ -64,14 +64,14 @@ static bool match_one(struct bytes pattern, size_t at, char c, bool nocase, size
     return fold_case(pattern.ptr[at], nocase) == fold_case(c, nocase);
 }
 
-/* Returns the position after the run of '*' at pattern[at]. Only a repeated one costs a step. */
+/* Returns the position after the run of '*' at pattern[at]. Each star after the first costs one unit of work. The
+ * caller notices at its next budget_spend if the budget has ended. */
 static size_t skip_stars(struct bytes pattern, size_t at, struct budget *budget) {
     size_t end = at;
     while (end < pattern.len && pattern.ptr[end] == '*')
         end++;
     if (end - at > 1)
-        (void)budget_spend(budget,
-                           (int64_t)(end - at - 1)); /* a match that goes on notices if it has ended */
+        (void)budget_spend(budget, (int64_t)(end - at - 1));
     return end;
 }
 
@@ -81,7 +81,7 @@ bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flag
     if (text.len == 0)
         return pattern.len == 0;
 
-    size_t at = 0;             /* in the pattern */
+    size_t at = 0;             /* offset in the pattern */
     size_t done = 0;           /* bytes of the text that are matched */
     size_t star_at = SIZE_MAX; /* pattern offset after the last '*', if any */
     size_t star_done = 0;      /* text offset at which that '*' currently ends */
@@ -115,7 +115,7 @@ bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flag
 }
 
 bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags flags, uint64_t *steps_left) {
-    /* One more, because a budget ends with its last unit. */
+    /* The budget gets one extra unit, because a budget ends as soon as its last unit is spent. */
     struct budget budget = budget_fixed(*steps_left < INT64_MAX ? (int64_t)*steps_left + 1 : INT64_MAX);
     bool is_match = glob_match_spending(pattern, text, flags, &budget);
     *steps_left = budget_has_ended(&budget) ? 0 : *steps_left - (uint64_t)budget_spent(&budget);

@@ -23,7 +23,8 @@ bool glob_match(struct bytes pattern, struct bytes text, enum glob_flags flags) 
 bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flags flags,
                          struct budget *budget);
 
-/* The same for a caller that counts steps. If they run out, returns false and sets *steps_left to 0. */
+/* glob_match_spending for a caller that counts steps instead of using a budget. Each pattern byte examined subtracts
+ * one from *steps_left. If the steps run out, it returns false and sets *steps_left to 0. */
 bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags flags, uint64_t *steps_left);
 
 /* True if the pattern has no special byte, so that it matches exactly its own text. */

@@ -7,8 +7,8 @@
  *       bucket does not exist yet.
  *   I2  count <= bucket_count <= max(16, 2 * count), so chains stay short and memory is released.
  *
- * Buckets are stored in segments. Segment 0 has 16 and each later one doubles the total, so growing never copies the
- * bucket array. Nor does it clear a segment: each split writes its own bucket. */
+ * Buckets are stored in chunks. Chunk 0 has 16 and each later one doubles the total, so growing never copies the
+ * bucket array. Nor does it clear a chunk: each split writes its own bucket. */
 #include "core/ds/hashtable.h"
 
 #include "core/base/mem.h"
@@ -21,9 +21,9 @@ static unsigned top_bit(size_t n) {
 
 static struct hashtable_node **bucket_at(const struct hashtable *table, size_t bucket) {
     if (bucket < HASHTABLE_FIRST)
-        return &table->segments[0][bucket];
+        return &table->chunks[0][bucket];
     unsigned top = top_bit(bucket);
-    return &table->segments[top - HASHTABLE_FIRST_BITS + 1][bucket - ((size_t)1 << top)];
+    return &table->chunks[top - HASHTABLE_FIRST_BITS + 1][bucket - ((size_t)1 << top)];
 }
 
 static size_t bucket_of(const struct hashtable *table, uint64_t hash) {
@@ -37,8 +37,8 @@ void hashtable_init(struct hashtable *table) {
 }
 
 void hashtable_deinit(struct hashtable *table) {
-    for (int s = 0; s < HASHTABLE_SEGMENTS; s++)
-        mem_free(table->segments[s]);
+    for (int s = 0; s < HASHTABLE_CHUNKS; s++)
+        mem_free(table->chunks[s]);
     hashtable_init(table);
 }
 
@@ -63,8 +63,8 @@ static void hashtable_split(struct hashtable *table) {
     size_t fresh = table->bucket_count;
     unsigned top = top_bit(fresh);
     if (fresh == (size_t)1 << top) {
-        must(top - HASHTABLE_FIRST_BITS + 1 < HASHTABLE_SEGMENTS);
-        table->segments[top - HASHTABLE_FIRST_BITS + 1] = mem_alloc(fresh * sizeof(struct hashtable_node *));
+        must(top - HASHTABLE_FIRST_BITS + 1 < HASHTABLE_CHUNKS);
+        table->chunks[top - HASHTABLE_FIRST_BITS + 1] = mem_alloc(fresh * sizeof(struct hashtable_node *));
     }
     table->bucket_count++;
     struct hashtable_node **from = bucket_at(table, fresh - ((size_t)1 << top));
@@ -92,8 +92,8 @@ static void hashtable_merge(struct hashtable *table) {
     *to = *bucket_at(table, last);
     *bucket_at(table, last) = NULL;
     if (last == (size_t)1 << top) {
-        mem_free(table->segments[top - HASHTABLE_FIRST_BITS + 1]);
-        table->segments[top - HASHTABLE_FIRST_BITS + 1] = NULL;
+        mem_free(table->chunks[top - HASHTABLE_FIRST_BITS + 1]);
+        table->chunks[top - HASHTABLE_FIRST_BITS + 1] = NULL;
     }
 }
 
@@ -105,7 +105,7 @@ static void hashtable_shrink(struct hashtable *table) {
 
 void hashtable_add(struct hashtable *table, struct hashtable_node *node) {
     if (table->bucket_count == 0) {
-        table->segments[0] = mem_zalloc(HASHTABLE_FIRST * sizeof(struct hashtable_node *));
+        table->chunks[0] = mem_zalloc(HASHTABLE_FIRST * sizeof(struct hashtable_node *));
         table->bucket_count = HASHTABLE_FIRST;
     }
     struct hashtable_node **bucket = bucket_at(table, bucket_of(table, node->hash));
@@ -171,8 +171,8 @@ void hashtable_note_moved(struct hashtable *table, uintptr_t old_address, struct
 }
 
 void hashtable_defrag(struct hashtable *table, struct mem_defrag *defrag) {
-    for (int s = 0; s < HASHTABLE_SEGMENTS && table->segments[s] != NULL; s++)
-        table->segments[s] = mem_defrag(defrag, table->segments[s]);
+    for (int s = 0; s < HASHTABLE_CHUNKS && table->chunks[s] != NULL; s++)
+        table->chunks[s] = mem_defrag(defrag, table->chunks[s]);
 }
 
 size_t hashtable_bytes(const struct hashtable *table) {

@@ -18,7 +18,7 @@
 
 struct mem_defrag;
 
-enum { HASHTABLE_SEGMENTS = 40 };
+enum { HASHTABLE_CHUNKS = 40 };
 
 struct hashtable_node {
     struct hashtable_node *next; /* in the same bucket */
@@ -28,7 +28,7 @@ struct hashtable_node {
 struct hashtable {
     size_t count;
     size_t bucket_count;
-    struct hashtable_node **segments[HASHTABLE_SEGMENTS];
+    struct hashtable_node **chunks[HASHTABLE_CHUNKS];
 };
 
 void hashtable_init(struct hashtable *table);
@@ -46,7 +46,7 @@ void hashtable_add(struct hashtable *table, struct hashtable_node *node);
 /* Removes a node that is in the table. */
 void hashtable_remove(struct hashtable *table, struct hashtable_node *node);
 
-/* Removes every node for which `take` returns true; `take` may free that node but must not use the table. O(n). */
+/* Removes every node for which `take` returns true. `take` may free that node, but must not use the table. O(n). */
 void hashtable_remove_if(struct hashtable *table, bool (*take)(void *ctx, struct hashtable_node *node),
                          void *ctx);
 

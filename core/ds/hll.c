@@ -173,14 +173,14 @@ static void merge_runs(struct buf *hll, size_t at) {
     }
 }
 
-/* A run of a sparse HyperLogLog. */
+/* The position of a run in a sparse HyperLogLog. */
 struct cursor {
     size_t offset;
     unsigned first; /* register where the run begins */
 };
 
-/* hll_raise that searches from *from, which must be the first run or one before that of the register. Advances it to
- * the last run that the change cannot affect, so it stays valid for any higher register. */
+/* Like hll_raise, but searches from the run *from, which must be the first run or precede the register's run. Advances
+ * *from to the last run that the change cannot affect, so *from stays valid for any higher register. */
 static enum hll_added raise_from(struct buf *hll, struct cursor *from, unsigned index, unsigned value,
                                  size_t sparse_max) {
     if (hll_is_dense(buf_bytes(hll)))

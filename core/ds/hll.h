@@ -57,8 +57,9 @@ bool hll_make_dense(struct buf *hll);
 /* Merges `hll` into an array of HLL_REGISTERS one-byte registers. Returns false if it is corrupt. */
 bool hll_merge(uint8_t *registers, struct bytes hll);
 
-/* Replaces all registers by an array into which `hll` has been merged. The bytes are those that hll_raise of each
- * register in turn would leave, and the cached cardinality is stale. Returns false if `hll` is corrupt. */
+/* Sets the registers of `hll` from an array of HLL_REGISTERS one-byte registers, into which `hll` must have been merged
+ * before. The resulting bytes are those that hll_raise of each register in turn would leave, and the cached cardinality
+ * is marked stale. Returns false if `hll` is corrupt. */
 bool hll_set(struct buf *hll, const uint8_t *registers, size_t sparse_max);
 
 /* hll_set in place, for the dense encoding. */

@@ -33,7 +33,8 @@ void intset_free(unsigned char *is);
 /* Size in bytes, including the header. */
 size_t intset_bytes(const unsigned char *is);
 
-/* The bytes that the present integers would gain, because adding `value` needs a greater width. */
+/* How many bytes the present integers would grow by if `value` were added, because it needs a greater width. 0 if it
+ * fits the current width. */
 size_t intset_widening_bytes(const unsigned char *is, int64_t value);
 
 size_t intset_count(const unsigned char *is);
@@ -46,10 +47,12 @@ bool intset_find(const unsigned char *is, int64_t value, size_t *index_out);
 
 /* The next three functions work on arrays of strictly ascending values. */
 
-/* Keeps the values whose presence in the intset equals `is_present`, at the front. Returns their number. */
+/* Filters `values`. It keeps the values that are in the intset if `is_present` is true, and the other values if it is
+ * false. Moves the kept values to the front and returns their number. */
 size_t intset_filter(const unsigned char *is, int64_t *values, size_t count, bool is_present);
 
-/* Writes the union with the intset to another array, which has room for both. Returns its count. */
+/* Writes the union of `values` and the intset to `merged_out`, a separate array with room for both. Returns the size of
+ * the union. */
 size_t intset_merge(const unsigned char *is, const int64_t *values, size_t count, int64_t *merged_out);
 
 /* Gives an intset of 1 to INTSET_COUNT_MAX values, in the narrowest width. */

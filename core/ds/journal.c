@@ -1,7 +1,7 @@
 /* journal.c: one record per block or range, in a table by address and in a list by age.
  *
  *   I1  An old block stays allocated, so its address is never that of a new one.
- *   I2  A new block has no copies, neither of its ranges: it may be freed before the rollback.
+ *   I2  Neither a new block nor a range of it is ever copied, because it may be freed before the rollback.
  *   I3  Copies may overlap. They are restored from the newest to the oldest. */
 #include "core/ds/journal.h"
 
@@ -13,13 +13,14 @@ struct journal_record {
     struct hashtable_node node;
     struct journal_record *older;
     void *start;
-    size_t bytes; /* of `contents`; 0: no copy */
+    size_t bytes; /* the size of `contents`; 0 if the record has no copy */
     bool is_new;
     bool is_lost; /* the structure no longer has the block */
     char contents[];
 };
 
-/* A bijection, so equal hashes mean equal keys. */
+/* Hashes a record's key: an address, and whether it stands for a range or a whole block. The function is a bijection,
+ * so equal hashes mean equal keys. */
 static uint64_t hash_of_record_key(const void *start, bool is_range) {
     uint64_t hash = ((uint64_t)(uintptr_t)start << 1 | is_range) * UINT64_C(0x9e3779b97f4a7c15);
     return hash ^ hash >> 32;

@@ -15,7 +15,8 @@ struct link_groups {
 /* Frees the groups, but does not touch their members. */
 void link_groups_deinit(struct link_groups *groups);
 
-/* Appends `member`, which must not be linked, to the group `id`. The low bits of the IDs should differ. */
+/* Appends `member`, which must not be on a list, to the group `id`. The ID is used as a hash, so different IDs should
+ * differ in their low bits. */
 void link_groups_add(struct link_groups *groups, uint64_t id, struct link *member);
 
 /* Removes a member from its group. Does nothing if it is not linked. */

@@ -29,9 +29,14 @@
  *   I4  Each element's header and backlen agree. Iteration does no checks, so untrusted data must pass
  *       listpack_is_valid first.
  *
+ * For example, the elements "a" and "7" take 12 bytes:
+ *
+ *   0c 00 00 00   02 00   81 61 02   07 01   ff
+ *   total         count   "a"        7       end
+ *
  * Cost: reading either end is O(1); indexing, searching and edits other than at the end are O(bytes). There is no
- * preallocation: the allocator's size classes grow by 12 to 25%, which makes appends amortised O(1). The block shrinks
- * when more than half is unused. */
+ * preallocation: an append reallocates only when the block's size class is used up. The block shrinks when more than
+ * half of it is unused. */
 #include "core/ds/listpack.h"
 
 #include "core/base/keyhash.h"
@@ -43,7 +48,7 @@
 enum {
     LISTPACK_COUNT_UNKNOWN = 65535,
     LISTPACK_SHRINK_MIN = 64, /* smaller blocks are left as they are */
-    FINDER_ELEMENTS_MIN = 12, /* fewer are searched faster than hashed */
+    FINDER_ELEMENTS_MIN = 12, /* with fewer elements, searching is faster than hashing */
     INLINE_OFFSETS = 128,
 
     STRING_6 = LISTPACK_SHORT_STRING,
@@ -262,7 +267,7 @@ unsigned char *listpack_at(const unsigned char *lp, int64_t index) {
 struct needle {
     struct bytes text;
     int short_head;     /* the first byte of a STRING_6 of this length, or -1 */
-    unsigned char last; /* the last byte of its body */
+    unsigned char last; /* the last byte of the body of such a STRING_6 */
     bool is_int;
     int64_t number;
 };
@@ -274,7 +279,8 @@ static inline struct needle needle_of(struct bytes text) {
                            text.len > 0 ? (unsigned char)text.ptr[text.len - 1] : STRING_6, is_int, number};
 }
 
-/* Most elements differ in their first byte, in the last of a short string or in the lowest of an integer. */
+/* True if the element equals the needle. It first compares the bytes in which most elements differ: the first byte, the
+ * last byte of a short string, and the lowest byte of an integer. */
 ATTR_HOT_INLINE bool is_match(const unsigned char *at, const struct needle *n) {
     unsigned char first = at[0];
     if (first == n->short_head)
@@ -299,7 +305,8 @@ ATTR_HOT_INLINE const unsigned char *step_over(const unsigned char *at, size_t s
     return at;
 }
 
-/* `at` may be the end byte. */
+/* Returns the first match from `at` on, which may be the end byte, or NULL. Compares at most *left elements, and
+ * subtracts the number compared from *left. */
 ATTR_HOT_INLINE const unsigned char *search(const unsigned char *at, const struct needle *n, size_t skip,
                                             size_t *left) {
     for (; *at != LISTPACK_END && *left > 0; at = step_over(at, skip)) {
@@ -656,7 +663,7 @@ unsigned char *listpack_remove_values(unsigned char *lp, const struct bytes *val
     uint32_t inline_offsets[INLINE_OFFSETS];
     uint32_t *offsets = count <= INLINE_OFFSETS ? inline_offsets : mem_alloc(count * sizeof *offsets);
     size_t found = 0;
-    const unsigned char *next = lp + LISTPACK_HEADER_BYTES; /* values often come in the order of a read */
+    const unsigned char *next = lp + LISTPACK_HEADER_BYTES; /* clients often pass values in stored order */
     for (size_t i = 0; i < count; i++) {
         bool is_next = finder != NULL && *next != LISTPACK_END && listpack_equals(next, values[i]);
         const unsigned char *at = is_next ? next : listpack_finder_find(finder, lp, values[i], skip);

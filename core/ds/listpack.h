@@ -73,25 +73,28 @@ unsigned char *listpack_find(const unsigned char *lp, const unsigned char *from,
                              size_t skip);
 
 /* Like listpack_find, but moves by `step` elements, which is positive or -1, and `from` may be NULL. Compares at most
- * *left elements, and subtracts their number from it. */
+ * *left elements, and subtracts the number compared from *left. */
 unsigned char *listpack_seek(const unsigned char *lp, const unsigned char *from, struct bytes value, int step,
                              size_t *left);
 
 /* ---- many searches in one pass ----
  *
- * A finder remembers where the elements that it has passed are, so its searches together read the listpack once. It
- * lives on the stack, needs no cleanup and serves one listpack of distinct elements. Appending whole groups of 1 +
- * `skip` elements keeps it valid; any other change ends its use. Beyond its capacity it searches linearly. */
+ * Looking up 100 fields one by one would scan a listpack 100 times. A finder remembers the offsets of the elements that
+ * it has passed, so all its searches together scan the listpack once. It lives on the stack, needs no cleanup, and
+ * serves one listpack whose searched elements are distinct.
+ *
+ * Appending whole groups of 1 + `skip` elements keeps a finder valid. After any other change it must not be used.
+ * Beyond its capacity it searches linearly. */
 
 enum {
     LISTPACK_FINDER_SLOTS = 1024,
-    LISTPACK_FINDER_LOOKUPS_MIN = 8, /* fewer do not repay the hashing */
+    LISTPACK_FINDER_LOOKUPS_MIN = 8, /* fewer lookups do not repay the hashing */
 };
 
 struct listpack_finder { /* private */
     size_t lookups;
     size_t mask; /* slots in use - 1; 0 before the first search */
-    size_t room; /* for more elements */
+    size_t room; /* how many more elements the table can take */
     size_t next; /* offset of the first element that is not in the table */
     uint16_t offsets[LISTPACK_FINDER_SLOTS];
 };
@@ -105,7 +108,8 @@ static inline struct listpack_finder *listpack_finder_init(struct listpack_finde
     return f;
 }
 
-/* listpack_find from the first element, if there is one. `f` may be NULL; `skip` must not vary. */
+/* Like listpack_find from the first element; the listpack may be empty. With `f` NULL it searches linearly. `skip` must
+ * be the same in all calls with one finder. */
 unsigned char *listpack_finder_find(struct listpack_finder *f, const unsigned char *lp, struct bytes value,
                                     size_t skip);
 
@@ -126,8 +130,9 @@ unsigned char *listpack_replace_int(unsigned char *lp, unsigned char **at, int64
 /* Removes up to `count` elements starting at *at and points *at to the next element, or NULL. */
 unsigned char *listpack_remove(unsigned char *lp, unsigned char **at, size_t count) ATTR_MUST_USE;
 
-/* Removes each of `values` that is present, and the `skip` elements after it, in one pass. The listpack is as for a
- * finder. Values may repeat; *removed_out is the number of distinct ones that were found. */
+/* Removes each of `values` that is present, and the `skip` elements after it, in one pass. The searched elements of the
+ * listpack must be distinct. `values` may have duplicates; *removed_out is the number of distinct values that were
+ * found. */
 unsigned char *listpack_remove_values(unsigned char *lp, const struct bytes *values, size_t count,
                                       size_t skip, size_t *removed_out) ATTR_MUST_USE;
 
@@ -148,7 +153,7 @@ bool listpack_extend_back(unsigned char *lp, size_t room, struct bytes value) AT
 /* Removes the first element of a non-empty listpack and returns the new start. */
 unsigned char *listpack_cut_front(unsigned char *lp) ATTR_MUST_USE;
 
-/* Removes the last element. It must not be empty. */
+/* Removes the last element of a listpack that is not empty. */
 void listpack_cut_back(unsigned char *lp);
 
 /* ---- single elements ----
@@ -179,7 +184,7 @@ static inline size_t listpack_element_bytes(const unsigned char *at) {
     return at[0] == LISTPACK_INT_64 ? 10 : listpack__element_bytes(at);
 }
 
-/* As listpack_get. */
+/* Like listpack_get, with the usual case inline. */
 static inline struct bytes listpack_element_get(const unsigned char *at, char scratch[NUM_INT_TEXT_MAX]) {
     if (LIKELY(listpack_element_is_short(at)))
         return bytes_of(at + 1, (size_t)at[0] - LISTPACK_SHORT_STRING);

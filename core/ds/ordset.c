@@ -658,7 +658,8 @@ struct defrag_walk {
     void *ctx;
 };
 
-/* Continues in a subtree at *path, which is 0 again once it returns true. Every call makes progress. */
+/* Defragments a subtree, starting at the position *path. If the budget ends, it stores the position in *path and
+ * returns false. Otherwise it sets *path to 0 and returns true. Every call makes progress. */
 static bool node_defrag(const struct defrag_walk *w, struct ordset_node **ref, size_t level, uint64_t *path) {
     struct ordset_node *node = *ref;
     size_t shift = level == 0 ? 0 : CURSOR_LEAF_BITS + (level - 1) * CURSOR_INNER_BITS;

@@ -36,7 +36,8 @@ struct ordset_type {
     /* NULL if keys are struct ordset_id. Otherwise `key` is the address of a stored pointer, and this returns <0, 0 or
      * >0 as *wanted sorts before, equal to or after that pointer's target. */
     int (*compare)(const void *wanted, const void *key);
-    /* The same for two keys, for ordset_check. NULL if the objects start with their names, in the form of `wanted`. */
+    /* Compares two stored keys, for ordset_check. It may be NULL if each object starts with its name, in the form that
+     * `compare` expects for `wanted`. */
     int (*compare_keys)(const void *a, const void *b);
 };
 
@@ -48,7 +49,7 @@ struct ordset {
     struct ordset_node *root;       /* NULL while empty */
     size_t count;
     size_t *bytes;     /* borrowed memory counter */
-    struct cow **cow;  /* borrowed slot, or NULL; see ordset_use_cow */
+    struct cow **cow;  /* the owner's copy-on-write slot, or NULL; see ordset_use_cow */
     uint16_t leaf_max; /* items per full leaf, rounded up to fill the size class */
     uint8_t height;    /* levels; 0 while empty */
 };
@@ -108,7 +109,8 @@ bool ordset_defrag(struct ordset *set, uint64_t *cursor, struct mem_defrag *defr
 
 /* ---- snapshots ---- */
 
-/* Makes the set preserve its nodes through `slot`. Its owner preserves the block that contains the struct ordset. */
+/* Makes the set report the changes to its nodes through the copy-on-write slot `slot` (cow.h). The block that contains
+ * the struct ordset is not covered: the set's owner must call cow_preserve for it. */
 static inline void ordset_use_cow(struct ordset *set, struct cow **slot) {
     set->cow = slot;
 }
@@ -116,7 +118,7 @@ static inline void ordset_use_cow(struct ordset *set, struct cow **slot) {
 /* Call before modifying the item with this key in place. */
 void ordset_preserve_item(struct ordset *set, const void *wanted);
 
-/* Reads a set in ascending order: as it was frozen or, if `cow` is NULL, as it is. */
+/* Reads a set in ascending order: as it was when it was frozen for a snapshot or, if `cow` is NULL, as it is now. */
 struct ordset_reader {
     const struct cow *cow;
     const struct ordset_node *nodes[ORDSET_HEIGHT_MAX];

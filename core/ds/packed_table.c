@@ -44,10 +44,10 @@ enum {
 
 struct packed_table {
     struct packed_node ***chunks;
-    int64_t *chunk_mins; /* NULL until an expiry is set */
+    int64_t *chunk_mins; /* per chunk, a lower bound on its expiries (I4); NULL until an expiry is set */
     size_t chunk_count;
-    size_t chunk_cap; /* of chunks and chunk_mins */
-    size_t first_cap; /* of the first chunk */
+    size_t chunk_cap; /* the capacity of the arrays `chunks` and `chunk_mins` */
+    size_t first_cap; /* the capacity of the first chunk */
     size_t node_count;
     uint64_t mask; /* 2^(L+1) - 1 */
     uint64_t seed;
@@ -56,8 +56,8 @@ struct packed_table {
     size_t expiring;
     size_t bytes;
     int64_t expire_min;
-    size_t max_fill;
-    size_t max_fill_since; /* I3 */
+    size_t max_fill;       /* no node has more items than this (I3) */
+    size_t max_fill_since; /* the most items in a node that was stored since max_fill_reset (I3) */
     size_t max_fill_start; /* node count when max_fill_since was reset */
     struct cow *cow;
     bool has_values;
@@ -186,7 +186,8 @@ static void inherit_expire_bound(struct packed_table *t, size_t from, size_t to)
 
 /* ---- growing and shrinking ---- */
 
-/* Called when the node count reaches a power of two. */
+/* Tightens max_fill when the node count reaches a power of two. Every node has been stored again since the previous
+ * power of two, so max_fill_since bounds them all. */
 static void max_fill_reset(struct packed_table *t) {
     if (t->max_fill_start != t->node_count) { /* I3 */
         t->max_fill = t->max_fill_since;
@@ -224,7 +225,7 @@ static void shrink_table(struct packed_table *t) {
         max_fill_reset(t);
 }
 
-/* I5 */
+/* True if the load is below its minimum, so that the table must shrink (I5). */
 static bool is_underfull(const struct packed_table *t) {
     return t->node_count > 1 && t->count < t->node_count * (LOAD / 2);
 }

@@ -130,12 +130,13 @@ bool packed_table_defrag(struct packed_table *t, uint64_t *cursor, struct mem_de
 
 /* ---- snapshots ---- */
 
-/* The table's slot (cow.h). */
+/* The table's copy-on-write slot (cow.h). */
 struct cow **packed_table_cow(struct packed_table *t);
 
-/* Reads a table as it was frozen, in the order of packed_table_next. Make a new reader after each cow_lock. */
+/* Reads a table as it was when it was frozen for a snapshot (cow.h), in the order of packed_table_next. Make a new
+ * reader after each cow_lock, with the same `at`. */
 struct packed_reader {
-    const struct packed_table *table; /* a copy of the table's own block from that time */
+    const struct packed_table *table; /* a copy of the struct packed_table from when it was frozen */
     const struct cow *cow;
     struct packed_at *at;           /* the next item; initially zero */
     const struct packed_node *node; /* private; initially NULL */

@@ -73,7 +73,7 @@ struct qlist_iter {
     bool is_plain;               /* the node is plain and was not returned yet */
     bool is_backward;            /* towards the head */
     const unsigned char *lp;     /* listpack of the node */
-    const unsigned char *at;     /* the next element in it; NULL: none left in this node */
+    const unsigned char *at;     /* the next element in `lp`; NULL if this node has none left */
     unsigned char *decompressed; /* owned; decompressed copy of an LZF node */
     struct bytes plain;
 };
@@ -90,8 +90,8 @@ void qlist_iter_deinit(struct qlist_iter *it);
  * call. */
 bool qlist_iter_next(struct qlist_iter *it, char scratch[NUM_INT_TEXT_MAX], struct bytes *value_out);
 
-/* Advances past the next element that equals `value`. Compares at most *left elements, and subtracts their number from
- * it. Returns false if none is equal, which ends the iteration. */
+/* Advances past the next element that equals `value`. Compares at most *left elements, and subtracts the number
+ * compared from *left. Returns false if none is equal, which ends the iteration. */
 bool qlist_iter_find(struct qlist_iter *it, struct bytes value, size_t *left);
 
 /* A borrowed view of a node's stored bytes, for RDB serialisation. */
@@ -104,16 +104,17 @@ struct qlist_raw_node {
 /* The node with this number (0 .. nodes - 1). O(nodes / 128). */
 struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number);
 
-/* The list's slot (cow.h). */
+/* The list's copy-on-write slot (cow.h). */
 struct cow **qlist_cow(struct qlist *q);
 
 /* A position among the nodes; initially zero. */
 struct qlist_reader {
     const struct qlist_span *span;
-    uint32_t done; /* nodes read from it */
+    uint32_t done; /* nodes of `span` that have been read */
 };
 
-/* Returns the next node, which must exist. With `cow`, `q` is a copy of the list's own block as it was frozen. */
+/* Returns the next node, which must exist. To read a list as it was when it was frozen for a snapshot, pass its `cow`,
+ * and as `q` a copy of the struct qlist from that time. Otherwise `cow` is NULL. */
 struct qlist_raw_node qlist_reader_next(struct qlist_reader *reader, const struct qlist *q,
                                         const struct cow *cow);
 

@@ -12,7 +12,7 @@ enum {
 struct qlist_span {
     struct qlist_span *prev;
     struct qlist_span *next;
-    size_t elements; /* total over its nodes */
+    size_t elements; /* the number of elements in all nodes of the span */
     uint32_t first;
     uint32_t used;
     uint32_t capacity;
@@ -38,7 +38,8 @@ static inline const struct qlist_node *qlist__node(struct qlist_pos at) {
     return &at.span->nodes[at.slot];
 }
 
-/* A node that is about to change. */
+/* Returns the node at `at` for changing it. If a snapshot or a journal needs the node's span, the span is saved first
+ * (cow.h). */
 static inline struct qlist_node *qlist__edit(struct qlist *q, struct qlist_pos at) {
     cow_preserve(&q->memory.cow, at.span);
     return &at.span->nodes[at.slot];

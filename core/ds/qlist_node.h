@@ -25,8 +25,9 @@ struct qlist_limits {
 };
 
 struct qlist_memory {
-    size_t bytes;    /* total allocated */
-    struct cow *cow; /* covers the blocks and the spans, except for their `prev` and `elements` */
+    size_t bytes; /* total allocated */
+    /* The copy-on-write slot (cow.h) for blocks and spans; a snapshot does not read a span's `prev` and `elements`. */
+    struct cow *cow;
 };
 
 struct qlist_node {
@@ -70,11 +71,11 @@ static inline unsigned char *qlist_node_packed(const struct qlist_node *node) {
 /* The element of a plain node. */
 struct bytes qlist_node_plain(const struct qlist_node *node);
 
-/* An LZF node's compressed bytes; *bytes_out: the length of its listpack. */
+/* Returns an LZF node's compressed bytes, and sets *bytes_out to the size of its listpack when decompressed. */
 struct bytes qlist_node_lzf(const struct qlist_node *node, size_t *bytes_out);
 
-/* For editing with listpack_*: take detaches the listpack as an ordinary block, and put reattaches the result, which
- * must not be empty. */
+/* To edit a packed node with the listpack functions, call qlist_node_take, which detaches its listpack as an ordinary
+ * block. Then pass the result, which must not be empty, to qlist_node_put. */
 unsigned char *qlist_node_take(struct qlist_node *node, struct qlist_memory *memory);
 void qlist_node_put(struct qlist_node *node, unsigned char *lp, struct qlist_memory *memory);
 

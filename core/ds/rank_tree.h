@@ -20,11 +20,11 @@ enum {
 
 enum rank_side {
     RANK_BEFORE_SCORE,  /* before all elements with this score */
-    RANK_AFTER_SCORE,   /* after all of them */
+    RANK_AFTER_SCORE,   /* after all elements with this score */
     RANK_BEFORE_MEMBER, /* before the element with this score and name, or where it would be */
-    RANK_AFTER_MEMBER,  /* after it */
+    RANK_AFTER_MEMBER,  /* after the element with this score and name */
     RANK_BEFORE_NAME,   /* before the name, ignoring scores (BYLEX) */
-    RANK_AFTER_NAME,    /* after it */
+    RANK_AFTER_NAME,    /* after the name, ignoring scores */
 };
 
 struct rank_probe {
@@ -51,9 +51,11 @@ struct rank_tree {
     struct rank_leaf *first;
     struct rank_leaf *last;
     size_t count;
-    size_t bytes;    /* of leaves and nodes */
-    unsigned depth;  /* levels of nodes above the leaves */
-    struct cow *cow; /* a reader gets the members and leaves; only a journal gets the inner nodes */
+    size_t bytes;   /* the total size of the leaves and inner nodes */
+    unsigned depth; /* levels of nodes above the leaves */
+    /* The copy-on-write slot (cow.h); a snapshot needs only members and leaves, but a journal also saves the inner
+     * nodes. */
+    struct cow *cow;
 };
 
 struct rank_cursor {
@@ -113,8 +115,8 @@ static inline void rank_cursor_prev(struct rank_cursor *c) {
     }
 }
 
-/* Reads a frozen tree backwards. Returns the next member, or NULL at the end. Start with {last leaf, 0}; `at` counts
- * from the end of the leaf here. */
+/* Reads a tree backwards, as it was when it was frozen for a snapshot (cow.h). Returns the next member, or NULL at the
+ * end. Start with the cursor {last leaf, 0}: for this function, `at` counts from the end of the leaf. */
 const struct zset_member *rank_cursor_read_back(struct rank_cursor *c, const struct cow *cow);
 
 /* ---- modifying ---- */
@@ -139,8 +141,9 @@ void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
  * allowed. */
 bool rank_tree_free_step(struct rank_tree *t, struct budget *budget);
 
-/* Passes to mem_defrag the members from `rank` (in range) to the end of their leaf, or until the budget ends, and
- * the nodes that start there. Returns the next rank. `from` is already freed when it is reported. */
+/* Defragments the members from `rank`, which must be in range, to the end of their leaf, or until the budget ends. If
+ * `rank` is the first of its leaf, it also defragments the leaf and the inner nodes that start there. Calls `on_moved`
+ * for each member that has moved; `from` is already freed by then. Returns the next rank. */
 size_t rank_tree_defrag_leaf(struct rank_tree *t, size_t rank, struct mem_defrag *defrag,
                              void (*on_moved)(void *ctx, const struct zset_member *from,
                                               struct zset_member *to),

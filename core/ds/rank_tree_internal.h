@@ -13,9 +13,9 @@ enum {
 struct rank_node {
     uint64_t count;
     void *children[RANK_NODE_MAX];
-    uint64_t sizes[RANK_NODE_MAX];             /* elements below each child */
-    double scores[RANK_NODE_MAX];              /* of the first element below each child */
-    struct zset_member *firsts[RANK_NODE_MAX]; /* that element */
+    uint64_t sizes[RANK_NODE_MAX];             /* the number of members below each child */
+    double scores[RANK_NODE_MAX];              /* the score of the first member below each child */
+    struct zset_member *firsts[RANK_NODE_MAX]; /* the first member below each child */
 };
 
 /* A root-to-leaf path: the node and child index at each level. */
@@ -28,7 +28,7 @@ struct rank_path {
     unsigned at;
 };
 
-/* Call before changing the inner nodes of a path. */
+/* Saves the inner nodes of a path in the tree's journal, if it has one. Call it before changing them. */
 static inline void rank_tree__preserve_path(const struct rank_tree *t, const struct rank_path *path) {
     for (unsigned level = 0; cow_journal(&t->cow) != NULL && level < t->depth; level++)
         /* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage): a path has a step for each level */

@@ -69,7 +69,7 @@ static void join_nodes(struct rank_tree *t, struct rank_node *node, unsigned rig
     node_remove(node, right);
 }
 
-/* For leaves, uses the parent's sizes to avoid a cache miss. */
+/* The number of entries in child `at`. For a leaf it reads the parent's `sizes`, which avoids a cache miss. */
 static size_t child_count(const struct rank_node *node, unsigned at, bool is_leaf) {
     return is_leaf ? node->sizes[at] : ((struct rank_node *)node->children[at])->count;
 }
@@ -261,8 +261,8 @@ size_t rank_tree_defrag_leaf(struct rank_tree *t, size_t rank, struct mem_defrag
 
 struct check {
     const struct rank_tree *t;
-    const struct rank_leaf *leaf;   /* seen last */
-    const struct zset_member *last; /* seen last */
+    const struct rank_leaf *leaf;   /* the leaf that was checked last */
+    const struct zset_member *last; /* the member that was checked last */
     size_t bytes;
 };
 

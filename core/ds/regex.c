@@ -1,8 +1,9 @@
 /* regex.c: implements regex.h with PCRE2. No other file depends on the library.
  *
- * ARGREP's patterns are rewritten into PCRE2's syntax. That passes on only what the dialect has, so PCRE2's recursion,
- * lookaround and verbs cannot be reached. PCRE2's own match limit starts again at each position of the text, so the
- * steps are counted in a callout instead. Source of the dialect and the messages: the replies of Redis 8.8.0. */
+ * ARGREP's patterns are rewritten into PCRE2's syntax. The rewriter emits only constructs that the dialect has, so a
+ * client cannot reach PCRE2's recursion, lookaround or verbs. PCRE2's own match limit starts again at each position of
+ * the text, so a callout counts the steps instead. Source of the dialect and the messages: the replies of Redis
+ * 8.8.0. */
 #include "core/ds/regex.h"
 
 #include "core/base/buf.h"
@@ -25,8 +26,8 @@ struct regex {
     pcre2_match_context *context;
     pcre2_match_data *match; /* may be NULL */
     uint64_t steps_left;
-    size_t position; /* in the text, at the previous step */
-    uint64_t weight; /* of a step */
+    size_t position; /* the offset in the text at the previous step */
+    uint64_t weight; /* how many steps each step of a search counts as */
 };
 
 /* ---- rewriting ---- */
@@ -42,7 +43,7 @@ struct rewriter {
     unsigned groups;
     unsigned reference_end; /* the greatest back reference plus one */
     bool can_repeat;        /* the output ends with something that PCRE2 can repeat */
-    size_t item_at;         /* where that starts in the output */
+    size_t item_at;         /* the offset in `out` at which the last item starts */
     size_t group_at[64];
 };
 
@@ -131,7 +132,7 @@ static void rewrite_class_name(struct rewriter *r) {
     fail(r, INVALID("Unknown character class name"));
 }
 
-/* After "[". A backslash is literal here, and so is "]" at the start. */
+/* Rewrites a bracket expression, whose "[" has been read. A backslash is literal in it, and so is "]" at the start. */
 static void rewrite_bracket(struct rewriter *r) {
     buf_put_bytes(&r->out, take(r, "^") ? BYTES_LIT("[^") : BYTES_LIT("["));
     for (const char *first = r->at; r->at == first || !take(r, "]");) {
@@ -157,7 +158,8 @@ static void rewrite_bracket(struct rewriter *r) {
     buf_put_char(&r->out, ']');
 }
 
-/* After "(?": a comment, or flags for a group or for the rest of the current one. Returns true if a group opens. */
+/* Rewrites what follows "(?": a comment, or flags for a new group or for the rest of the current one. Returns true if a
+ * group opens. */
 static bool rewrite_extension(struct rewriter *r) {
     if (take(r, "#")) {
         const char *close = memchr(r->at, ')', (size_t)(r->end - r->at));
@@ -193,7 +195,7 @@ static void rewrite_open(struct rewriter *r) {
         r->group_at[r->depth++] = r->item_at;
 }
 
-/* After "{". */
+/* Rewrites the bounds of a repetition, such as {2,5}, whose "{" has been read. */
 static void rewrite_bounds(struct rewriter *r) {
     int least = parse_digits(r, 10, INT32_MAX);
     bool has_comma = take(r, ",");
@@ -329,7 +331,8 @@ struct regex *regex_new(struct bytes pattern, bool is_caseless, char why_out[REG
     return regex;
 }
 
-/* After "(": only plain groups, named groups and flags. Flag x is left out, as its comments could hide a bracket. */
+/* True if the text after a "(" begins a plain group, a named group or flags. The flag x is refused, because its
+ * comments could hide a bracket from is_common_syntax. */
 static bool is_common_group(struct rewriter r) {
     if (!take(&r, "?"))
         return !take(&r, "*");
@@ -340,7 +343,8 @@ static bool is_common_group(struct rewriter r) {
     return is_next(&r, ":)");
 }
 
-/* Brackets are followed only to let "[(*]" pass; whatever gets through is still limited by its steps. */
+/* True if the pattern has only the syntax that regex_new_unicode accepts. Brackets are tracked only so that a pattern
+ * such as "[(*]" passes. Every search is limited by its steps, whatever this function accepts. */
 static bool is_common_syntax(struct bytes pattern) {
     struct rewriter r = {.at = pattern.ptr, .end = pattern.ptr + pattern.len};
     for (bool is_in_bracket = false; r.at < r.end;) {
@@ -354,7 +358,8 @@ static bool is_common_syntax(struct bytes pattern) {
     return true;
 }
 
-/* With the flag i, PCRE2 looks up the other case of each character in a range. */
+/* Estimates the steps that compiling takes. With the flag i, PCRE2 looks up the other case of each character in a
+ * range, so a range that may extend beyond ASCII is expensive. */
 static uint64_t compile_steps(struct bytes pattern) {
     enum { BASE_STEPS = 4096, BYTE_STEPS = 16, WIDE_RANGE_STEPS = 1 << 20 };
     uint64_t steps = BASE_STEPS + BYTE_STEPS * pattern.len;
@@ -368,8 +373,9 @@ static uint64_t compile_steps(struct bytes pattern) {
     return steps;
 }
 
-/* PCRE2 makes no callout within an item. One that fails may have passed as many characters as it must repeat, and for
- * each it scans the characters and properties in brackets that are not ASCII. Both are overestimated here. */
+/* Estimates how many steps one callout stands for, because PCRE2 makes no callout within an item. An item with a
+ * repetition count may pass that many characters before it fails. For each of them, it scans the members of its
+ * brackets that are properties or are not ASCII. Both factors are overestimated here. */
 static uint64_t step_weight(struct bytes pattern) {
     enum { TESTS_PER_STEP = 16, COUNT_MAX = 65535 };
     const char *end = pattern.ptr + pattern.len;
@@ -428,7 +434,7 @@ bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left) 
     regex->position = 0;
     int result = pcre2_match(regex->code, (PCRE2_SPTR)(text.len != 0 ? text.ptr : ""), text.len, 0, 0,
                              regex->match, regex->context);
-    /* A command may have hundreds of patterns, and must not hold that memory for each. */
+    /* A command may have hundreds of patterns, which must not all keep their memory for backtracking. */
     if (*steps_left - regex->steps_left > KEPT_STEPS_MAX) {
         pcre2_match_data_free(regex->match);
         regex->match = NULL;

@@ -1,10 +1,13 @@
 /* top_k.c: a weighted Misra-Gries summary that drops items in batches.
  *
- * Items lie in an array, indexed by an open-addressing table of twice the capacity. When the array is full, the lighter
- * half is dropped and `floor` rises to the heaviest dropped bound. A new item may have been dropped before, so its
- * bound starts at `floor`.
+ * A stream can have far more distinct items than fit in memory, so the summary forgets light items and bounds the error
+ * that this causes. Items lie in an array, indexed by an open-addressing table of twice the capacity. Each stored item
+ * has an upper bound on its true weight: `weight` plus `missed`.
  *
- *   I1  weight <= true weight <= weight + missed for a stored item; true weight <= floor for any other.
+ * When the array is full, the half with the lower bounds is dropped, and `floor` rises to the highest bound among the
+ * dropped items. A new item may have been dropped before, with a weight of up to `floor`, so that becomes its `missed`.
+ *
+ *   I1  For a stored item, weight <= true weight <= weight + missed. For any other item, true weight <= floor.
  *   I2  Raising `floor` by d takes at least d * capacity / 2 of added weight, which gives the error bound. */
 #include "core/ds/top_k.h"
 
@@ -16,7 +19,7 @@
 struct counter {
     uint64_t id;
     uint64_t weight;
-    uint64_t missed; /* `floor` when it was stored */
+    uint64_t missed; /* the value of `floor` when the item was stored */
     char *name;
     size_t name_bytes;
 };

@@ -1,27 +1,27 @@
-/* zset_dict.c: extendible hashing with Robin Hood segments.
+/* zset_dict.c: extendible hashing with Robin Hood subtables.
  *
  * The goals are little overhead beyond the 8-byte pointer, no rehash pause, and scan cursors that survive resizing.
  *
- * The top `depth` bits of a hash index the directory. A segment of depth d holds the hashes with one d-bit prefix. The
+ * The top `depth` bits of a hash index the directory. A subtable of depth d holds the hashes with one d-bit prefix. The
  * next 16 bits are the member's tag, stored beside its address so that most mismatches need no dereference.
  *
- *   directory, depth 2          segment: used, cap, depth, words
+ *   directory, depth 2          subtable: used, cap, depth, words
  *   00 ──┐
  *   01 ──┴──> depth 1           [ tag|address, 0, tag|address, tag|address, ... ]
  *   10 ─────> depth 2             home of a tag = tag * cap / 65536
  *   11 ─────> depth 2
  *
- * A segment uses open addressing with words sorted by tag (Robin Hood), so a miss ends early. It grows by about a fifth
- * through the allocator's size classes, using only the tags. At the largest size it splits, which is the only time
- * names are rehashed.
+ * A subtable uses open addressing with words sorted by tag (Robin Hood), so a miss ends early. It grows by about a
+ * fifth through the allocator's size classes, using only the tags. At the largest size it splits, which is the only
+ * time names are rehashed.
  *
  * I1  Words are in ascending tag order, circularly, with no empty slot between a word and its home.
  * I2  used <= cap * 7 / 8, so there is always an empty slot.
- * I3  A member is in the segment selected by its hash prefix, and its tag is the next 16 bits.
- * I4  A segment of depth d occupies 2^(depth - d) adjacent directory slots.
- * I5  bytes is the sum of mem_good_size over the directory and all segments.
+ * I3  A member is in the subtable selected by its hash prefix, and its tag is the next 16 bits.
+ * I4  A subtable of depth d occupies 2^(depth - d) adjacent directory slots.
+ * I5  bytes is the sum of mem_good_size over the directory and all subtables.
  *
- * Segments shrink but never merge: an empty one takes 64 bytes, and an empty sorted set is deleted.
+ * Subtables shrink but never merge: an empty one takes 64 bytes, and an empty sorted set is deleted.
  *
  * A doubling table would cause memory and latency spikes, and chaining would add 8 bytes per member. Cost: about 10
  * bytes per member; a lookup reads one or two cache lines and one member. */
@@ -34,24 +34,24 @@ enum {
     TAG_BITS = 16,
     DEPTH_MAX = 48, /* unreachable without deliberate collisions */
     HEADER_BYTES = 8,
-    RESERVED_MAX = 400, /* members expected in a segment; the largest holds 447 */
+    RESERVED_MAX = 400, /* members expected in a subtable; the largest holds 447 */
     PREFETCH_AHEAD = 8,
     PREFETCH_PROBES = 8,     /* slots probed when prefetching a member */
-    DIRECTORY_SLOT_WORK = 3, /* of freeing */
+    DIRECTORY_SLOT_WORK = 3, /* the budget's work for freeing one directory slot */
 };
 
-struct zset_dict_segment {
+struct zset_dict_subtable {
     uint16_t used;
     uint16_t cap;
     uint8_t depth;
-    uint8_t size; /* position in segment_sizes */
+    uint8_t size; /* position in subtable_sizes */
     uint64_t words[];
 };
 
-_Static_assert(sizeof(struct zset_dict_segment) == HEADER_BYTES, "the header is one word");
+_Static_assert(sizeof(struct zset_dict_subtable) == HEADER_BYTES, "the header is one word");
 
-static const uint16_t segment_sizes[] = {64,  96,  128,  160,  192,  224,  256,  320,  384,  448,  512, 640,
-                                         768, 896, 1024, 1280, 1536, 1792, 2048, 2560, 3072, 3584, 4096};
+static const uint16_t subtable_sizes[] = {64,  96,  128,  160,  192,  224,  256,  320,  384,  448,  512, 640,
+                                          768, 896, 1024, 1280, 1536, 1792, 2048, 2560, 3072, 3584, 4096};
 
 static void *block_new(struct zset_dict *dict, size_t bytes) {
     void *block = mem_zalloc(bytes);
@@ -67,60 +67,60 @@ static void block_free(struct zset_dict *dict, void *block, size_t bytes) {
         mem_free(block);
 }
 
-static void segment_preserve(const struct zset_dict *dict, const struct zset_dict_segment *s) {
+static void subtable_preserve(const struct zset_dict *dict, const struct zset_dict_subtable *s) {
     if (UNLIKELY(dict->journal != NULL))
         journal_preserve(dict->journal, s);
 }
 
-static struct zset_dict_segment *segment_new(struct zset_dict *dict, unsigned size, unsigned depth) {
-    struct zset_dict_segment *s = block_new(dict, segment_sizes[size]);
-    s->cap = (uint16_t)((segment_sizes[size] - HEADER_BYTES) / sizeof(uint64_t));
+static struct zset_dict_subtable *subtable_new(struct zset_dict *dict, unsigned size, unsigned depth) {
+    struct zset_dict_subtable *s = block_new(dict, subtable_sizes[size]);
+    s->cap = (uint16_t)((subtable_sizes[size] - HEADER_BYTES) / sizeof(uint64_t));
     s->size = (uint8_t)size;
     s->depth = (uint8_t)depth;
     return s;
 }
 
-static void segment_free(struct zset_dict *dict, struct zset_dict_segment *s) {
-    block_free(dict, s, segment_sizes[s->size]);
+static void subtable_free(struct zset_dict *dict, struct zset_dict_subtable *s) {
+    block_free(dict, s, subtable_sizes[s->size]);
 }
 
-/* I2 */
-static unsigned segment_used_max(unsigned cap) {
+/* The most words that a subtable of `cap` slots may hold (I2). */
+static unsigned subtable_used_max(unsigned cap) {
     return cap * 7 / 8;
 }
 
 /* The smallest size with some room beyond `used` words. */
 static unsigned size_for(unsigned used) {
     unsigned size = 0;
-    while (size + 1 < COUNT_OF(segment_sizes) && (segment_sizes[size] / 8u - 1) * 13 / 16 < used + 1)
+    while (size + 1 < COUNT_OF(subtable_sizes) && (subtable_sizes[size] / 8u - 1) * 13 / 16 < used + 1)
         size++;
     return size;
 }
 
-static unsigned segment_tag(uint64_t hash, unsigned depth) {
+static unsigned subtable_tag(uint64_t hash, unsigned depth) {
     return (unsigned)(hash << depth >> (64 - TAG_BITS));
 }
 
-static unsigned segment_home(const struct zset_dict_segment *s, unsigned tag) {
+static unsigned subtable_home(const struct zset_dict_subtable *s, unsigned tag) {
     return tag * s->cap >> TAG_BITS;
 }
 
-static unsigned segment_next(const struct zset_dict_segment *s, unsigned at) {
+static unsigned subtable_next(const struct zset_dict_subtable *s, unsigned at) {
     return at + 1 == s->cap ? 0 : at + 1;
 }
 
 /* Distance of the word at `at` from its home slot. */
-static unsigned segment_distance(const struct zset_dict_segment *s, unsigned at, uint64_t word) {
-    unsigned home = segment_home(s, zset_member_word_tag(word));
+static unsigned subtable_distance(const struct zset_dict_subtable *s, unsigned at, uint64_t word) {
+    unsigned home = subtable_home(s, zset_member_word_tag(word));
     return at >= home ? at - home : at + s->cap - home;
 }
 
 /* Inserts a word after those with smaller or equal tags (I1). Requires an empty slot. */
-static void segment_put(struct zset_dict_segment *s, uint64_t word) {
+static void subtable_put(struct zset_dict_subtable *s, uint64_t word) {
     unsigned tag = zset_member_word_tag(word);
-    unsigned at = segment_home(s, tag);
-    for (unsigned distance = 0; s->words[at] != 0; distance++, at = segment_next(s, at)) {
-        unsigned other = segment_distance(s, at, s->words[at]);
+    unsigned at = subtable_home(s, tag);
+    for (unsigned distance = 0; s->words[at] != 0; distance++, at = subtable_next(s, at)) {
+        unsigned other = subtable_distance(s, at, s->words[at]);
         if (other < distance || (other == distance && zset_member_word_tag(s->words[at]) > tag))
             break;
     }
@@ -128,19 +128,20 @@ static void segment_put(struct zset_dict_segment *s, uint64_t word) {
         uint64_t moved = s->words[at];
         s->words[at] = word;
         word = moved;
-        at = segment_next(s, at);
+        at = subtable_next(s, at);
     }
     s->used++;
 }
 
-static struct zset_dict_segment **directory_at(const struct zset_dict *dict, uint64_t hash) {
+static struct zset_dict_subtable **directory_at(const struct zset_dict *dict, uint64_t hash) {
     return &dict->directory[dict->depth == 0 ? 0 : hash >> (64 - dict->depth)];
 }
 
-/* The first directory slot of the hash's segment, and the number of its slots (I4), which are about to change. */
-static struct zset_dict_segment **directory_range(const struct zset_dict *dict, uint64_t hash,
-                                                  size_t *len_out) {
-    struct zset_dict_segment **at = directory_at(dict, hash);
+/* Returns the first directory slot that points to the hash's subtable, and sets *len_out to the number of such slots
+ * (I4). Saves those slots in the journal, because the caller is about to change them. */
+static struct zset_dict_subtable **directory_range(const struct zset_dict *dict, uint64_t hash,
+                                                   size_t *len_out) {
+    struct zset_dict_subtable **at = directory_at(dict, hash);
     *len_out = (size_t)1 << (dict->depth - (*at)->depth);
     size_t first = (size_t)(at - dict->directory) & ~(*len_out - 1);
     if (dict->journal != NULL)
@@ -153,7 +154,7 @@ void zset_dict_init(struct zset_dict *dict, uint64_t seed) {
     *dict = (struct zset_dict){.seed = seed, .directory_len = 1};
     dict->directory = mem_alloc(sizeof(*dict->directory));
     dict->bytes = mem_good_size(sizeof(*dict->directory));
-    dict->directory[0] = segment_new(dict, 0, 0);
+    dict->directory[0] = subtable_new(dict, 0, 0);
 }
 
 void zset_dict_deinit(struct zset_dict *dict) {
@@ -163,9 +164,9 @@ void zset_dict_deinit(struct zset_dict *dict) {
 
 bool zset_dict_free_step(struct zset_dict *dict, struct budget *budget) {
     while (dict->directory_len > 0 && budget_has_left(budget)) {
-        struct zset_dict_segment *s = dict->directory[--dict->directory_len];
+        struct zset_dict_subtable *s = dict->directory[--dict->directory_len];
         if (dict->directory_len == 0 || dict->directory[dict->directory_len - 1] != s) {
-            segment_free(dict, s);
+            subtable_free(dict, s);
             budget_charge(budget, BUDGET_BLOCK_WORK);
         }
         budget_charge(budget, DIRECTORY_SLOT_WORK);
@@ -182,14 +183,14 @@ bool zset_dict_free_step(struct zset_dict *dict, struct budget *budget) {
 /* ---- reading ---- */
 
 /* The slot holding `name`, or -1. */
-static int segment_find(const struct zset_dict_segment *s, unsigned tag, struct bytes name) {
-    unsigned at = segment_home(s, tag);
-    for (unsigned distance = 0; s->words[at] != 0; distance++, at = segment_next(s, at)) {
+static int subtable_find(const struct zset_dict_subtable *s, unsigned tag, struct bytes name) {
+    unsigned at = subtable_home(s, tag);
+    for (unsigned distance = 0; s->words[at] != 0; distance++, at = subtable_next(s, at)) {
         uint64_t word = s->words[at];
         if (zset_member_word_tag(word) == tag) {
             if (LIKELY(bytes_equal(zset_member_name(zset_member_of_word(word)), name)))
                 return (int)at;
-        } else if (segment_distance(s, at, word) < distance) {
+        } else if (subtable_distance(s, at, word) < distance) {
             break;
         }
     }
@@ -197,25 +198,25 @@ static int segment_find(const struct zset_dict_segment *s, unsigned tag, struct 
 }
 
 struct zset_member *zset_dict_find(const struct zset_dict *dict, struct bytes name, uint64_t hash) {
-    const struct zset_dict_segment *s = *directory_at(dict, hash);
-    int at = segment_find(s, segment_tag(hash, s->depth), name);
+    const struct zset_dict_subtable *s = *directory_at(dict, hash);
+    int at = subtable_find(s, subtable_tag(hash, s->depth), name);
     return at < 0 ? NULL : zset_member_of_word(s->words[at]);
 }
 
 void zset_dict_prefetch(const struct zset_dict *dict, uint64_t hash, unsigned stage) {
-    const struct zset_dict_segment *s = *directory_at(dict, hash);
+    const struct zset_dict_subtable *s = *directory_at(dict, hash);
     if (stage == 0) {
         prefetch_line(s);
         return;
     }
-    unsigned tag = segment_tag(hash, s->depth);
-    unsigned at = segment_home(s, tag);
+    unsigned tag = subtable_tag(hash, s->depth);
+    unsigned at = subtable_home(s, tag);
     if (stage == 1) {
         prefetch_line(&s->words[at]);
         return;
     }
     for (unsigned probes = 0; probes < PREFETCH_PROBES && s->words[at] != 0;
-         probes++, at = segment_next(s, at)) {
+         probes++, at = subtable_next(s, at)) {
         if (zset_member_word_tag(s->words[at]) != tag)
             continue;
         prefetch_line(zset_member_of_word(s->words[at]));
@@ -223,16 +224,16 @@ void zset_dict_prefetch(const struct zset_dict *dict, uint64_t hash, unsigned st
     }
 }
 
-/* Iterates over a segment in tag order, starting at `tag`. Words that wrapped around to the start come last. */
-struct segment_iter {
-    const struct zset_dict_segment *s;
+/* Iterates over a subtable in tag order, starting at `tag`. Words that wrapped around to the start come last. */
+struct subtable_iter {
+    const struct zset_dict_subtable *s;
     unsigned tag;
     unsigned at;
     bool is_wrapped;
 };
 
 /* The next word, or 0. */
-static uint64_t segment_iter_next(struct segment_iter *w) {
+static uint64_t subtable_iter_next(struct subtable_iter *w) {
     for (;;) {
         if (w->at == w->s->cap) {
             if (w->is_wrapped)
@@ -242,7 +243,7 @@ static uint64_t segment_iter_next(struct segment_iter *w) {
         }
         unsigned at = w->at++;
         uint64_t word = w->s->words[at];
-        bool has_wrapped = word != 0 && segment_home(w->s, zset_member_word_tag(word)) > at;
+        bool has_wrapped = word != 0 && subtable_home(w->s, zset_member_word_tag(word)) > at;
         if (w->is_wrapped && !has_wrapped)
             return 0;
         if (word != 0 && has_wrapped == w->is_wrapped && zset_member_word_tag(word) >= w->tag)
@@ -255,14 +256,15 @@ uint64_t zset_dict_scan(const struct zset_dict *dict, uint64_t cursor, size_t co
     uint64_t hash = num_reverse_bits(cursor); /* the smallest hash not seen yet */
     size_t seen = 0;
     for (;;) {
-        const struct zset_dict_segment *s = *directory_at(dict, hash);
-        unsigned tag = segment_tag(hash, s->depth);
+        const struct zset_dict_subtable *s = *directory_at(dict, hash);
+        unsigned tag = subtable_tag(hash, s->depth);
         uint64_t first_hash = s->depth == 0 ? 0 : hash >> (64 - s->depth) << (64 - s->depth);
-        struct segment_iter iter = {s, tag, segment_home(s, tag), false};
-        /* A call ends only between two ranges of tags of about a slot each, so that the cursor has few bits. */
+        struct subtable_iter iter = {s, tag, subtable_home(s, tag), false};
+        /* A call stops only at the boundary of a range of tags, and there is about one range per slot. The low bits of
+         * the boundary's hash are zero, which keeps the reversed cursor small. */
         unsigned range_mask = ~0u << (TAG_BITS - (31 - __builtin_clz(s->cap)));
         unsigned last_range = 0;
-        for (uint64_t word; (word = segment_iter_next(&iter)) != 0;) {
+        for (uint64_t word; (word = subtable_iter_next(&iter)) != 0;) {
             unsigned range = zset_member_word_tag(word) & range_mask;
             if (seen >= count && range != last_range)
                 return num_reverse_bits(first_hash | (uint64_t)range << (64 - TAG_BITS - s->depth));
@@ -281,16 +283,16 @@ uint64_t zset_dict_scan(const struct zset_dict *dict, uint64_t cursor, size_t co
 
 /* ---- modifying ---- */
 
-/* Resizes the hash's segment. Tags do not change. */
-static struct zset_dict_segment *segment_resize(struct zset_dict *dict, uint64_t hash, unsigned size) {
+/* Resizes the hash's subtable. Tags do not change. */
+static struct zset_dict_subtable *subtable_resize(struct zset_dict *dict, uint64_t hash, unsigned size) {
     size_t slots;
-    struct zset_dict_segment **range = directory_range(dict, hash, &slots);
-    struct zset_dict_segment *old = *range;
-    struct zset_dict_segment *s = segment_new(dict, size, old->depth);
+    struct zset_dict_subtable **range = directory_range(dict, hash, &slots);
+    struct zset_dict_subtable *old = *range;
+    struct zset_dict_subtable *s = subtable_new(dict, size, old->depth);
     for (unsigned i = 0; i < old->cap; i++)
         if (old->words[i] != 0)
-            segment_put(s, old->words[i]);
-    segment_free(dict, old);
+            subtable_put(s, old->words[i]);
+    subtable_free(dict, old);
     for (size_t i = 0; i < slots; i++)
         range[i] = s;
     return s;
@@ -298,7 +300,7 @@ static struct zset_dict_segment *segment_resize(struct zset_dict *dict, uint64_t
 
 static void directory_double(struct zset_dict *dict) {
     size_t len = dict->directory_len;
-    struct zset_dict_segment **old = dict->directory;
+    struct zset_dict_subtable **old = dict->directory;
     dict->directory = block_new(dict, 2 * len * sizeof *old);
     for (size_t i = 0; i < len; i++)
         dict->directory[2 * i] = dict->directory[2 * i + 1] = old[i];
@@ -307,20 +309,20 @@ static void directory_double(struct zset_dict *dict) {
     dict->depth++;
 }
 
-/* Splits the hash's segment by the next hash bit. */
-static void segment_split(struct zset_dict *dict, uint64_t hash) {
+/* Splits the hash's subtable by the next hash bit. */
+static void subtable_split(struct zset_dict *dict, uint64_t hash) {
     must((*directory_at(dict, hash))->depth < DEPTH_MAX);
     if ((*directory_at(dict, hash))->depth == dict->depth)
         directory_double(dict);
     size_t slots;
-    struct zset_dict_segment **range = directory_range(dict, hash, &slots);
-    struct zset_dict_segment *old = *range;
+    struct zset_dict_subtable **range = directory_range(dict, hash, &slots);
+    struct zset_dict_subtable *old = *range;
     unsigned depth = old->depth + 1u;
     unsigned upper = 0;
     for (unsigned i = 0; i < old->cap; i++)
         upper += (unsigned)(old->words[i] >> 63);
-    struct zset_dict_segment *halves[2] = {segment_new(dict, size_for(old->used - upper), depth),
-                                           segment_new(dict, size_for(upper), depth)};
+    struct zset_dict_subtable *halves[2] = {subtable_new(dict, size_for(old->used - upper), depth),
+                                            subtable_new(dict, size_for(upper), depth)};
     for (unsigned i = 0; i < old->cap; i++) {
         if (i + PREFETCH_AHEAD < old->cap)
             prefetch_line(zset_member_of_word(old->words[i + PREFETCH_AHEAD]));
@@ -328,9 +330,9 @@ static void segment_split(struct zset_dict *dict, uint64_t hash) {
             continue;
         struct zset_member *e = zset_member_of_word(old->words[i]);
         uint64_t h = zset_dict_hash(dict, zset_member_name(e));
-        segment_put(halves[old->words[i] >> 63], zset_member_word(e, segment_tag(h, depth)));
+        subtable_put(halves[old->words[i] >> 63], zset_member_word(e, subtable_tag(h, depth)));
     }
-    segment_free(dict, old);
+    subtable_free(dict, old);
     for (size_t i = 0; i < slots; i++)
         range[i] = halves[i >= slots / 2];
 }
@@ -338,42 +340,42 @@ static void segment_split(struct zset_dict *dict, uint64_t hash) {
 void zset_dict_reserve(struct zset_dict *dict, size_t count) {
     must(dict->count == 0);
     must(dict->depth == 0);
-    segment_free(dict, dict->directory[0]);
+    subtable_free(dict, dict->directory[0]);
     while (count >> dict->depth > RESERVED_MAX)
         directory_double(dict);
     for (size_t i = 0; i < dict->directory_len; i++)
-        dict->directory[i] = segment_new(dict, size_for((unsigned)(count >> dict->depth)), dict->depth);
+        dict->directory[i] = subtable_new(dict, size_for((unsigned)(count >> dict->depth)), dict->depth);
 }
 
 void zset_dict_add(struct zset_dict *dict, struct zset_member *e, uint64_t hash) {
-    struct zset_dict_segment *s = *directory_at(dict, hash);
-    while (UNLIKELY(s->used >= segment_used_max(s->cap))) {
-        if (s->size + 1u < COUNT_OF(segment_sizes)) {
-            s = segment_resize(dict, hash, s->size + 1u);
+    struct zset_dict_subtable *s = *directory_at(dict, hash);
+    while (UNLIKELY(s->used >= subtable_used_max(s->cap))) {
+        if (s->size + 1u < COUNT_OF(subtable_sizes)) {
+            s = subtable_resize(dict, hash, s->size + 1u);
         } else {
-            segment_split(dict, hash);
+            subtable_split(dict, hash);
             s = *directory_at(dict, hash);
         }
     }
-    segment_preserve(dict, s);
-    segment_put(s, zset_member_word(e, segment_tag(hash, s->depth)));
+    subtable_preserve(dict, s);
+    subtable_put(s, zset_member_word(e, subtable_tag(hash, s->depth)));
     dict->count++;
 }
 
 /* The slot of a member that is present. */
-static unsigned segment_locate(const struct zset_dict_segment *s, const struct zset_member *e,
-                               uint64_t hash) {
-    uint64_t word = zset_member_word(e, segment_tag(hash, s->depth));
-    unsigned at = segment_home(s, zset_member_word_tag(word));
-    for (unsigned steps = 0; s->words[at] != word; steps++, at = segment_next(s, at))
+static unsigned subtable_locate(const struct zset_dict_subtable *s, const struct zset_member *e,
+                                uint64_t hash) {
+    uint64_t word = zset_member_word(e, subtable_tag(hash, s->depth));
+    unsigned at = subtable_home(s, zset_member_word_tag(word));
+    for (unsigned steps = 0; s->words[at] != word; steps++, at = subtable_next(s, at))
         must(steps < s->cap);
     return at;
 }
 
 void zset_dict_replace(struct zset_dict *dict, const struct zset_member *from, struct zset_member *to) {
     uint64_t hash = zset_dict_hash(dict, zset_member_name(to));
-    struct zset_dict_segment *s = *directory_at(dict, hash);
-    s->words[segment_locate(s, from, hash)] = zset_member_word(to, segment_tag(hash, s->depth));
+    struct zset_dict_subtable *s = *directory_at(dict, hash);
+    s->words[subtable_locate(s, from, hash)] = zset_member_word(to, subtable_tag(hash, s->depth));
 }
 
 /* The cursor is a directory index. */
@@ -381,7 +383,7 @@ bool zset_dict_defrag(struct zset_dict *dict, uint64_t *cursor, struct mem_defra
     while (*cursor < dict->directory_len) {
         if (!budget_has_left(defrag->budget))
             return false;
-        struct zset_dict_segment *s = mem_defrag(defrag, dict->directory[*cursor]);
+        struct zset_dict_subtable *s = mem_defrag(defrag, dict->directory[*cursor]);
         size_t len = (size_t)1 << (dict->depth - s->depth); /* I4 */
         for (*cursor &= ~(len - 1); len > 0; len--)
             dict->directory[(*cursor)++] = s;
@@ -391,13 +393,13 @@ bool zset_dict_defrag(struct zset_dict *dict, uint64_t *cursor, struct mem_defra
 }
 
 void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint64_t hash) {
-    struct zset_dict_segment *s = *directory_at(dict, hash);
-    unsigned at = segment_locate(s, e, hash);
-    segment_preserve(dict, s);
+    struct zset_dict_subtable *s = *directory_at(dict, hash);
+    unsigned at = subtable_locate(s, e, hash);
+    subtable_preserve(dict, s);
     for (;;) { /* backward-shift deletion (I1) */
-        unsigned next = segment_next(s, at);
+        unsigned next = subtable_next(s, at);
         uint64_t moved = s->words[next];
-        if (moved == 0 || segment_distance(s, next, moved) == 0)
+        if (moved == 0 || subtable_distance(s, next, moved) == 0)
             break;
         s->words[at] = moved;
         at = next;
@@ -406,35 +408,35 @@ void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint6
     s->used--;
     dict->count--;
     if (UNLIKELY(s->used < s->cap / 4 && s->size > 0))
-        segment_resize(dict, hash, size_for(s->used));
+        subtable_resize(dict, hash, size_for(s->used));
 }
 
 /* ---- validation ---- */
 
-static void segment_check(const struct zset_dict *dict, const struct zset_dict_segment *s,
-                          uint64_t first_hash) {
+static void subtable_check(const struct zset_dict *dict, const struct zset_dict_subtable *s,
+                           uint64_t first_hash) {
     unsigned used = 0;
-    must(s->cap == segment_sizes[s->size] / 8 - 1);
+    must(s->cap == subtable_sizes[s->size] / 8 - 1);
     for (unsigned at = 0; at < s->cap; at++) {
         uint64_t word = s->words[at];
         if (word == 0)
             continue;
         used++;
         uint64_t hash = zset_dict_hash(dict, zset_member_name(zset_member_of_word(word)));
-        must(zset_member_word_tag(word) == segment_tag(hash, s->depth)); /* I3 */
+        must(zset_member_word_tag(word) == subtable_tag(hash, s->depth)); /* I3 */
         must(s->depth == 0 || hash >> (64 - s->depth) == first_hash >> (64 - s->depth));
-        unsigned distance = segment_distance(s, at, word);
+        unsigned distance = subtable_distance(s, at, word);
         unsigned before = at == 0 ? s->cap - 1u : at - 1;
         if (distance == 0)
             continue;
         must(s->words[before] != 0); /* I1 */
-        unsigned before_distance = segment_distance(s, before, s->words[before]);
+        unsigned before_distance = subtable_distance(s, before, s->words[before]);
         must(before_distance + 1 >= distance);
         must(before_distance + 1 > distance ||
              zset_member_word_tag(s->words[before]) <= zset_member_word_tag(word));
     }
     must(used == s->used);
-    must(used <= segment_used_max(s->cap)); /* I2 */
+    must(used <= subtable_used_max(s->cap)); /* I2 */
 }
 
 void zset_dict_check(const struct zset_dict *dict) {
@@ -442,15 +444,15 @@ void zset_dict_check(const struct zset_dict *dict) {
     size_t count = 0;
     size_t bytes = mem_good_size(dict->directory_len * sizeof(*dict->directory));
     for (size_t i = 0; i < dict->directory_len;) {
-        const struct zset_dict_segment *s = dict->directory[i];
+        const struct zset_dict_subtable *s = dict->directory[i];
         must(s->depth <= dict->depth);
         size_t slots = (size_t)1 << (dict->depth - s->depth);
         must(i % slots == 0); /* I4 */
         for (size_t j = 0; j < slots; j++)
             must(dict->directory[i + j] == s);
-        segment_check(dict, s, dict->depth == 0 ? 0 : (uint64_t)i << (64 - dict->depth));
+        subtable_check(dict, s, dict->depth == 0 ? 0 : (uint64_t)i << (64 - dict->depth));
         count += s->used;
-        bytes += mem_good_size(segment_sizes[s->size]);
+        bytes += mem_good_size(subtable_sizes[s->size]);
         i += slots;
     }
     must(count == dict->count);

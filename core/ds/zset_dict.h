@@ -10,14 +10,14 @@
 #include "core/base/mem.h"
 #include "core/ds/zset_member.h"
 
-struct zset_dict_segment;
+struct zset_dict_subtable;
 
 struct zset_dict {
-    /* 2^depth pointers; a segment of depth d appears 2^(depth - d) times. */
-    struct zset_dict_segment **directory;
+    /* 2^depth pointers; a subtable of depth d appears 2^(depth - d) times. */
+    struct zset_dict_subtable **directory;
     size_t directory_len; /* 2^depth; less only while it is being freed */
     size_t count;
-    size_t bytes; /* of the directory and the segments */
+    size_t bytes; /* the total size of the directory and the subtables */
     uint64_t seed;
     struct journal *journal; /* set by the caller around a change that must be recorded; else NULL */
     unsigned depth;
@@ -38,7 +38,7 @@ static inline uint64_t zset_dict_hash(const struct zset_dict *dict, struct bytes
 /* The member with this name, or NULL. */
 struct zset_member *zset_dict_find(const struct zset_dict *dict, struct bytes name, uint64_t hash);
 
-/* Prefetches for a lookup: stage 0 the segment header, 1 the slots, 2 the member. Run each stage over a batch of
+/* Prefetches for a lookup: stage 0 the subtable header, 1 the slots, 2 the member. Run each stage over a batch of
  * lookups so that their cache misses overlap. */
 void zset_dict_prefetch(const struct zset_dict *dict, uint64_t hash, unsigned stage);
 
@@ -56,10 +56,10 @@ void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint6
 uint64_t zset_dict_scan(const struct zset_dict *dict, uint64_t cursor, size_t count,
                         struct zset_dict_visitor visitor);
 
-/* Frees segments until the budget ends. Returns true when done; until then no other operation is allowed. */
+/* Frees subtables until the budget ends. Returns true when done; until then no other operation is allowed. */
 bool zset_dict_free_step(struct zset_dict *dict, struct budget *budget);
 
-/* Records that a member has moved. Does not read `from`. */
+/* Updates the slot of a member that has moved from `from` to `to`. Does not read `from`, which may have been freed. */
 void zset_dict_replace(struct zset_dict *dict, const struct zset_member *from, struct zset_member *to);
 
 /* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.

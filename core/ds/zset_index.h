@@ -12,7 +12,7 @@
 struct zset_index {
     struct rank_tree tree;
     struct zset_dict index;
-    size_t element_bytes; /* of the elements' blocks */
+    size_t element_bytes; /* the total size of the members' blocks */
 };
 
 /* Creates an empty index with the given hash seed. */
@@ -27,7 +27,8 @@ bool zset_index_free_step(struct zset_index *r, struct budget *budget);
 /* Returns a deep copy, which the caller owns. */
 struct zset_index *zset_index_dup(const struct zset_index *r);
 
-/* Gives a copy of the ranks from .. from + count - 1, which must exist. NULL if there is no memory for a member. */
+/* Gives a new index with copies of the members of ranks from .. from + count - 1, which must exist. Returns NULL if
+ * there is no memory for a member. */
 struct zset_index *zset_index_copy_range(const struct zset_index *r, size_t from, size_t count);
 
 static inline size_t zset_index_count(const struct zset_index *r) {

@@ -14,7 +14,7 @@
 #include "core/base/bytes.h"
 
 enum {
-    ZSET_MEMBER_LONG = 255,      /* first length byte of a long name */
+    ZSET_MEMBER_LONG = 255,      /* the length byte of a name with this many bytes or more */
     ZSET_MEMBER_TRY_BYTES = 256, /* allocation may fail for names of at least this size */
     ZSET_MEMBER_ADDRESS_BITS = 48,
 };

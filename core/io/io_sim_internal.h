@@ -27,8 +27,8 @@ struct io_sim {
     struct rng rng;
     int64_t now_ns;
     int64_t wall_jump_ms;
-    struct link ios;                          /* of struct sim_io */
-    struct link ports;                        /* of struct sim_port */
+    struct link ios;                          /* a list of struct sim_io */
+    struct link ports;                        /* a list of struct sim_port */
     struct DYNARRAY(struct sim_fd) fds;       /* by descriptor minus IO_SIM_FD_BASE */
     struct DYNARRAY(struct sim_disk *) disks; /* by node; NULL for a node that has not used its disk */
     unsigned accepts_to_fail;
@@ -41,8 +41,8 @@ struct sim_io {
     struct link link;      /* in io_sim.ios */
     struct link streams;   /* streams that were started and are not yet closed */
     struct link senders;   /* senders that were opened from this io's streams, for io_sim_kill */
-    struct link listeners; /* of struct sim_listener */
-    struct link file_ops;  /* of struct sim_file_op */
+    struct link listeners; /* a list of struct sim_listener */
+    struct link file_ops;  /* a list of struct sim_file_op */
     struct io_reaped reaped;
     bool is_awake; /* io_wake was called, or the last poll would not have slept */
     int64_t sleeps_until_ns;

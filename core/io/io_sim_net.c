@@ -52,7 +52,7 @@ struct sim_conn {
 
 struct sim_port {
     struct link link;
-    struct link queue; /* of struct sim_conn */
+    struct link queue; /* connections that are not yet accepted (struct sim_conn) */
     int port;
     int fd;
 };

@@ -29,7 +29,7 @@
 
 enum {
     RECORD_BYTES = 16 << 10,    /* the most plaintext in a record */
-    RECORD_OVERHEAD_BYTES = 32, /* of the AEAD ciphers; for sizing buffers */
+    RECORD_OVERHEAD_BYTES = 32, /* bytes that an AEAD cipher adds to a record; for sizing buffers */
     SEND_NOW_BYTES = 128 << 10, /* plaintext per synchronous send; it stays in the CPU cache */
     /* With more stored input than this, a handshake step runs at once instead of being queued. */
     HANDSHAKE_INPUT_BYTES = 64 << 10,

@@ -67,7 +67,7 @@ struct uring {
     bool buf_viewed_is_done;  /* a nested dispatch has handled that buffer's final completion */
 
     struct link closed;    /* streams that only wait for on_closed */
-    struct link listeners; /* of struct uring_listener */
+    struct link listeners; /* a list of struct uring_listener */
     unsigned retry_count;  /* listeners that wait after a failed accept */
 };
 

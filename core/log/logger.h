@@ -39,7 +39,7 @@ void logger_end(const struct logger *logger, int fd);
 /* Writes raw text, regardless of the log level. Any thread. */
 void logger_put(const struct logger *logger, struct bytes text);
 
-/* Any thread. */
+/* Sets the least severe level that is still logged. Any thread. */
 void logger_set_level(struct logger *logger, enum loglevel level);
 
 /* Applies loglevel, the two formats and hide-user-data-from-log. Any thread. */
@@ -48,7 +48,8 @@ void logger_configure(struct logger *logger, const struct config *config);
 /* Writes the line if `level` is at least the logger's. */
 void logger_log(const struct logger *logger, enum loglevel level, const char *format, ...) ATTR_PRINTF(3, 4);
 
-/* Like logger_log, followed by ": " and `detail`. The detail may quote keys and values, but only after a quote or a
- * parenthesis; hide-user-data-from-log cuts it off there. */
+/* Like logger_log, and appends ": " and `detail` to the message. The detail may contain keys and values, but only after
+ * its first single quote or opening parenthesis. With hide-user-data-from-log, the detail is cut off at that
+ * character. */
 void logger_log_detail(const struct logger *logger, enum loglevel level, const char *detail,
                        const char *format, ...) ATTR_PRINTF(4, 5);

@@ -20,7 +20,7 @@ struct system_log {
     char ident[SYSTEM_LOG_IDENT_MAX];
 };
 
-/* Numbers of RFC 3164. */
+/* The number of a facility in RFC 3164. */
 static int system_log_facility(enum syslog_facility facility) {
     switch (facility) {
     case SYSLOG_USER: return 1;

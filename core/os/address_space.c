@@ -34,7 +34,9 @@ static void set_preload(const char *kept, size_t len, const char *suffix) {
     buf_deinit(&value);
 }
 
-/* Returns with the original environment: in the new program, or if executing fails. */
+/* Executes the program again with the C library in LD_PRELOAD, which makes it provide malloc. The function returns in
+ * the new program, if executing is not needed, or if executing fails. In each case LD_PRELOAD has its original value
+ * afterwards. */
 static void preload_libc(char **argv) {
     const char *preload = getenv("LD_PRELOAD");
     preload = preload ? preload : "";

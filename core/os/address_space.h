@@ -1,6 +1,6 @@
 /* address_space.h: running under a limit on address space (ulimit -v or -d; see heap_address_limit_bytes).
  *
- * By default a shard reserves about 200 MiB that it may never touch: a region of its heap, a mimalloc segment and the
+ * By default a shard reserves about 200 MiB that it may never touch: a region of its heap, an area of mimalloc and the
  * stacks of three threads. Without a limit that costs nothing, and nothing here has an effect. */
 #pragma once
 

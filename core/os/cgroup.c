@@ -25,7 +25,8 @@ struct mount {
 /* A resource whose tightest limit is wanted. */
 struct controller {
     const char *name;
-    uint64_t (*read_limit)(const char *directory, bool is_v2); /* of one cgroup; UINT64_MAX: none */
+    /* Reads one cgroup; UINT64_MAX if it has no limit. */
+    uint64_t (*read_limit)(const char *directory, bool is_v2);
 };
 
 static uint64_t read_cpus(const char *directory, bool is_v2) {
@@ -63,7 +64,7 @@ static uint64_t read_free_bytes(const char *directory, bool is_v2) {
     return limit - MIN_OF(limit, usage - MIN_OF(usage, cache));
 }
 
-/* Overwrites the comma-separated list. */
+/* True if the comma-separated `list` names the controller. Overwrites the list. */
 static bool has_controller(char *list, const struct controller *controller) {
     while (list)
         if (strcmp(strsep(&list, ",\n"), controller->name) == 0)

@@ -1,8 +1,13 @@
 /* cpu.c: finds the usable CPUs and places the shards on them.
  *
- * A container's quota (cgroup v2 cpu.max, v1 cpu.cfs_quota_us) limits CPU time regardless of affinity: with a quota
- * of 2 on a 48-core machine, 48 shards would all be throttled. Such a server is not pinned. Nor is one that needs
- * at most half of the cores: several of them on one machine would all choose the same CPUs. */
+ * Pinning a shard to a CPU keeps its data in that CPU's cache, but it does harm if the server does not have the machine
+ * to itself. Without cpu-list, shards are therefore left unpinned in two cases:
+ *   - A container's quota (cgroup v2 cpu.max, v1 cpu.cfs_quota_us) allows fewer CPUs than the affinity mask. With a
+ *     quota of 2 on a 48-core machine, 48 shards would all be throttled, so the server starts 2 shards and lets the
+ *     scheduler place them.
+ *   - The shards need at most half of the cores. Several such servers on one machine would all choose the same CPUs.
+ *
+ *   I1  A plan has at least one shard, and at most `shards_max`. */
 #include "core/os/cpu.h"
 
 #include "core/base/mem.h"
@@ -52,8 +57,9 @@ static unsigned cpu_parse_list(const char *text, struct topology_cpu *cpus, unsi
     return count;
 }
 
-/* Returns the first of the CPUs that is absent, offline or outside the cgroup's cpuset; -1 if none is, or if that is
- * unknown. The affinity mask does not tell, since it can be widened; the kernel drops such CPUs from a new mask. */
+/* Returns the first of `cpus` that is absent, offline or outside the cgroup's cpuset. Returns -1 if none is, or if that
+ * is unknown. The current affinity mask does not tell, since a process may widen it. So this function asks for all
+ * CPUs, reads back those that the kernel has allowed, and restores the mask. */
 static int cpu_find_unusable(const struct topology_cpu *cpus, unsigned count) {
     cpu_set_t before, allowed;
     memset(&allowed, 0xff, sizeof allowed);
@@ -72,8 +78,8 @@ static int cpu_find_unusable(const struct topology_cpu *cpus, unsigned count) {
 
 struct cpu_candidate {
     struct topology_cpu cpu;
-    unsigned thread; /* usable CPUs of its core before it */
-    unsigned rank;   /* CPUs of its node after it that have the same `thread` */
+    unsigned thread; /* how many usable CPUs of the same core come before this one */
+    unsigned rank;   /* how many CPUs of the same node and `thread` are on later cores */
 };
 
 static int cpu_compare_numbers(unsigned a, unsigned b) {
@@ -94,7 +100,8 @@ static int cpu_compare_position(const void *left, const void *right) {
                                       : cpu_compare_numbers(a->thread, b->thread);
 }
 
-/* Returns the number of physical cores. Quadratic, for at most CPU_SETSIZE CPUs at start-up. */
+/* Fills in `candidates`, and returns the number of physical cores. It is quadratic, but runs only at start-up and for
+ * at most CPU_SETSIZE CPUs. */
 static unsigned cpu_rank(struct cpu_candidate *candidates, const struct topology_cpu *cpus, unsigned count) {
     unsigned cores = 0;
     for (unsigned i = 0; i < count; i++) {
@@ -146,6 +153,7 @@ bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, uns
     unsigned quota = has_list ? 0 : cgroup_cpu_quota("");
     plan->usable = count == 0 ? 1 : quota != 0 ? MIN_OF(quota, count) : count;
     plan->shard_count = MIN_OF(wanted ? wanted : plan->usable, shards_max);
+    dcheck(plan->shard_count >= 1 && plan->shard_count <= shards_max); /* I1 */
     plan->cpus = mem_alloc(plan->shard_count * sizeof *plan->cpus);
     cpu_plan_unpin(plan);
     if (has_list)

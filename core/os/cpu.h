@@ -9,7 +9,7 @@
 
 struct cpu_plan {
     unsigned shard_count;
-    struct topology_cpu *cpus; /* of each shard; id -1 and node 0: not pinned */
+    struct topology_cpu *cpus; /* the CPU of each shard; id -1 and node 0 if it is not pinned */
     unsigned usable;           /* CPUs available to the process, limited by the quota */
 };
 
@@ -26,10 +26,12 @@ bool cpu_plan_is_overcommitted(const struct cpu_plan *plan, char *why, size_t wh
 /* Leaves all shards of the plan to the scheduler. */
 void cpu_plan_unpin(struct cpu_plan *plan);
 
-/* Locates the CPUs, given their ids, and moves one for each shard to the front, in the order of the machine. It takes
- * physical cores before their other hardware threads, and the same number from each NUMA node. A node's first cores,
- * which get most interrupts by default, are taken last. Returns false if the shards should not be pinned: there are
- * more of them than CPUs, or they would leave half of the cores free. */
+/* Chooses a CPU for each shard among `cpus`, of which only the ids need to be set. It moves the chosen CPUs to the
+ * front, sorted by core. It prefers physical cores to their other hardware threads, and takes the same number from each
+ * NUMA node. A node's first cores, which get most interrupts by default, are taken last.
+ *
+ * Returns false if the shards should not be pinned: there are more shards than CPUs, or they would leave half of the
+ * cores free. */
 bool cpu_choose(struct topology_cpu *cpus, unsigned count, unsigned shard_count);
 
 /* Pins the calling thread; cpu -1 does nothing. False when the system refuses. */

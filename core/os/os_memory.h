@@ -10,8 +10,10 @@ struct cgroup_mounts;
 /* The resident size; 0 if it cannot be read. */
 uint64_t os_memory_resident_bytes(void);
 
-/* What the process can allocate without swapping, being killed or being refused: the least that the host, its cgroups
- * and its resource limits leave. The page cache counts as free. Returns false if that is unknown. `cgroups` comes
- * from cgroup_find_memory, whose root applies to all paths. `heap_count` heaps (heap.h) would allocate it, or
- * malloc if that is 0. */
+/* Sets *bytes_out to the memory that the process can still allocate without swapping, being killed or being refused.
+ * That is the minimum of what the host, the cgroups and the resource limits leave. The page cache counts as free.
+ * Returns false if the amount is unknown.
+ *
+ * `cgroups` comes from cgroup_find_memory, and its root applies to all paths. `heap_count` is the number of heaps
+ * (heap.h) that would allocate the memory, or 0 if malloc would. */
 bool os_memory_free_bytes(const struct cgroup_mounts *cgroups, unsigned heap_count, uint64_t *bytes_out);

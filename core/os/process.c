@@ -143,7 +143,7 @@ const char *process_pid_path(const struct config *config, bool is_background) {
     return is_background ? "/var/run/basalt.pid" : NULL;
 }
 
-/* Our own ID counts too: a server in another container may have the same one. */
+/* This process's own ID also counts as taken, because a server in another container may have the same ID. */
 bool process_pid_file_is_taken(const struct process_pid_file *pid_file) {
     char text[16];
     int64_t pid;
@@ -201,7 +201,7 @@ void process_title_deinit(struct process_title *title) {
     title->name = NULL;
 }
 
-/* False: there is no such variable. */
+/* Appends the value of a variable of proc-title-template. Returns false if there is no such variable. */
 static bool process_put_variable(const struct config *config, const char *name, struct bytes variable,
                                  struct buf *text) {
     bool has_unix = config->unixsocket && config->unixsocket[0];

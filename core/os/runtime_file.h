@@ -1,7 +1,9 @@
-/* runtime_file.h: a file that announces a running server and is deleted when it stops: PID file or UNIX socket.
+/* runtime_file.h: a file that announces a running server and is deleted when the server stops: the PID file or the UNIX
+ * socket.
  *
- * Another server may have taken the name over by then, and the working directory may have changed. All calls block.
- * Thread: one at a time. */
+ * By the time the server stops, another server may have taken the name over, and the working directory may have
+ * changed. This module therefore remembers the file's absolute path and identity, and deletes only the file that this
+ * process made. All calls block. Thread: one at a time. */
 #pragma once
 
 #include <stdbool.h>
@@ -19,5 +21,5 @@ void runtime_file_adopt(struct runtime_file *file, const char *path);
 /* Deletes the adopted file, if there is one and nobody has replaced or written it since. */
 void runtime_file_remove(const struct runtime_file *file);
 
-/* True if both describe one file, which was not written in between. */
+/* True if two results of stat describe the same file, and it was not written between them. */
 bool runtime_file_is_same(const struct stat *a, const struct stat *b);

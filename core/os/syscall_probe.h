@@ -6,8 +6,8 @@
 
 #include <stdbool.h>
 
-/* sched_setaffinity, which systemd's SystemCallFilter=~@resources denies. */
+/* Probes sched_setaffinity, which systemd's SystemCallFilter=~@resources denies. */
 bool syscall_probe_affinity(void);
 
-/* The three io_uring calls, which SystemCallFilter=~@aio denies. */
+/* Probes the three io_uring calls, which systemd's SystemCallFilter=~@aio denies. */
 bool syscall_probe_io_uring(void);

@@ -1,4 +1,4 @@
-/* topology.c: asks hwloc. */
+/* topology.c: reads the machine's topology with hwloc. No other file depends on the library. */
 #include "core/os/topology.h"
 
 #include <hwloc.h>

@@ -94,7 +94,8 @@ static bool is_disk_full(int error) {
     return error == ENOSPC || error == EDQUOT;
 }
 
-/* Makes room for `text` after the `len` bytes of the old one, and appends its record. */
+/* Pads the old text, which has `len` bytes, to the length of the new `text`, and appends the journal record of the new
+ * text. With `is_record_optional`, the record is left out if the disk has no room for it. */
 static bool prepare_overwrite(int fd, size_t len, struct bytes text, bool is_record_optional) {
     struct buf more = {0};
     pad(&more, text.len > len ? text.len - len : 0);
@@ -106,7 +107,8 @@ static bool prepare_overwrite(int fd, size_t len, struct bytes text, bool is_rec
     return is_done;
 }
 
-/* First completes or undoes an update that a crash has interrupted, so that a file has at most one record. */
+/* Replaces the file's text without a rename. It first completes or undoes an update that a crash has interrupted, so
+ * that a file has at most one journal record. */
 static bool replace_in_place(const char *path, struct bytes text, bool is_record_optional) {
     int fd = open(path, O_WRONLY | O_CLOEXEC);
     if (fd < 0)

@@ -10,7 +10,7 @@ bool whole_file_read(const char *path, struct buf *text) ATTR_MUST_USE;
  * failed late, the new one. A file that is a mount point is overwritten in place. */
 bool whole_file_replace(const char *path, struct bytes text) ATTR_MUST_USE;
 
-/* whole_file_replace for the state that a failover must save. If the disk is full or the directory not writable,
- * overwrites the file in place. On a full disk that needs no space unless the file grows by a block, but is not atomic.
- * Creates a missing directory. */
+/* Like whole_file_replace, for state that must be saved for a failover to proceed. If the disk is full or the directory
+ * is not writable, it overwrites the file in place. On a full disk, overwriting needs no space unless the file grows by
+ * a block, but it is not atomic. Creates a missing directory. */
 bool whole_file_save_state(const char *path, struct bytes text) ATTR_MUST_USE;

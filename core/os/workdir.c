@@ -1,4 +1,5 @@
-/* workdir.c: directories are compared by device and inode, which the working directory keeps from being reused. */
+/* workdir.c: compares directories by device and inode. The inode of the working directory cannot be reused, even after
+ * it is deleted, because the process still refers to it. */
 #include "core/os/workdir.h"
 
 #include <errno.h>

@@ -1,8 +1,8 @@
 /* workdir.h: relates the `dir` directive, an absolute path, to the working directory of the process.
  *
- * They differ after the directory is deleted, renamed or mounted over. The path wins whenever it names a directory,
- * because the next start will look there, unless a stranger may have made it (ADR 157). All calls block.
- * Any thread. */
+ * The two differ after the directory is deleted, renamed or mounted over. If `dir` names a directory, the server writes
+ * its files there, because the next start will look there. The exception is a directory that an untrusted user may have
+ * created in its place (ADR 157). All calls block. Any thread. */
 #pragma once
 
 #include "core/base/err.h"
@@ -11,16 +11,18 @@
 
 enum workdir_state {
     WORKDIR_SAME,    /* `dir` names the working directory */
-    WORKDIR_OTHER,   /* another one, which is to be used */
-    WORKDIR_FOREIGN, /* another one that a stranger owns, or leads to, in a world-writable directory */
-    WORKDIR_MISSING,
+    WORKDIR_OTHER,   /* `dir` names another directory, which the server should use */
+    WORKDIR_FOREIGN, /* an untrusted user owns a part of `dir`, in a world-writable directory */
+    WORKDIR_MISSING, /* `dir` names no directory */
 };
 
 enum workdir_state workdir_check(const char *dir);
 
-/* Writes the path at which to create files: `dir` or, if that is missing or foreign and the working directory was only
- * renamed, its new name. `path_out` has PATH_MAX bytes. With ERR_NOTFOUND or ERR_PERM there is no such place, and the
- * path is `dir`, only for messages: anyone may create that at any moment. */
+/* Writes to `path_out`, which has PATH_MAX bytes, the directory in which to create files. That is normally `dir`. If
+ * `dir` is missing or foreign and the working directory was only renamed, it is the working directory's new name.
+ *
+ * Returns ERR_NOTFOUND or ERR_PERM if there is no such directory. The path is then `dir`, but use it only in messages:
+ * anyone may create that directory at any moment. */
 enum err workdir_resolve(const char *dir, char *path_out) ATTR_MUST_USE;
 
 /* Returns why this process cannot create files in the directory, or ERR_OK. Does not detect a full disk. */

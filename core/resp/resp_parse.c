@@ -7,6 +7,12 @@
  * to offsets, because the buffer may move. They are converted back when the command is complete, so each argument is
  * converted at most once each way.
  *
+ * For example, GET key arrives in two reads:
+ *
+ *   input                            result         state afterwards
+ *   *2\r\n$3\r\nGET\r\n$3\r\nk       RESP_MORE      argv[0] holds the offset 8; at = 17, bulk_bytes = 3
+ *   the same bytes, then ey\r\n      RESP_COMMAND   argv = {"GET", "key"}; 22 bytes are used
+ *
  *   I1  Between calls the parser is either reset (at = scanned = args_done = 0, args_left = bulk_bytes = -1) or in a
  *       partial command.
  *   I2  In a partial command, argv[0 .. args_done) hold offsets, and `at` and `scanned` are within the last input.
@@ -267,6 +273,7 @@ ATTR_COLD static void parser_suspend(struct resp_parser *p, struct bytes data, s
     p->bulk_bytes = bulk_bytes;
 }
 
+/* Converts the first `count` arguments from offsets back to views into `data` (I2). */
 ATTR_COLD static void parser_resolve(struct resp_parser *p, struct bytes data, size_t count) {
     for (size_t i = 0; i < count; i++)
         p->argv[i].ptr = data.ptr + (uintptr_t)p->argv[i].ptr;
@@ -439,7 +446,8 @@ enum resp_status resp_parse(struct resp_parser *p, const struct resp_limits *lim
     p->argc = 0;
     if (UNLIKELY(data.len == 0))
         return parser_need(p, limits, 1);
-    dcheck(p->at <= data.len);
+    dcheck(p->at <= data.len);           /* I2 */
+    dcheck(p->args_done <= p->args_cap); /* I3 */
     if (LIKELY(data.ptr[0] == '*'))
         return parse_array(p, limits, data, used_out);
     return parse_inline(p, limits, data, used_out);

@@ -72,7 +72,7 @@ static inline int64_t resp_parser_pending_bytes(const struct resp_parser *p) {
     return p->bulk_bytes;
 }
 
-/* The position of that argument. */
+/* The position of the pending argument: the one whose header has been read, but whose data is incomplete. */
 struct resp_pending_arg {
     size_t index;     /* in argv */
     size_t header_at; /* offsets in the input */

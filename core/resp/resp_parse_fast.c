@@ -8,7 +8,8 @@ enum { SHORT_LINE_BYTES = 4 /* "*3\r\n" */, BULK_BYTES_MIN = 6 /* "$0\r\n\r\n" *
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "a line is read as a little endian integer");
 
-/* The digit of a line that equals `zero_line` but for its second byte. More than 9 for any other line. */
+/* Returns the digit in a line such as "*3\r\n", given the same line with the digit 0 as `zero_line`. For a line that
+ * differs from `zero_line` in any other way, the result is more than 9. */
 static inline uint32_t short_line_digit(const char *line, const char zero_line[SHORT_LINE_BYTES]) {
     uint32_t word, zero;
     memcpy(&word, line, sizeof word);

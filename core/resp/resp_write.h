@@ -1,12 +1,18 @@
 /* resp_write.h: appends RESP2 or RESP3 replies to a buffer.
  *
- * Handlers write logical types (map, null, double), and resp_out.proto selects the wire format. An aggregate starts
- * with its length. If that is not known yet, call resp_defer, write the elements, then call resp_defer_array, _map or
- * _set.
+ * Handlers write logical types (map, null, double), and resp_out.proto selects the wire format. For example,
+ * resp_map(o, 1), resp_bulk_cstr(o, "a") and resp_null(o) together write:
  *
- * A reply that outgrows its client's output limit is *dropped*: the buffer stops growing, the writers only count what
- * does not fit, and exec_run replaces the reply by a gap (buf_ref.h), which closes the connection. Its text is then
- * not valid RESP. Append only through these functions, and end long loops early (exec_spend).
+ *     RESP2   *2\r\n $1\r\na\r\n $-1\r\n
+ *     RESP3   %1\r\n $1\r\na\r\n _\r\n
+ *
+ * An aggregate starts with its length. If the length is not known yet, call resp_defer, write the elements, and then
+ * call resp_defer_array, resp_defer_map or resp_defer_set.
+ *
+ * A reply that outgrows its client's output limit is *dropped*. The buffer stops growing, the writers only count what
+ * does not fit, and the text is no longer valid RESP. After the handler, exec_run replaces the reply by a gap
+ * (buf_ref.h), which closes the connection. A handler must therefore append only through these functions, and should
+ * end long loops early (exec_spend).
  *
  * The buffer is borrowed and arguments are copied. No function fails. Thread: the one executing the command. */
 #pragma once
@@ -25,19 +31,19 @@ enum {
 struct resp_client {
     /* Returns the size at which a reply is dropped, or SIZE_MAX. Called when the buffer must grow. */
     size_t (*limit_bytes)(const struct resp_client *client);
-    bool takes_blobs; /* its replies may reference blobs (resp_bulk_ref) */
+    bool takes_blobs; /* the client accepts replies that reference blobs (resp_bulk_ref) */
 };
 
 struct resp_out {
     struct buf *buf;
-    const struct resp_client
-        *client;          /* NULL: the server itself reads the reply, which has no limit and no blobs */
-    size_t dropped_bytes; /* that did not fit under the client's limit; not 0: the reply is dropped */
-    size_t begin;         /* offset of the reply; with `client`, of the outermost one */
+    /* Whom the reply is for. NULL if the server itself reads the reply, which then has no limit and no blobs. */
+    const struct resp_client *client;
+    size_t dropped_bytes; /* bytes beyond the client's limit; if not 0, the reply is dropped */
+    size_t begin;         /* offset of the reply in `buf`; with `client`, of the outermost reply */
     uint64_t errors;      /* error replies written since resp_out_init */
     uint8_t proto;        /* 2 or 3 */
-    bool
-        needs_review; /* exec_run has work to do after the handler: the reply is dropped, or the command was long */
+    /* exec_run has work to do after the handler, because the reply is dropped or the command was long. */
+    bool needs_review;
 
     /* Code of the last error, such as "WRONGTYPE"; initially empty. */
     char error_code[RESP_ERROR_CODE_MAX + 1];
@@ -60,18 +66,19 @@ static inline bool resp_is_dropped(const struct resp_out *o) {
     return UNLIKELY(o->dropped_bytes != 0);
 }
 
-/* Drops the reply, which would have had `more_bytes` more. That must not be 0. */
+/* Marks the reply as dropped. `more_bytes`, which must not be 0, is how many more bytes the reply would have had. */
 void resp_drop(struct resp_out *o, size_t more_bytes);
 
-/* How many more bytes drop the reply: 0 if it is dropped, and SIZE_MAX without a limit. Code that builds a string
- * before it replies with it can stop at this length, and call resp_drop. */
+/* The number of further bytes at which the reply would be dropped: 0 if it already is, and SIZE_MAX without a limit.
+ * Code that builds a string before it replies with it can stop at this length, and call resp_drop. */
 size_t resp_bytes_left(const struct resp_out *o);
 
 /* Call after another resp_out has appended a nested reply at offset `mark`. Drops this reply if the nested one was
  * dropped, or has taken it over the limit. */
 void resp_check_nested(struct resp_out *o, size_t mark);
 
-/* Replaces a dropped reply, which begins at offset `mark`, by a gap. Does nothing to another reply. */
+/* If the reply is dropped, replaces its text, which begins at offset `mark`, by a gap (buf_ref.h). Otherwise does
+ * nothing. */
 void resp_end(struct resp_out *o, size_t mark);
 
 /* ---- Shared by the inline functions below ---- */
@@ -94,7 +101,8 @@ ATTR_HOT_INLINE char *resp__line(char *text, enum resp_type type, int64_t n) {
 /* Grows the buffer by `more` bytes, or counts them as dropped and returns false. */
 bool resp__grow(struct resp_out *o, size_t more);
 
-/* Every writer asks this first. False: the reply is dropped, and nothing may be appended. */
+/* Makes room for `more` bytes; every writer calls this first. Returns false if the reply is dropped, in which case
+ * nothing may be appended. */
 static inline bool resp__has_room(struct resp_out *o, size_t more) {
     return LIKELY(o->buf->cap - o->buf->len >= more) || resp__grow(o, more);
 }
@@ -125,7 +133,8 @@ static inline struct resp_out resp_piece(const struct resp_out *whole, struct bu
     return (struct resp_out){.buf = buf, .client = whole->client, .proto = whole->proto};
 }
 
-/* Appends the piece, which has no blobs. If it was dropped, so is the whole. */
+/* Appends a piece, which must not reference blobs, to the whole reply. If the piece was dropped, the whole reply is
+ * dropped too. */
 void resp_put_piece(struct resp_out *whole, const struct resp_out *piece);
 
 /* ---- Strings ---- */
@@ -137,7 +146,7 @@ static inline void resp_ok(struct resp_out *o) {
 /* A status line such as "PONG". CR and LF inside become spaces. */
 void resp_simple(struct resp_out *o, struct bytes text);
 
-/* Same, from a literal without CR and LF. */
+/* Like resp_simple, for a string literal without CR and LF. */
 #define RESP_SIMPLE_LIT(o, text) RESP_RAW_LIT((o), "+" text "\r\n")
 
 static inline void resp_bulk(struct resp_out *o, struct bytes data) {
@@ -183,7 +192,7 @@ static inline void resp_int(struct resp_out *o, int64_t value) {
 /* RESP3 ",3.14", RESP2 a bulk string; the text is num_from_double's. */
 void resp_double(struct resp_out *o, double value);
 
-/* The same for a number that is already text. */
+/* Like resp_double, for a number that is already formatted. */
 void resp_double_text(struct resp_out *o, struct bytes text);
 
 /* RESP3 "#t" or "#f", RESP2 :1 or :0. */
