@@ -4,6 +4,7 @@
  * replicas nor the AOF depend on the ts-* directives. */
 #include "core/types/timeseries/cmd_ts.h"
 
+#include "core/base/dynarray.h"
 #include "core/types/timeseries/ts_policy.h"
 #include "core/types/timeseries/ts_rule.h"
 
@@ -206,19 +207,20 @@ static void create_dest(struct key_view *source, const struct settings *of_sourc
     const struct bytes more[] = {
         BYTES_LIT("aggregation"), bytes_cstr(ts_aggregate_name(rule->aggregator, true)),
         BYTES_LIT("time_bucket"), bytes_of(duration, num_from_int(duration, rule->buckets.duration))};
-    struct buf labels = {0};
-    buf_put(&labels, of_source->labels, 2 * of_source->label_count * sizeof *more);
-    buf_put(&labels, more, sizeof more);
+    struct DYNARRAY(struct bytes) labels = {0};
+    for (size_t i = 0; i < 2 * of_source->label_count; i++)
+        DYNARRAY_PUSH(&labels, of_source->labels[i]);
+    memcpy(DYNARRAY_EXTEND(&labels, COUNT_OF(more)), more, sizeof more);
     struct settings s = {.options = {.retention_ms = rule->retention_ms,
                                      .chunk_size = (uint32_t)config->ts_chunk_size_bytes,
                                      .duplicates = (int8_t)config->ts_duplicate_policy,
                                      .is_uncompressed = config->ts_encoding == TS_ENCODING_UNCOMPRESSED},
-                         .labels = (void *)labels.ptr,
+                         .labels = labels.items,
                          .label_count = of_source->label_count + COUNT_OF(more) / 2};
     if (!ts_labels_fit(s.labels, s.label_count))
         s.label_count = of_source->label_count;
     create(&dest, &s);
-    buf_deinit(&labels);
+    DYNARRAY_DEINIT(&labels);
     struct ts_rule fresh = ts_rule_new(rule->aggregator, rule->buckets);
     cmd_ts_add_rule(source, &dest, &fresh);
 }

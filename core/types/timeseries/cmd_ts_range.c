@@ -1,6 +1,7 @@
 /* cmd_ts_range.c: TS.RANGE and TS.REVRANGE, and the options that they share with the queries by labels. */
 #include "core/types/timeseries/cmd_ts.h"
 
+#include "core/base/dynarray.h"
 #include "core/types/timeseries/ts_policy.h"
 
 #include <stdlib.h>
@@ -107,13 +108,13 @@ static bool parse_time_filter(struct cmd_ts_args args, struct ts_query *query) {
     int at = cmd_ts_find(args, "filter_by_ts");
     if (at == 0)
         return true;
-    struct buf times = {0};
+    struct DYNARRAY(int64_t) times = {0};
     for (int64_t time; num_parse_int(cmd_ts_arg(args, ++at), &time) && time >= 0;)
-        buf_put(&times, &time, sizeof time);
-    if (times.len == 0)
+        DYNARRAY_PUSH(&times, time);
+    if (times.count == 0)
         return cmd_ts_fail(args.x, REPLY_ERR_TS_BY_TIME);
-    query->times = (void *)times.ptr;
-    query->time_count = times.len / sizeof *query->times;
+    query->times = times.items;
+    query->time_count = times.count;
     qsort(query->times, query->time_count, sizeof *query->times, ts_range_compare_times);
     return true;
 }

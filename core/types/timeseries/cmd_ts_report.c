@@ -77,12 +77,12 @@ struct cmd_ts_report {
 struct cmd_ts_report *cmd_ts_report_new(const struct ts_lookup_request *request, struct ts_lookup *lookup,
                                         uint64_t empty_values_max) {
     struct cmd_ts_report *r = mem_zalloc(sizeof *r);
-    struct buf matches = {0};
+    struct ts_matches matches = {0};
     ts_lookup_take_matches(lookup, &matches);
     r->request = request;
-    r->matches = (void *)matches.ptr;
-    r->match_count = matches.len / sizeof(struct ts_match *);
-    r->sort = (struct sort){.sorted = mem_alloc(matches.len + 1), .width = 1};
+    r->matches = matches.items;
+    r->match_count = matches.count;
+    r->sort = (struct sort){.sorted = mem_alloc(matches.count * sizeof *matches.items + 1), .width = 1};
     if (request->reducer != TS_AGGREGATOR_NONE)
         r->group_ends = mem_alloc((r->match_count + 1) * sizeof(size_t));
     r->empty_values_left = empty_values_max;
@@ -114,8 +114,8 @@ static enum phase sort_one(struct cmd_ts_report *r) {
         return PHASE_COUNT;
     if (r->at == s->right_end) {
         s->left = r->at;
-        s->right = s->left_end = count - s->left > s->width ? s->left + s->width : count;
-        s->right_end = count - s->right > s->width ? s->right + s->width : count;
+        s->right = s->left_end = s->left + MIN_OF(s->width, count - s->left);
+        s->right_end = s->right + MIN_OF(s->width, count - s->right);
     }
     bool takes_left =
         s->left != s->left_end &&

@@ -13,6 +13,7 @@
  *
  * Loading trusts no summary: it decodes every sample and encodes it again. A chunk that is larger than a series allows
  * is cut into pieces. A value that is loaded under another key than its own loses its links. */
+#include "core/base/dynarray.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/timeseries/ts_rule.h"
@@ -248,25 +249,26 @@ static void load_rule(const struct loader *l) {
 
 static void load_labels(const struct loader *l) {
     size_t count = rdb_module_get_uint(l->r, TS_LABELS_MAX);
-    struct buf text = {0}, strings = {0};
+    struct buf text = {0};
+    struct DYNARRAY(struct bytes) strings = {0};
     for (size_t i = 0; i < 2 * count && !rdb_reader_has_failed(l->r); i++) {
         struct rdb_string string;
         rdb_module_get_string(l->r, &string);
         require(l, text.len + string.bytes.len <= TS_LABELS_BYTES_MAX);
         if (!rdb_reader_has_failed(l->r))
             buf_put_bytes(&text, string.bytes);
-        buf_put(&strings, &string.bytes, sizeof string.bytes);
+        DYNARRAY_PUSH(&strings, string.bytes);
         rdb_string_deinit(&string);
     }
     if (!rdb_reader_has_failed(l->r)) {
-        struct bytes *string = (void *)strings.ptr;
+        struct bytes *string = strings.items;
         const char *at = buf_room(&text, 1) - text.len;
         for (size_t i = 0; i < 2 * count; at += string[i++].len)
             string[i].ptr = at;
         ts_series_set_labels(l->series, ts_labels_new(string, count));
     }
     buf_deinit(&text);
-    buf_deinit(&strings);
+    DYNARRAY_DEINIT(&strings);
 }
 
 static void end_chunk(struct loader *l) {

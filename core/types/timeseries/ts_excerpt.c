@@ -8,6 +8,7 @@
  *       step continues beside it. Copies that fail this test are dropped, because their samples may have moved. */
 #include "core/types/timeseries/ts_excerpt.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/min_max.h"
 
 #include <math.h>
@@ -25,7 +26,7 @@ struct ts_excerpt {
     bool has_rows;         /* `rows` is complete, and the chunks are gone */
     struct buf rows;       /* for each row, the start of its struct ts_row */
     size_t read_bytes;     /* of `rows` */
-    struct buf
+    struct DYNARRAY(void *)
         chunks; /* array of struct ts_chunk *: in the query's direction, and oldest first once complete */
     size_t chunk_bytes;
     int64_t kept_from;
@@ -39,7 +40,7 @@ struct ts_excerpt *ts_excerpt_new(void) {
 }
 
 static struct ts_blocks chunks_of(const struct ts_excerpt *excerpt) {
-    return (struct ts_blocks){(void *)excerpt->chunks.ptr, excerpt->chunks.len / sizeof(void *)};
+    return (struct ts_blocks){excerpt->chunks.items, excerpt->chunks.count};
 }
 
 static size_t chunk_size(const struct ts_chunk *chunk) {
@@ -47,10 +48,9 @@ static size_t chunk_size(const struct ts_chunk *chunk) {
 }
 
 static void drop_last_chunk(struct ts_excerpt *excerpt) {
-    struct ts_blocks chunks = chunks_of(excerpt);
-    excerpt->chunk_bytes -= chunk_size(chunks.at[chunks.count - 1]);
-    mem_free(chunks.at[chunks.count - 1]);
-    excerpt->chunks.len -= sizeof(void *);
+    struct ts_chunk *chunk = DYNARRAY_POP(&excerpt->chunks);
+    excerpt->chunk_bytes -= chunk_size(chunk);
+    mem_free(chunk);
     excerpt->proven_rows = 0;
 }
 
@@ -63,9 +63,9 @@ static void close_reader(struct ts_excerpt *excerpt) {
 
 static void drop_chunks(struct ts_excerpt *excerpt) {
     close_reader(excerpt);
-    while (excerpt->chunks.len != 0)
+    while (excerpt->chunks.count != 0)
         drop_last_chunk(excerpt);
-    buf_deinit(&excerpt->chunks);
+    DYNARRAY_DEINIT(&excerpt->chunks);
 }
 
 void ts_excerpt_free(struct ts_excerpt *excerpt) {
@@ -77,7 +77,8 @@ void ts_excerpt_free(struct ts_excerpt *excerpt) {
 }
 
 size_t ts_excerpt_bytes(const struct ts_excerpt *excerpt) {
-    return sizeof *excerpt + excerpt->chunks.cap + excerpt->chunk_bytes + excerpt->rows.cap;
+    return sizeof *excerpt + excerpt->chunks.capacity * sizeof(void *) + excerpt->chunk_bytes +
+           excerpt->rows.cap;
 }
 
 /* ---- copying ---- */
@@ -161,9 +162,8 @@ static bool has_enough_rows(struct ts_excerpt *excerpt, const struct window *w,
 
 /* Establishes I1. Returns the index in the series of the last copy that remains, or SIZE_MAX if none does. */
 static size_t realign(struct ts_excerpt *excerpt, const struct ts_series *series, struct budget *budget) {
-    for (; excerpt->chunks.len != 0; drop_last_chunk(excerpt)) {
-        struct ts_blocks copies = chunks_of(excerpt);
-        const struct ts_chunk *copy = copies.at[copies.count - 1];
+    for (; excerpt->chunks.count != 0; drop_last_chunk(excerpt)) {
+        const struct ts_chunk *copy = DYNARRAY_LAST(&excerpt->chunks);
         size_t at = ts_series_find_chunk(series, copy->last.time);
         const struct ts_chunk *chunk = at < series->chunks.count ? ts_series_chunk(series, at) : NULL;
         budget_charge(budget, CHUNK_WORK);
@@ -201,7 +201,7 @@ bool ts_excerpt_copy(struct ts_excerpt *excerpt, const struct ts_query *query, c
         const struct ts_chunk *chunk = ts_series_chunk(series, at);
         size_t bytes = chunk_size(chunk);
         void *copy = memcpy(mem_alloc(bytes), chunk, bytes);
-        buf_put(&excerpt->chunks, &copy, sizeof copy);
+        DYNARRAY_PUSH(&excerpt->chunks, copy);
         excerpt->chunk_bytes += bytes;
         step_bytes += bytes;
         budget_charge(budget, CHUNK_WORK + (int64_t)bytes / CHUNK_BYTES_PER_WORK);

@@ -7,7 +7,7 @@
 
 #include <stdlib.h>
 
-struct matcher {
+struct ts_matcher {
     struct bytes name;
     size_t first, count; /* in filter->values, sorted */
     bool has_values;     /* else any value counts */
@@ -18,13 +18,13 @@ static int compare_values(const void *a, const void *b) {
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
-static struct bytes *values_of(const struct ts_filter *filter, const struct matcher *matcher) {
-    return (struct bytes *)(void *)filter->values.ptr + matcher->first;
+static struct bytes *values_of(const struct ts_filter *filter, const struct ts_matcher *matcher) {
+    return filter->values.items + matcher->first;
 }
 
 static bool parse_values(struct ts_filter *filter, struct bytes text) {
     if (text.ptr[0] != '(') {
-        buf_put(&filter->values, &text, sizeof text);
+        DYNARRAY_PUSH(&filter->values, text);
         return true;
     }
     if (text.ptr[text.len - 1] != ')')
@@ -33,21 +33,20 @@ static bool parse_values(struct ts_filter *filter, struct bytes text) {
         struct bytes value = ts_policy_split(&rest, ',');
         if (value.len == 0)
             return false;
-        buf_put(&filter->values, &value, sizeof value);
+        DYNARRAY_PUSH(&filter->values, value);
     }
     return true;
 }
 
-static bool parse_matcher(struct ts_filter *filter, struct bytes text, struct matcher *matcher) {
-    *matcher =
-        (struct matcher){.name = ts_policy_split(&text, '='), .first = filter->values.len / sizeof text};
+static bool parse_matcher(struct ts_filter *filter, struct bytes text, struct ts_matcher *matcher) {
+    *matcher = (struct ts_matcher){.name = ts_policy_split(&text, '='), .first = filter->values.count};
     bool is_negated = matcher->name.len != 0 && matcher->name.ptr[matcher->name.len - 1] == '!';
     matcher->name.len -= is_negated;
     matcher->has_values = text.len != 0;
     matcher->is_wanted = matcher->has_values != is_negated;
     if (text.ptr == NULL || matcher->name.len == 0 || (matcher->has_values && !parse_values(filter, text)))
         return false;
-    matcher->count = filter->values.len / sizeof text - matcher->first;
+    matcher->count = filter->values.count - matcher->first;
     if (matcher->count > 1)
         qsort(values_of(filter, matcher), matcher->count, sizeof text, compare_values);
     return true;
@@ -58,34 +57,26 @@ enum reply_err ts_filter_parse(struct ts_filter *filter, const struct bytes *arg
     if (count > TS_FILTER_MATCHERS_MAX)
         return REPLY_ERR_TS_FILTER_LIMIT;
     for (size_t i = 0; i < count; i++) {
-        struct matcher matcher;
+        struct ts_matcher matcher;
         if (!parse_matcher(filter, args[i], &matcher))
             return REPLY_ERR_TS_FILTER;
-        buf_put(&filter->matchers, &matcher, sizeof matcher);
+        DYNARRAY_PUSH(&filter->matchers, matcher);
         has_source |= matcher.has_values && matcher.is_wanted;
     }
     return has_source ? REPLY_ERR_COUNT : REPLY_ERR_TS_FILTER_MATCHER;
 }
 
 void ts_filter_deinit(struct ts_filter *filter) {
-    buf_deinit(&filter->matchers);
-    buf_deinit(&filter->values);
+    DYNARRAY_DEINIT(&filter->matchers);
+    DYNARRAY_DEINIT(&filter->values);
 }
 
 /* ---- matching ---- */
 
 enum { LABEL_WORK = 10, CANDIDATE_WORK = 100, TERM_WORK = 50 };
 
-static const struct matcher *matcher_at(const struct ts_filter *filter, size_t nth) {
-    return (const struct matcher *)(const void *)filter->matchers.ptr + nth;
-}
-
-static size_t matcher_count(const struct ts_filter *filter) {
-    return filter->matchers.len / sizeof(struct matcher);
-}
-
 /* Finds the first label that has the matcher's name and one of its values, if it has any. */
-static bool find_label(const struct ts_filter *filter, const struct matcher *matcher,
+static bool find_label(const struct ts_filter *filter, const struct ts_matcher *matcher,
                        const struct ts_labels *labels, struct budget *budget, struct ts_label *label_out) {
     *label_out = (struct ts_label){0};
     for (size_t i = 0; i < ts_labels_count(labels); i++) {
@@ -107,9 +98,9 @@ static const struct ts_labels *labels_of(const struct entry *e) {
 /* A filter wants at least one label, so an entry without any never matches. */
 bool ts_filter_matches(const struct ts_filter *filter, const struct entry *e, struct budget *budget) {
     struct ts_label label;
-    for (size_t i = 0; i < matcher_count(filter); i++)
-        if (find_label(filter, matcher_at(filter, i), labels_of(e), budget, &label) !=
-            matcher_at(filter, i)->is_wanted)
+    for (size_t i = 0; i < filter->matchers.count; i++)
+        if (find_label(filter, &filter->matchers.items[i], labels_of(e), budget, &label) !=
+            filter->matchers.items[i].is_wanted)
             return false;
     return true;
 }
@@ -120,7 +111,7 @@ struct search {
     const struct ts_filter *filter;
     const struct ts_filter_walk *walk;
     struct budget *budget;
-    const struct matcher *matcher;
+    const struct ts_matcher *matcher;
     struct bytes value; /* whose keys are being walked */
     bool is_paused;
 };
@@ -137,7 +128,7 @@ static bool visit(void *ctx, struct bytes key, uint64_t hash) {
     return !s->is_paused;
 }
 
-static uint64_t term_of(const struct search *s, const struct matcher *matcher, size_t nth) {
+static uint64_t term_of(const struct search *s, const struct ts_matcher *matcher, size_t nth) {
     budget_charge(s->budget, TERM_WORK);
     return ts_labels_hash((struct ts_label){matcher->name, values_of(s->filter, matcher)[nth]},
                           s->walk->seed);
@@ -145,8 +136,8 @@ static uint64_t term_of(const struct search *s, const struct matcher *matcher, s
 
 static size_t choose_matcher(const struct search *s) {
     size_t best = 0, fewest = SIZE_MAX;
-    for (size_t i = 0; i < matcher_count(s->filter); i++) {
-        const struct matcher *matcher = matcher_at(s->filter, i);
+    for (size_t i = 0; i < s->filter->matchers.count; i++) {
+        const struct ts_matcher *matcher = &s->filter->matchers.items[i];
         size_t count = matcher->has_values && matcher->is_wanted ? 0 : SIZE_MAX;
         for (size_t k = 0; count < fewest && k < matcher->count; k++)
             count += term_index_count(keyspace_terms(s->walk->ks), term_of(s, matcher, k));
@@ -170,7 +161,7 @@ bool ts_filter_step(const struct ts_filter *filter, struct ts_filter_cursor *cur
         ts_filter_cursor_deinit(cursor);
         *cursor = (struct ts_filter_cursor){.ks = walk->ks, .matcher = choose_matcher(&s)};
     }
-    s.matcher = matcher_at(filter, cursor->matcher);
+    s.matcher = &filter->matchers.items[cursor->matcher];
     const struct bytes *values = values_of(filter, s.matcher);
     while (cursor->value < s.matcher->count && !s.is_paused) {
         s.value = values[cursor->value];

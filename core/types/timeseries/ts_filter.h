@@ -8,6 +8,7 @@
 #pragma once
 
 #include "core/base/budget.h"
+#include "core/base/dynarray.h"
 #include "core/keyspace/keyspace.h"
 #include "core/keyspace/term_index.h"
 #include "core/resp/reply_err.h"
@@ -17,8 +18,8 @@ enum { TS_FILTER_MATCHERS_MAX = 1024 };
 
 /* Initially all zero. */
 struct ts_filter {
-    struct buf matchers;
-    struct buf values;
+    struct DYNARRAY(struct ts_matcher) matchers;
+    struct DYNARRAY(struct bytes) values;
 };
 
 /* Returns the error, or REPLY_ERR_COUNT. Call ts_filter_deinit in either case. */

@@ -12,6 +12,7 @@
  *   I1  A shard writes only its own part, and in ROUND_SOURCES the notes of the destinations whose source it owns. */
 #include "core/types/timeseries/ts_lookup.h"
 
+#include "core/base/dynarray.h"
 #include "core/exec/key_links.h"
 #include "core/types/timeseries/ts_rule.h"
 
@@ -26,11 +27,13 @@ struct destination {
     struct ts_open_bucket bucket; /* I1 */
 };
 
+struct destinations DYNARRAY(struct destination *);
+
 struct part {
     _Alignas(CACHE_LINE_BYTES) struct ts_filter_cursor cursor;
-    struct buf matches;      /* array of struct ts_match * */
-    struct buf destinations; /* array of struct destination * */
-    size_t bytes;            /* of all that these point to */
+    struct ts_matches matches;
+    struct destinations destinations;
+    size_t bytes; /* of all that these point to */
 
     struct ts_match *unfinished;           /* its excerpt is being made; NULL: none */
     const struct destination *destination; /* of `unfinished`, or NULL */
@@ -55,14 +58,6 @@ struct step {
     struct part *part;
     struct budget *budget;
 };
-
-static size_t pointer_count(const struct buf *array) {
-    return array->len / sizeof(void *);
-}
-
-static void *pointer_at(const struct buf *array, size_t nth) {
-    return ((void **)(void *)array->ptr)[nth];
-}
 
 /* Gives a block of `size` bytes that is followed by copies of two strings, and points the strings to these copies. */
 static void *alloc_with_strings(const struct step *s, size_t size, struct bytes *a, struct bytes *b) {
@@ -148,7 +143,7 @@ static const struct entry *find_again(const struct step *s, struct bytes key) {
 }
 
 static void keep_match(struct part *part, struct ts_match *match) {
-    buf_put(&part->matches, &match, sizeof(struct ts_match *));
+    DYNARRAY_PUSH(&part->matches, match);
     part->bytes += match->excerpt != NULL ? ts_excerpt_bytes(match->excerpt) : 0;
 }
 
@@ -208,7 +203,7 @@ static void put_aside(const struct step *s, const struct entry *e, unsigned sour
     struct bytes key = entry_key(e), source = ts_series_link_key(ts_series_link(entry_object(e), 0));
     struct destination *destination = alloc_with_strings(s, sizeof *destination, &key, &source);
     *destination = (struct destination){.key = key, .source = source, .source_shard = source_shard};
-    buf_put(&s->part->destinations, &destination, sizeof(struct destination *));
+    DYNARRAY_PUSH(&s->part->destinations, destination);
 }
 
 /* A series that the user may not read is passed over before anything is copied or counted. */
@@ -234,11 +229,11 @@ static bool find_series(struct step *s) {
 static bool read_sources(const struct step *s) {
     struct part *part = s->part;
     for (; part->next_part < s->lookup->part_count; part->next_part++, part->next_destination = 0) {
-        const struct buf *destinations = &s->lookup->parts[part->next_part].destinations;
-        for (; part->next_destination < pointer_count(destinations); part->next_destination++) {
+        const struct destinations *destinations = &s->lookup->parts[part->next_part].destinations;
+        for (; part->next_destination < destinations->count; part->next_destination++) {
             if (!budget_has_left(s->budget))
                 return false;
-            struct destination *destination = pointer_at(destinations, part->next_destination);
+            struct destination *destination = destinations->items[part->next_destination];
             bool is_here = destination->source_shard == s->shard->index;
             if (is_here)
                 destination->bucket = read_source(s, destination->source, destination->key); /* I1 */
@@ -250,10 +245,10 @@ static bool read_sources(const struct step *s) {
 
 static bool copy_destinations(const struct step *s) {
     struct part *part = s->part;
-    while (part->next_destination < pointer_count(&part->destinations)) {
+    while (part->next_destination < part->destinations.count) {
         if (!budget_has_left(s->budget))
             return false;
-        const struct destination *destination = pointer_at(&part->destinations, part->next_destination++);
+        const struct destination *destination = part->destinations.items[part->next_destination++];
         const struct entry *e = find_again(s, destination->key);
         budget_charge(s->budget, MATCH_WORK);
         if (e != NULL && !begin_match(s, e, destination))
@@ -277,7 +272,7 @@ bool ts_lookup_step(struct ts_lookup *lookup, const struct exec_query_shard *sha
 bool ts_lookup_end_round(struct ts_lookup *lookup) {
     bool has_destinations = false;
     for (unsigned i = 0; i < lookup->part_count; i++)
-        has_destinations |= lookup->parts[i].destinations.len != 0;
+        has_destinations |= lookup->parts[i].destinations.count != 0;
     if (!has_destinations || lookup->round == ROUND_DESTINATIONS)
         return false;
     lookup->round++;
@@ -296,14 +291,16 @@ struct ts_lookup *ts_lookup_new(const struct ts_lookup_request *request, unsigne
 
 size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index) {
     const struct part *part = &lookup->parts[index];
-    return part->bytes + part->matches.cap + part->destinations.cap +
+    return part->bytes + (part->matches.capacity + part->destinations.capacity) * sizeof(void *) +
            (part->unfinished != NULL ? ts_excerpt_bytes(part->unfinished->excerpt) : 0);
 }
 
-void ts_lookup_take_matches(struct ts_lookup *lookup, struct buf *matches) {
+void ts_lookup_take_matches(struct ts_lookup *lookup, struct ts_matches *matches) {
     for (struct part *part = lookup->parts; part < lookup->parts + lookup->part_count; part++) {
-        buf_put_bytes(matches, buf_bytes(&part->matches));
-        buf_deinit(&part->matches);
+        if (part->matches.count != 0)
+            memcpy(DYNARRAY_EXTEND(matches, part->matches.count), part->matches.items,
+                   part->matches.count * sizeof *part->matches.items);
+        DYNARRAY_DEINIT(&part->matches);
     }
 }
 
@@ -317,13 +314,13 @@ void ts_lookup_free_match(struct ts_match *match) {
 
 void ts_lookup_free(struct ts_lookup *lookup) {
     for (struct part *part = lookup->parts; part < lookup->parts + lookup->part_count; part++) {
-        for (size_t i = 0; i < pointer_count(&part->matches); i++)
-            ts_lookup_free_match(pointer_at(&part->matches, i));
-        for (size_t i = 0; i < pointer_count(&part->destinations); i++)
-            mem_free(pointer_at(&part->destinations, i));
+        for (size_t i = 0; i < part->matches.count; i++)
+            ts_lookup_free_match(part->matches.items[i]);
+        for (size_t i = 0; i < part->destinations.count; i++)
+            mem_free(part->destinations.items[i]);
         ts_lookup_free_match(part->unfinished);
-        buf_deinit(&part->matches);
-        buf_deinit(&part->destinations);
+        DYNARRAY_DEINIT(&part->matches);
+        DYNARRAY_DEINIT(&part->destinations);
         ts_filter_cursor_deinit(&part->cursor);
     }
     mem_free(lookup);

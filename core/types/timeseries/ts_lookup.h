@@ -4,6 +4,7 @@
  * are those of core/exec/exec_query.h. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/exec/exec_query.h"
 #include "core/types/timeseries/ts_excerpt.h"
 #include "core/types/timeseries/ts_filter.h"
@@ -41,6 +42,8 @@ struct ts_match {
 /* NULL is allowed. */
 void ts_lookup_free_match(struct ts_match *match);
 
+struct ts_matches DYNARRAY(struct ts_match *);
+
 struct ts_lookup;
 
 /* Gives a lookup that borrows the request. */
@@ -53,4 +56,4 @@ size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index);
 bool ts_lookup_end_round(struct ts_lookup *lookup);
 
 /* After the last round: appends the matches of all shards to an array of struct ts_match *, and gives them. */
-void ts_lookup_take_matches(struct ts_lookup *lookup, struct buf *matches);
+void ts_lookup_take_matches(struct ts_lookup *lookup, struct ts_matches *matches);

@@ -19,15 +19,15 @@ void ts_scan_init(struct ts_scan *scan, const struct ts_series *series, int64_t 
 }
 
 void ts_scan_deinit(struct ts_scan *scan) {
-    buf_deinit(&scan->samples);
-    buf_deinit(&scan->runs);
+    DYNARRAY_DEINIT(&scan->samples);
+    DYNARRAY_DEINIT(&scan->runs);
 }
 
 void ts_scan_add(struct ts_scan *scan, struct ts_sample sample) {
     if (sample.time < scan->from || sample.time > scan->to)
         return;
     if (scan->is_reverse)
-        buf_put(&scan->samples, &sample, sizeof sample);
+        DYNARRAY_PUSH(&scan->samples, sample);
     else
         scan->extra = sample;
 }
@@ -52,12 +52,12 @@ static enum ts_step next_forwards(struct ts_scan *scan, struct budget *budget, s
 /* Replaces scan->samples with those of the next run that are in the range. False if no later run can have any. */
 static bool read_run(struct ts_scan *scan, struct ts_chunk_reader *reader) {
     struct ts_sample sample;
-    scan->samples.len = 0;
+    scan->samples.count = 0;
     for (unsigned i = 0; i < RUN_SAMPLES; i++) {
         if (!ts_chunk_read(reader, &sample) || sample.time > scan->to)
             return false;
         if (sample.time >= scan->from)
-            buf_put(&scan->samples, &sample, sizeof sample);
+            DYNARRAY_PUSH(&scan->samples, sample);
     }
     return reader->done != reader->chunk->count;
 }
@@ -67,21 +67,19 @@ static void find_run(struct ts_scan *scan) {
     struct ts_chunk_reader start = scan->reader;
     if (!read_run(scan, &scan->reader))
         scan->reader.chunk = NULL;
-    else if (scan->samples.len != 0)
-        buf_put(&scan->runs, &start, sizeof start);
+    else if (scan->samples.count != 0)
+        DYNARRAY_PUSH(&scan->runs, start);
 }
 
 static enum ts_step next_backwards(struct ts_scan *scan, struct budget *budget,
                                    struct ts_sample *sample_out) {
-    while (scan->samples.len == 0 || scan->reader.chunk != NULL) {
+    while (scan->samples.count == 0 || scan->reader.chunk != NULL) {
         if (!budget_has_left(budget))
             return TS_STEP_PAUSED;
         if (scan->reader.chunk != NULL) {
             find_run(scan);
-        } else if (scan->runs.len != 0) {
-            struct ts_chunk_reader reader;
-            scan->runs.len -= sizeof reader;
-            memcpy(&reader, scan->runs.ptr + scan->runs.len, sizeof reader);
+        } else if (scan->runs.count != 0) {
+            struct ts_chunk_reader reader = DYNARRAY_POP(&scan->runs);
             (void)read_run(scan, &reader);
         } else if (scan->chunk != 0 &&
                    ts_series_chunk(scan->series, scan->chunk - 1)->last.time >= scan->from) {
@@ -92,8 +90,7 @@ static enum ts_step next_backwards(struct ts_scan *scan, struct budget *budget,
         }
         budget_charge(budget, (int64_t)RUN_SAMPLES * SAMPLE_WORK);
     }
-    scan->samples.len -= sizeof *sample_out;
-    memcpy(sample_out, scan->samples.ptr + scan->samples.len, sizeof *sample_out);
+    *sample_out = DYNARRAY_POP(&scan->samples);
     return TS_STEP_ITEM;
 }
 

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "core/base/budget.h"
+#include "core/base/dynarray.h"
 #include "core/types/timeseries/ts_series.h"
 
 /* The result of asking for the next sample or row. */
@@ -21,9 +22,10 @@ struct ts_scan {
     bool is_reverse;
     size_t chunk;                  /* the next one; backwards, the one after it */
     struct ts_chunk_reader reader; /* backwards, it has a chunk only while it looks for the runs */
-    struct buf samples;            /* backwards: array of those still to come from a run */
-    struct buf runs;               /* backwards: array of readers, at the start of the chunk's earlier runs */
-    struct ts_sample extra;        /* time -1: none */
+    struct DYNARRAY(struct ts_sample) samples; /* backwards: array of those still to come from a run */
+    struct DYNARRAY(struct ts_chunk_reader)
+        runs;               /* backwards: array of readers, at the start of the chunk's earlier runs */
+    struct ts_sample extra; /* time -1: none */
 };
 
 /* Leaves out what the retention hides. */
