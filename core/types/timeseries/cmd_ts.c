@@ -99,7 +99,7 @@ void cmd_ts_reply_sample(struct resp_out *out, struct ts_sample sample) {
         cmd_ts_reply_row(out, sample.time, &sample.value, 1);
 }
 
-/* The newest sample of an open series. Fails as key_links_reach does. */
+/* Replies with the newest sample of an open series. Fails as key_links_reach does. */
 static bool reply_last(const struct key_view *kv, bool is_latest) {
     struct ts_sample sample = {.time = -1};
     if (is_latest && !cmd_ts_find_latest(kv, &sample))
@@ -203,7 +203,7 @@ static void put_chunk(struct resp_out *out, const struct ts_chunk *chunk) {
     resp_double(out, chunk->count != 0 ? (float)chunk->size / (float)chunk->count : 0);
 }
 
-/* Redis gives an empty series one chunk. */
+/* Writes the fields of TS.INFO DEBUG. An empty series is shown with one empty chunk, as in Redis. */
 static void put_debug(const struct key_view *kv, const struct ts_series *series) {
     struct resp_out *out = kv->x->out;
     RESP_SIMPLE_LIT(out, "keySelfName");

@@ -1,7 +1,8 @@
 /* cmd_ts.h: what the handlers of time series share. As in core/handlers/cmd.h, a function that fails has replied.
  *
- * Like Redis, they look an option up by its word, wherever it is, and ignore arguments that they do not know. Clients
- * rely on that: some send IGNORE after LABELS. So no command is propagated as it was sent. */
+ * Like Redis, the handlers look an option up by its word, wherever it is, and ignore arguments that they do not know.
+ * Clients rely on that: some send IGNORE after LABELS. So effects are built anew in a fixed order, except that of
+ * TS.DELETERULE, which has no options. */
 #pragma once
 
 #include "core/exec/key_links.h"
@@ -27,7 +28,7 @@ static inline struct bytes cmd_ts_arg(struct cmd_ts_args args, int at) {
 /* Writes the error and returns false. */
 bool cmd_ts_fail(struct exec *x, enum reply_err error);
 
-/* The same for the error about the number of arguments. */
+/* Replies with the error for a wrong number of arguments, and returns false. */
 bool cmd_ts_fail_arity(struct exec *x);
 
 /* Parses argv[at] and the next as a range of time, with - and +. */
@@ -57,7 +58,7 @@ void cmd_ts_reply_sample(struct resp_out *out, struct ts_sample sample);
 /* The header of `count` named items: a map in RESP3, an array of arrays in RESP2. */
 void cmd_ts_reply_items(struct resp_out *out, size_t count);
 
-/* The start of one of those, whose name is followed by `fields` values. */
+/* Begins one item after cmd_ts_reply_items. The caller then writes its `fields` values. */
 void cmd_ts_reply_item(struct resp_out *out, struct bytes name, size_t fields);
 
 void cmd_ts_reply_labels(struct resp_out *out, const struct ts_labels *labels);
@@ -68,7 +69,8 @@ void cmd_ts_reply_labels(struct resp_out *out, const struct ts_labels *labels);
  * as key_links_reach does. */
 bool cmd_ts_create_implicitly(struct key_view *kv, int begin) ATTR_MUST_USE;
 
-/* Links two series that are open for writing, and emits the effects. Either may be missing during replay. */
+/* Makes `dest` the destination of a compaction rule of `source`, and emits the effects. Both keys are open for writing.
+ * Either may be missing during replay. */
 void cmd_ts_add_rule(struct key_view *source, struct key_view *dest, const struct ts_rule *rule);
 
 /* ---- queries (cmd_ts_range.c) ---- */

@@ -1,7 +1,11 @@
 /* cmd_ts_add.c: TS.ADD, TS.MADD, TS.INCRBY, TS.DECRBY and TS.DEL, and what they do to the destinations of rules.
  *
- * A command reaches the destinations only if it may change one, and before it changes the source. The source's effect
- * comes first. Redis, as a replica, then writes the destinations itself, and their effects write the same again. */
+ * The destination of a compaction rule may be on another shard. A command asks for access to the destinations
+ * (core/exec/key_links.h) only if it may change one. It does so before it changes the source, because getting access
+ * may restart the command.
+ *
+ * The source's effect comes first, followed by one for each change to a destination. A Redis replica applies the rules
+ * itself when it gets the source's effect. The later effects then write the same values again, which is harmless. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/base/min_max.h"
@@ -68,7 +72,8 @@ static bool merge(enum ts_duplicates policy, double old, double *value) {
     return !is_mixed;
 }
 
-/* A bucket that the destination's retention would hide is dropped. */
+/* Writes the value of a bucket to the destination, and propagates it. A bucket that the destination's retention would
+ * hide is dropped. */
 static void put_bucket(struct key_view *dest, struct ts_sample sample) {
     struct ts_series *series = entry_object(dest->entry);
     double old;
@@ -85,7 +90,7 @@ static void put_bucket(struct key_view *dest, struct ts_sample sample) {
                                       .text = bytes_of(text, num_from_double(text, sample.value))});
 }
 
-/* For the nth rule of a source whose links have been prepared. */
+/* Applies changes to the destination of the source's nth rule. key_links_prepare must have succeeded for the source. */
 static void change_dest(const struct key_view *source, size_t nth, const struct ts_changes *changes,
                         const char *event) {
     struct key_view dest;
@@ -131,6 +136,7 @@ static void run_rules(const struct addition *a, bool is_newest, bool is_prepared
 
 /* ---- adding ---- */
 
+/* True if the series' IGNORE option drops the sample, because it is too close to the newest one in time and value. */
 static bool is_ignored(const struct ts_series *series, struct ts_sample last, const struct addition *a) {
     return a->duplicates == TS_DUPLICATES_LAST && last.time >= 0 && a->sample.time >= last.time &&
            a->sample.time - last.time <= series->options.ignore_ms &&
@@ -138,7 +144,7 @@ static bool is_ignored(const struct ts_series *series, struct ts_sample last, co
            !ts_series_has_source(series);
 }
 
-/* Replies, unless it needs a retry. */
+/* Adds one sample and applies the rules. Replies, unless the command must be retried with access to a destination. */
 static void add(struct addition *a) {
     struct key_view *kv = a->kv;
     struct exec *x = kv->x;
@@ -178,7 +184,7 @@ static void add(struct addition *a) {
     resp_int(x->out, a->sample.time);
 }
 
-/* Returns the error, or REPLY_ERR_COUNT. */
+/* Parses a time or "*". Returns the error, or REPLY_ERR_COUNT if there is none. */
 static enum reply_err parse_time(const struct exec *x, struct bytes text, int64_t *time_out) {
     if (num_parse_int(text, time_out))
         return *time_out < 0 ? REPLY_ERR_TS_TIME_NEGATIVE : REPLY_ERR_COUNT;
@@ -186,7 +192,8 @@ static enum reply_err parse_time(const struct exec *x, struct bytes text, int64_
     return bytes_equal(text, BYTES_LIT("*")) ? REPLY_ERR_COUNT : REPLY_ERR_TS_TIME;
 }
 
-/* Parses the time and value after the key at argv[at]. Only an aggregate can be infinite. */
+/* Parses the time and value after the key at argv[at]. A replay also accepts an infinite value, because the aggregate
+ * in a destination can be infinite. */
 static bool parse_addition(struct exec *x, int at, struct key_view *kv, struct addition *a) {
     *a = (struct addition){
         .kv = kv, .duplicates = TS_DUPLICATES_DEFAULT, .text = x->argv[at + 2], .event = "ts.add"};
@@ -225,7 +232,8 @@ static bool may_leave_open_bucket(const struct ts_series *series, int64_t time) 
     return touches_dests(series, time);
 }
 
-/* A retry must not follow the first change. */
+/* Asks for all destinations that TS.MADD may change, before its first change, because a retry starts the command again.
+ * Returns false if a retry is needed. */
 static bool reach_madd_dests(struct exec *x) {
     for (int at = 1; at < x->argc; at += 3) {
         struct key_view kv;
@@ -247,7 +255,7 @@ static void add_all(struct exec *x) {
         cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 3), (size_t)at / 3);
         if (parse_addition(x, at, &kv, &a) && ((void)key_open_write(x, x->argv[at], &kv), check_series(&kv)))
             add(&a);
-        if (UNLIKELY(a.is_late)) /* it has cost a pass over a chunk of unknown size */
+        if (UNLIKELY(a.is_late)) /* a late sample encodes a chunk of unknown size again */
             exec_spend_unstoppable(x, BUDGET_ALLOWANCE);
     }
     if (x->needs_retry) { /* in a script, which is rolled back */
@@ -278,7 +286,8 @@ static bool parse_increment(struct exec *x, struct addition *a, double *incremen
         parse_time(x, at != 0 ? cmd_ts_arg(args, at + 1) : BYTES_LIT("*"), &a->sample.time);
     if (error != REPLY_ERR_COUNT)
         return cmd_ts_fail(x, error);
-    /* Redis propagates the command without its clock, and a replica's may be behind. */
+    /* Redis propagates TS.INCRBY without the time that it used. This server's clock may be behind the primary's, so the
+     * time is raised to that of the newest sample. */
     if (exec_is_replay(x) && a->kv->entry != NULL &&
         (at == 0 || bytes_equal(x->argv[at + 1], BYTES_LIT("*")))) {
         int64_t last = ts_series_last(entry_object(a->kv->entry)).time;
@@ -352,7 +361,7 @@ void cmd_ts_del(struct exec *x) {
         resp_err(x->out, REPLY_ERR_TS_DELETE_OLD);
         return;
     }
-    /* The test encodes a chunk, so only a server without any room makes it. */
+    /* A deletion can make a chunk larger. Finding out encodes the chunk, so it is only done when no memory is left. */
     if (cmd_memory_room_with_overdraft(x) == 0 && ts_series_grows_by_deleting(series, from, to)) {
         resp_err(x->out, REPLY_ERR_OOM);
         return;

@@ -90,7 +90,7 @@ static bool parse_settings(struct exec *x, int begin, struct settings *s) {
 
 /* ---- creating ---- */
 
-/* The options come first, so that no label is taken for one. */
+/* Propagates TS.CREATE or TS.ALTER with all options. LABELS comes last, so that no label is taken for an option. */
 static void put_effect(struct key_view *kv, const char *name, const struct settings *s) {
     enum { OPTION_ARGS_MAX = 14 };
     if (effect_try_count(kv))
@@ -172,7 +172,7 @@ void cmd_ts_alter(struct exec *x) {
 
 /* ---- ts-compaction-policy ---- */
 
-/* key_AGGREGATOR_duration[_align], in `text`. */
+/* The name of a default rule's destination, key_AGGREGATOR_duration[_align]. The result points into `text`. */
 static struct bytes dest_name(struct bytes key, const struct ts_policy_rule *rule, struct buf *text) {
     text->len = 0;
     buf_put_bytes(text, key);
@@ -182,7 +182,10 @@ static struct bytes dest_name(struct bytes key, const struct ts_policy_rule *rul
     return buf_bytes(text);
 }
 
-/* A command that was routed before the policy was set may not reach them. It then counts as the earlier of the two. */
+/* Asks for access to the destinations of the default rules. Returns false after an error, or if a retry is needed.
+ *
+ * A command that was routed before ts-compaction-policy was set may be unable to reach them. Outside a cluster it then
+ * creates no rules, as if it had run before the policy was set. */
 static bool reach_dests(const struct key_view *kv, struct ts_policy *policy, struct buf *text) {
     struct exec *x = kv->x;
     for (unsigned i = 0; i < policy->count; i++) {
@@ -196,7 +199,8 @@ static bool reach_dests(const struct key_view *kv, struct ts_policy *policy, str
     return !x->needs_retry;
 }
 
-/* It gets the source's labels and two more. An existing key is left alone, and gets no rule. */
+/* Creates the destination of one default rule, and the rule. It gets the source's labels, and `aggregation` and
+ * `time_bucket`. An existing key is left alone, and gets no rule. */
 static void create_dest(struct key_view *source, const struct settings *of_source,
                         const struct ts_policy_rule *rule, struct bytes name) {
     const struct config *config = source->x->engine->config;
@@ -237,7 +241,7 @@ bool cmd_ts_create_implicitly(struct key_view *kv, int begin) {
     bool is_ready = parse_settings(kv->x, begin, &s) && reach_dests(kv, &policy, &text);
     if (is_ready) {
         create(kv, &s);
-        --*effect_dirty_counter(kv); /* the sample counts */
+        --*effect_dirty_counter(kv); /* only the sample counts as a change */
     }
     for (unsigned i = 0; is_ready && i < policy.count; i++)
         create_dest(kv, &s, &policy.rules[i], dest_name(kv->key, &policy.rules[i], &text));

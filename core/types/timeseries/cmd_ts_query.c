@@ -1,6 +1,7 @@
 /* cmd_ts_query.c: TS.QUERYINDEX, TS.MGET, TS.MRANGE and TS.MREVRANGE.
  *
- * They are queries in the sense of core/exec/exec_query.h. This file parses them. The shards then find and copy the
+ * These commands name no key, and may read any number of series on all shards. They therefore run in steps, between
+ * other commands, as described in core/exec/exec_query.h. This file parses them. The shards then find and copy the
  * series (ts_lookup.h), and the connection's shard writes the reply (cmd_ts_report.h). */
 #include "core/types/timeseries/cmd_ts.h"
 
@@ -96,7 +97,7 @@ struct label_query {
     struct ts_lookup_request request;
     uint64_t empty_values_max;
     struct ts_lookup *lookup;     /* NULL if the request is invalid */
-    struct cmd_ts_report *report; /* NULL until the last round has ended */
+    struct cmd_ts_report *report; /* NULL until the last pass has ended */
 };
 
 static void query_free(void *query) {
@@ -129,9 +130,9 @@ static size_t query_shard_bytes(const void *query, unsigned index) {
     return ts_lookup_bytes(((const struct label_query *)query)->lookup, index);
 }
 
-static bool query_end_round(void *query) {
+static bool query_end_pass(void *query) {
     struct label_query *q = query;
-    if (ts_lookup_end_round(q->lookup))
+    if (ts_lookup_end_pass(q->lookup))
         return true;
     q->report = cmd_ts_report_new(&q->request, q->lookup, q->empty_values_max);
     return false;
@@ -147,7 +148,7 @@ void cmd_ts_query(struct exec *x) {
         .begin = query_begin,
         .step_shard = query_step_shard,
         .shard_bytes = query_shard_bytes,
-        .end_pass = query_end_round,
+        .end_pass = query_end_pass,
         .step_reply = query_step_reply,
         .free = query_free,
         .cluster_error = REPLY_ERR_TS_CLUSTER,

@@ -28,7 +28,7 @@ static bool is_either(struct bytes arg, const char *word, const char *sign) {
     return bytes_is_word(arg, word) || bytes_is_word(arg, sign);
 }
 
-/* The word is also the name of an aggregator. */
+/* Parses COUNT. A "count" directly after AGGREGATION is the aggregator of that name, and is skipped. */
 static bool parse_count(struct cmd_ts_args args, struct ts_query *query) {
     int at = cmd_ts_find(args, "count");
     if (at != 0 && bytes_is_word(args.x->argv[at - 1], "aggregation"))
@@ -70,7 +70,7 @@ static bool parse_buckets(struct cmd_ts_args args, struct ts_query *query) {
     return true;
 }
 
-/* The range is just before the arguments. */
+/* Parses ALIGN. It also reads the two ends of the range, which are the arguments just before args.begin. */
 static bool parse_align(struct cmd_ts_args args, struct ts_query *query) {
     int at = cmd_ts_find(args, "align");
     if (at == 0)
@@ -135,7 +135,7 @@ static void put_rows(struct exec *x, const struct ts_query *query, struct ts_ran
     ts_range_init(&range, query, input, &empty_values_left);
     size_t mark = resp_defer(x->out), count = 0;
     enum ts_step step = TS_STEP_ITEM;
-    struct budget *budget = exec_budget(x); /* it ends if the command is killed */
+    struct budget *budget = exec_budget(x); /* this budget ends only if the command is killed */
     for (struct ts_row row;
          !resp_is_dropped(x->out) && (step = ts_range_next(&range, budget, &row)) == TS_STEP_ITEM; count++)
         cmd_ts_reply_row(x->out, row.time, row.values, ts_range_width(query));

@@ -1,11 +1,15 @@
-/* cmd_ts_report.c: a state machine whose phases each do one small piece of work and name the next phase.
+/* cmd_ts_report.c: sorts the matches of a label query and writes its reply.
+ *
+ * The reply may be very large, so the work must be able to pause anywhere. It is a state machine whose phases each do
+ * one small piece of work and return the next phase.
  *
  *   SORT -> COUNT -> ITEM -+-------------------------------------------------------+-> CLOSE -> ITEM ... -> DONE
  *                          +-> ROWS -----------------------------------------------+
  *                          +-> OPEN -> SOURCES -> TIME <-> REDUCE <-> REFILL ------+
  *
- * An *item* of the reply is one series, or with GROUPBY one group. Its matches are freed as soon as it is written.
- * The text of a long reply moves into blobs as it grows, so that no step has to copy all of it, not even the last.
+ * An *item* of the reply is one series, or with GROUPBY one group. Its matches are freed as soon as it is written. The
+ * text of a long reply moves into blobs (reference-counted blocks) as it grows, so that no step has to copy all of it,
+ * not even the last.
  *
  *   I1  Each element of `matches` is NULL or owned, and no match occurs twice. So a report can be freed any time. */
 #include "core/types/timeseries/cmd_ts_report.h"
@@ -19,21 +23,21 @@
 enum { COMPARE_WORK = 40, ITEM_WORK = 200, VALUE_WORK = 80, REDUCE_WORK = 40, REPLY_BYTES_PER_WORK = 4 };
 
 enum {
-    BLOB_BYTES = 256 << 10,   /* so much text moves into a blob */
-    BLOB_BYTES_MIN = 4 << 10, /* before rows that may be many, less text does */
+    BLOB_BYTES = 256 << 10,   /* the text moves into a blob when it has this size */
+    BLOB_BYTES_MIN = 4 << 10, /* the smaller size that applies before a long list of rows */
     FEW_ROWS_BYTES = 2 << 10, /* a smaller excerpt rarely has rows for a whole blob */
 };
 
 enum phase {
     PHASE_SORT,
     PHASE_COUNT,   /* removes repeated keys, and counts the items */
-    PHASE_ITEM,    /* begins the next one */
-    PHASE_ROWS,    /* of a series */
+    PHASE_ITEM,    /* begins the next item */
+    PHASE_ROWS,    /* writes the rows of one series */
     PHASE_OPEN,    /* finds the series of a group, and reads the first row of each */
-    PHASE_SOURCES, /* lists their keys */
+    PHASE_SOURCES, /* lists the keys of the group's series */
     PHASE_TIME,    /* begins a row of the group */
-    PHASE_REDUCE,  /* adds one series' value to it */
-    PHASE_REFILL,  /* reads that series' next row */
+    PHASE_REDUCE,  /* adds one series' value to the group's row */
+    PHASE_REFILL,  /* reads the next row of the series that was just reduced */
     PHASE_CLOSE,   /* frees the item's matches */
     PHASE_DONE,
     PHASE_FAILED, /* too many empty buckets */
@@ -43,7 +47,7 @@ enum phase {
 struct sort {
     struct ts_match **sorted;
     size_t width;
-    size_t left, right; /* the next of each run */
+    size_t left, right; /* the next match of each run */
     size_t left_end, right_end;
 };
 
@@ -63,7 +67,7 @@ struct cmd_ts_report {
     uint64_t row_count;
     size_t plain_at; /* the offset from which the reply has no blobs */
 
-    /* Of a group. */
+    /* The state of the current group, with GROUPBY. */
     struct ts_merge merge;
     struct buf source_keys; /* joined by commas */
     struct ts_state state;
@@ -210,7 +214,8 @@ static void put_list_head(struct resp_out *out, const char *name, size_t count) 
     resp_array(out, count);
 }
 
-/* The number of rows will be inserted here, so no blob may contain text from both sides. */
+/* Notes where the number of rows will be inserted later. No blob may contain text from both sides of that offset, so
+ * the text so far moves to a blob now if many rows may follow. */
 static void begin_rows(struct cmd_ts_report *r) {
     if (r->end - r->begin > 1 || ts_excerpt_bytes(r->matches[r->begin]->excerpt) > FEW_ROWS_BYTES)
         move_to_blob(r, BLOB_BYTES_MIN);
@@ -284,7 +289,8 @@ static enum ts_step refill(struct cmd_ts_report *r) {
     return step;
 }
 
-/* A group has its label, and two that RESP3 shows only on request. */
+/* Begins the item of a group. Its labels are the GROUPBY label and, on request, __reducer__ and __source__. RESP3 has
+ * separate fields for those two, so it shows them as labels only with SELECTED_LABELS. */
 static void put_group_head(struct cmd_ts_report *r) {
     const struct ts_lookup_request *request = r->request;
     struct bytes group = r->matches[r->begin]->group;

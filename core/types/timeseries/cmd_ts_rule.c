@@ -10,7 +10,7 @@ static bool is_series(const struct key_view *kv) {
     return kv->entry != NULL && entry_type(kv->entry) == VALUE_TIMESERIES;
 }
 
-/* Replicas get it once. */
+/* Emits the command as an effect of each key that is a series. The AOF gets both effects, but replicas only one. */
 static void put_effects(struct key_view *source, struct key_view *dest, int argc, const struct bytes *argv) {
     struct exec *x = source->x;
     uint8_t omitted_sinks = x->omitted_sinks;
@@ -25,7 +25,8 @@ static void put_effects(struct key_view *source, struct key_view *dest, int argc
     x->omitted_sinks = omitted_sinks;
 }
 
-/* Links that cannot stay beside the new one are stale. */
+/* Stores one end of a rule in a series. A series is either a source or the destination of one rule, so existing ends
+ * that conflict with the new one are stale, and are removed. */
 static void put_end(struct key_view *kv, struct bytes other, const struct ts_rule *rule) {
     if (!is_series(kv))
         return;

@@ -12,7 +12,7 @@
  *                 U leading zeros, U trailing zeros, S of that size: the codes (ts_chunk.h)
  *
  * Loading trusts no summary: it decodes every sample and encodes it again. A chunk that is larger than a series allows
- * is cut into pieces. A value that is loaded under another key than its own loses its links. */
+ * is cut into pieces. A value that is loaded under another key than its own loses its compaction rules. */
 #include "core/base/dynarray.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
@@ -28,9 +28,11 @@ enum {
     PIECE_SIZE_MAX = TS_CHUNK_GROWN_MAX - TS_CODE_WORDS * 8, /* leaves room for one more sample */
 };
 
-/* The fields of a rule's state. D: v value, o other, n count, p the point's value. U: c count, m is_mean, e no samples,
- * t the point's time, s since, f not has_before; and, ignored on loading, [ and ] the bucket's edges, l the last time,
- * 0 zero. */
+/* The stored fields of a rule's state (struct ts_state), one letter each.
+ *
+ *   doubles    v value, o other, n count, p point.value
+ *   unsigned   c count, m is_mean, e !has_samples, t point.time, s since, f !has_before
+ *   unsigned, and ignored on loading: [ and ] the bucket's edges, l the last time, 0 zero */
 static const char *const state_layouts[] = {
     [TS_AGGREGATOR_NONE] = "", [TS_MIN] = "vo",     [TS_MAX] = "vo",
     [TS_RANGE] = "vo",         [TS_SUM] = "v",      [TS_AVG] = "vnm",
@@ -127,7 +129,8 @@ static void save_head(const struct rdb_saver *saver, struct rdb_writer *w, const
     rdb_module_put_uint(w, series->chunks.count != 0 ? series->chunks.count : 1);
 }
 
-/* Redis appends to the string that it loads, so that has the whole size. */
+/* Writes a chunk. Redis appends samples to the string that it has loaded, so the string is padded to the chunk's full
+ * size. */
 static void save_chunk(struct rdb_writer *w, const struct ts_chunk *chunk, bool is_uncompressed) {
     const struct ts_coder *last = &chunk->last;
     struct ts_sample *data = mem_zalloc(chunk->size);
@@ -177,10 +180,10 @@ static bool timeseries_save_step(struct rdb_saver *saver, struct rdb_writer *w, 
 struct loader {
     struct rdb_reader *r;
     unsigned version;
-    bool keeps_links;
+    bool keeps_links; /* the value is loaded under the key that it was saved with */
     struct ts_series *series;
-    struct ts_chunk *chunk; /* being built; may be NULL */
-    uint32_t size;          /* for it */
+    struct ts_chunk *chunk; /* the chunk being built, or NULL */
+    uint32_t size;          /* the size that the file gives for the current chunk */
     int64_t last_time;
 };
 
@@ -217,7 +220,8 @@ static void load_state_field(const struct loader *l, struct ts_state *state, cha
     }
 }
 
-/* Redis may have left a stale link beside a newer one. */
+/* Adds one end of a compaction rule. Redis may have left a stale end beside a newer one, so the new end replaces a
+ * source, or a destination with the same key. */
 static void add_link(const struct loader *l, struct bytes key, const struct ts_rule *rule) {
     if (!l->keeps_links || rdb_reader_has_failed(l->r))
         return;

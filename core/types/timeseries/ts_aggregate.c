@@ -1,5 +1,7 @@
-/* ts_aggregate.c: the states are what RDB files hold for a rule, such as sums and sums of squares, so that an open
- * bucket can move to Redis and back. */
+/* ts_aggregate.c: the aggregators.
+ *
+ * Each keeps the same state that RedisTimeSeries saves for a rule, such as a sum and a sum of squares. A bucket that is
+ * still being filled can therefore move to Redis and back in an RDB file. */
 #include "core/types/timeseries/ts_aggregate.h"
 
 #include <float.h>

@@ -1,4 +1,5 @@
-/* ts_chunk.c: a code is built in a scratch area first, so that its length is known before the chunk changes.
+/* ts_chunk.c: encodes and decodes samples. A code is built in a scratch area first, so that its length is known before
+ * the chunk changes.
  *
  * Deltas wrap around at 64 bits, so no input makes the arithmetic undefined. */
 #include "core/types/timeseries/ts_chunk.h"
@@ -24,7 +25,8 @@ static uint64_t low_bits(uint64_t value, unsigned width) {
     return width < 64 ? value & ((UINT64_C(1) << width) - 1) : value;
 }
 
-/* `value` has no bits above `width`, which is 1 to 64. The bits from *at on are zero, or begin a word. */
+/* Writes `width` bits, 1 to 64, at bit *at and advances it. `value` must have no higher bits. The bits from *at to the
+ * end of its word must be zero, unless *at begins a word. */
 static inline void put_bits(uint64_t *words, uint32_t *at, uint64_t value, unsigned width) {
     uint64_t *word = words + *at / 64;
     unsigned shift = *at % 64;

@@ -7,6 +7,9 @@
  *   value   its XOR with the previous one: 0 if that is zero; or 1, 0 and the bits in the previous window; or 1, 1,
  *           the leading zeros in 5 bits, the length - 1 in 6 bits, and the bits of this new window
  *
+ * The *window* is the range of bits in which the last XOR that opened one was not zero. A sample that comes at the same
+ * interval as the previous one, and has the same value, takes 2 bits.
+ *
  * A chunk knows nothing of copy-on-write. Thread: its owner's. */
 #pragma once
 
@@ -20,15 +23,15 @@ struct ts_sample {
 /* What the code of the next sample depends on. */
 struct ts_coder {
     int64_t time;
-    uint64_t delta;
-    uint64_t value;
+    uint64_t delta;           /* the difference between the last two times */
+    uint64_t value;           /* the bits of the last value */
     uint32_t bits;            /* of all codes so far */
-    uint8_t length, trailing; /* the window, and the zeros below it */
+    uint8_t length, trailing; /* the width of the window, and the zero bits below it */
 };
 
 struct ts_chunk {
     uint32_t count; /* at least 1 */
-    uint32_t size;  /* the CHUNK_SIZE that it may fill; the block grows as needed */
+    uint32_t size;  /* the CHUNK_SIZE that the chunk may fill; its block grows as needed */
     struct ts_sample first;
     struct ts_coder last;
     uint64_t words[]; /* the bits after last.bits are zero in the last word that is used */
@@ -53,7 +56,8 @@ static inline size_t ts_chunk_word_bytes(size_t bits) {
     return (bits + 63) / 64 * 8;
 }
 
-/* The bits that fit a chunk of this size. A large one includes its header, so that it fills an allocator's class. */
+/* The number of code bits that fit into a chunk of this size. From 1,024 bytes on, the size includes the header, so
+ * that a full chunk fits a size class of the allocator. */
 size_t ts_chunk_capacity_bits(uint32_t size);
 
 /* Encodes a sample that is newer than before->time. */
@@ -62,10 +66,10 @@ void ts_chunk_encode(const struct ts_coder *before, struct ts_sample sample, str
 /* Gives a larger copy if the block has no room for the code, otherwise NULL. */
 struct ts_chunk *ts_chunk_grow(const struct ts_chunk *chunk, const struct ts_code *code);
 
-/* Appends a code that was made from chunk->last, and has room. */
+/* Appends a code that was encoded from chunk->last. The block must have room for it (ts_chunk_grow). */
 void ts_chunk_put(struct ts_chunk *chunk, const struct ts_code *code);
 
-/* Removes the last sample, which is not the first. `before` is what it was encoded from. */
+/* Removes the last sample, which must not be the first. `before` is the state from which it was encoded. */
 void ts_chunk_pop(struct ts_chunk *chunk, const struct ts_coder *before);
 
 /* Appends a newer sample, whatever the size, to a chunk that is in no series. Takes the chunk and gives the result.
@@ -86,7 +90,7 @@ struct ts_chunk_reader {
     struct ts_coder coder;
 };
 
-/* The reader starts as {chunk}. False after the last sample. */
+/* Reads the next sample, or returns false after the last. Initialize the reader as {.chunk = chunk}. */
 static inline bool ts_chunk_read(struct ts_chunk_reader *reader, struct ts_sample *sample_out) {
     if (reader->done == reader->chunk->count)
         return false;

@@ -5,7 +5,8 @@
  * Where a header proves nothing, for example because its sample is NaN, the copy simply goes on.
  *
  *   I1  The copied chunks do not overlap. When a step begins, the last copy still is a chunk of the series, and the
- *       step continues beside it. Copies that fail this test are dropped, because their samples may have moved. */
+ *       step continues beside it. If a write has changed that chunk, the copy is dropped and the one before it is
+ *       tested, because the samples may have moved to other chunks. */
 #include "core/types/timeseries/ts_excerpt.h"
 
 #include "core/base/dynarray.h"
@@ -24,15 +25,17 @@ struct reader {
 struct ts_excerpt {
     struct reader *reader; /* NULL until the first row is read from the chunks */
     bool has_rows;         /* `rows` is complete, and the chunks are gone */
-    struct buf rows;       /* for each row, the start of its struct ts_row */
-    size_t read_bytes;     /* of `rows` */
+    struct buf rows;       /* for each row, the first row_size bytes of its struct ts_row */
+    size_t read_bytes;     /* how much of `rows` has been read */
     struct DYNARRAY(void *)
-        chunks; /* array of struct ts_chunk *: in the query's direction, and oldest first once complete */
+        /* The copies, each a struct ts_chunk. They are in the query's direction while copying, and oldest first
+         * afterwards. */
+        chunks;
     size_t chunk_bytes;
     int64_t kept_from;
     struct ts_sample latest;
-    uint64_t proven_rows; /* the copies yield at least so many */
-    int64_t proven_time;  /* the time or bucket of the last of those */
+    uint64_t proven_rows; /* the copies are certain to yield this many rows */
+    int64_t proven_time;  /* the time or bucket of the last row in proven_rows */
 };
 
 struct ts_excerpt *ts_excerpt_new(void) {
@@ -86,9 +89,9 @@ size_t ts_excerpt_bytes(const struct ts_excerpt *excerpt) {
 /* What the query can see of a series. */
 struct window {
     const struct ts_query *query;
-    int64_t low, high; /* no sample outside these times counts, not even as a neighbour */
-    int64_t from, to;  /* the range, within them */
-    bool needs_neighbours;
+    int64_t low, high;     /* no sample outside these times counts, not even as a neighbour */
+    int64_t from, to;      /* the query's range, cut to `low` and `high` */
+    bool needs_neighbours; /* twa needs the nearest sample beyond each end of the range */
 };
 
 static struct window find_window(const struct ts_query *query, int64_t kept_from) {
@@ -108,7 +111,7 @@ static bool is_number(const struct window *w, struct ts_sample sample) {
     return !isnan(sample.value) && ts_range_passes(w->query, sample);
 }
 
-/* True if the query needs no chunk that is older than this one or, without `is_older`, newer. */
+/* True if the query needs no chunk beyond this one: no older one with `is_older`, and otherwise no newer one. */
 static bool is_last_needed(const struct window *w, const struct ts_chunk *chunk, bool is_older) {
     struct ts_sample edge = is_older ? chunk->first : ts_chunk_sample(&chunk->last);
     if (!w->needs_neighbours)

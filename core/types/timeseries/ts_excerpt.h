@@ -1,17 +1,18 @@
 /* ts_excerpt.h: a private copy of what one range query needs from one series, so that the series may change meanwhile.
  *
- * It is made in two steps on the series' shard, and can then be read once, on any one thread at a time:
+ * An excerpt is made in two stages on the series' shard, and can then be read once, on any one thread at a time:
  *
  *   1. ts_excerpt_copy copies the chunks that can contribute to the result.
  *   2. ts_excerpt_shrink replaces them by the rows of the result, if these are smaller.
  *
  * So hourly averages of a month take a few kilobytes, and raw samples stay compressed. All calls for one excerpt must
- * get the same query. A step returns true when it is done, and false if its budget has ended first. */
+ * get the same query. Both stages return true when they are done, and false if their budget has ended first. */
 #pragma once
 
 #include "core/types/timeseries/ts_range.h"
 
-/* A series is read at one moment if the chunks that the query needs have at most this size. */
+/* If the chunks that a query needs have at most this many bytes, they are copied without a pause, so the excerpt shows
+ * the series at one moment. */
 enum { TS_EXCERPT_ATOMIC_BYTES = 256 << 10 };
 
 struct ts_excerpt;
@@ -22,15 +23,17 @@ struct ts_excerpt *ts_excerpt_new(void);
 /* NULL is allowed. */
 void ts_excerpt_free(struct ts_excerpt *excerpt);
 
-/* Its memory. */
+/* The bytes that the excerpt has allocated. */
 size_t ts_excerpt_bytes(const struct ts_excerpt *excerpt);
 
-/* The series may change between two calls, or be another one. Each sample that stays as it is gets copied exactly once.
- * `latest` is as for ts_range_init; that of the last call counts. */
+/* Copies chunks until the copy is complete or the budget ends. Between two calls the series may change, or be replaced.
+ * Each sample that does not change is copied exactly once. `latest` is as in struct ts_range_input; the value from the
+ * last call is used. */
 bool ts_excerpt_copy(struct ts_excerpt *excerpt, const struct ts_query *query, const struct ts_series *series,
                      struct ts_sample latest, struct budget *budget);
 
-/* Only after the copy is done. */
+/* Evaluates the query, and keeps its rows instead of the chunks if they are smaller. Call it only after ts_excerpt_copy
+ * has returned true. */
 bool ts_excerpt_shrink(struct ts_excerpt *excerpt, const struct ts_query *query, struct budget *budget);
 
 /* Reads the next row, as ts_range_next does. Empty buckets are taken from *empty_values_left, which must be the same

@@ -1,4 +1,8 @@
-/* ts_filter.c: the matcher with the fewest keys in the index yields the candidates, and each is checked in full. */
+/* ts_filter.c: parses filters, and finds the series that match one.
+ *
+ * The keyspace has an index from each label (name and value) to the keys that have it. The matcher with the fewest keys
+ * in that index yields the candidates, and each candidate is then checked against the whole filter. For `kind=cpu
+ * host=a`, that is typically the few series of host a. */
 #include "core/types/timeseries/ts_filter.h"
 
 #include "core/base/min_max.h"
@@ -9,9 +13,9 @@
 
 struct ts_matcher {
     struct bytes name;
-    size_t first, count; /* in filter->values, sorted */
-    bool has_values;     /* else any value counts */
-    bool is_wanted;      /* such a label must be there; else it must not */
+    size_t first, count; /* the matcher's values in filter->values, sorted */
+    bool has_values;     /* if false, a label of this name counts with any value */
+    bool is_wanted;      /* true: a matching label must exist; false: none may */
 };
 
 static int compare_values(const void *a, const void *b) {
@@ -112,11 +116,12 @@ struct search {
     const struct ts_filter_walk *walk;
     struct budget *budget;
     const struct ts_matcher *matcher;
-    struct bytes value; /* whose keys are being walked */
+    struct bytes value; /* the label value whose keys are being walked */
     bool is_paused;
 };
 
-/* A series may have thousands of the matcher's values. It is checked only under the first of them. */
+/* Checks one candidate from the index. A series may have thousands of the matcher's values, and is then in the index
+ * under each. It is checked only under the first, so that it is visited once. */
 static bool visit(void *ctx, struct bytes key, uint64_t hash) {
     struct search *s = ctx;
     const struct entry *e = keyspace_find(s->walk->ks, key, hash);

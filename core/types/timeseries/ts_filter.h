@@ -4,7 +4,8 @@
  *   name!=value name!=(a,b)    it has none of them, or is absent
  *   name=       name!=         it is absent; it is present
  *
- * A filter needs a matcher of the first kind, which finds the candidates in the index. It borrows its arguments. */
+ * Each of these is a *matcher*, and a series must satisfy all matchers of a filter. At least one must be of the first
+ * kind, which finds the candidates in the keyspace's index of labels. A filter borrows its arguments. */
 #pragma once
 
 #include "core/base/budget.h"
@@ -30,11 +31,12 @@ void ts_filter_deinit(struct ts_filter *filter);
 /* True if the entry is a series whose labels match. Charges the budget, but does not pause. */
 bool ts_filter_matches(const struct ts_filter *filter, const struct entry *e, struct budget *budget);
 
-/* Where a search has paused. It holds no pointer that it follows. All zero is the start. Fields are private. */
+/* Where a search has paused. It stays safe when keys change, because it never follows its pointers. All zero is the
+ * start. Fields are private. */
 struct ts_filter_cursor {
-    const struct keyspace *ks; /* that it has been searching */
-    size_t matcher;            /* the one that yields the candidates */
-    size_t value;              /* the one of its values that is being walked */
+    const struct keyspace *ks; /* the keyspace being searched; only compared */
+    size_t matcher;            /* the matcher that yields the candidates */
+    size_t value;              /* the value of that matcher whose keys are being walked */
     struct term_index_cursor term;
 };
 
@@ -42,8 +44,9 @@ void ts_filter_cursor_deinit(struct ts_filter_cursor *cursor);
 
 struct ts_filter_walk {
     const struct keyspace
-        *ks;       /* may be NULL; if it is another than in the last step, the search starts again */
-    uint64_t seed; /* the keyspace's */
+        /* The keyspace to search, or NULL. If it differs from that of the last step, the search starts again. */
+        *ks;
+    uint64_t seed; /* the seed of the keyspace's hashes */
     /* Gets each matching entry, which may have expired. Must not add or delete keys. False pauses the search. */
     bool (*visit)(void *ctx, const struct entry *e);
     void *ctx;

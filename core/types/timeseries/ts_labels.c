@@ -1,4 +1,4 @@
-/* ts_labels.c: labels change rarely and all at once, so they are packed. */
+/* ts_labels.c: packs labels into one block. They change rarely and all at once, so the block is never edited. */
 #include "core/types/timeseries/ts_labels.h"
 
 #include "core/base/keyhash.h"

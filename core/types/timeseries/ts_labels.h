@@ -1,6 +1,6 @@
 /* ts_labels.h: the labels of a series: pairs of a name and a value, in order, in one immutable block.
  *
- * A name may occur several times. NULL has no labels. Thread: the owner's. */
+ * A name may occur several times. A NULL pointer stands for no labels. Thread: the owner's. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -9,7 +9,7 @@ enum { TS_LABELS_MAX = 65535, TS_LABELS_BYTES_MAX = 64 << 20 };
 
 struct ts_labels {
     uint32_t count;
-    uint32_t ends[]; /* of the 2 * count strings, which follow */
+    uint32_t ends[]; /* the end offsets of the 2 * count strings, which follow this array */
 };
 
 struct ts_label {

@@ -1,15 +1,17 @@
-/* ts_lookup.c: each shard walks its index of labels, and copies one series after the other.
+/* ts_lookup.c: each shard walks its index of labels, and copies the matching series one after the other.
  *
- * That is one round, except for LATEST. It adds to a destination the open bucket of its source, which may be on another
- * shard. Such a destination is put aside in the first round, and two more follow:
+ * In a *pass*, every shard does its share once. A query needs only PASS_FIND, unless it has LATEST. LATEST adds to the
+ * destination of a compaction rule the bucket that its source is still filling, and the source may be on another shard.
+ * Such a destination is put aside in the first pass, and two more follow:
  *
- *   ROUND_SOURCES        the source's shard notes the open bucket
- *   ROUND_DESTINATIONS   the destination is copied
+ *   PASS_SOURCES        the source's shard notes the open bucket
+ *   PASS_DESTINATIONS   the destination is copied
  *
- * The order matters. If the bucket closes between the two rounds, the destination has it, and the note is ignored. In
+ * The order matters. If the bucket closes between the two passes, the destination has it, and the note is ignored. In
  * the other order the reply would lack that bucket and show the next one.
  *
- *   I1  A shard writes only its own part, and in ROUND_SOURCES the notes of the destinations whose source it owns. */
+ *   I1  A shard writes only its own struct part and, in PASS_SOURCES, the notes of the destinations whose source it
+ *       owns. So the shards need no locks. */
 #include "core/types/timeseries/ts_lookup.h"
 
 #include "core/base/dynarray.h"
@@ -18,7 +20,7 @@
 
 enum { MATCH_WORK = 300, SKIP_WORK = 10, LABEL_COMPARE_WORK = 10, LABEL_BYTES_PER_WORK = 4 };
 
-enum round { ROUND_FIND, ROUND_SOURCES, ROUND_DESTINATIONS };
+enum pass { PASS_FIND, PASS_SOURCES, PASS_DESTINATIONS };
 
 /* A destination that waits for the open bucket of a source on another shard. The two names follow it. */
 struct destination {
@@ -29,23 +31,24 @@ struct destination {
 
 struct destinations DYNARRAY(struct destination *);
 
+/* The state and the results of one shard. */
 struct part {
     _Alignas(CACHE_LINE_BYTES) struct ts_filter_cursor cursor;
     struct ts_matches matches;
     struct destinations destinations;
-    size_t bytes; /* of all that these point to */
+    size_t bytes; /* of all that `matches` and `destinations` point to */
 
-    struct ts_match *unfinished;           /* its excerpt is being made; NULL: none */
-    const struct destination *destination; /* of `unfinished`, or NULL */
-    bool is_copied;                        /* its excerpt only needs to shrink */
+    struct ts_match *unfinished;           /* the match whose excerpt is being made, or NULL */
+    const struct destination *destination; /* the put-aside destination that `unfinished` is, or NULL */
+    bool is_copied;                        /* the excerpt of `unfinished` only needs to shrink */
 
-    unsigned next_part;      /* in ROUND_SOURCES: whose destinations this shard is looking through */
-    size_t next_destination; /* in the later rounds */
+    unsigned next_part;      /* PASS_SOURCES: the part whose destinations are being searched */
+    size_t next_destination; /* the position among the destinations, after PASS_FIND */
 };
 
 struct ts_lookup {
     const struct ts_lookup_request *request;
-    enum round round;
+    enum pass pass;
     unsigned part_count;
     struct part parts[];
 };
@@ -106,7 +109,7 @@ static bool find_group(const struct ts_lookup_request *request, const struct ts_
     return request->reducer == TS_AGGREGATOR_NONE;
 }
 
-/* The shard of the key that LATEST must read for this series; its own if there is none. */
+/* The shard of the source that LATEST must read for this series; the current shard if no source is needed. */
 static unsigned find_source_shard(const struct step *s, const struct ts_series *series) {
     if (!s->request->query.is_latest || !ts_series_has_source(series) || s->lookup->part_count == 1)
         return s->shard->index;
@@ -131,7 +134,8 @@ static struct ts_sample find_latest(const struct step *s, const struct entry *e,
     struct bytes source = ts_series_link_key(ts_series_link(series, 0));
     if (destination != NULL && bytes_equal(destination->source, source))
         return ts_rule_add_open(series, destination->bucket);
-    return ts_rule_add_open(series, read_source(s, source, entry_key(e))); /* finds none on another shard */
+    /* A source on another shard is not found. */
+    return ts_rule_add_open(series, read_source(s, source, entry_key(e)));
 }
 
 /* The entry of a series that was found in an earlier step, if it still matches; else NULL. */
@@ -176,7 +180,7 @@ static bool begin_match(const struct step *s, const struct entry *e, const struc
         return true;
     struct key_view kv;
     if (s->request->kind != TS_LOOKUP_KEYS)
-        must(key_open_read(s->shard->x, key, &kv)); /* it counts as a hit and as a use */
+        must(key_open_read(s->shard->x, key, &kv)); /* counts a hit, and a use for eviction */
     struct ts_match *match = alloc_with_strings(s, sizeof *match, &key, &group);
     *match = (struct ts_match){.key = key, .group = group, .labels = copy_labels(s->request, series->labels)};
     size_t label_bytes = match->labels != NULL ? mem_usable(match->labels) : 0;
@@ -197,7 +201,7 @@ static bool begin_match(const struct step *s, const struct entry *e, const struc
     return true;
 }
 
-/* ---- the rounds; each function returns true when this shard is done ---- */
+/* ---- the passes; each function returns true when this shard is done ---- */
 
 static void put_aside(const struct step *s, const struct entry *e, unsigned source_shard) {
     struct bytes key = entry_key(e), source = ts_series_link_key(ts_series_link(entry_object(e), 0));
@@ -261,21 +265,21 @@ bool ts_lookup_step(struct ts_lookup *lookup, const struct exec_query_shard *sha
     struct step s = {lookup, lookup->request, shard, &lookup->parts[shard->index], budget};
     if (s.part->unfinished != NULL && !finish_match(&s, NULL))
         return false;
-    switch (lookup->round) {
-    case ROUND_FIND: return find_series(&s);
-    case ROUND_SOURCES: return read_sources(&s);
-    case ROUND_DESTINATIONS: break;
+    switch (lookup->pass) {
+    case PASS_FIND: return find_series(&s);
+    case PASS_SOURCES: return read_sources(&s);
+    case PASS_DESTINATIONS: break;
     }
     return copy_destinations(&s);
 }
 
-bool ts_lookup_end_round(struct ts_lookup *lookup) {
+bool ts_lookup_end_pass(struct ts_lookup *lookup) {
     bool has_destinations = false;
     for (unsigned i = 0; i < lookup->part_count; i++)
         has_destinations |= lookup->parts[i].destinations.count != 0;
-    if (!has_destinations || lookup->round == ROUND_DESTINATIONS)
+    if (!has_destinations || lookup->pass == PASS_DESTINATIONS)
         return false;
-    lookup->round++;
+    lookup->pass++;
     return true;
 }
 

@@ -18,7 +18,7 @@ enum ts_lookup_kind {
     TS_LOOKUP_RANGES, /* TS.MRANGE and TS.MREVRANGE */
 };
 
-/* A parsed label query. It borrows the command's arguments, and is constant once the first round has begun. */
+/* A parsed label query. It borrows the command's arguments, and is constant once the first pass has begun. */
 struct ts_lookup_request {
     enum ts_lookup_kind kind;
     struct ts_filter filter;
@@ -34,7 +34,7 @@ struct ts_lookup_request {
 struct ts_match {
     struct bytes key;
     struct bytes group;         /* the value of the label of GROUPBY; else empty */
-    struct ts_labels *labels;   /* those that the reply shows */
+    struct ts_labels *labels;   /* the labels that the reply shows */
     struct ts_sample newest;    /* with TS_LOOKUP_NEWEST; its time is -1 if there is none */
     struct ts_excerpt *excerpt; /* with TS_LOOKUP_RANGES */
 };
@@ -53,7 +53,7 @@ void ts_lookup_free(struct ts_lookup *lookup);
 /* As step_shard, shard_bytes and end_pass of struct exec_query_ops. */
 bool ts_lookup_step(struct ts_lookup *lookup, const struct exec_query_shard *shard, struct budget *budget);
 size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index);
-bool ts_lookup_end_round(struct ts_lookup *lookup);
+bool ts_lookup_end_pass(struct ts_lookup *lookup);
 
-/* After the last round: appends the matches of all shards to an array of struct ts_match *, and gives them. */
+/* After the last pass: appends the matches of all shards to `matches`, and gives them to the caller. */
 void ts_lookup_take_matches(struct ts_lookup *lookup, struct ts_matches *matches);

@@ -3,9 +3,9 @@
  * The series of a group usually have the same times, because they are sampled together or aggregated into the same
  * buckets. They then leave in order and come back in order, so a list keeps them sorted for free. A sample that does
  * not fit the list goes to the heap, and takes the list's last item with it. That is the majority vote of Boyer and
- * Moore: a few series with other times cannot keep the list from the rest.
+ * Moore: even if a few series have other times, the list ends up with the time of the majority.
  *
- *   I1  Each list has one time, and is in the order of the series. */
+ *   I1  The items of `current`, and those of `following`, have one time and are in the order of the series. */
 #include "core/types/timeseries/ts_merge.h"
 
 void ts_merge_init(struct ts_merge *merge, size_t series_count, bool is_reverse) {

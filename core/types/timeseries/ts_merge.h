@@ -9,7 +9,7 @@
 
 struct ts_merge_item {
     struct ts_sample sample;
-    size_t series; /* its position in the group */
+    size_t series; /* identifies the series; a lower number leaves first */
 };
 
 struct ts_merge_list {
@@ -23,7 +23,7 @@ struct ts_merge {
     struct ts_merge_list current;   /* items with `time`, by series; those before `taken_count` have left */
     struct ts_merge_list following; /* items with one later time, by series */
     size_t taken_count;
-    int64_t time; /* -1 before the first */
+    int64_t time; /* the current time; -1 before the first ts_merge_advance */
     bool is_reverse;
 };
 

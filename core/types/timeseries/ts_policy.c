@@ -52,7 +52,7 @@ bool ts_policy_check(struct bytes text, struct buf *error_out) {
     return false;
 }
 
-/* Other faults are left to the check of the row's range. */
+/* Rejects only a size in range that is not a multiple of 8. The directive's row checks the syntax and the range. */
 bool ts_policy_check_chunk_size(struct bytes text, struct buf *error_out) {
     int64_t size;
     if (!num_parse_int(text, &size) || size < TS_CHUNK_SIZE_MIN || size > TS_CHUNK_SIZE_MAX ||

@@ -1,7 +1,11 @@
-/* ts_range.c: one pass in the direction of the query; "before" and "after" are meant in that direction.
+/* ts_range.c: evaluates a range query in one pass. "Before" and "after" are meant in the direction of the query.
  *
- * EMPTY yields the buckets between those with samples. With twa it yields all that lie between two numbers, also if
- * those are outside the range. The number after a bucket comes from a second scan, which only moves on.
+ * Example: over the samples (1, 2), (5, 4) and (25, 9), AGGREGATION sum 10 gives the rows (0, 6) and (20, 9). EMPTY
+ * also yields the buckets between those with samples, here (10, 0).
+ *
+ * The time-weighted average (twa) also needs the nearest *number*, a sample that is not NaN, on each side of a bucket,
+ * even outside the range. The number after the bucket comes from a second scan, which only moves on. With twa, EMPTY
+ * yields every bucket that lies between two numbers.
  *
  * A function that takes a budget returns false if it has paused. Calling it again continues it, and once it has
  * returned true, calling it again changes nothing. So the phase is all that a pause has to remember. */
@@ -115,7 +119,7 @@ static struct bucket bucket_at(const struct ts_query *query, int64_t start) {
                            query->is_reverse ? low : high};
 }
 
-/* Leads to TS_RANGE_BETWEEN. */
+/* Finds the first bucket, and for twa the number before the range. On success the phase is TS_RANGE_BETWEEN. */
 static bool find_first_bucket(struct ts_range *range, struct budget *budget) {
     const struct ts_query *query = range->query;
     if (range->phase == TS_RANGE_BEHIND) {
@@ -169,7 +173,7 @@ static bool has_samples(const struct ts_range *range) {
     return false;
 }
 
-/* With twa, after find_after. */
+/* Writes the row of a finished bucket. With twa, find_after must have run. */
 static void put_row(struct ts_range *range, struct bucket bucket, struct ts_row *row) {
     const struct ts_query *query = range->query;
     struct ts_sample after = range->is_weighted ? range->ahead.next : (struct ts_sample){.time = -1};
@@ -187,7 +191,8 @@ static void put_row(struct ts_range *range, struct bucket bucket, struct ts_row 
     }
 }
 
-/* With EMPTY: TS_STEP_ITEM if the next bucket is to be shown. A gap that is too long is refused at its start. */
+/* For EMPTY: returns TS_STEP_ITEM if the next bucket gets a row. A run of empty buckets that would exceed the limit is
+ * refused at its first bucket. */
 static enum ts_step admit_bucket(struct ts_range *range, struct budget *budget) {
     const struct ts_query *query = range->query;
     int64_t target = range->samples.next.time;

@@ -1,7 +1,8 @@
 /* ts_range.h: the rows of a range query on one series: its samples, filtered and aggregated.
  *
  * The work is proportional to the samples in the range plus the empty buckets, whose number has a limit. It can pause
- * after any sample. It borrows the series and the query, which must not change. Thread: the series'. */
+ * after any sample. It borrows the series and the query, which must not change. A *number* is a sample whose value is
+ * not NaN. Thread: the owner of the series. */
 #pragma once
 
 #include "core/types/timeseries/ts_scan.h"
@@ -16,15 +17,15 @@ struct ts_query {
     bool is_reverse;
     bool is_latest;
     bool has_value_filter;
-    bool has_empty;
+    bool has_empty;  /* EMPTY: buckets without samples have rows too */
     double min, max; /* with has_value_filter */
     int64_t *times;  /* FILTER_BY_TS, sorted; NULL: all */
     size_t time_count;
-    uint64_t count_max;
+    uint64_t count_max;        /* COUNT: the most rows; UINT64_MAX without it */
     unsigned aggregator_count; /* 0: the samples themselves */
     uint8_t aggregators[TS_AGGREGATORS_MAX];
     struct ts_buckets buckets;
-    int64_t stamp_offset; /* BUCKETTIMESTAMP: from the start of a bucket */
+    int64_t stamp_offset; /* BUCKETTIMESTAMP: a row's time minus the start of its bucket */
 };
 
 struct ts_row {
@@ -36,21 +37,21 @@ struct ts_row {
 struct ts_range_input {
     const struct ts_series *series;
     int64_t kept_from; /* older samples are hidden, in addition to those that the series' retention hides */
-    struct ts_sample latest; /* is added as the newest sample, unless its time is -1 */
+    struct ts_sample latest; /* for LATEST: added as the newest sample, unless its time is -1 */
 };
 
 /* A scan with the query's filters. */
 struct ts_range_source {
     struct ts_scan scan;
-    struct ts_sample next; /* with has_next; its time is -1 at the end */
+    struct ts_sample next; /* valid if has_next; its time is -1 at the end */
     bool has_next;
 };
 
 enum ts_range_phase {
-    TS_RANGE_BEHIND,  /* with twa: `ahead` looks the other way, for the last number before the range */
-    TS_RANGE_START,   /* it looks for the first bucket */
-    TS_RANGE_BETWEEN, /* two buckets */
-    TS_RANGE_INSIDE,  /* `states` have a part of `bucket` */
+    TS_RANGE_BEHIND,  /* with twa: `ahead` scans the other way, for the last number before the range */
+    TS_RANGE_START,   /* looking for the first bucket */
+    TS_RANGE_BETWEEN, /* between two buckets */
+    TS_RANGE_INSIDE,  /* `states` cover a part of `bucket` */
 };
 
 /* Fields are private, except for `query`. */
@@ -60,12 +61,12 @@ struct ts_range {
     uint64_t rows_left;
     uint64_t *empty_values_left;
     enum ts_range_phase phase;
-    bool is_weighted; /* it has twa, which needs `before` and `ahead` */
-    bool has_bucket;  /* with EMPTY: there is a next one */
-    int64_t bucket;   /* the start of the current one or, with EMPTY, of the next */
+    bool is_weighted; /* the query has twa, which needs `before` and `ahead` */
+    bool has_bucket;  /* with EMPTY: the range has another bucket */
+    int64_t bucket;   /* the start of the current bucket or, with EMPTY, of the next */
     struct ts_range_input input;
     struct ts_sample before;      /* the last number before the bucket, in the direction of the query */
-    struct ts_range_source ahead; /* finds the first one after it */
+    struct ts_range_source ahead; /* with twa: finds the first number after the bucket */
     struct ts_state states[TS_AGGREGATORS_MAX];
 };
 
@@ -74,7 +75,7 @@ static inline unsigned ts_range_width(const struct ts_query *query) {
     return query->aggregator_count != 0 ? query->aggregator_count : 1;
 }
 
-/* The part of a struct ts_range that this query uses; it need not have more memory. */
+/* The bytes of a struct ts_range that this query uses. An allocation of this size is enough. */
 static inline size_t ts_range_bytes(const struct ts_query *query) {
     return offsetof(struct ts_range, states) + query->aggregator_count * sizeof(struct ts_state);
 }

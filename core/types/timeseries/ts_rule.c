@@ -1,4 +1,16 @@
-/* ts_rule.c: a bucket without samples that the aggregator uses has no sample in the destination. */
+/* ts_rule.c: keeps the destination of a compaction rule equal to the aggregated source.
+ *
+ * Example: with `TS.CREATERULE src dst AGGREGATION avg 10`,
+ *
+ *     TS.ADD src    open bucket        change to dst
+ *     1 2           0, average 2
+ *     5 4           0, average 3
+ *     12 9          10, average 9      sample (0, 3): bucket 0 closes
+ *     7 6           10, average 9      sample (0, 4): the late sample makes bucket 0 be computed again
+ *
+ * A bucket in which the aggregator uses no sample has no sample in the destination.
+ *
+ * In this file a *number* is a sample whose value is not NaN. */
 #include "core/types/timeseries/ts_rule.h"
 
 #include "core/base/min_max.h"
@@ -45,7 +57,8 @@ void ts_rule_append(struct ts_rule *rule, struct ts_sample sample, struct ts_cha
     ts_aggregate_add(state, sample);
 }
 
-/* The number at or before `time`, or at or after it. Its time is -1 if there is none. */
+/* The last number at or before `time` or, without `is_before`, the first at or after it. Its time is -1 if there is
+ * none. */
 static struct ts_sample find_number(const struct ts_series *source, int64_t time, bool is_before) {
     struct ts_scan scan;
     struct ts_sample sample;
@@ -57,6 +70,7 @@ static struct ts_sample find_number(const struct ts_series *source, int64_t time
     return is_found ? sample : (struct ts_sample){.time = -1};
 }
 
+/* Aggregates one bucket again from the samples of the source. */
 static struct ts_state compute(const struct ts_rule *rule, const struct ts_series *source, int64_t bucket) {
     struct ts_state state = ts_aggregate_new(rule->state.aggregator);
     int64_t start = ts_aggregate_start(rule->buckets, bucket), last = ts_aggregate_last(rule->buckets, start);
@@ -87,7 +101,8 @@ void ts_rule_update(struct ts_rule *rule, const struct ts_series *source, int64_
     }
 }
 
-/* If the newest bucket has gone, the one before it opens again. */
+/* The buckets inside the deleted range are deleted, and those at its two ends are computed again. If the open bucket
+ * has lost all its samples, the newest remaining bucket opens again and leaves the destination. */
 void ts_rule_delete(struct ts_rule *rule, const struct ts_series *source, int64_t from, int64_t to,
                     struct ts_changes *changes) {
     int64_t newest = ts_series_last(source).time, first = ts_rule_bucket(rule, from),

@@ -30,17 +30,18 @@ static inline int64_t ts_rule_bucket(const struct ts_rule *rule, int64_t time) {
     return MAX_OF(start, 0);
 }
 
-/* Before the change: false if a sample at `time` leaves the destination as it is. `last` is the newest time, or -1. */
+/* Call before adding a sample at `time`. Returns false if the destination will not change. `last` is the time of the
+ * source's newest sample, or -1. */
 bool ts_rule_is_touched(const struct ts_rule *rule, int64_t last, int64_t time);
 
-/* After a sample has been added that is newer than all others. */
+/* Call after adding a sample that is newer than all others. */
 void ts_rule_append(struct ts_rule *rule, struct ts_sample sample, struct ts_changes *changes_out);
 
-/* After any other sample at `time` has been added or replaced. */
+/* Call after adding or replacing a sample at `time` that is not newer than all others. */
 void ts_rule_update(struct ts_rule *rule, const struct ts_series *source, int64_t time,
                     struct ts_changes *changes_out);
 
-/* After the samples from `from` to `to` have been deleted. */
+/* Call after deleting the samples from `from` to `to`. */
 void ts_rule_delete(struct ts_rule *rule, const struct ts_series *source, int64_t from, int64_t to,
                     struct ts_changes *changes_out);
 
@@ -53,7 +54,7 @@ struct ts_open_bucket {
     struct ts_sample sample; /* as ts_rule_latest gives it */
 };
 
-/* That of the rule which leads to the key `destination`. `source` may be NULL, or have no such rule. */
+/* The open bucket of the source's rule for the key `destination`. `source` may be NULL, or have no such rule. */
 struct ts_open_bucket ts_rule_find_open(const struct ts_series *source, struct bytes destination);
 
 /* The sample that LATEST adds to the destination. Its time is -1 unless the bucket is newer than all its samples. */

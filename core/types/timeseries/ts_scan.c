@@ -1,5 +1,8 @@
-/* ts_scan.c: a chunk can only be decoded from its start. Backwards it is therefore decoded twice: once to find
- * where its runs of samples begin, then run by run. All its samples at once could take 64 times its memory. */
+/* ts_scan.c: reads samples forwards or backwards.
+ *
+ * A chunk can only be decoded from its start. Decoding all its samples at once for a backward scan could take 64 times
+ * the chunk's memory. So the chunk is decoded twice: once to find where its runs of 128 samples begin, and then run by
+ * run, from the last to the first. */
 #include "core/types/timeseries/ts_scan.h"
 
 #include "core/base/min_max.h"

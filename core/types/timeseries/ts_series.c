@@ -1,12 +1,24 @@
-/* ts_series.c: a sorted array of chunks. A change inside a chunk writes a new one, and splits it if it has grown by a
- * fifth beyond the chunk size. Series that are declared uncompressed are compressed too.
+/* ts_series.c: the samples of a series, as a sorted array of compressed chunks.
+ *
+ * Samples nearly always arrive in order of time, and are read by range. So they are compressed into chunks
+ * (ts_chunk.h), and a new sample is appended to the last chunk. A range query finds its first chunk by binary search. A
+ * late sample or a deletion encodes the affected chunk again, and splits it if it has grown by a fifth beyond the chunk
+ * size. Series that are declared uncompressed are compressed too.
+ *
+ * A chunk cannot cheaply lose its oldest samples. So the retention first only *hides* them, and their chunk is freed
+ * when a later chunk begins. For example, with RETENTION 60000 and the newest sample at 100000, the series keeps the
+ * times from 40000 on:
+ *
+ *     chunks    [ 1000 .. 35000 ]    [ 36000 .. 70000 ]    [ 71000 .. 100000 ]
+ *               all hidden           hidden below 40000    appended to
  *
  *   I1  No chunk is empty, and each is newer than the one before.
- *   I2  `bytes` is the sum of all blocks. They enter through gain and leave through lose.
- *   I3  The layout of the chunks follows from the changes alone, so that TS.INFO and DUMP agree on a replica.
- *       So has_before_last, which is not saved, only spares work.
- *   I4  The layout decides which hidden samples are still stored, so these must never show. They are removed before
- *       a change that can lower ts_series_kept_from: a new retention, or the deletion of the newest sample.
+ *   I2  `bytes` is the sum of all blocks. Blocks enter through gain() and leave through lose().
+ *   I3  The layout of the chunks depends only on the changes that are propagated, so TS.INFO and DUMP agree on a
+ *       replica. has_before_last is not saved, so it may only save work and must not change the layout.
+ *   I4  Hidden samples never become visible again, because which of them are still stored depends on the layout. They
+ *       are removed before any change that can lower ts_series_kept_from: a new retention, or the deletion of the
+ *       newest sample.
  *   I5  No chunk has a size above TS_CHUNK_GROWN_MAX. */
 #include "core/types/timeseries/ts_series.h"
 
@@ -16,6 +28,7 @@
 
 #define SAMPLE_BYTES ((uint32_t)sizeof(struct ts_sample))
 
+/* Counts a new block, which may be NULL, as part of the series, and returns it (I2). */
 static void *gain(struct ts_series *series, void *block) {
     if (block != NULL) {
         cow_note_new(&series->cow, block);
@@ -24,6 +37,7 @@ static void *gain(struct ts_series *series, void *block) {
     return block;
 }
 
+/* Frees a block of the series, unless a snapshot or a script's rollback still needs it. NULL is allowed. */
 static void lose(struct ts_series *series, void *block) {
     if (block != NULL) {
         series->bytes -= mem_usable(block);
@@ -119,7 +133,8 @@ uint32_t ts_series_filled_size(const struct ts_series *series, const struct ts_c
                                            : (uint32_t)ts_chunk_word_bytes(chunk->last.bits);
 }
 
-/* Takes a new chunk, which may be NULL, in place of `count` old ones, and cuts its block to its contents. */
+/* Replaces `count` chunks from `at` on by `chunk`, which it takes and which may be NULL. The new chunk gets a block
+ * that just holds its contents, and at least the given `size`. */
 static void replace_chunks(struct ts_series *series, size_t at, size_t count, struct ts_chunk *chunk,
                            uint32_t size) {
     if (chunk != NULL) {
@@ -136,10 +151,11 @@ static void replace_chunks(struct ts_series *series, size_t at, size_t count, st
 }
 
 void ts_series_push_chunk(struct ts_series *series, struct ts_chunk *chunk) {
+    dcheck(chunk->first.time > ts_series_last(series).time); /* I1 */
     replace_chunks(series, series->chunks.count, 0, chunk, chunk->size);
 }
 
-/* Takes an overfull chunk, and puts its samples in place of the old one at `at`, usually in two halves. It is cut by
+/* Takes an overfull chunk, and puts its samples in place of the chunk at `at`, usually as two halves. The cut is by
  * bytes and may give more pieces, because one late sample can multiply the length of all later codes (I5). */
 static void replace_by_pieces(struct ts_series *series, size_t at, struct ts_chunk *whole) {
     uint32_t half = ts_series_filled_size(series, whole) / 2;
@@ -183,7 +199,7 @@ static uint32_t rewrite(struct ts_series *series, size_t at, int64_t from, int64
     struct ts_chunk *chunk = encode_without(old, from, to, added);
     bool is_addition = added != NULL;
     uint32_t size = old->size, removed = old->count + is_addition - (chunk != NULL ? chunk->count : 0);
-    if (removed == 0 && !is_addition) { /* I3: such a deletion is not propagated */
+    if (removed == 0 && !is_addition) { /* I3: deleting nothing is not propagated */
         mem_free(chunk);
         return 0;
     }
@@ -246,6 +262,7 @@ void ts_series_set_options(struct ts_series *series, const struct ts_options *op
 
 /* ---- writing the newest sample ---- */
 
+/* Starts a new last chunk with this sample, after freeing the chunks that the retention hides completely. */
 static void begin_chunk(struct ts_series *series, struct ts_sample sample) {
     splice(series, &series->chunks, 0, ts_series_find_chunk(series, ts_series_kept_from(series)), NULL);
     splice(series, &series->chunks, series->chunks.count, 0,
@@ -253,7 +270,8 @@ static void begin_chunk(struct ts_series *series, struct ts_sample sample) {
     series->has_before_last = false;
 }
 
-/* Encodes the sample after the last chunk's last one, or in its place. False if the chunk cannot hold it. */
+/* Appends the sample to the last chunk or, with `is_replacement`, replaces that chunk's last sample. Returns false if
+ * the chunk cannot hold it. */
 static bool put_last(struct ts_series *series, struct ts_sample sample, bool is_replacement) {
     size_t at = series->chunks.count - 1;
     struct ts_chunk *chunk = ts_series_chunk(series, at);

@@ -15,33 +15,36 @@ enum {
     TS_CHUNK_SIZE_MIN = 48,
     TS_CHUNK_SIZE_MAX = 1 << 20,
     TS_CHUNK_GROWN_MAX =
-        2 * TS_CHUNK_SIZE_MAX, /* the size of any chunk, also after late samples and loading */
+        2 * TS_CHUNK_SIZE_MAX, /* The greatest size of any chunk, even after late samples or loading. */
     TS_RULES_MAX = 1024,
-    TS_DUPLICATES_DEFAULT = -1, /* follows ts-duplicate-policy; only Redis's files have it */
+    /* Follow ts-duplicate-policy. Only a series loaded from Redis has this value. */
+    TS_DUPLICATES_DEFAULT = -1,
 };
 
 #define TS_NO_BUCKET INT64_C(-1)
 
 struct ts_options {
     int64_t retention_ms; /* 0: forever */
-    int64_t ignore_ms;
-    double ignore_value;
+    int64_t ignore_ms;    /* IGNORE: the greatest time difference of a sample that is dropped */
+    double ignore_value;  /* IGNORE: the greatest value difference of a sample that is dropped */
     uint32_t chunk_size;
     int8_t duplicates;    /* enum ts_duplicates, or TS_DUPLICATES_DEFAULT */
-    bool is_uncompressed; /* only in replies and RDB files, and for the samples per chunk */
+    bool is_uncompressed; /* affects only replies, RDB files and how many samples a chunk takes */
 };
 
 static inline bool ts_series_is_chunk_size(int64_t size) {
     return size >= TS_CHUNK_SIZE_MIN && size <= TS_CHUNK_SIZE_MAX && size % 8 == 0;
 }
 
+/* A compaction rule, as its source stores it (ts_rule.h). */
 struct ts_rule {
     struct ts_buckets buckets;
     int64_t open; /* the start of the open bucket, at least 0; or TS_NO_BUCKET */
     struct ts_state state;
 };
 
-/* One end of a rule (core/exec/key_links.h). */
+/* One end of a compaction rule: the name of the linked key (core/exec/key_links.h). A source has one for each of its
+ * destinations, and a destination has one for its source. */
 struct ts_link {
     struct ts_rule rule; /* all zero at the destination */
     size_t key_len;
@@ -60,9 +63,11 @@ struct ts_series {
     struct ts_blocks links;  /* struct ts_link: up to TS_RULES_MAX destinations, or one source */
     struct ts_labels *labels;
     struct ts_options options;
-    struct ts_coder before_last; /* from which the newest sample was encoded, if has_before_last */
+    /* The state from which the newest sample was encoded, if has_before_last. With it, replacing that sample does not
+     * encode the whole chunk again. */
+    struct ts_coder before_last;
     bool has_before_last;
-    size_t bytes; /* of all its blocks */
+    size_t bytes; /* of all the series' blocks, including this struct */
 };
 
 /* Gives an entry with an empty series, which takes `labels`. */
@@ -74,7 +79,7 @@ void ts_series_set_options(struct ts_series *series, const struct ts_options *op
 /* Takes `labels`. */
 void ts_series_set_labels(struct ts_series *series, struct ts_labels *labels);
 
-/* ---- links ---- */
+/* ---- compaction rules ---- */
 
 static inline struct ts_link *ts_series_link(const struct ts_series *series, size_t nth) {
     return series->links.at[nth];
@@ -92,7 +97,8 @@ static inline size_t ts_series_rule_count(const struct ts_series *series) {
     return ts_series_has_source(series) ? 0 : series->links.count;
 }
 
-/* Replaces the nth link, or appends one if `nth` is their number. Copies the arguments, which may be the old link's. */
+/* Replaces the nth linked key and its rule, or appends one if `nth` is their number. Copies the arguments, which may
+ * point into the struct ts_link that is replaced. */
 void ts_series_put_link(struct ts_series *series, size_t nth, struct bytes key, const struct ts_rule *rule);
 
 void ts_series_remove_link(struct ts_series *series, size_t nth);
@@ -119,7 +125,7 @@ static inline struct ts_sample ts_series_last(const struct ts_series *series) {
 /* The oldest time that the retention keeps. */
 int64_t ts_series_kept_from(const struct ts_series *series);
 
-/* The first chunk that ends at or after `time`, or their number. */
+/* The index of the first chunk that ends at or after `time`, or the number of chunks if there is none. */
 size_t ts_series_find_chunk(const struct ts_series *series, int64_t time);
 
 /* Finds the value at a time. */
@@ -132,13 +138,13 @@ void ts_series_put(struct ts_series *series, struct ts_sample sample);
 /* Deletes the samples from `from` to `to`, inclusive, and returns their number. */
 uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to);
 
-/* True if that deletion would leave a gap inside one chunk that takes more memory than the deleted samples, since it
- * breaks a regular pattern. O(samples of a chunk). */
+/* True if deleting the samples from `from` to `to` would make a chunk larger. That can happen when the gap breaks a
+ * regular pattern inside one chunk. O(samples of a chunk). */
 bool ts_series_grows_by_deleting(const struct ts_series *series, int64_t from, int64_t to);
 
 /* The size in bytes that the samples of a chunk need in this series. */
 uint32_t ts_series_filled_size(const struct ts_series *series, const struct ts_chunk *chunk);
 
-/* Takes a chunk whose samples are newer than all others, and raises its size to what it holds. Neither may exceed
- * TS_CHUNK_GROWN_MAX. */
+/* Takes a chunk whose samples are newer than all others, and raises its size to what it holds. Neither its size nor its
+ * contents may exceed TS_CHUNK_GROWN_MAX. */
 void ts_series_push_chunk(struct ts_series *series, struct ts_chunk *chunk);

@@ -1,4 +1,5 @@
-/* ts_value.c: the digits are those of num_from_double, laid out again. */
+/* ts_value.c: parses and formats values. The digits are the shortest that identify the double; only their layout is
+ * that of RedisTimeSeries. */
 #include "core/types/timeseries/ts_value.h"
 
 #include <math.h>
@@ -37,7 +38,7 @@ bool ts_value_parse(struct bytes text, double *value_out) {
     return bytes_is_word(bytes_of(text.ptr + sign, text.len - sign), "nan");
 }
 
-/* With a point after the first `whole` digits, unless that is all of them. */
+/* Writes the digits, with a point after the first `whole` of them unless that is all. */
 static char *put_digits(char *at, struct bytes digits, size_t whole) {
     at = bytes_copy_short(at, bytes_of(digits.ptr, whole));
     if (whole == digits.len)
