@@ -4,6 +4,7 @@
  * the units to the lowest mantissa bit. Beyond 2^51 the result is arbitrary but matches Redis. Results are
  * signed: bit.bnot(0) is -1. */
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 #include "core/script/lib.h"
 
 #include <stdint.h>
@@ -104,8 +105,7 @@ static int bit_tohex(lua_State *L) {
         count = -count; /* unsigned; clamped below */
         digits = "0123456789ABCDEF";
     }
-    if (count > DIGITS_MAX)
-        count = DIGITS_MAX;
+    count = MIN_OF(count, (uint32_t)DIGITS_MAX);
     char text[DIGITS_MAX];
     for (uint32_t i = count; i > 0; i--, bits >>= 4)
         text[i - 1] = digits[bits & 15];

@@ -10,6 +10,7 @@
  * A wrapper calls the library function in its own Lua frame, so errors name the script's line, as in Redis. */
 #include "core/base/attr.h"
 #include "core/base/bytes.h"
+#include "core/base/min_max.h"
 #include "core/script/lib.h"
 #include "core/script/lib_cjson_arrays.h"
 
@@ -81,8 +82,7 @@ static void measure_string(struct measure *m, int index) {
     for (size_t i = 0, run = 0; i < len; i++) {
         escapes += text[i] < ' ' || text[i] == '"' || text[i] == '/' || text[i] == '\\' || text[i] == 0x7f;
         run = text[i] == 1 ? run + 1 : 0;
-        if (run > m->control_run_max)
-            m->control_run_max = run;
+        m->control_run_max = MAX_OF(run, m->control_run_max);
     }
     measure_add(m, len + escapes * (GROWTH - 1) + 2);
 }

@@ -12,6 +12,7 @@
  *
  * Bounds are checked as `size <= length - position`, which cannot overflow. Padding is always below 32 bytes. */
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 #include "core/script/lib.h"
 
 #include <ctype.h>
@@ -73,7 +74,7 @@ static size_t struct_item_size(lua_State *L, char option, const char **format) {
 static size_t struct_padding(const struct struct_layout *layout, char option, size_t size, size_t position) {
     if (size == 0 || option == 'c')
         return 0;
-    size_t align = size < layout->align_max ? size : layout->align_max;
+    size_t align = MIN_OF(size, layout->align_max);
     return (align - (position & (align - 1))) & (align - 1);
 }
 

@@ -7,6 +7,7 @@
 #include "core/script/lua_compat51.h"
 
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 #include "core/script/lua_readonly.h"
 #include "core/script/lua_translate.h"
 
@@ -211,7 +212,7 @@ static int table_insert(lua_State *L) {
     lua_Integer at = end;
     if (lua_gettop(L) == 3) {
         at = (int)luaL_checkinteger(L, 2);
-        end = at > end ? at : end;
+        end = MAX_OF(at, end);
     } else if (lua_gettop(L) != 2) {
         return luaL_error(L, "wrong number of arguments to 'insert'");
     }

@@ -12,6 +12,7 @@
 #include "core/script/lua_patterns.h"
 
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 #include "core/script/lua_compat51.h"
 
 #include <ctype.h>
@@ -344,8 +345,7 @@ static const char *search_start(const struct search *s) {
     lua_Integer at = luaL_optinteger(s->L, 3, 1);
     if (at < 0)
         at = at < -len ? 0 : at + len + 1;
-    at = at > 0 ? at - 1 : 0;
-    return s->text + (at < len ? at : len);
+    return s->text + CLAMP(at - 1, 0, len);
 }
 
 static int push_range(lua_State *L, const char *text, const char *from, const char *to) {

@@ -7,6 +7,8 @@
  * decodes the second, so such backslashes are removed. */
 #include "core/script/lua_source.h"
 
+#include "core/base/min_max.h"
+
 #include <ctype.h>
 #include <stdlib.h>
 
@@ -14,14 +16,6 @@ enum {
     SOURCE_EDITS_MAX = 1 << 20,
     SOURCE_NUMERAL_MAX = 200 /* Lua 5.4's own limit */,
     SOURCE_QUOTE_MAX = 1000
-};
-
-struct edit {
-    size_t at;
-    size_t removed_bytes;
-    size_t text_at; /* in edit_texts */
-    size_t text_len;
-    int rank; /* order among the edits at one offset */
 };
 
 /* ---- errors ---- */
@@ -34,8 +28,8 @@ static void fail(struct lua_source *s, const struct bytes *near, const char *for
         buf_printf(&s->error, "%d: ", s->line);
         buf_vprintf(&s->error, format, args);
         if (near)
-            buf_printf(&s->error, " near '%.*s'",
-                       (int)(near->len < SOURCE_QUOTE_MAX ? near->len : SOURCE_QUOTE_MAX), near->ptr);
+            buf_printf(&s->error, " near '%.*s'", (int)MIN_OF(near->len, (size_t)SOURCE_QUOTE_MAX),
+                       near->ptr);
     }
     s->token = (struct lua_token){.kind = TOKEN_END};
 }
@@ -74,40 +68,36 @@ static void fail_at_end(struct lua_source *s, const char *message) {
 
 /* ---- edits ---- */
 
-static size_t edit_count(const struct lua_source *s) {
-    return s->edits.len / sizeof(struct edit);
-}
-
 void lua_source_edit(struct lua_source *s, size_t at, size_t removed_bytes, const char *format, ...) {
-    if (edit_count(s) >= SOURCE_EDITS_MAX) {
+    if (s->edits.count >= SOURCE_EDITS_MAX) {
         lua_source_fail(s, "chunk has too many operators and escapes; split it");
         return;
     }
-    struct edit edit = {at, removed_bytes, s->edit_texts.len, 0, (int)edit_count(s) + 1};
+    struct source_edit edit = {at, removed_bytes, s->edit_texts.len, 0, (int)s->edits.count + 1};
     va_list args;
     va_start(args, format);
     buf_vprintf(&s->edit_texts, format, args);
     va_end(args);
     edit.text_len = s->edit_texts.len - edit.text_at;
-    buf_put(&s->edits, &edit, sizeof edit);
+    DYNARRAY_PUSH(&s->edits, edit);
 }
 
 void lua_source_prefix(struct lua_source *s, size_t at, const char *text) {
     lua_source_edit(s, at, 0, "%s", text);
-    ((struct edit *)(void *)s->edits.ptr)[edit_count(s) - 1].rank *= -1;
+    DYNARRAY_LAST(&s->edits).rank *= -1;
 }
 
 static int compare_edits(const void *left, const void *right) {
-    const struct edit *a = left, *b = right;
+    const struct source_edit *a = left, *b = right;
     return a->at != b->at ? (a->at < b->at ? -1 : 1) : a->rank - b->rank;
 }
 
 void lua_source_write(struct lua_source *s, struct buf *out) {
-    struct edit *edits = (void *)s->edits.ptr;
+    struct source_edit *edits = s->edits.items;
     size_t done = 0;
     if (edits)
-        qsort(edits, edit_count(s), sizeof *edits, compare_edits);
-    for (size_t i = 0; edits && i < edit_count(s); i++) {
+        qsort(edits, s->edits.count, sizeof *edits, compare_edits);
+    for (size_t i = 0; edits && i < s->edits.count; i++) {
         buf_put(out, s->text.ptr + done, edits[i].at - done);
         buf_put(out, s->edit_texts.ptr + edits[i].text_at, edits[i].text_len);
         done = edits[i].at + edits[i].removed_bytes;
@@ -266,6 +256,6 @@ void lua_source_init(struct lua_source *s, struct bytes text) {
 
 void lua_source_deinit(struct lua_source *s) {
     buf_deinit(&s->error);
-    buf_deinit(&s->edits);
+    DYNARRAY_DEINIT(&s->edits);
     buf_deinit(&s->edit_texts);
 }

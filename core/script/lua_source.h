@@ -3,7 +3,16 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/script/lua_lexer.h"
+
+struct source_edit {
+    size_t at;
+    size_t removed_bytes;
+    size_t text_at; /* in edit_texts */
+    size_t text_len;
+    int rank; /* order among the edits at one offset */
+};
 
 struct lua_source {
     struct bytes text;
@@ -14,7 +23,7 @@ struct lua_source {
     int line; /* of the token's end */
     int previous_line;
     struct buf error; /* "LINE: message"; empty while there is none */
-    struct buf edits;
+    struct DYNARRAY(struct source_edit) edits;
     struct buf edit_texts;
 };
 

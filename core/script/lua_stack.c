@@ -2,6 +2,7 @@
 #include "core/script/lua_stack.h"
 
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
 #include "core/script/lua_internals.h"
 
 #include <stdbool.h>
@@ -27,7 +28,7 @@ static void *pin_hold(void *ctx, void *block, size_t old_bytes, size_t bytes) {
         moved = pin->allocate(pin->ctx, NULL, 0, bytes);
         if (!moved)
             return NULL;
-        memcpy(moved, block, bytes < old_bytes ? bytes : old_bytes);
+        memcpy(moved, block, MIN_OF(bytes, old_bytes));
     }
     pin->held = block;
     pin->held_bytes = old_bytes;
@@ -39,7 +40,7 @@ static void *pin_restore(void *ctx, void *block, size_t old_bytes, size_t bytes)
     struct pin *pin = ctx;
     must(bytes == 0 || bytes == pin->held_bytes);
     if (block) {
-        memcpy(pin->held, block, bytes < old_bytes ? bytes : old_bytes);
+        memcpy(pin->held, block, MIN_OF(bytes, old_bytes));
         pin->allocate(pin->ctx, block, old_bytes, 0);
     }
     return bytes > 0 ? pin->held : NULL;

@@ -16,6 +16,7 @@
  * After an error the source yields only TOKEN_END, which ends every loop here. */
 #include "core/script/lua_translate.h"
 
+#include "core/base/dynarray.h"
 #include "core/script/lua_internals.h"
 #include "core/script/lua_operators.h"
 #include "core/script/lua_source.h"
@@ -45,7 +46,7 @@ struct local {
 struct parser {
     struct lua_source source;
     struct function_state *function;
-    struct buf locals; /* of struct local, innermost last */
+    struct DYNARRAY(struct local) locals; /* innermost last */
     int depth;
     bool needs_helpers;
     struct script_keys *proof;
@@ -106,31 +107,23 @@ static bool enter(struct parser *p) {
 
 /* ---- variables ---- */
 
-static size_t local_count(const struct parser *p) {
-    return p->locals.len / sizeof(struct local);
-}
-
-static struct local *local_at(const struct parser *p, size_t index) {
-    return (struct local *)(void *)p->locals.ptr + index;
-}
-
 static void local_add(struct parser *p, struct bytes name, struct function_state *arg_of) {
-    if (local_count(p) - p->function->first_local >= LOCALS_MAX && p->function->line == 0)
+    if (p->locals.count - p->function->first_local >= LOCALS_MAX && p->function->line == 0)
         lua_source_fail(&p->source, "main function has more than %d local variables", LOCALS_MAX);
-    else if (local_count(p) - p->function->first_local >= LOCALS_MAX)
+    else if (p->locals.count - p->function->first_local >= LOCALS_MAX)
         lua_source_fail(&p->source, "function at line %d has more than %d local variables", p->function->line,
                         LOCALS_MAX);
-    buf_put(&p->locals, &(struct local){.name = name, .arg_of = arg_of}, sizeof(struct local));
+    DYNARRAY_PUSH(&p->locals, (struct local){.name = name, .arg_of = arg_of});
 }
 
 /* The scope of the locals from index `first` on begins here. */
 static void locals_begin(struct parser *p, size_t first) {
-    for (size_t i = first; i < local_count(p); i++)
-        local_at(p, i)->is_in_scope = true;
+    for (size_t i = first; i < p->locals.count; i++)
+        p->locals.items[i].is_in_scope = true;
 }
 
 static void locals_end(struct parser *p, size_t first) {
-    p->locals.len = first * sizeof(struct local);
+    p->locals.count = first;
 }
 
 static struct bytes expect_variable_name(struct parser *p) {
@@ -146,8 +139,8 @@ static void parse_new_local(struct parser *p) {
 
 static struct operand parse_variable(struct parser *p) {
     struct bytes name = expect_variable_name(p);
-    for (size_t i = local_count(p); i-- > 0;) {
-        const struct local *local = local_at(p, i);
+    for (size_t i = p->locals.count; i-- > 0;) {
+        const struct local *local = &p->locals.items[i];
         if (!local->is_in_scope || !bytes_equal(local->name, name))
             continue;
         if (local->arg_of)
@@ -192,7 +185,7 @@ static void parse_table(struct parser *p) {
 }
 
 static void parse_function(struct parser *p, bool is_method, int line) {
-    struct function_state function = {.outer = p->function, .first_local = local_count(p), .line = line};
+    struct function_state function = {.outer = p->function, .first_local = p->locals.count, .line = line};
     p->function = &function;
     expect(p, "(");
     if (is_method)
@@ -379,7 +372,7 @@ static bool is_at_block_end(const struct parser *p) {
 }
 
 static void parse_block(struct parser *p) {
-    size_t first = local_count(p);
+    size_t first = p->locals.count;
     parse_statements(p);
     locals_end(p, first);
 }
@@ -414,7 +407,7 @@ static void parse_do(struct parser *p, int line) {
 }
 
 static void parse_for(struct parser *p, int line) {
-    size_t first = local_count(p);
+    size_t first = p->locals.count;
     parse_new_local(p);
     if (skip(p, "=")) {
         parse_expression(p);
@@ -429,8 +422,8 @@ static void parse_for(struct parser *p, int line) {
             parse_new_local(p);
         expect(p, "in");
         struct script_values values = parse_expressions(p);
-        for (size_t i = first; i < local_count(p); i++)
-            local_at(p, i)->value = script_keys_loop_variable(p->proof, &values, i - first);
+        for (size_t i = first; i < p->locals.count; i++)
+            p->locals.items[i].value = script_keys_loop_variable(p->proof, &values, i - first);
     }
     locals_begin(p, first);
     parse_loop_body(p, "for", line);
@@ -438,7 +431,7 @@ static void parse_for(struct parser *p, int line) {
 }
 
 static void parse_repeat(struct parser *p, int line) {
-    size_t first = local_count(p);
+    size_t first = p->locals.count;
     p->function->loop_depth++;
     parse_statements(p);
     p->function->loop_depth--;
@@ -458,7 +451,7 @@ static void parse_named_function(struct parser *p, int line) {
 }
 
 static void parse_local(struct parser *p, ATTR_UNUSED int line) {
-    size_t first = local_count(p);
+    size_t first = p->locals.count;
     if (skip(p, "function")) {
         parse_new_local(p);
         locals_begin(p, first);
@@ -469,8 +462,8 @@ static void parse_local(struct parser *p, ATTR_UNUSED int line) {
         parse_new_local(p);
     while (skip(p, ","));
     struct script_values values = skip(p, "=") ? parse_expressions(p) : (struct script_values){0};
-    for (size_t i = first; i < local_count(p); i++)
-        local_at(p, i)->value = script_keys_local(&values, i - first);
+    for (size_t i = first; i < p->locals.count; i++)
+        p->locals.items[i].value = script_keys_local(&values, i - first);
     locals_begin(p, first);
 }
 
@@ -600,7 +593,7 @@ static bool parse_chunk(struct parser *p, struct bytes text) {
     if (p->source.token.kind != TOKEN_END) /* I2 */
         lua_source_fail_near(&p->source, "'<eof>' expected");
     p->function = NULL;
-    buf_deinit(&p->locals);
+    DYNARRAY_DEINIT(&p->locals);
     return p->source.error.len == 0;
 }
 

@@ -17,6 +17,7 @@
  *
  * Attributes are skipped. Tables with an empty hash part, as most arrays have, skip the lookup of the special
  * fields (lua_readonly_hash_part). */
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/script/lua_numbers.h"
 #include "core/script/lua_readonly.h"
@@ -99,7 +100,7 @@ static void push_verbatim(lua_State *L, struct bytes text) {
 
 static void push_double(lua_State *L, struct bytes line) {
     char text[NUM_DOUBLE_SHORT_MAX + 1];
-    size_t len = line.len < sizeof text ? line.len : sizeof text - 1;
+    size_t len = MIN_OF(line.len, sizeof text - 1);
     memcpy(text, line.ptr, len);
     text[len] = '\0';
     lua_createtable(L, 0, 1);
@@ -233,7 +234,7 @@ static bool write_verbatim(struct reply_writer *writer) {
         return false;
     char format[FORMAT_CHARS] = "   ";
     struct bytes word = top_line(L);
-    memcpy(format, word.ptr, word.len < FORMAT_CHARS ? word.len : FORMAT_CHARS - 1);
+    memcpy(format, word.ptr, MIN_OF(word.len, sizeof format - 1));
     lua_pop(L, 1);
     if (!get_field(L, "string", LUA_TSTRING))
         return false;

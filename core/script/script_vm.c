@@ -10,6 +10,7 @@
 #include "core/script/script_vm.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/script/lua_math.h"
 #include "core/script/lua_messages.h"
 #include "core/script/lua_numbers.h"
@@ -265,8 +266,7 @@ void script_vm_trim(struct script_vm *vm) {
         return;
     must(!vm->run);
     buf_clear(&vm->reply, VM_REPLY_KEEP_BYTES);
-    if (vm->used_bytes < vm->trimmed_bytes)
-        vm->trimmed_bytes = vm->used_bytes;
+    vm->trimmed_bytes = MIN_OF(vm->used_bytes, vm->trimmed_bytes);
     if (vm->used_bytes <= 2 * vm->trimmed_bytes + VM_GARBAGE_KEEP_BYTES)
         return;
     lua_pushnil(vm->L);
