@@ -25,7 +25,7 @@ enum { LIB_SLOTS_MAX = 8000 };
 /* Reserves `slots` more stack slots; returns false beyond the limit. */
 bool lib_try_reserve_stack(lua_State *L, int slots);
 
-/* The same, or raises "stack overflow (<why>)". */
+/* Reserves `slots` more stack slots, or raises "stack overflow (<why>)" beyond the limit. */
 void lib_reserve_stack(lua_State *L, int slots, const char *why);
 
 /* Pushes the IEEE 754 double in `bits`, or the float in its low half. */

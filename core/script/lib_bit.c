@@ -33,7 +33,8 @@ static int bit_bnot(lua_State *L) {
     return bit_result(L, ~bit_argument(L, 1));
 }
 
-/* Arguments are read from the last to the second: the error names the last wrong one. */
+/* bit.band, bor and bxor read argument 1 and then the others from last to second. The order decides which wrong
+ * argument the error names. */
 static int bit_band(lua_State *L) {
     uint32_t bits = bit_argument(L, 1);
     for (int i = lua_gettop(L); i > 1; i--)
@@ -95,7 +96,7 @@ static int bit_bswap(lua_State *L) {
     return bit_result(L, __builtin_bswap32(bit_argument(L, 1)));
 }
 
-/* The second argument is the number of digits, counted from the lowest; negative: in capitals. */
+/* bit.tohex(x, n) formats the lowest n hexadecimal digits of x, at most 8. A negative n selects capital letters. */
 static int bit_tohex(lua_State *L) {
     enum { DIGITS_MAX = 8 };
     uint32_t bits = bit_argument(L, 1);

@@ -26,7 +26,8 @@ enum {
     CJSON_VALUE_BYTES = 200,
 };
 
-/* Upvalues of a wrapper. lua-cjson expects its settings in the first. */
+/* The upvalues of a wrapper: lua-cjson's settings, which the library expects first; the wrapped function; a value that
+ * each wrapper uses in its own way; and the limit on the encoded size in bytes. */
 enum { CJSON_SETTINGS = 1, CJSON_FUNCTION, CJSON_OWN, CJSON_LIMIT };
 
 static int cjson_call_library(lua_State *L) {
@@ -38,7 +39,8 @@ static void cjson_fail_for_memory(lua_State *L) {
     lua_error(L);
 }
 
-/* I1, I2: raises an error if the interpreter could not get that much. */
+/* Raises "not enough memory" unless the VM could allocate `bytes` now. It finds out by allocating and freeing them
+ * (I2). */
 static void cjson_need_memory(lua_State *L, size_t bytes) {
     if (bytes > INT_MAX)
         cjson_fail_for_memory(L);
@@ -87,8 +89,8 @@ static void measure_string(struct measure *m, int index) {
     measure_add(m, len + escapes * (GROWTH - 1) + 2);
 }
 
-/* A table with `count` entries whose highest index is `last`: written as an array, it has a null for each hole. The
- * library does so unless the table is sparse by its settings. */
+/* Adds the nulls that fill the holes of an array with `count` entries and the highest index `last`. The library writes
+ * them unless its encode_sparse_array setting (upvalue CJSON_OWN) classifies the table as sparse. */
 static void measure_holes(struct measure *m, lua_Number count, lua_Number last) {
     lua_State *L = m->L;
     lua_pushvalue(L, lua_upvalueindex(CJSON_OWN));
@@ -136,7 +138,7 @@ static void measure_table(struct measure *m, int depth) {
         measure_holes(m, count, last);
 }
 
-/* Leaves the value on top of the stack. */
+/* Measures the value on top of the stack, without popping it. */
 static void measure_value(struct measure *m, int depth) {
     switch (lua_type(m->L, -1)) {
     case LUA_TSTRING: measure_string(m, -1); return;
@@ -152,7 +154,8 @@ static struct measure measure_argument(lua_State *L) {
 }
 
 static int cjson_encode_unmarked(lua_State *L) {
-    cjson_need_memory(L, 2 * measure_argument(L).bytes); /* the library's copy counts */
+    /* The library's buffer plus the resulting Lua string. */
+    cjson_need_memory(L, 2 * measure_argument(L).bytes);
     return cjson_call_library(L);
 }
 
@@ -180,7 +183,8 @@ static int cjson_decode_unmarked(lua_State *L) {
     return cjson_call_library(L);
 }
 
-/* CJSON_OWN is the function decode_array_with_array_mt. */
+/* cjson.decode. The upvalue CJSON_OWN is the function decode_array_with_array_mt, whose own upvalue holds that
+ * setting. */
 static int cjson_decode(lua_State *L) {
     cjson_decode_unmarked(L); /* raises the errors, with their positions in the original text */
     lua_getupvalue(L, lua_upvalueindex(CJSON_OWN), 1);
@@ -194,7 +198,8 @@ static int cjson_decode(lua_State *L) {
 
 /* ---- settings ---- */
 
-/* decode_array_with_array_mt: the setting is the upvalue. */
+/* cjson.decode_array_with_array_mt([on]) gets or sets whether decoded arrays are marked. The upvalue holds the
+ * setting. */
 static int cjson_set_array_marking(lua_State *L) {
     static const char *const words[] = {"off", "on", NULL};
     luaL_argcheck(L, lua_gettop(L) <= 1, 2, "found too many arguments");
@@ -230,15 +235,15 @@ static int cjson_keep_buffer(lua_State *L) {
 /* Wraps function `name` of the table at index -2. Pops the value for the upvalue CJSON_OWN. */
 static void cjson_guard(lua_State *L, const char *name, lua_CFunction guard, size_t text_max_bytes) {
     lua_getfield(L, -2, name);
-    lua_getupvalue(L, -1, CJSON_SETTINGS); /* own function settings */
+    lua_getupvalue(L, -1, CJSON_SETTINGS); /* stack: own function settings */
     lua_rotate(L, -3, 1);
-    lua_rotate(L, -2, 1); /* settings function own */
+    lua_rotate(L, -2, 1); /* stack: settings function own */
     lua_pushnumber(L, (lua_Number)text_max_bytes);
     lua_pushcclosure(L, guard, CJSON_LIMIT);
     lua_setfield(L, -2, name);
 }
 
-/* Also cjson.new(): another table with settings of its own. */
+/* This function is also cjson.new(), which gives a script another library table with separate settings. */
 int lib_cjson_open(lua_State *L) {
     return lib_cjson_open_limited(L, CJSON_TEXT_MAX);
 }

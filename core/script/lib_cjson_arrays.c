@@ -7,7 +7,10 @@
 #include <lauxlib.h>
 #include <string.h>
 
-enum { ARRAYS_SLOTS = 6, ARRAYS_PLACEHOLDER = 1 /* its stack index while encoding */ };
+enum {
+    ARRAYS_SLOTS = 6,      /* stack slots that one level of nesting needs */
+    ARRAYS_PLACEHOLDER = 1 /* stack index of the placeholder string while a value is copied */
+};
 
 static const char ARRAYS_FIELD[] = "__is_cjson_array";
 
@@ -19,7 +22,8 @@ bool lib_cjson_arrays_is_marked(lua_State *L, int index) {
     return is_marked;
 }
 
-/* Replaces the value on top of the stack with its copy. */
+/* Replaces the value on top of the stack with a deep copy in which each empty marked array is the placeholder
+ * string. */
 static void copy_value(lua_State *L) {
     if (!lua_istable(L, -1))
         return;
@@ -95,7 +99,8 @@ static void extend_arrays(lua_State *L) {
     lua_replace(L, -2);
 }
 
-/* Only arrays have the key 1, because the keys of objects are strings. */
+/* Removes the element that extend_arrays added, and marks the arrays, in the decoded value on top of the stack. Only
+ * arrays have the key 1, because the keys of objects are strings. */
 static void mark_arrays(lua_State *L) {
     if (!lua_istable(L, -1))
         return;

@@ -76,7 +76,8 @@ static void pack_number(struct lib_buf *to, double number) {
     }
 }
 
-/* The header of something with a length: in one byte below `fix_max`, else with the narrowest of three numbers. */
+/* The type bytes of a string, an array or a map. A length up to `fix_max` is stored in the type byte `fix`. A greater
+ * one follows the type byte as an 8-, 16- or 32-bit number. */
 struct pack_length {
     unsigned char fix, type8, type16, type32; /* type8 is 0 where there is none */
     size_t fix_max;
@@ -258,7 +259,7 @@ static enum unpack_end unpack_value(lua_State *L, struct bytes *data) {
     case KIND_TRUE: lua_pushboolean(L, 1); break;
     case KIND_FLOAT32:
     case KIND_FLOAT64: lib_push_float(L, number, kind == KIND_FLOAT64); break;
-    case KIND_UINT: /* from 2^63 on they come out negative, as in Redis */
+    case KIND_UINT: /* values of 2^63 and above become negative, as in Redis */
     case KIND_INT: lua_pushnumber(L, (lua_Number)(int64_t)number); break;
     case KIND_STR:
         if (number > data->len)
@@ -294,7 +295,7 @@ static enum unpack_end unpack_value(lua_State *L, struct bytes *data) {
     return UNPACK_DONE;
 }
 
-/* Reads up to `limit` values of the string at index 1, from `offset` on, and returns how many there are. */
+/* Takes up to `limit` values off the front of `data`, pushes them and returns their number. Raises on invalid input. */
 static int unpack_values(lua_State *L, struct bytes *data, lua_Integer limit) {
     int count = 0;
     for (; data->len > 0 && count < limit; count++) {
@@ -322,7 +323,7 @@ static int cmsgpack_unpack(lua_State *L) {
 /* Pushes the next offset (-1 at the end) and up to `limit` values. With both 0 it acts as unpack. */
 static int unpack_some(lua_State *L, lua_Integer limit, lua_Integer offset) {
     struct bytes data = unpack_input(L);
-    if (offset < 0 || limit < 0) /* the second number is not the limit in Redis either */
+    if (offset < 0 || limit < 0) /* Redis, too, prints the input's length as the limit */
         return luaL_error(L, "Invalid request to unpack with offset of %d and limit of %d.", (int)offset,
                           (int)data.len);
     if ((size_t)offset > data.len)

@@ -141,7 +141,7 @@ static int struct_pack(lua_State *L) {
     int index = 2;
     size_t position = 0;
     luaL_Buffer to;
-    lua_pushnil(L); /* so that a missing argument is not a piece of the buffer */
+    lua_pushnil(L); /* a missing argument must read as nil, not as the buffer's stack slot */
     luaL_buffinit(L, &to);
     while (*format != '\0') {
         char option = *format++;
@@ -199,7 +199,8 @@ static void struct_push_integer(lua_State *L, uint64_t bits, size_t size, bool i
     lua_pushnumber(L, (lua_Number)number);
 }
 
-/* Takes the number read before off the stack: the length of a "c0". */
+/* Pops the previously unpacked value and returns it as the length of a "c0" item. `count` is the number of values
+ * unpacked so far, and `left` the number of input bytes that remain. */
 static size_t struct_pop_length(lua_State *L, int count, size_t left) {
     if (count == 0 || !lua_isnumber(L, -1))
         luaL_error(L, "format 'c0' needs a previous size");
@@ -215,7 +216,7 @@ static int struct_unpack(lua_State *L) {
     const char *data = luaL_checklstring(L, 2, &len);
     lua_Integer first = luaL_optinteger(L, 3, 1);
     luaL_argcheck(L, first != 0, 3, "offset must be 1 or greater");
-    size_t position = (size_t)first - 1; /* the caller checks the bounds */
+    size_t position = (size_t)first - 1; /* the loop checks the bounds before each item */
     int count = 0;
     struct struct_layout layout = {.align_max = 1};
     while (*format != '\0') {

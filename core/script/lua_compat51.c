@@ -23,9 +23,9 @@ void lua_compat51_run_hook(lua_State *L) {
 }
 
 /* Call once per iteration of a loop over a list, so that SCRIPT KILL can interrupt it. */
-static void compat_poll_hook(lua_State *L, lua_Integer round) {
-    enum { ROUNDS = 1 << 16 };
-    if (UNLIKELY(round % ROUNDS == 0))
+static void compat_poll_hook(lua_State *L, lua_Integer iteration) {
+    enum { POLL_INTERVAL = 1 << 16 };
+    if (UNLIKELY(iteration % POLL_INTERVAL == 0))
         lua_compat51_run_hook(L);
 }
 
@@ -52,11 +52,11 @@ static int base_loadstring(lua_State *L) {
     return compat_loaded(L, lua_translate_compile(L, bytes_of(text, len), name));
 }
 
-/* Arguments: the reader of `load`. Returns all its pieces as one string. */
+/* Calls the reader function of `load` (argument 1) until it has no more pieces, and returns them as one string. */
 static int load_read(lua_State *L) {
     luaL_Buffer b;
     luaL_buffinit(L, &b);
-    for (lua_Integer round = 1;; round++) {
+    for (lua_Integer iteration = 1;; iteration++) {
         lua_pushvalue(L, 1);
         lua_call(L, 0, 1);
         if (!lua_isnil(L, -1) && !lua_isstring(L, -1)) {
@@ -68,7 +68,7 @@ static int load_read(lua_State *L) {
         if (lua_isnil(L, -1) || (lua_type(L, -1) == LUA_TSTRING && lua_rawlen(L, -1) == 0))
             break;
         luaL_addvalue(&b);
-        compat_poll_hook(L, round);
+        compat_poll_hook(L, iteration);
     }
     lua_pop(L, 1);
     luaL_pushresult(&b);
@@ -181,7 +181,7 @@ static int coroutine_running(lua_State *L) {
     return 1;
 }
 
-/* For coroutine.create and coroutine.wrap. */
+/* coroutine.create and coroutine.wrap. Lua 5.1 refuses a C function as the body. */
 static int coroutine_new(lua_State *L) {
     luaL_argcheck(L, lua_isfunction(L, 1) && !lua_iscfunction(L, 1), 1, "Lua function expected");
     return compat_original(L);
@@ -263,7 +263,8 @@ static int table_concat(lua_State *L) {
     return 1;
 }
 
-/* Lua's own, over a copy where the table has a metatable. */
+/* table.sort calls the function of Lua 5.4. A table with a metatable is sorted as a copy, because 5.4 would use its
+ * metamethods and 5.1 does not. */
 static int table_sort(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     if (!lua_isnoneornil(L, 2))
@@ -355,13 +356,13 @@ static int table_foreachi(lua_State *L) {
     return 0;
 }
 
-/* ---- putting it together ---- */
+/* ---- installation ---- */
 
 static const struct {
     const char *library; /* NULL: a global */
     const char *name;
     lua_CFunction function;
-    const char *wraps; /* the function of Lua 5.4 that it calls, its upvalue */
+    const char *wraps; /* name of the Lua 5.4 function that `function` gets as its upvalue, or NULL */
 } compat_rows[] = {
     {NULL, "assert", base_assert, NULL},
     {NULL, "error", base_error, NULL},

@@ -44,7 +44,7 @@ struct lua_call_head {
     void *function, *top, *previous, *next;
     void *continuation[3];
     int transfer;
-    short result_count; /* that the caller takes, or LUA_MULTRET */
+    short result_count; /* how many results the caller takes, or LUA_MULTRET */
 };
 
 /* Metamethods. The arithmetic ones are in the order of LUA_OPADD and its successors. */
@@ -56,7 +56,7 @@ int luaO_rawarith(lua_State *L, int operation, const struct lua_value *a, const 
                   struct lua_value *result);
 /* Converts an integer or a string; returns 0 for a float. */
 int luaV_tonumber_(const struct lua_value *value, lua_Number *number_out);
-/* Without a state: raw equality. */
+/* Compares two values. With L == NULL it uses no metamethods. */
 int luaV_equalobj(lua_State *L, const struct lua_value *a, const struct lua_value *b);
 /* The value's metamethod, or a nil value. */
 const struct lua_value *luaT_gettmbyobj(lua_State *L, const struct lua_value *value, enum lua_event event);

@@ -20,7 +20,7 @@ size_t lua_lexer_long_opening(struct bytes text) {
 }
 
 size_t lua_lexer_long_end(struct bytes text, size_t opening_len) {
-    size_t closing_len = 0; /* of the bracket and the equals signs that were just read */
+    size_t closing_len = 0; /* bytes of a possible closing bracket ("]", "]=", ...) read so far */
     for (size_t at = opening_len; at < text.len; at++) {
         if (text.ptr[at] == ']' && closing_len + 1 == opening_len)
             return at + 1;

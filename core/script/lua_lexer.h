@@ -20,5 +20,6 @@ size_t lua_lexer_read(struct bytes text, struct lua_token *token_out);
 /* Length of the opening long bracket, "[[" or "[=[" and so on, at the start of `text`; 0 if there is none. */
 size_t lua_lexer_long_opening(struct bytes text);
 
-/* Offset after the bracket that closes it; 0 if there is none. */
+/* `text` starts with an opening long bracket of `opening_len` bytes. Returns the offset after the matching closing
+ * bracket, or 0 if there is none. */
 size_t lua_lexer_long_end(struct bytes text, size_t opening_len);

@@ -1,4 +1,4 @@
-/* lua_math.c: every function takes and returns doubles, and converts strings.
+/* lua_math.c: the math library of Lua 5.1. Every function takes and returns doubles, and accepts numeric strings.
  *
  * math.random is the generator of POSIX lrand48: 48 bits of state, of which the upper 31 are the result. */
 #include "core/script/lua_math.h"

@@ -12,5 +12,5 @@ int lua_math_open(lua_State *L);
  * are parts of the same cycle, 2^40 numbers apart, and so do not overlap. */
 uint64_t lua_math_random_state(unsigned stream);
 
-/* The state after 2^log2_count more numbers. */
+/* Returns the state that math.random reaches from `state` after 2^log2_count calls. */
 uint64_t lua_math_random_skip(uint64_t state, unsigned log2_count);

@@ -1,4 +1,5 @@
-/* lua_messages.c: recognises Lua's messages by their format string, so texts that a script raises are never changed. */
+/* lua_messages.c: rewrites Lua's run-time error messages. It recognises them by their format string, so it never
+ * changes a text that a script raises. */
 #include "core/script/lua_messages.h"
 
 #include "core/base/attr.h"
@@ -38,8 +39,8 @@ static const char *format_wrong_argument(lua_State *L, va_list args) {
 
 static const struct {
     const char *format;
-    const char *replacement; /* takes the same arguments, or the first of them */
-    const char *(*push)(lua_State *L, va_list args);
+    const char *replacement; /* a format that takes the same arguments, or the leading ones */
+    const char *(*push)(lua_State *L, va_list args); /* formats the message instead, if not NULL */
 } messages[] = {
     {"attempt to %s a %s value%s", NULL, format_type_error},
     {"%s expected, got %s", NULL, format_wrong_argument},

@@ -55,7 +55,8 @@ ATTR_USED void lua_numbers_push(lua_State *L, lua_Integer number) {
     lua_pushnumber(L, (lua_Number)number);
 }
 
-/* Uses one stack slot more than lua_next, out of the five that Lua keeps in reserve. */
+/* lua_next with float keys: the key is converted to an integer for the lookup, and the next key back to a float. It
+ * needs one more stack slot than lua_next, which comes from the five that Lua keeps in reserve. */
 ATTR_USED int lua_numbers_next(lua_State *L, int index) {
     int is_integral = 0;
     lua_Integer key = lua_type(L, -1) == LUA_TNUMBER ? lua_tointegerx(L, -1, &is_integral) : 0;

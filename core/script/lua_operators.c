@@ -103,7 +103,7 @@ ATTR_USED int lua_operators_order(lua_State *L, const struct lua_value *a, const
     luaG_ordererror(L, a, b);
 }
 
-/* `a` is not a number. */
+/* Compares `a` with a numeric constant. The interpreter gets here only if `a` is not a number, an error in Lua 5.1. */
 ATTR_USED int lua_operators_order_with_constant(lua_State *L, const struct lua_value *a, int constant,
                                                 int is_swapped, ATTR_UNUSED int is_float,
                                                 ATTR_UNUSED enum lua_event event) {

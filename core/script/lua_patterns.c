@@ -33,16 +33,16 @@ struct search {
     lua_State *L;
     const char *text, *text_end;
     const char *pattern, *pattern_end;
-    int steps; /* left */
+    int steps; /* steps left until the next interrupt check */
     int depth; /* remaining recursion depth */
-    int count;
+    int count; /* captures started so far */
     struct {
         const char *begin;
         ptrdiff_t len;
     } captures[PATTERN_CAPTURES_MAX];
 };
 
-/* I1 */
+/* Accounts for `steps` units of work, and lets SCRIPT KILL interrupt the match every PATTERN_STEPS of them (I1). */
 static void count_steps(struct search *s, ptrdiff_t steps) {
     if (LIKELY(steps < s->steps)) {
         s->steps -= (int)steps;
@@ -84,8 +84,8 @@ static const char *item_end(const struct search *s, const char *p) {
         return p;
     if (p < end && *p == '^')
         p++;
-    for (bool is_first = true; is_first || p == end || *p != ']';
-         is_first = false) { /* a leading ']' is literal */
+    /* A ']' directly after the opening bracket is an ordinary member of the set. */
+    for (bool is_first = true; is_first || p == end || *p != ']'; is_first = false) {
         if (p == end)
             luaL_error(s->L, "malformed pattern (missing ']')");
         p += *p == '%' && p + 1 < end ? 2 : 1;
@@ -139,7 +139,7 @@ static int capture_to_close(const struct search *s) {
     return luaL_error(s->L, "invalid pattern capture");
 }
 
-/* Pushes capture i; without any, number 0 is the whole match. */
+/* Pushes capture `i`. If the pattern has no captures, capture 0 is the whole match [from, to). */
 static void push_capture(const struct search *s, int i, const char *from, const char *to) {
     if (i >= s->count) {
         if (i != 0)
@@ -154,7 +154,8 @@ static void push_capture(const struct search *s, int i, const char *from, const 
     }
 }
 
-/* Pushes all of them; without any, the match, unless from is NULL. Returns how many. */
+/* Pushes all captures and returns their number. If there are none, it pushes the whole match [from, to), unless `from`
+ * is NULL. */
 static int push_captures(const struct search *s, const char *from, const char *to) {
     int count = s->count == 0 && from ? 1 : s->count;
     luaL_checkstack(s->L, count, "too many captures");
@@ -436,7 +437,7 @@ static void add_text(const struct search *s, luaL_Buffer *b, const char *from, c
         } else if (i < len && text[i] == '0') {
             luaL_addlstring(b, from, (size_t)(to - from));
         } else {
-            luaL_addchar(b, i < len ? text[i] : '\0'); /* the text's own end */
+            luaL_addchar(b, i < len ? text[i] : '\0'); /* a final '%' yields a NUL, as in Lua 5.1 */
         }
     }
 }

@@ -3,5 +3,5 @@
 
 #include <lua.h>
 
-/* Installs them in the table on top of the stack. */
+/* Installs string.find, match, gmatch, gfind and gsub in the table on top of the stack. */
 void lua_patterns_open(lua_State *L);

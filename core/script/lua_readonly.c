@@ -27,8 +27,9 @@
 #include <stdint.h>
 
 static const char readonly_refusal[] = "Attempt to modify a readonly table";
-static const char readonly_views = 0; /* its address is the registry's key */
-static const char readonly_mark = 0;  /* its address is a metatable's key for the real table */
+/* Only the addresses of these two constants are used, as keys that no script can form. */
+static const char readonly_views = 0; /* in the registry: the map from real tables to views */
+static const char readonly_mark = 0;  /* in a view's metatable: the real table */
 
 struct lua_table_head {
     void *next;
@@ -59,17 +60,17 @@ static int readonly_refuse(lua_State *L) {
     return luaL_error(L, readonly_refusal);
 }
 
-/* Pushes the view of the table at the top, which stays; makes it if there is none. True: it is new. */
+/* Pushes the view of the table on top of the stack, creating the view if necessary. Returns true if it created it. */
 static bool readonly_view(lua_State *L) {
-    lua_rawgetp(L, LUA_REGISTRYINDEX, &readonly_views); /* real views */
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &readonly_views); /* stack: real views */
     lua_pushvalue(L, -2);
-    lua_rawget(L, -2); /* real views view */
+    lua_rawget(L, -2); /* stack: real views view */
     if (!lua_isnil(L, -1)) {
         lua_remove(L, -2);
         return false;
     }
     lua_pop(L, 1);
-    lua_newtable(L); /* real views view */
+    lua_newtable(L); /* stack: real views view */
     lua_createtable(L, 0, 4);
     lua_pushvalue(L, -4);
     lua_setfield(L, -2, "__index");
@@ -93,13 +94,13 @@ void lua_readonly_wrap(lua_State *L) {
         lua_rawsetp(L, LUA_REGISTRYINDEX, &readonly_views);
     }
     lua_pop(L, 1);
-    if (lua_readonly_unwrap(L, real)) { /* it is a view */
+    if (lua_readonly_unwrap(L, real)) { /* the table already is a view */
         lua_pop(L, 1);
         return;
     }
     if (readonly_view(L)) {
         lua_pushnil(L);
-        while (lua_next(L, real) != 0) { /* real view key value */
+        while (lua_next(L, real) != 0) { /* stack: real view key value */
             if (lua_istable(L, -1)) {
                 lua_readonly_wrap(L);
                 lua_pushvalue(L, -2);
@@ -113,7 +114,7 @@ void lua_readonly_wrap(lua_State *L) {
     lua_replace(L, real);
 }
 
-/* ---- functions that go around metatables ---- */
+/* ---- functions that bypass metatables ---- */
 
 /* Replaces a view at `index` with its real table. */
 static bool readonly_unwrap_in_place(lua_State *L, int index) {
@@ -197,7 +198,7 @@ static void readonly_set_without_finalizer(lua_State *L) {
     lua_pushvalue(L, 3);
     lua_pushnil(L);
     lua_rawset(L, 2);
-    lua_setmetatable(L, 1); /* table metatable "__gc" finalizer */
+    lua_setmetatable(L, 1); /* stack afterwards: table metatable "__gc" finalizer */
     lua_rawset(L, 2);       /* reuses the existing slot, so it cannot fail */
     lua_settop(L, 1);
 }

@@ -14,8 +14,8 @@
 
 enum {
     SOURCE_EDITS_MAX = 1 << 20,
-    SOURCE_NUMERAL_MAX = 200 /* Lua 5.4's own limit */,
-    SOURCE_QUOTE_MAX = 1000
+    SOURCE_NUMERAL_MAX = 200, /* characters in a numeral: the limit of Lua 5.4 */
+    SOURCE_QUOTE_MAX = 1000,  /* bytes of a token that an error message quotes */
 };
 
 /* ---- errors ---- */
@@ -49,7 +49,7 @@ void lua_source_fail_near(struct lua_source *s, const char *format, ...) {
     struct buf code;
     buf_init(&code);
     struct bytes near = s->token.kind == TOKEN_END ? BYTES_LIT("<eof>") : whole_token(s);
-    bool is_nul = near.ptr[0] == '\0'; /* Lua 5.1 does not name it */
+    bool is_nul = near.ptr[0] == '\0'; /* Lua 5.1 does not quote a NUL */
     if (iscntrl((unsigned char)near.ptr[0])) {
         buf_printf(&code, "char(%d)", near.ptr[0]);
         near = buf_bytes(&code);
@@ -176,7 +176,7 @@ static void check_numeral(struct lua_source *s, struct bytes text) {
     }
     if ((size_t)(end - copy) != text.len)
         lua_source_fail_near(s, "malformed number");
-    else if (s->token_end < s->text.len && s->text.ptr[s->token_end] == '.') /* 5.4 would read on */
+    else if (s->token_end < s->text.len && s->text.ptr[s->token_end] == '.') /* 5.4 would include the dot */
         lua_source_edit(s, s->token_end, 0, " ");
 }
 

@@ -6,12 +6,13 @@
 #include "core/base/dynarray.h"
 #include "core/script/lua_lexer.h"
 
+/* Replaces `removed_bytes` of the source with a text from lua_source.edit_texts. */
 struct source_edit {
-    size_t at;
+    size_t at; /* offset in the source */
     size_t removed_bytes;
-    size_t text_at; /* in edit_texts */
+    size_t text_at; /* offset of the replacement in edit_texts */
     size_t text_len;
-    int rank; /* order among the edits at one offset */
+    int rank; /* sort key among the edits at one offset; negative for a prefix */
 };
 
 struct lua_source {
@@ -20,11 +21,11 @@ struct lua_source {
     size_t token_begin;     /* offsets in `text` */
     size_t token_end;
     size_t previous_end;
-    int line; /* of the token's end */
+    int line; /* line on which the current token ends */
     int previous_line;
     struct buf error; /* "LINE: message"; empty while there is none */
     struct DYNARRAY(struct source_edit) edits;
-    struct buf edit_texts;
+    struct buf edit_texts; /* the replacement texts of all edits, concatenated */
 };
 
 /* Borrows `text` until lua_source_deinit, and reads the first token. */
@@ -42,7 +43,8 @@ bool lua_source_is_name(const struct lua_source *s);
 /* True if the token after the current one is this symbol. */
 bool lua_source_is_followed_by(const struct lua_source *s, const char *symbol);
 
-/* Records an error, unless there is one, and ends the text. lua_source_fail_near adds the current token. */
+/* Records an error, unless one is already recorded, and makes TOKEN_END the current token. lua_source_fail_near also
+ * quotes the token in the message. */
 void lua_source_fail(struct lua_source *s, const char *format, ...) ATTR_PRINTF(2, 3);
 void lua_source_fail_near(struct lua_source *s, const char *format, ...) ATTR_PRINTF(2, 3);
 
@@ -51,8 +53,8 @@ void lua_source_fail_near(struct lua_source *s, const char *format, ...) ATTR_PR
 void lua_source_edit(struct lua_source *s, size_t at, size_t removed_bytes, const char *format, ...)
     ATTR_PRINTF(4, 5);
 
-/* Inserts `text` in front of all edits that were made at that offset. */
+/* Inserts `text` at offset `at`, in front of all earlier edits at that offset. */
 void lua_source_prefix(struct lua_source *s, size_t at, const char *text);
 
-/* Appends the edited text. */
+/* Appends the source text, with all edits applied, to `out`. */
 void lua_source_write(struct lua_source *s, struct buf *out);

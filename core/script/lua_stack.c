@@ -1,4 +1,8 @@
-/* lua_stack.c: a proxy allocator holds the stack's block when Lua gives it up, and hands it out again afterwards. */
+/* lua_stack.c: pins the block of a Lua stack for the duration of a call.
+ *
+ * Lua moves a stack when it resizes it. While the call runs, a proxy allocator keeps the old block instead of freeing
+ * it. Afterwards the stack is resized to its former size, and a second proxy returns the kept block for that
+ * request. */
 #include "core/script/lua_stack.h"
 
 #include "core/base/attr.h"

@@ -3,5 +3,5 @@
 
 #include <lua.h>
 
-/* Installs them in the table on top of the stack. */
+/* Installs string.format, char and rep in the table on top of the stack. */
 void lua_strings_open(lua_State *L);

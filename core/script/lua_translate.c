@@ -26,29 +26,30 @@
 
 enum { SYNTAX_DEPTH_MAX = 195, LOCALS_MAX = 200, UNARY_PRIORITY = 8, ORIGIN_NAME_MAX = 200 };
 
+/* The function whose body is being parsed. The states of nested functions form a stack through `outer`. */
 struct function_state {
     struct function_state *outer;
-    size_t first_local;
-    int line; /* 0: the main chunk */
+    size_t first_local; /* index of the function's first variable in parser.locals */
+    int line;           /* where the function starts; 0 for the main chunk */
     int loop_depth;
     bool is_vararg;
-    bool uses_varargs;
-    bool uses_arg;
+    bool uses_varargs; /* the body uses `...` */
+    bool uses_arg;     /* the body uses the implicit `arg` */
 };
 
 struct local {
     struct bytes name;
-    bool is_in_scope;
-    struct function_state *arg_of; /* set for an implicit `arg` */
-    struct script_value value;
+    bool is_in_scope;              /* false while the declaring statement is still being parsed */
+    struct function_state *arg_of; /* for an implicit `arg`: the function that it belongs to */
+    struct script_value value;     /* what the key proof knows about the variable */
 };
 
 struct parser {
     struct lua_source source;
     struct function_state *function;
     struct DYNARRAY(struct local) locals; /* innermost last */
-    int depth;
-    bool needs_helpers;
+    int depth;                            /* current nesting of blocks and expressions */
+    bool needs_helpers;                   /* the translation calls _ENVmod or _ENVpack */
     struct script_keys *proof;
 };
 
@@ -236,7 +237,8 @@ static struct operand parse_arguments(struct parser *p, struct script_value func
     return (struct operand){.form = OPERAND_CALL, .value = script_keys_call(p->proof, function, &arguments)};
 }
 
-/* The part after "[". Lua names the field only if the index is a string constant. */
+/* Parses the rest of `table[index]` after the "[". An error message names the field only if the index is a string
+ * constant. */
 static struct operand parse_index(struct parser *p, struct script_value table) {
     bool is_constant = p->source.token.kind == TOKEN_STRING && lua_source_is_followed_by(&p->source, "]");
     struct operand field = {OPERAND_VARIABLE, "field", is_constant ? p->source.token.text : BYTES_LIT("?"),
@@ -561,7 +563,7 @@ static int compile_translation(lua_State *L, struct parser *p, const char *name)
     return lua_pcall(L, 2, 1, 0);
 }
 
-/* Arguments: an empty chunk that has the script's name, and the parser's error. */
+/* Returns "NAME:LINE: message". Its arguments are an empty chunk that has the script's name, and the parser's error. */
 static int make_message(lua_State *L) {
     const struct buf *error = lua_touserdata(L, 2);
     lua_Debug chunk;

@@ -113,7 +113,8 @@ static bool is_plain_literal(struct script_value value) {
     return value.kind == SCRIPT_VALUE_STRING;
 }
 
-/* A container command has no key specifications, so it passes only with a literal subcommand. */
+/* True if the arguments of redis.call name a known command and have a key from KEYS at each of its key positions. A
+ * container command such as OBJECT has no key specifications itself, so it passes only with a literal subcommand. */
 static bool call_is_declared(struct script_keys *proof, const struct script_values *arguments) {
     if (!is_plain_literal(arguments->first[0]))
         return false;

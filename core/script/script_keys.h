@@ -13,12 +13,12 @@ struct command_names;
 
 /* Whether every command that a script can run takes its keys from KEYS, in the current database. */
 enum script_proof {
-    SCRIPT_PROOF_NONE,          /* no, unknown, or it is not valid Lua */
-    SCRIPT_PROOF_WITHOUT_LINKS, /* while no keys are linked (core/exec/key_links.h) */
+    SCRIPT_PROOF_NONE,          /* not proved, or the text is not valid Lua */
+    SCRIPT_PROOF_WITHOUT_LINKS, /* holds while there are no linked keys (core/exec/key_links.h) */
     SCRIPT_PROOF_FULL,
 };
 
-/* `names` is the rename-command mapping, or NULL. */
+/* Parses a script and tries to prove it. `names` is the rename-command mapping, or NULL. */
 enum script_proof script_keys_prove(struct bytes text, const struct command_names *names);
 
 /* ---- for the parser (lua_translate.c), which reports each construct in source order ---- */
@@ -30,21 +30,22 @@ struct script_value {
         SCRIPT_VALUE_STRING, /* a literal */
         SCRIPT_VALUE_KEY,    /* an element of KEYS, or nil */
         SCRIPT_VALUE_UNPACK,
-        SCRIPT_VALUE_PAIRS, /* or ipairs */
-        /* These can do harm. */
+        SCRIPT_VALUE_PAIRS, /* the function pairs or ipairs */
+        /* The remaining kinds give access to KEYS or to commands, so each use must be justified (I1 in
+         * script_keys.c). */
         SCRIPT_VALUE_KEYS,
         SCRIPT_VALUE_KEYS_ITERATOR,
         SCRIPT_VALUE_REDIS,
         SCRIPT_VALUE_CALL, /* redis.call or redis.pcall */
     } kind;
-    bool is_list;      /* any number of values of this kind: a call, or ... */
+    bool is_list;      /* the expression (a call, or `...`) yields any number of values of this kind */
     struct bytes text; /* of a literal, as written */
 };
 
 /* A list of expressions. Initially all zero. */
 struct script_values {
     size_t count;
-    uint64_t key_bits; /* which of the first 64 are keys */
+    uint64_t key_bits; /* bit i is set if expression i is a key, for the first 64 */
     struct script_value first[2];
     struct script_value last;
 };
@@ -52,8 +53,8 @@ struct script_values {
 /* A proof in progress. */
 struct script_keys {
     const struct command_names *names;
-    size_t doubts; /* it holds if none is left at the end */
-    bool follows_links;
+    size_t doubts;      /* uses not yet shown to be harmless; the proof holds if none is left at the end */
+    bool follows_links; /* the script calls a command that also accesses linked keys */
 };
 
 void script_keys_append(struct script_values *values, struct script_value value);

@@ -122,7 +122,7 @@ static const char *read_named(lua_State *L, struct bytes key, uint32_t *flags) {
         if (!is_right)
             return words[i].refusal;
         lua_pushvalue(L, -1);
-        lua_replace(L, 1 + words[i].place); /* the table is still in front */
+        lua_replace(L, 1 + words[i].place); /* index 1 still holds the argument table */
         return NULL;
     }
     if (!bytes_is_word(key, "flags"))
@@ -228,7 +228,7 @@ void script_library_drop(struct script_vm *vm, struct script_library *library) {
 
 /* ---- the environment ---- */
 
-/* Gives the table on top of the stack the metatable that makes absent fields an error: that of the globals. */
+/* Gives the table on top of the stack the metatable of the globals, so that reading an absent field raises an error. */
 static void library_forbid_absent(lua_State *L) {
     lua_rawgeti(L, LUA_REGISTRYINDEX, script_lua_vm(L)->globals);
     lua_getmetatable(L, -1);
@@ -244,7 +244,7 @@ static void library_push_globals(lua_State *L) {
     bool is_view = lua_readonly_unwrap(L, -1);
     must(is_view);
     lua_pushnil(L);
-    while (lua_next(L, -2)) { /* globals ours view redis key value */
+    while (lua_next(L, -2)) { /* stack: globals reduced view redis key value */
         const char *name = lua_tostring(L, -2);
         if (lua_type(L, -1) == LUA_TFUNCTION && strcmp(name, "log") != 0) {
             lua_pop(L, 1);

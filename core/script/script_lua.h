@@ -25,20 +25,20 @@ struct script_vm {
     struct script_run *run; /* NULL: no script is running */
     /* Gets what redis.register_function registers; NULL: no library is loading. */
     struct script_library *loading;
-    const void *no_fields; /* address of an empty hash part */
-    size_t used_bytes;
-    size_t trimmed_bytes; /* the lowest used_bytes that script_vm_trim has seen since it last collected */
+    const void *no_fields; /* the address that all empty hash parts share (lua_readonly_hash_part) */
+    size_t used_bytes;     /* size of the Lua heap */
+    size_t trimmed_bytes;  /* the lowest used_bytes that script_vm_trim has seen since it last collected */
     size_t max_bytes;
-    bool is_limited; /* true while a script's own code runs: only then may an allocation fail */
-    bool can_skip;   /* see script_lua_sees_discarded_results */
-    int globals;     /* the real table of globals; scripts have a view of it */
+    bool is_limited; /* true while a script is compiled or runs: only then may an allocation fail */
+    bool can_skip;   /* commands whose reply is discarded may be skipped (script_run.may_skip) */
+    int globals;     /* registry reference of the real globals table; scripts see a read-only view of it */
     int on_error;    /* registry reference of the message handler */
-    uint64_t random; /* for a host without a state of math.random */
+    uint64_t random; /* the state of math.random if the host supplies none */
 
-    /* arguments and reply of the command that the script calls */
+    /* Buffers for the current redis.call. They belong to the VM so that a Lua error cannot leak them. */
     struct bytes *argv;
     int argv_cap;
-    struct buf numbers;
+    struct buf numbers; /* the texts of numeric arguments */
     struct buf reply;
 };
 
@@ -50,7 +50,7 @@ static inline struct script_vm *script_lua_vm(lua_State *L) {
 /* Pushes {err = text}; `text` starts with the error code. */
 void script_lua_push_error(lua_State *L, struct bytes text);
 
-/* Raises "ERR <text>" as such a table. */
+/* Raises the Lua error {err = "ERR <text>"}. */
 int script_lua_fail(lua_State *L, const char *text);
 
 /* Pushes the well-formed RESP reply at the start of `data` as a Lua value. Returns its length in bytes. */
@@ -68,7 +68,8 @@ int script_lua_stop(lua_State *L, enum script_stop why);
 /* Builds the global environment and makes it read-only. */
 void script_lua_open(struct script_vm *vm, const char *version);
 
-/* True if the linked Lua's call frames are those of lua_internals.h. Otherwise no command is skipped. */
+/* True if redis.call can tell that the script discards its result, which needs the call frame layout of
+ * lua_internals.h. If it cannot, no command is skipped (script_run.may_skip). */
 bool script_lua_sees_discarded_results(lua_State *L);
 
 /* Pushes the `redis` table. */

@@ -1,4 +1,4 @@
-/* script_redis.c: the table `redis`, which Valkey also calls `server`.
+/* script_redis.c: the `redis` table of scripts. It is also available as `server`, as in Valkey.
  *
  * redis.call is the hot path: its arguments are views into Lua's own strings, which the stack keeps alive; only
  * numbers need a text made for them. The reply goes into the VM's buffer and from there into Lua. */
@@ -33,7 +33,8 @@ int script_lua_fail(lua_State *L, const char *text) {
     return lua_error(L);
 }
 
-/* Gives {err = "ERR <text>"}: raised by redis.call, returned by redis.pcall. */
+/* Pushes {err = "ERR <text>"}. If `raises` (redis.call) it raises the table, and otherwise (redis.pcall) it returns
+ * it. */
 static int refuse(lua_State *L, const char *text, bool raises) {
     char line[128];
     snprintf(line, sizeof line, "ERR %s", text);
@@ -209,7 +210,8 @@ static int redis_status_reply(lua_State *L) {
     return 1;
 }
 
-/* The text up to a NUL, without '-' in front and line breaks around; one word alone gets "ERR" before it. */
+/* redis.error_reply(text) returns {err = text}. As in Redis, the text ends at its first NUL, a leading '-' and the line
+ * breaks around the message are removed, and a single word gets the code "ERR". */
 static int redis_error_reply(lua_State *L) {
     if (!has_one_string(L))
         return refuse(L, "wrong number or type of arguments", false);
@@ -253,7 +255,7 @@ static int redis_log(lua_State *L) {
             buf_put_char(&vm->reply, ' ');
         buf_put(&vm->reply, text, len);
     }
-    if (vm->run) /* otherwise a shard loads a library that has logged this when it was validated */
+    if (vm->run) /* without a run, this is a reload of a library that logged when it was validated */
         vm->host.log(vm->host.ctx, (int)level, buf_bytes(&vm->reply));
     return 0;
 }

@@ -54,7 +54,7 @@ void script_lua_push_error(lua_State *L, struct bytes text) {
 }
 
 static void push_error_reply(lua_State *L, struct bytes text) {
-    lua_createtable(L, 0, 4); /* plus source and line */
+    lua_createtable(L, 0, 4); /* room for the fields that vm_on_error adds */
     lua_pushlstring(L, text.ptr, text.len);
     lua_setfield(L, -2, "err");
     lua_pushboolean(L, 1);
@@ -161,7 +161,8 @@ size_t script_lua_push_reply(lua_State *L, struct bytes data) {
 
 /* ---- Lua to reply ---- */
 
-/* Everything below leaves the stack as it was, unless it says that it pops. */
+/* The functions of this section convert the value on top of the stack. They leave the stack unchanged, unless their
+ * comment says that they pop. */
 
 struct reply_writer {
     lua_State *L;
@@ -173,8 +174,8 @@ struct reply_writer {
     size_t bytes_max;
     const void *no_fields;
     const struct script_host *host;
-    uint64_t commands_errors; /* errors of commands, which were counted when these ran */
-    bool has_own_errors;
+    uint64_t commands_errors; /* errors in the reply that come from commands, which already counted them */
+    bool has_own_errors;      /* the reply has an error that the script made itself */
 };
 
 static void write_value(struct reply_writer *writer);
@@ -189,7 +190,8 @@ static bool get_field(lua_State *L, const char *name, int type) {
     return false;
 }
 
-/* Each error of a reply is counted once, wherever in it. */
+/* Writes an error, at any depth of the reply. The error statistics count it now, unless it came from a command
+ * (`is_commands`), which has already counted it. */
 static void write_error(struct reply_writer *writer, struct bytes text, bool is_commands) {
     resp_error(writer->out, text);
     if (is_commands) {
@@ -206,7 +208,7 @@ static struct bytes top_line(lua_State *L) {
     return bytes_cstr(lua_tostring(L, -1));
 }
 
-/* The text is at the top, above its table. */
+/* Writes the `err` field of an error table. The field's text is on top of the stack, and the table below it. */
 static void write_error_field(struct reply_writer *writer) {
     lua_pushvalue(writer->L, -2);
     bool is_commands = script_lua_is_counted(writer->L);
@@ -220,14 +222,15 @@ static void write_big_number(struct reply_writer *writer) {
     resp_bignum(writer->out, bytes_of(digits, len));
     if (resp_is_dropped(writer->out))
         return;
-    char *line = writer->out->buf->ptr + writer->out->buf->len - 2 -
-                 len; /* the reply ends with them in either protocol */
+    /* In both protocols the output now ends with the digits and CR LF. Line breaks in the digits must not stay. */
+    char *line = writer->out->buf->ptr + writer->out->buf->len - 2 - len;
     for (size_t i = 0; i < len; i++)
         if (line[i] == '\r' || line[i] == '\n')
             line[i] = ' ';
 }
 
-/* {format=..., string=...} at the top; false if it is not that. */
+/* Writes the table {format = ..., string = ...} on top of the stack as a verbatim string. Returns false, having written
+ * nothing, if a field is missing. */
 static bool write_verbatim(struct reply_writer *writer) {
     lua_State *L = writer->L;
     if (!get_field(L, "format", LUA_TSTRING))
@@ -245,7 +248,7 @@ static bool write_verbatim(struct reply_writer *writer) {
     return true;
 }
 
-/* The table at the top as a map, or its keys as a set. */
+/* Writes the table on top of the stack as a map, or its keys as a set. */
 static void write_fields(struct reply_writer *writer, bool is_map) {
     lua_State *L = writer->L;
     size_t mark = resp_defer(writer->out);

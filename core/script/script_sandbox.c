@@ -26,15 +26,15 @@
 #include <lualib.h>
 #include <time.h>
 
-/* ---- functions of ours ---- */
+/* ---- replacement functions ---- */
 
 static int base_pcall(lua_State *L) {
     if (lua_gettop(L) == 0)
-        lua_pushboolean(L, 1); /* Redis reports a call of a placeholder here */
+        lua_pushboolean(L, 1); /* without arguments, Redis reports an attempt to call a boolean */
     int status = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);
     if (status != 0 && lua_istable(L, -1)) {
         lua_getfield(L, -1, "err");
-        if (lua_isstring(L, -1)) /* otherwise it is a further result, as in Redis */
+        if (lua_isstring(L, -1)) /* a field that is not a string stays as an extra result, as in Redis */
             lua_replace(L, -2);
     }
     lua_pushboolean(L, status == 0);
@@ -42,7 +42,8 @@ static int base_pcall(lua_State *L) {
     return lua_gettop(L);
 }
 
-/* The error handler of xpcall; the script's own is its first upvalue. */
+/* The message handler of xpcall. It calls the script's handler (the first upvalue), unless the script is being
+ * aborted. */
 static int base_handle(lua_State *L) {
     struct script_vm *vm = script_lua_vm(L);
     if (vm->run && vm->run->stop != SCRIPT_RUNNING)
@@ -107,7 +108,7 @@ static int os_clock(lua_State *L) {
     return 1;
 }
 
-/* ---- putting it together ---- */
+/* ---- building the environment ---- */
 
 /* Lua's libraries and the names that scripts may use. */
 static const struct {
@@ -219,7 +220,7 @@ void script_lua_open(struct script_vm *vm, const char *version) {
 
     lua_pushvalue(L, globals);
     vm->globals = luaL_ref(L, LUA_REGISTRYINDEX);
-    lua_readonly_wrap(L); /* strings' methods become a view with it */
+    lua_readonly_wrap(L); /* this also replaces `string` with its view, which open_strings then uses */
     open_strings(L);
     lua_rawseti(L, LUA_REGISTRYINDEX, LUA_RIDX_GLOBALS);
 }

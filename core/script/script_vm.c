@@ -1,10 +1,12 @@
 /* script_vm.c: compiles and runs scripts.
  *
- * Lua raises errors with longjmp, so code that can raise runs inside lua_pcall and buffers belong to the VM.
- * Outside script code nothing raises: the memory limit is off (is_limited) and no metamethods run.
+ * Lua raises errors with longjmp, so code that can raise runs inside lua_pcall, and buffers belong to the VM.
  *
- * A script cannot catch an abort (kill or retry): the hook then raises at every instruction, redis.* fails,
- * and the result is discarded.
+ *   I1  A VM runs at most one script at a time.
+ *   I2  The memory limit (is_limited) applies only while a script is compiled or its code runs. At other times
+ *       nothing raises an error: allocations do not fail and no metamethods run.
+ *   I3  A script cannot catch an abort (kill or retry). The hook then raises at every instruction, redis.call fails,
+ *       and the result is discarded.
  *
  * The count hook is always installed; its cost does not depend on its interval. */
 #include "core/script/script_vm.h"
@@ -56,7 +58,7 @@ static void vm_hook(lua_State *L, lua_Debug *at) {
 int script_lua_stop(lua_State *L, enum script_stop why) {
     struct script_vm *vm = script_lua_vm(L);
     vm->run->stop = why;
-    lua_sethook(L, vm_hook, LUA_MASKCOUNT, 1);
+    lua_sethook(L, vm_hook, LUA_MASKCOUNT, 1); /* I3 */
     lua_sethook(vm->L, vm_hook, LUA_MASKCOUNT, 1);
     return script_lua_fail(L, "Script killed by user with SCRIPT KILL...");
 }
@@ -210,7 +212,7 @@ bool script_lua_is_counted(lua_State *L) {
     return is_counted;
 }
 
-/* Pops the value. */
+/* Pops a value and assigns it to a global, bypassing the read-only view that scripts see. */
 static void vm_set_global(const struct script_vm *vm, const char *name) {
     lua_rawgeti(vm->L, LUA_REGISTRYINDEX, vm->globals);
     lua_insert(vm->L, -2);
@@ -221,7 +223,8 @@ static void vm_set_global(const struct script_vm *vm, const char *name) {
 void script_vm_run(struct script_vm *vm, struct script_run *run, int function, int key_count,
                    const struct bytes *keys, int arg_count, const struct bytes *args) {
     lua_State *L = vm->L;
-    must(!vm->run);
+    must(!vm->run);          /* I1 */
+    dcheck(!vm->is_limited); /* I2 */
     run->db = run->x->db;
     run->proto = SCRIPT_PROTO;
     run->repl = EFFECT_SINK_ALL;
@@ -245,7 +248,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     if (LIKELY(run->stop == SCRIPT_RUNNING && status == 0)) {
         script_lua_reply(vm, L, run->x->out);
     } else if (run->stop != SCRIPT_NEEDS_RETRY) {
-        if (status == 0) { /* it was killed, and a coroutine of it swallowed the error */
+        if (status == 0) { /* the script was killed, but one of its coroutines caught the error */
             lua_pop(L, 1);
             script_lua_push_error(L, BYTES_LIT("ERR Script killed by user with SCRIPT KILL..."));
         }
@@ -260,7 +263,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     vm->run = NULL;
 }
 
-/* A collection takes time proportional to the heap, so it waits until that has doubled. */
+/* A full collection takes time proportional to the heap, so it runs only once the heap has doubled. */
 void script_vm_trim(struct script_vm *vm) {
     if (!vm)
         return;

@@ -1,8 +1,20 @@
 /* script_vm.h: a sandboxed Lua VM that runs scripts and functions.
  *
- * The VM provides Redis's dialect (Lua 5.1 semantics on Lua 5.4), its libraries and the `redis` table.
- * Compiled code is identified by an integer handle; the caller maps SHA-1 digests to handles. Scripts run
- * commands through struct script_host. This header exposes no Lua types.
+ * Clients write scripts for Redis, which embeds a patched Lua 5.1. Basalt links an unmodified Lua 5.4, so the VM
+ * restores the semantics of 5.1 and adds the libraries of Redis. Scripts are untrusted: they must not change what later
+ * scripts see, exhaust the memory, or make themselves impossible to kill. The VM executes no commands itself. It passes
+ * them to a struct script_host, which shards/scripting implements.
+ *
+ * Example: EVAL "return redis.call('INCRBY', KEYS[1], 7 % 4)" 1 hits
+ *
+ *   script_vm_compile   rewrites `7 % 4` for Lua 5.4 (lua_translate.c), compiles, and returns a handle
+ *   script_vm_run       sets KEYS = {"hits"} and ARGV = {}, and calls the handle's function
+ *     redis.call        makes the arguments INCRBY hits 3 (script_redis.c)
+ *       host.call       executes the command and appends ":3\r\n"
+ *     redis.call        returns that reply as the Lua number 3 (script_reply.c)
+ *   script_vm_run       writes the script's result to the client as ":3\r\n"
+ *
+ * The caller maps SHA-1 digests to handles. This header exposes no Lua types. script_vm.c lists the invariants.
  *
  * Thread: one at a time, normally the shard's. Not reentrant. */
 #pragma once
@@ -44,15 +56,17 @@ struct script_run {
     bool is_function;  /* keys and arguments are its parameters instead of KEYS and ARGV */
     bool is_read_only; /* commands that write are refused */
 
-    int db;
-    uint8_t proto;
-    uint8_t repl; /* enum effect_sink: set by redis.set_repl */
-    bool has_written;
-    bool is_due;   /* set by the host after slow commands: call must_stop now */
+    /* script_vm_run initializes the remaining fields, except may_skip. */
+    int db;           /* the script's current database, which SELECT changes */
+    uint8_t proto;    /* RESP version of the replies to its commands: set by redis.setresp */
+    uint8_t repl;     /* enum effect_sink: set by redis.set_repl */
+    bool has_written; /* set by the host after a write command */
+    bool is_due;      /* set by the host after slow commands: call must_stop now */
     bool may_skip; /* set by the host when a call returns false: continue if the script discards the reply */
     enum script_stop stop;
 };
 
+/* The callbacks through which a script reaches the server. Each gets `ctx` as its first argument. */
 struct script_host {
     void *ctx;
     uint64_t *random; /* state of math.random, which may outlive the VM; NULL: the VM has its own */
@@ -82,7 +96,8 @@ void script_vm_free(struct script_vm *vm);
 /* An initial value for script_host.random. The sequences of streams 0 to 255 do not overlap. */
 uint64_t script_vm_random_state(unsigned stream);
 
-/* The state 4,096 numbers later, which leaves these to a script that runs elsewhere. */
+/* Returns the state of math.random 4,096 numbers after `state`. This reserves those numbers for a script that runs in
+ * another VM. */
 uint64_t script_vm_random_skip(uint64_t state);
 
 /* Compiles source from which the shebang was removed. Returns a function handle, or 0 after appending Lua's
