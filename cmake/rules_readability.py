@@ -10,7 +10,16 @@ LIST_LOOP = re.compile(r"\bfor \((?:const )?struct link \*\w+(?: = [^;]*(?:\.|->
 ITEM_COUNT = re.compile(r"(?:\.|->)len / sizeof\b")
 BASICS = ("core/base/min_max.h", "core/base/link.h")
 # Files that read typed items from bytes that a client or a file has sent, and so cannot use a dynarray.
-ITEMS_IN_BYTES = ()
+ITEMS_IN_BYTES = (
+    "core/json/json_tree.c",
+    "core/types/cms/cms.c",
+    "core/types/cms/cms.h",
+    "core/types/tdigest/tdigest.c",
+    "core/types/topk/topk.c",
+    "core/types/vectorset/cmd_vectorset.c",
+    "core/types/vectorset/vectorset.c",
+    "core/types/vectorset/vectorset_filter.c",
+)
 
 
 def rule_basics(tree):

@@ -11,7 +11,7 @@
  *     OBJECT 17 2 | 2 "id" | 135 | 4 "tags" | ARRAY 4 2 | 1 "a" | 1 "b"
  *
  * The two numbers after a container's tag are its length in bytes and its count; the tag 135 is the integer 7. When
- * JSON.ARRAPPEND adds the 129th tag, the document becomes *large*:
+ * JSON.ARRAPPEND adds a 129th element to the array, the document becomes *large*:
  *
  *     struct json_large --> object tree --> leaf: "id" 7 "tags" ARRAY_TREE
  *                                                                   |

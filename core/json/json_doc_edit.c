@@ -18,10 +18,9 @@ struct spot {
     struct json_tree *tree;         /* the tree that has `outer` as an item; NULL if `outer` is the root */
     uint32_t index;                 /* the position of `outer` in `tree` */
     unsigned packed_count;
-    uint16_t
-        /* The offsets in `outer` of the containers around the value, and of the value itself. Their lengths change with
-         * it. */
-        packed[JSON_DEPTH_MAX + 1];
+    /* The offsets in `outer` of the containers around the value, and of the value itself. Their lengths change with
+     * it. */
+    uint16_t packed[JSON_DEPTH_MAX + 1];
 };
 
 /* A change to the items of one container. */

@@ -71,7 +71,7 @@ void hnsw_search_deinit(struct hnsw_search *search);
 
 /* Continues in a graph that may have moved in memory, and may have gained nodes with their edges. The new nodes are
  * ignored. Returns false if the search must start again: the graph has grown during the descent, or by more than an
- * eighth. */
+ * eighth while edges are being followed. */
 bool hnsw_search_resume(struct hnsw_search *search, const struct hnsw *graph);
 
 /* Returns true when the results are complete. */

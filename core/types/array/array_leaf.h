@@ -63,8 +63,8 @@ void array_leaf_prefetch(const struct array_leaf *leaf, uint64_t index);
 /* What replaces a leaf after a change. */
 struct array_leaf_change {
     struct array_leaf *leaf; /* may be the old one; NULL if no element is left */
-    struct array_leaf
-        *upper; /* After a split, the leaf with the indexes from `boundary` on. Otherwise NULL. */
+    /* After a split, the leaf with the indexes from `boundary` on. Otherwise NULL. */
+    struct array_leaf *upper;
     uint64_t boundary;
     unsigned count; /* elements added or removed */
 };

@@ -155,9 +155,8 @@ static size_t fold_repeats(const struct exec *x, struct cms_source *sources, siz
             continue;
         }
         *repeats_out += before != NULL;
-        firsts[firsts[i]] =
-            /* The element of a key's first occurrence now holds the index of its last kept source. */
-            (uint32_t)kept;
+        /* The element of a key's first occurrence now holds the index of its last kept source. */
+        firsts[firsts[i]] = (uint32_t)kept;
         sources[kept++] = sources[i];
     }
     mem_free(firsts);

@@ -2,6 +2,7 @@
  * Every operation leaves the same bytes as in RedisBloom 8.8.0. Thread: the value's owner. */
 #pragma once
 
+#include "core/base/min_max.h"
 #include "core/value/sketch.h"
 
 enum {
@@ -37,7 +38,7 @@ static inline uint64_t cuckoo_buckets(const struct cuckoo *c, size_t index) {
 /* The most tables that a client may give a filter. This bounds the work for each item. As in Redis, cf-max-expansions
  * itself is checked only at the start of a command, so one command may exceed it. */
 static inline uint64_t cuckoo_client_tables_max(int64_t max_expansions) {
-    return max_expansions > 1024 ? (uint64_t)max_expansions : 1024;
+    return (uint64_t)MAX_OF(max_expansions, 1024);
 }
 
 /* Validates an untrusted shape and number of buckets of the first table. */

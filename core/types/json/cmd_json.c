@@ -1,9 +1,9 @@
 /* cmd_json.c: keys, paths, arguments and replies of the JSON handlers.
  *
  * Almost every JSON command has a key and a path, and does one thing to each value that the path matches. The handlers
- * share the steps before and after that. For `JSON.NUMINCRBY k $..n 1` on {"n":1,"a":{"n":"x"}} they are:
+ * share the work before and after that. For `JSON.NUMINCRBY k $..n 1` on {"n":1,"a":{"n":"x"}} they are:
  *
- *   1. json_call_open opens the key and grants a work limit, in steps.
+ *   1. json_call_open opens the key and grants a work limit, counted in steps: about one for each value visited.
  *   2. json_call_find parses the path and finds the matches, 1 and "x".
  *   3. A write chooses the matches of the right kind, here only the number, and checks its limits (cmd_json_change.c).
  *   4. The handler changes each chosen value, and replies for every match: [2,null].

@@ -11,9 +11,8 @@
 
 enum {
     JSON_STEP_WORK = 6, /* estimated nanoseconds for one step, which is about one value visited */
-    JSON_STEPS_PER_MS =
-        /* About 1 ms / JSON_STEP_WORK, rounded so that the default command-work-limit is 2^25 steps. */
-    167773,
+    /* About 1 ms / JSON_STEP_WORK, rounded so that the default command-work-limit is 2^25 steps. */
+    JSON_STEPS_PER_MS = 167773,
     JSON_STEPS_PER_BYTE = 16,   /* steps granted for each byte of the document or of added input */
     JSON_WRITE_DEPTH_MAX = 127, /* the deepest nesting that Redis accepts */
     /* The most by which written text can exceed its input, as a factor: "1e15", or a control character in a name. */
@@ -126,7 +125,7 @@ struct json_change {
     bool is_by_value;  /* propagate JSON.SET of each result instead of the command */
     uint64_t added;    /* bytes of input that the command adds, so far */
     uint64_t repeated; /* the part of `added` that goes to several matches, plus their paths */
-    uint64_t widened;  /* The most by which the text of all changed numbers or booleans can grow together. */
+    uint64_t widened;  /* the most by which the text of all changed numbers or booleans can grow together */
     uint64_t visits;   /* extra walks from the root to each place, beyond the first */
     uint64_t inner_steps; /* the steps that the command takes below each place */
     uint32_t *order;      /* the `count` chosen matches, as indexes into call.matches.at */

@@ -18,9 +18,8 @@ struct edit {
     enum reply_err no_match; /* the error if a legacy path matches nothing of these kinds */
     int path_at;
     bool moves_elements; /* the change shifts the later elements of an array */
-    unsigned
-        /* The most bytes by which the text of a match can grow, apart from the values that are added. */
-        widening_max;
+    /* The most bytes by which the text of a match can grow, apart from the values that are added. */
+    unsigned widening_max;
     bool (*check)(struct edit *e); /* may be NULL; called if there is a match */
     /* Changes the value `v` at the place, and records a result. Returns false if it has not changed it. */
     bool (*apply)(struct edit *e, const struct json_place *place, const struct json_value *v);

@@ -1,6 +1,6 @@
 /* rdb_stream.c: the RDB form of streams.
  *
- * The fields are listed in the order in which they are stored. [n: ...] is present from RDB_STREAM_LISTPACKS_n on, and
+ * The fields are listed in the order in which they are stored. [v: ...] is present from RDB_STREAM_LISTPACKS_v on, and
  * `n x item` is a count followed by that many items. An ID is two lengths; a raw ID is two big-endian 64-bit numbers.
  *
  *   stream    n x node; length; last ID; [2: first ID, greatest deleted ID, entries ever added];

@@ -27,10 +27,8 @@ struct ts_excerpt {
     bool has_rows;         /* `rows` is complete, and the chunks are gone */
     struct buf rows;       /* for each row, the first row_size bytes of its struct ts_row */
     size_t read_bytes;     /* how much of `rows` has been read */
-    struct DYNARRAY(void *)
-        /* The copies, each a struct ts_chunk. They are in the query's direction while copying, and oldest first
-         * afterwards. */
-        chunks;
+    /* The copies, each a struct ts_chunk: in the query's direction while copying, and oldest first afterwards. */
+    struct DYNARRAY(void *) chunks;
     size_t chunk_bytes;
     int64_t kept_from;
     struct ts_sample latest;

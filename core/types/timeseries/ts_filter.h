@@ -43,9 +43,8 @@ struct ts_filter_cursor {
 void ts_filter_cursor_deinit(struct ts_filter_cursor *cursor);
 
 struct ts_filter_walk {
-    const struct keyspace
-        /* The keyspace to search, or NULL. If it differs from that of the last step, the search starts again. */
-        *ks;
+    /* The keyspace to search, or NULL. If it differs from that of the last step, the search starts again. */
+    const struct keyspace *ks;
     uint64_t seed; /* the seed of the keyspace's hashes */
     /* Gets each matching entry, which may have expired. Must not add or delete keys. False pauses the search. */
     bool (*visit)(void *ctx, const struct entry *e);

@@ -14,8 +14,8 @@
 enum {
     TS_CHUNK_SIZE_MIN = 48,
     TS_CHUNK_SIZE_MAX = 1 << 20,
-    TS_CHUNK_GROWN_MAX =
-        2 * TS_CHUNK_SIZE_MAX, /* The greatest size of any chunk, even after late samples or loading. */
+    /* The greatest size of any chunk, even after late samples or loading. */
+    TS_CHUNK_GROWN_MAX = 2 * TS_CHUNK_SIZE_MAX,
     TS_RULES_MAX = 1024,
     /* Follow ts-duplicate-policy. Only a series loaded from Redis has this value. */
     TS_DUPLICATES_DEFAULT = -1,

@@ -21,10 +21,9 @@ struct vectorset_element {
 struct vectorset {
     struct hnsw graph;   /* has the copy-on-write slot */
     struct ordset names; /* of struct vectorset_element *, by name */
-    struct flat
-        /* The matrix of REDUCE, or NULL. It is immutable, and has a row of input_dimension floats for each
-         * dimension. */
-        *projection;
+    /* The matrix of REDUCE, or NULL. It is immutable, and has a row of input_dimension floats for each
+     * dimension. */
+    struct flat *projection;
     uint32_t input_dimension; /* 0 without a projection */
     uint32_t attribute_count;
     /* A unique number by which a paused VSIM recognizes the set. VSIM assigns it. Changing or removing an element
