@@ -1,6 +1,10 @@
 /* acl_enforce.c: checks permissions, formats denials and installs new user tables.
  *
- * A container command without a known subcommand is allowed, because it only returns an error. */
+ * core/acl decides whether a user's rules allow a command. This file finds the user, turns a denial into the error that
+ * Redis gives in that context, and records it in ACL LOG.
+ *
+ * A container command without a known subcommand, such as CONFIG FOO, is always allowed, because it only returns an
+ * error. */
 #include "shards/acl/acl_enforce.h"
 
 #include "core/handlers/generic/sort_plan.h"
@@ -25,7 +29,7 @@ static const char *acl_enforce_exec_reason(enum acl_verdict verdict) {
     return texts[verdict];
 }
 
-/* The text names no key or channel: it may end up in the client's logs. */
+/* Appends the reason for a denial. The text names no key or channel, because it may end up in the client's logs. */
 static void acl_enforce_put_reason(const struct command *command, const struct acl_denial *denial,
                                    struct buf *error) {
     static const char *const objects[ACL_VERDICT_COUNT] = {
@@ -67,8 +71,8 @@ static struct acl_call acl_enforce_call(const struct shard *shard, const struct 
                              shard->engine.db_count};
 }
 
-/* The BY and GET patterns of SORT read undeclared keys. Syntax errors before the first pattern are left to the
- * handler. */
+/* Checks the BY and GET patterns of SORT. They read keys that the command does not declare, so the user must be allowed
+ * to read all keys. A syntax error before the first pattern is left to the handler. */
 static bool acl_enforce_check_patterns(const struct acl_user *user, const struct acl_call *call,
                                        struct buf *error) {
     struct sort_plan plan;
@@ -84,6 +88,8 @@ static bool acl_enforce_check_patterns(const struct acl_user *user, const struct
     return false;
 }
 
+/* Checks a command for `user`, which is NULL if the user has been deleted. On a denial, logs it, appends the error line
+ * and returns false. */
 static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn, const struct acl_user *user,
                                    const struct acl_request *request, struct buf *error) {
     int at = 0;
@@ -101,7 +107,8 @@ static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn,
         .object = at ? request->argv[at] : bytes_cstr(command_visible(request->command)->fullname),
         .user = user ? acl_user_name(user) : BYTES_LIT(""),
     };
-    /* A failed attempt may be acting on a guess. Its retry logs what is real. */
+    /* A script that is about to be rolled back may be acting on a guessed reply (nested_call.h), so its denials are not
+     * logged. Its retry logs the real ones. */
     if (shard->undo == NULL || !undo_has_failed(shard->undo))
         acl_log_record(shard, conn, &denial);
     acl_enforce_put_error(request->command, &denial, error);
@@ -167,11 +174,13 @@ struct acl_version acl_enforce_version(const struct shard *shard, const struct r
     return (struct acl_version){id, user ? keyhash_hash(acl_user_rules(user), shard->engine.hash_seed) : 0};
 }
 
-/* Logs the denial of a key that the arguments do not name, or of the command if that is the reason. Returns false. */
+/* Logs the denial of a key that is not among the command's arguments. If the user may not run the command at all, logs
+ * that instead. Always returns false. */
 static bool acl_enforce_deny_key(struct shard *shard, const struct acl_user *user, const struct exec *x,
                                  struct bytes key) {
     const struct request *r = shard->current;
-    if (x->part != NULL && shard->index != r->to.coordinator) /* one entry for all parts */
+    /* A command that runs on every shard is logged only once. */
+    if (x->part != NULL && shard->index != r->to.coordinator)
         return false;
     struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
     bool is_command = user != NULL && acl_check(user, &call, &(int){0}) == ACL_DENIED_COMMAND;
@@ -201,7 +210,8 @@ void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct by
     acl_log_record(conn->host->ctx, conn, &denial);
 }
 
-/* Sets `name` to the n-th user name that the certificate offers. If there is none, it keeps the previous one. */
+/* Sets `name` to the n-th user name that the certificate offers. If there is no such name, returns false and leaves
+ * `name` unchanged. */
 static bool acl_enforce_certified_name(const struct io_stream *stream, enum tls_user_field field, unsigned n,
                                        struct buf *name) {
     struct buf next = {0};
@@ -244,8 +254,9 @@ void acl_enforce_on_secured(struct conn *conn) {
 
 /* ---- installing a user table ---- */
 
-/* False if the connection's user, formerly `before`, may have lost a channel and is not allowed all its subscriptions.
- * As in Redis, those made before AUTH last until then. */
+/* True if the connection may keep its subscriptions, now that conn->user has replaced the version `before`. As in
+ * Redis, they are checked only if the user may have lost a channel. A subscription that was made as another user,
+ * before AUTH, lasts until then. */
 static bool acl_enforce_allows_subscriptions(const struct conn *conn, const struct acl_user *before) {
     static const enum conn_topic_kind kinds[] = {CONN_CHANNELS, CONN_PATTERNS, CONN_SHARD_CHANNELS};
     if (before == conn->user || acl_keeps_channels(before, conn->user))
@@ -271,8 +282,8 @@ static void acl_enforce_recheck_blocked(struct shard *shard, const struct conn *
     buf_deinit(&error);
 }
 
-/* A connection that still has the former version of the nth changed user, or NULL. Rebinding moves a connection behind
- * those. */
+/* Returns a connection that still points to the old version of the nth changed user, or NULL. Only the first connection
+ * in the user's list needs a look, because conn_user_rebind moves a connection to the end of that list. */
 static struct conn *acl_enforce_find_stale(const struct shard *shard, const struct acl_change *change,
                                            size_t nth) {
     uint32_t id = change->changed_ids.items[nth];
@@ -287,13 +298,15 @@ bool acl_enforce_affects_conns(const struct shard *shard, const struct acl_chang
     return false;
 }
 
+/* Points the connection to its user in the new table, or closes it if the user is gone or has lost a subscribed
+ * channel. */
 static void acl_enforce_rebind(struct shard *shard, const struct acl_change *change, struct conn *conn) {
     const struct acl_user *before = conn->user;
     if (conn_user_rebind(conn, change->users) && acl_enforce_allows_subscriptions(conn, before)) {
         acl_enforce_recheck_blocked(shard, conn);
         return;
     }
-    if (conn->blocked_client) /* closing does not wait for an owner that is trying to serve it */
+    if (conn->blocked_client) /* unblock it, so that closing does not wait for the owner of its key */
         blocking_refuse(shard, conn->blocked_client, reply_err_text(REPLY_ERR_UNBLOCKED), false);
     if (conn->id == change->caller_id)
         conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);

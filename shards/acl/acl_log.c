@@ -1,9 +1,11 @@
-/* acl_log.c: records denials and merges the shards' logs.
+/* acl_log.c: records denials, and merges the logs of all shards for ACL LOG.
  *
- * Repeated denials must neither fill the log nor slow it down: a denial is compared only with the latest few
- * entries, and long keys are truncated. Reading groups entries across shards in the same way, by sorting on subject
- * and time and merging neighbors.
- *   I1  An entry's strings share one buffer: object, user name, client description. */
+ * A client that repeats a forbidden command must neither fill the log nor slow the server down. A denial with the same
+ * *subject* (reason, context, user and object) as a recent entry therefore only raises that entry's count. Only the ten
+ * latest entries are compared, and long keys are truncated. ACL LOG groups the entries of different shards in the same
+ * way: it sorts them by subject and time, and merges neighbors.
+ *
+ *   I1  An entry's strings share one buffer, in this order: the object, the user name, the client's description. */
 #include "shards/acl/acl_log.h"
 
 #include "core/base/mem.h"
@@ -26,7 +28,7 @@ struct acl_log_entry {
     uint64_t order; /* server-wide sequence number of the last update */
     int64_t created_ms;
     int64_t updated_ms;
-    uint64_t count;
+    uint64_t count; /* the denials that this entry stands for */
     enum acl_verdict reason;
     const char *context;
     struct buf text; /* I1 */
@@ -101,7 +103,8 @@ static void acl_log_put_object(struct buf *text, struct bytes object) {
     buf_printf(text, "... (%zu more bytes)", object.len - ACL_LOG_OBJECT_MAX);
 }
 
-/* Another thread may be using the connection; then only its immutable fields are read. */
+/* Appends the description of the client. If the connection belongs to another thread, only its constant fields are
+ * read. */
 static void acl_log_put_client(const struct shard *shard, const struct conn *conn,
                                const struct acl_denial *denial, struct buf *text) {
     if (!conn)
@@ -214,13 +217,15 @@ static int acl_log_by_subject(const void *left, const void *right) {
     return order ? order : a->order > b->order ? -1 : a->order < b->order;
 }
 
+/* Sorts the newest entry first. */
 static int acl_log_by_order(const void *left, const void *right) {
     const struct acl_log_entry *a = *(struct acl_log_entry *const *)left;
     const struct acl_log_entry *b = *(struct acl_log_entry *const *)right;
     return a->order > b->order ? -1 : a->order < b->order;
 }
 
-/* Merges adjacent duplicates and returns the new count. */
+/* Merges each entry into its predecessor if both have the same subject and are at most a minute apart. The entries are
+ * sorted by acl_log_by_subject. Returns how many remain. */
 static size_t acl_log_merge(struct acl_log_entry **entries, size_t count) {
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {

@@ -9,6 +9,7 @@
 #include "core/resp/resp_write.h"
 #include "shards/acl/acl_enforce.h"
 
+/* A refused command or login. The strings are borrowed. */
 struct acl_denial {
     enum acl_verdict reason;
     enum acl_context context;
@@ -16,6 +17,7 @@ struct acl_denial {
     struct bytes user;
 };
 
+/* One shard's log, with at most acllog-max-len entries. It belongs to the holder of the shard's baton. */
 struct acl_log {
     struct link entries; /* newest first */
     uint64_t count;
@@ -24,8 +26,8 @@ struct acl_log {
 void acl_log_init(struct acl_log *log);
 void acl_log_deinit(struct acl_log *log);
 
-/* Counts and logs a denial; copies its strings. The caller holds the shard's baton. Only immutable fields are read
- * from another thread's connection. */
+/* Counts a denial for INFO and logs a copy of it. The caller holds the shard's baton. `conn` may be NULL, or belong to
+ * another thread; only its constant fields are read then. */
 void acl_log_record(struct shard *shard, const struct conn *conn, const struct acl_denial *denial);
 
 void acl_log_reset(struct acl_log *log);
@@ -37,6 +39,7 @@ struct acl_log_copy {
     size_t count;
 };
 
+/* Gives a deep copy of the log, which any thread may use. Free it with acl_log_copy_free. */
 struct acl_log_copy acl_log_copy(const struct acl_log *log);
 void acl_log_copy_free(struct acl_log_copy *copy);
 

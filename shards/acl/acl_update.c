@@ -1,9 +1,22 @@
-/* acl_update.c: distributes user tables to the shards.
+/* acl_update.c: changes the ACL users of a running server, and loads them at start-up.
  *
- * Each update is one scatter-gather (scatter_gather.h). Every shard installs the table; then the old table is freed
- * and the command gets its reply. A shard is woken only if it has connections of a changed user.
- *   I1  Shard 0 frees a table once every shard has a newer one.
- *   I2  Shards install the tables in the order in which they were made, because all updates use the same ops. */
+ * Every shard checks permissions for its own clients, and must do so without a lock. Yet once ACL SETUSER has replied,
+ * no shard may run a command that the new rules forbid. The users therefore form an immutable table. Shard 0 makes a
+ * new table for each change, and one scatter-gather (scatter_gather.h) installs it on all shards:
+ *
+ *   ACL SETUSER alice -set
+ *     shard 0      copies table A to table B, which shares every user with A except alice
+ *     each shard   switches to B, and points alice's connections to her new version (acl_enforce_install)
+ *     shard 0      waits for the commands that were admitted under A, such as a SET in an inbox (drain.h)
+ *     shard 0      replies +OK and frees A
+ *
+ * A sleeping shard is woken only if it has connections of a changed user. Otherwise the sender installs the table for
+ * it, in a visit (visit.c).
+ *
+ *   I1  A table never changes after it has been published. Shard 0 frees it once every shard has a newer one.
+ *   I2  Every shard installs the tables in the order in which they were made. This holds because all updates use the
+ *       same scatter_gather_ops, and each is sent in the step that makes its table.
+ *   I3  Only the holder of shard 0's baton makes tables. */
 #include "shards/acl/acl_update.h"
 
 #include "core/base/mem.h"
@@ -29,16 +42,18 @@ bool acl_update_has_file(const struct server *server) {
 /* ---- publishing ---- */
 
 struct acl_update {
-    struct acl_users *before;
-    struct acl_change step; /* without a table, the update only waits for the earlier ones */
-    int64_t count;          /* the reply; negative: +OK */
+    struct acl_users *before; /* the table that this update replaces; owned */
+    struct acl_change step;   /* if step.users is NULL, the update only waits for the earlier ones */
+    int64_t count;            /* the integer to reply with; negative: reply +OK */
 };
 
 static void acl_update_collect(struct shard *shard, const void *input, void *result) {
     const struct acl_update *change = input;
     (void)result;
-    if (change->step.users)
-        acl_enforce_install(shard, &change->step);
+    if (change->step.users == NULL)
+        return;
+    dcheck(shard->host.users == change->before); /* I2 */
+    acl_enforce_install(shard, &change->step);
 }
 
 static bool acl_update_may_visit(const struct shard *shard, const void *input) {
@@ -101,7 +116,7 @@ void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) 
     }
     const struct conn *caller = shard->current->to.conn; /* alive until it gets the reply */
     struct acl_update *change = acl_update_new(shard->server, users);
-    dcheck(shard->index == 0);
+    dcheck(shard->index == 0); /* I3 */
     change->step.caller_id = caller ? caller->id : 0;
     change->count = count;
     scatter_gather_start(x, &acl_update_ops, change);
@@ -145,7 +160,8 @@ void acl_update_password(struct server *server) {
 
 /* ---- files ---- */
 
-/* Returns the arguments of a `user` directive: the name and the rules. */
+/* Gives the arguments of the `user` directive for this user: its name, and then one item per rule. The caller frees
+ * items[0], which holds all the strings, and `items`. */
 static struct config_list acl_update_directive_args(const struct acl_user *user) {
     struct config_list list = {mem_alloc((user->rules_len + 2) * sizeof *list.items), 0};
     char *at = mem_alloc(user->name_len + user->rules_len + 2);

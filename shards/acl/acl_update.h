@@ -1,8 +1,8 @@
-/* acl_update.h: publishes changes to ACL users, on shard 0.
+/* acl_update.h: publishes changes to the ACL users. Call these functions on shard 0, or before the shards start.
  *
- * server->acl->users is the latest user table. A change builds a new table and installs it on every shard
- * (acl_enforce_install). The commands admitted under the old table are then drained (drain.h). Only then is that table
- * freed and the reply sent, so nothing that the change forbids takes effect after the reply. */
+ * server->acl->users is the latest user table. A change builds a new table and installs it on every shard. Its reply
+ * waits until the commands that were admitted under the old table have run, so nothing that the change forbids takes
+ * effect after the reply. acl_update.c has an example. */
 #pragma once
 
 #include "core/acl/acl_users.h"
@@ -26,13 +26,14 @@ bool acl_update_has_file(const struct server *server);
 /* Returns the context for parsing rules: the command catalog and acl-pubsub-default. */
 struct acl_rules acl_update_rules(const struct server *server);
 
-/* For handlers that change users or passwords. Returns false after replying with an error if the caller has lost its
- * permission on the way here; otherwise it could undo that loss. */
+/* Checks the running command against the latest user table. Returns false, after replying with an error, if its client
+ * has lost the permission since the command was admitted. A handler that changes users or passwords must call this, or
+ * the client could use its last command to restore the permission. */
 bool acl_update_admits(struct exec *x) ATTR_MUST_USE;
 
-/* For command handlers: takes `users` and, if acl_update_admits, installs it on all shards. Then
- * replies with `count`, or +OK if it is
- * negative. If the caller's user was deleted, its connection closes after the reply. */
+/* Takes the table `users` from a command handler and, if acl_update_admits, installs it on all shards. The reply
+ * follows later: the integer `count`, or +OK if `count` is negative. If the new table lacks the caller's own user, the
+ * caller's connection closes after the reply. */
 void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count);
 
 /* Publishes a new table after requirepass has changed. */

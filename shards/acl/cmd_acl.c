@@ -1,7 +1,8 @@
 /* cmd_acl.c: the ACL subcommands that read and change users.
  *
- * Both run on shard 0 and use the latest table, which the shards may not have installed yet. They are a barrier for
- * their connection (shards/route/route.c), so a pipelined ACL SETUSER followed by AUTH works. */
+ * These subcommands run on shard 0 and use the latest user table, which the other shards may not have installed yet. A
+ * connection's later commands wait for the reply (shards/route/route.c), so a pipelined ACL SETUSER followed by AUTH
+ * works. Subcommands that need no table, such as WHOAMI and CAT, run on the connection's shard. */
 #include "core/acl/acl_check.h"
 #include "core/acl/acl_describe.h"
 #include "core/base/mem.h"
@@ -20,7 +21,8 @@ static const struct acl_users *acl_table(const struct exec *x) {
     return ((const struct shard *)x->host)->server->acl->users;
 }
 
-/* With too many arguments, replies with the unknown subcommand error and returns false. */
+/* Returns true if the command has at most `argc_max` arguments. Otherwise replies with the error for an unknown
+ * subcommand. */
 static bool acl_has_args(struct exec *x, int argc_max) {
     if (x->argc <= argc_max)
         return true;
@@ -66,6 +68,7 @@ static const struct {
     {"databases", acl_describe_databases},
 };
 
+/* Returns how many of acl_selector_fields ACL GETUSER shows for this user. */
 static size_t acl_field_count(const struct acl_user *user) {
     for (size_t i = 0; i < user->selector_count; i++)
         if (!user->selectors[i].has_all_databases)

@@ -1,4 +1,4 @@
-/* cmd_acl_log.c: ACL LOG over all shards. */
+/* cmd_acl_log.c: ACL LOG. Every shard copies its log, and acl_log_reply merges the copies. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
@@ -20,7 +20,7 @@ static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, s
     for (unsigned i = 0; i < count; i++) {
         copies[i] = *(const struct acl_log_copy *)scatter_gather_result(gather, i);
         if (copies[i].count > (uint64_t)shard->engine.config->acllog_max_len)
-            longest = UINT64_MAX; /* a lowered limit applies only from the next entry on */
+            longest = UINT64_MAX; /* a lowered acllog-max-len applies from the next denial on */
     }
     uint64_t wanted = *(const uint64_t *)scatter_gather_input(gather);
     acl_log_reply(copies, count, MIN_OF(wanted, longest), shard->engine.now_ms, out);

@@ -16,7 +16,8 @@ struct commandlog_query {
     uint64_t count_max;
 };
 
-/* Runs `ops` on the log that the command names. `wanted` is a number of entries, or -1 for all. */
+/* Starts the scatter-gather `ops` for the log that the command names. `wanted` is a number of entries, or -1 for
+ * all. */
 static void commandlog_start(struct exec *x, const struct scatter_gather_ops *ops, int64_t wanted) {
     static const char *const types[COMMANDLOG_KINDS] = {"slow", "large-request", "large-reply"};
     unsigned kind = COMMANDLOG_SLOW;
@@ -40,11 +41,12 @@ static struct commandlog_list *commandlog_queried(const struct shard *shard,
 
 /* ---- GET ---- */
 
+/* One shard's newest entries, already encoded as RESP in `text`. */
 struct commandlog_result {
     struct buf text;
     struct commandlog_reply_entry *shown;
     unsigned count;
-    unsigned next; /* the newest one not written yet */
+    unsigned next; /* index in `shown` of the newest entry that is not in the reply yet */
 };
 
 static void commandlog_get_collect(struct shard *shard, const void *input, void *result) {
@@ -57,7 +59,7 @@ static void commandlog_get_collect(struct shard *shard, const void *input, void 
     a->count = commandlog_serialize(list, (unsigned)max, &a->text, a->shown);
 }
 
-/* The shard with the newest entry that was not written; NULL at the end. */
+/* Returns the result that has the newest entry not yet in the reply, or NULL if none is left. */
 static struct commandlog_result *commandlog_newest(const struct scatter_gather *gather) {
     struct commandlog_result *best = NULL;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {

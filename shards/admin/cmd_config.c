@@ -1,8 +1,9 @@
-/* cmd_config.c: CONFIG GET, SET, RESETSTAT and REWRITE.
+/* cmd_config.c: CONFIG GET, SET, RESETSTAT and REWRITE, on shard 0.
  *
- * CONFIG SET changes the master copy on shard 0 and sends every shard a new snapshot. Once all have installed it,
- * the old snapshot is freed and the reply is sent. Concurrent CONFIG SETs reach every shard in order, because shard
- * 0 sends each in the step that makes it (scatter_gather.h). */
+ * CONFIG SET changes the master copy of the configuration, and sends every shard a new immutable copy of it
+ * (server->snapshot; see live_config.h). Once all shards have installed the new copy, the old one is freed and the
+ * reply is sent. Concurrent CONFIG SETs reach every shard in the same order, because shard 0 sends each copy in the
+ * step that makes it (scatter_gather.h). */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
@@ -49,7 +50,7 @@ void cmd_config_get(struct exec *x) {
 /* ---- SET ---- */
 
 struct config_change {
-    struct config *before;
+    struct config *before; /* the copy that is replaced; owned */
     const struct config *after;
     bool has_password; /* requirepass changed, so an ACL update is also in flight */
 };
@@ -81,7 +82,7 @@ static const struct scatter_gather_ops config_swap = {
     .free_input = config_change_free,
 };
 
-/* CONFIG GET dir returns the absolute path, not the value that was set. */
+/* Replaces `dir` by the absolute path of the working directory, which is what CONFIG GET dir must return. */
 static void config_resolve_dir(struct config *config) {
     char path[PATH_MAX];
     struct buf error;
@@ -117,8 +118,8 @@ struct config_outcome {
     struct config_change *change; /* to send to the shards; NULL if nothing changed */
 };
 
-/* Changes the master copy. The client's address may be read here: it is constant, and the client waits for the
- * reply. */
+/* Runs CONFIG SET on the master copy. The connection may belong to another shard, but its address may be read here: the
+ * address is constant, and the connection exists until it gets the reply. */
 static void config_change_master(struct shard *shard, const struct request *r,
                                  struct config_outcome *outcome) {
     struct server *server = shard->server;
@@ -151,7 +152,7 @@ static void config_thread_collect(struct shard *shard, const void *input, void *
     if (shard->index != 0)
         return;
     config_change_master(shard, r, outcome);
-    if (outcome->change) /* at once, or a later CONFIG SET could send its snapshot first */
+    if (outcome->change) /* send the new copy at once, or a later CONFIG SET could send its copy first */
         scatter_gather_start_silent(shard, &config_swap, outcome->change);
 }
 
@@ -159,7 +160,7 @@ static void config_thread_finish(struct shard *shard, struct scatter_gather *gat
     struct config_outcome *outcome = scatter_gather_result(gather, 0);
     if (outcome->error.len)
         resp_error(out, buf_bytes(&outcome->error));
-    else /* this round also follows the snapshot */
+    else /* that scatter-gather also reaches each shard after the new configuration */
         acl_update_reply_when_installed(shard, gather);
     buf_deinit(&outcome->error);
 }

@@ -1,7 +1,7 @@
-/* cmd_debug.c: server-level DEBUG subcommands. Those for single keys are in core/handlers.
+/* cmd_debug.c: the DEBUG subcommands that concern the whole server. Those for single keys are in core/handlers.
  *
- * Subcommands without their own row in commands.def are dispatched by the table below. As in Redis, an unknown
- * subcommand and a wrong argument count give the same error. */
+ * The table debug_subcommands dispatches the subcommands that have no row of their own in commands.def. As in Redis, an
+ * unknown subcommand and a wrong argument count give the same error. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
@@ -69,7 +69,7 @@ static void debug_sleep(struct exec *x) {
 /* ---- DIGEST ---- */
 
 struct debug_db_digest {
-    struct digest keys; /* order-independent */
+    struct digest keys; /* the XOR of the keys' digests, so their order does not matter */
     uint64_t count;
 };
 

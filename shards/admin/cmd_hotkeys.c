@@ -1,4 +1,8 @@
-/* cmd_hotkeys.c: HOTKEYS, with the options, errors and reply fields of Redis 8.8. Runs on shard 0. */
+/* cmd_hotkeys.c: HOTKEYS, with the options, errors and reply fields of Redis 8.8. The subcommands run on shard 0.
+ *
+ * A *session* lasts from HOTKEYS START to HOTKEYS RESET. Each shard has a copy of the session's options, and tracks its
+ * own heaviest keys (shards/stats/hotkeys.h). START, STOP and RESET send a new version of the session to all shards.
+ * GET merges their heaviest keys. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/scatter_gather.h"
@@ -11,7 +15,8 @@ enum {
     KEY_COUNT_DEFAULT = 10,
     KEY_COUNT_MAX = 64,
     DURATION_S_MAX = 1000000,
-    /* Per shard. More than a reply holds, because commands on lent keys count where they run. */
+    /* The keys that each shard contributes to GET. This is more than a reply holds, because a key's weight may be
+     * spread over several shards: a command on lent keys counts on the shard that runs it. */
     CANDIDATES_MAX = 2 * KEY_COUNT_MAX,
 };
 
@@ -40,7 +45,7 @@ static void scatter_session(struct exec *x, const struct scatter_gather_ops *ops
     scatter_gather_start(x, ops, copy);
 }
 
-/* Replies once every shard has the session. */
+/* Sets the state of the session and sends it to all shards. The reply follows once every shard has it. */
 static void change_session(struct exec *x, struct hotkeys_session *session, enum hotkeys_state state) {
     static const struct scatter_gather_ops ops = {
         .collect = install_session, .finish = reply_installed, .free_input = mem_free};
@@ -61,7 +66,7 @@ static bool parse_positive(struct bytes text, int64_t max, int64_t *value_out) {
     return num_parse_int(text, value_out) && *value_out >= 1 && *value_out <= max;
 }
 
-/* These two parse the option at argv[*at] and advance past it. */
+/* Parses the METRICS option at argv[*at], and advances *at past it. Returns false after replying with an error. */
 static bool parse_metrics(struct exec *x, int *at, struct hotkeys_session *session) {
     static const char *const names[HOTKEYS_METRICS] = {"CPU", "NET"};
     int64_t count;
@@ -86,6 +91,7 @@ static bool parse_metrics(struct exec *x, int *at, struct hotkeys_session *sessi
            refuse(x, "METRICS no valid metrics passed. Supported: CPU|NET");
 }
 
+/* Parses the SLOTS option at argv[*at], and advances *at past it. Returns false after replying with an error. */
 static bool parse_slots(struct exec *x, int *at, struct hotkeys_session *session) {
     const struct shard *shard = x->host;
     int64_t count;
@@ -177,7 +183,7 @@ void cmd_hotkeys_reset(struct exec *x) {
 
 struct result {
     struct hotkeys_totals totals;
-    struct top_k *keys[HOTKEYS_METRICS]; /* the shard's heaviest; NULL: none */
+    struct top_k *keys[HOTKEYS_METRICS]; /* the shard's heaviest keys by each metric; NULL: none */
 };
 
 static void add_candidates(struct top_k *to, const struct top_k *from) {
@@ -217,7 +223,7 @@ static struct result merge_results(const struct scatter_gather *gather) {
     return sum;
 }
 
-/* The selected slots, or else all of this node, as ranges [first, last] or [slot]. */
+/* Writes the selected slots, or else all slots of this node, as an array of ranges [first, last] or [slot]. */
 static void put_slots(const struct shard *shard, const struct hotkeys_session *session,
                       struct resp_out *out) {
     struct slot_set slots = session->slots;
@@ -250,7 +256,7 @@ static void put_keys(const struct top_k *keys, unsigned count_max, double per_un
     }
 }
 
-/* Returns the number of fields written. */
+/* Writes the numeric fields of HOTKEYS GET, and returns how many there are. */
 static size_t put_numbers(const struct shard *shard, const struct hotkeys_session *s,
                           const struct hotkeys_totals *t, struct resp_out *out) {
     struct hotkeys_times end = s->state == HOTKEYS_TRACKING ? hotkeys_read_times(shard) : s->ended;

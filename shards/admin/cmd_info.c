@@ -44,7 +44,8 @@ static const struct scatter_gather_ops info_first_ops = {
     .free_input = mem_free,
 };
 
-/* The sections that need nothing from the other shards. A primary's offset is current once they have all answered. */
+/* Returns the sections that shard 0 can answer without asking the other shards. The Replication section is not among
+ * them if there is a backlog, because the offset is current only once all shards have answered. */
 static unsigned info_sections_of_first(const struct server *server) {
     return 1u << INFO_SERVER | 1u << INFO_CPU | 1u << INFO_MODULES | 1u << INFO_CLUSTER |
            1u << INFO_SENTINEL | (replication_info(server).has_backlog ? 0 : 1u << INFO_REPLICATION);

@@ -137,7 +137,7 @@ void cmd_latency_doctor(struct exec *x) {
 
 /* ---- RESET ---- */
 
-/* Input: a bit mask of events to reset. Output: a bit mask of those that had samples. */
+/* Resets the shard's events in the bit mask `input`. The result is a bit mask of the events that had samples. */
 static void latency_reset_collect(struct shard *shard, const void *input, void *result) {
     unsigned wanted = *(const unsigned *)input;
     unsigned *reset_mask = result;
@@ -244,7 +244,8 @@ static bool latency_histogram_put(const struct scatter_gather *gather, double ti
     return true;
 }
 
-/* A container command selects its subcommands too. */
+/* True if LATENCY HISTOGRAM asks for the command with the ID `c`. The name of a container, such as CONFIG, selects all
+ * its subcommands. */
 static bool latency_histogram_is_wanted(const struct request *r, unsigned c) {
     if (r->argc == 2)
         return true;

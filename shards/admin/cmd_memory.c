@@ -90,9 +90,9 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_RATIO("allocator-rss.ratio", heap->resident, heap->active, 1);
     PUT_INT("allocator-rss.bytes", heap->resident - heap->active);
     PUT_RATIO("rss-overhead.ratio", info->rss_bytes, heap->resident, 1);
-    PUT_INT("rss-overhead.bytes", info->rss_bytes - heap->resident); /* this and the last may be negative */
+    PUT_INT("rss-overhead.bytes", info->rss_bytes - heap->resident); /* may be negative */
     PUT_RATIO("fragmentation", info->rss_bytes, info->used_bytes, 1);
-    PUT_INT("fragmentation.bytes", info->rss_bytes - info->used_bytes);
+    PUT_INT("fragmentation.bytes", info->rss_bytes - info->used_bytes); /* may be negative */
 #undef PUT_INT
 #undef PUT_RATIO
     resp_defer_map(out, mark, count);

@@ -10,7 +10,7 @@
 
 #include <time.h>
 
-/* Reads the system clock, because the cached one is only accurate to a millisecond. */
+/* TIME reads the system clock, because the shard's cached clock is only accurate to a millisecond. */
 void cmd_time(struct exec *x) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
@@ -22,7 +22,7 @@ void cmd_time(struct exec *x) {
     resp_bulk_int(x->out, now_us % US_PER_S);
 }
 
-/* Returns the startup time before the first save. */
+/* Before the first save, LASTSAVE returns the time of start-up. */
 void cmd_lastsave(struct exec *x) {
     const struct shard *shard = x->host;
     resp_int(x->out, atomic_load(&shard->server->save->last_save_s));

@@ -1,7 +1,20 @@
-/* info.c: collects the INFO counters.
+/* info.c: collects the figures that INFO, MEMORY STATS and the metrics port show.
  *
- * Each shard copies its own counters and shard 0 sums the copies. No counter is read while it changes, and a shard
- * only pays for copying some tens of kilobytes. */
+ * Each shard counts in plain variables of its own, so that a command writes no shared cache line. No other thread may
+ * read such a counter while it changes. INFO therefore asks every shard for a copy, in a scatter-gather
+ * (scatter_gather.h), and shard 0 adds the copies up:
+ *
+ *   each shard   info_query_shard    copies its counters into a struct info_shard, some tens of kilobytes
+ *   shard 0      info_collect        sums the copies into struct info, and adds the figures of the process
+ *   shard 0      info_put_sections   prints the rows of stats.def, each an expression over struct info
+ *
+ * For example, if three shards have 40, 35 and 25 clients, connected_clients is 100. Fields for which a sum would mean
+ * nothing, such as the largest input buffer, show the maximum instead. A new per-shard counter needs a line in one of
+ * the info_add functions, and a row in stats.def.
+ *
+ *   I1  A result points into no shard's state. It owns its arrays until info_release.
+ *   I2  The query decides which optional arrays exist, so `dbs` and `commands` are present in all results or in
+ *       none. */
 #include "shards/admin/info.h"
 
 #include "core/base/mem.h"
@@ -42,10 +55,11 @@ enum { INFO_TTL_SAMPLES = 16, INFO_TTL_SAMPLES_OF_ALL_DBS = 16 * INFO_TTL_SAMPLE
 
 /* ---- on every shard ---- */
 
-/* Each sample stands for an equal share of this shard's keys, so that shards count by their size in the sum. */
+/* Estimates the sum of a database's TTLs, and its number of expired keys, from at most `count_max` random keys. Each
+ * sample stands for an equal share of this shard's keys with a TTL, so a shard weighs in the total by its size. */
 static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, uint64_t count_max,
                              struct info_db *db) {
-    /* Rare keys take long to find, and very few of them need fewer samples. */
+    /* If few keys have a TTL, each takes long to find, and fewer samples are enough. */
     uint64_t count = db->expires < 4 ? db->expires * db->expires : INFO_TTL_SAMPLES;
     count = MIN_OF(count, count_max);
     for (uint64_t i = 0; i < count; i++) {
@@ -61,7 +75,8 @@ static void info_sample_ttls(struct engine *engine, const struct keyspace *ks, u
     }
 }
 
-/* Many databases with TTLs share a fixed number of samples, but each gets at least one. */
+/* Samples the TTLs of all databases. If there are many, they share a fixed number of samples, but each gets at least
+ * one. */
 static void info_sample_all_ttls(struct engine *engine, struct info_shard *a) {
     uint64_t sampled_dbs = 0;
     for (int db = 0; db < engine->db_end; db++)
@@ -129,7 +144,7 @@ static void info_read_rates(const struct stats *stats, struct info_rates *rates)
     if (newest->repl_in_bytes >= oldest->repl_in_bytes && newest->repl_out_bytes >= oldest->repl_out_bytes) {
         rates->repl_in_bytes = (double)(newest->repl_in_bytes - oldest->repl_in_bytes) / s;
         rates->repl_out_bytes = (double)(newest->repl_out_bytes - oldest->repl_out_bytes) / s;
-    } /* otherwise they were reset between the samples */
+    } /* otherwise the counters were reset between the samples */
     rates->iterations = (double)(newest->iterations - oldest->iterations) / s;
     rates->iteration_ticks = (double)(newest->iteration_ticks - oldest->iteration_ticks) / s;
 }
@@ -225,7 +240,7 @@ static void info_add_indexes(struct info_shard *sum, const struct info_shard *a)
     sum->scanning_indexes = MAX_OF(sum->scanning_indexes, a->scanning_indexes);
 }
 
-/* The fields for which the server's value is the largest of any shard. */
+/* Merges the fields for which the server's value is the largest of any shard. */
 static void info_keep_largest(struct info_shard *sum, const struct info_shard *a) {
     sum->cpu_times.user_us = MAX_OF(sum->cpu_times.user_us, a->cpu_times.user_us);
     sum->cpu_times.system_us = MAX_OF(sum->cpu_times.system_us, a->cpu_times.system_us);
@@ -396,6 +411,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         sum->commands = mem_zalloc(COMMAND_COUNT * sizeof *sum->commands);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
         const struct info_shard *a = scatter_gather_result(gather, s);
+        dcheck((a->commands != NULL) == q->wants_commands); /* I2 */
         if (r && r->command->id == COMMAND_INFO && !port_request_covers(r, s))
             continue;
         info_add_counters(sum, a);

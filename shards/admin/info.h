@@ -1,4 +1,5 @@
-/* info.h: collects the data for INFO and MEMORY STATS from all shards. The result is not an atomic snapshot. */
+/* info.h: collects the data for INFO and MEMORY STATS from all shards, and formats INFO. The shards read their counters
+ * at different moments, so the result is not an atomic snapshot. info.c describes the steps. */
 #pragma once
 
 #include "core/base/heap.h"
@@ -12,13 +13,14 @@
 
 struct server;
 
+/* The figures of one database, on one shard or summed over all. */
 struct info_db {
     uint64_t keys;
-    uint64_t expires;
+    uint64_t expires;   /* keys with a TTL */
     uint64_t subexpiry; /* hashes with fields that expire */
     uint64_t table_bytes;
-    double ttl_sum_ms;       /* over the keys that expire, estimated from a sample */
-    double stale;            /* those of them that have expired, estimated likewise */
+    double ttl_sum_ms;       /* the sum of the remaining TTLs, estimated from a sample */
+    double stale;            /* keys that have expired but still exist, estimated from a sample */
     uint64_t *length_counts; /* by entry_length_bin; NULL without keys */
 };
 
@@ -46,14 +48,15 @@ struct info_shard {
     uint64_t writes;
     uint64_t protocol_errors;
     uint64_t waiting_clients; /* blocked on keys or by CLIENT PAUSE */
-    uint64_t held_replies;
-    uint64_t timed_clients; /* blocked with a timeout */
+    uint64_t held_replies;    /* replies that wait for the AOF or for replicas */
+    uint64_t timed_clients;   /* blocked with a timeout */
     uint64_t blocking_keys;
     uint64_t blocking_keys_on_nokey; /* keys whose deletion also unblocks a client */
     uint64_t clients;
     uint64_t watching_clients;
     uint64_t watched_keys;
-    uint64_t topics[CONN_TOPIC_KINDS]; /* with subscribers; counted by the owning shard */
+    /* Topics with subscribers, each counted by its home shard (pubsub.h). */
+    uint64_t topics[CONN_TOPIC_KINDS];
     uint64_t pubsub_clients;
     uint64_t tracking_clients;
     uint64_t tracked_keys;
@@ -65,34 +68,35 @@ struct info_shard {
     uint64_t lazyfree_bytes;
     struct heap_stats heap;
     unsigned defrag_percent;   /* in a sum, the maximum */
-    int64_t defrag_running_ms; /* likewise */
+    int64_t defrag_running_ms; /* in a sum, the maximum */
     uint64_t index_bytes;
-    uint64_t index_count, scanning_indexes; /* their sum is the maximum */
+    uint64_t index_count, scanning_indexes; /* in a sum, the maximum: every shard has each index */
     uint64_t script_bytes;                  /* Lua VM for EVAL */
     uint64_t function_bytes;                /* Lua VM for FCALL */
     uint64_t input_max_bytes;
     uint64_t output_max_bytes;
     uint64_t dropped_keys; /* deleted or flushed, and still to be freed */
     uint64_t locked_keys;
-    uint64_t waiters;
+    uint64_t waiters; /* requests in the queues of the key locks */
     uint64_t aof_bytes;
     uint64_t aof_buffered_bytes;
     uint64_t aof_pending_fsyncs;
     int64_t cpu_us;
     struct cpu_times cpu_times; /* in a sum, the maximum of each field */
-    uint64_t hotkeys_ticks;     /* spent on tracking; not summed */
+    uint64_t hotkeys_ticks;     /* cycles spent on HOTKEYS tracking; not summed */
     struct error_stats *errors;
     unsigned error_count;
-    struct info_db *dbs; /* config.databases */
-    struct command_stats *commands;
+    struct info_db *dbs;            /* one per configured database; NULL with omits_databases */
+    struct command_stats *commands; /* COMMAND_COUNT items; NULL without wants_commands */
 };
 
+/* What the expressions in stats.def read. */
 struct info {
     const struct server *server;
     const struct config *config;
-    const struct scatter_gather *results;
+    const struct scatter_gather *results; /* of the single shards; see info_of_shard */
     struct info_shard sum;
-    bool is_shard_port; /* the client's; then `sum` covers only the port's shard */
+    bool is_shard_port; /* the client uses a shard port, so for INFO `sum` covers only that shard */
     int port;
     int64_t now_us;
     uint64_t used_bytes;
@@ -108,10 +112,10 @@ struct info {
 struct info_query {
     bool wants_commands;
     bool wants_times;
-    /* These save work in proportion to the databases. */
+    /* Each of these flags saves work that grows with the number of databases. */
     bool omits_databases; /* `dbs` stays NULL, and the totals of keys and their bytes 0 */
-    bool omits_ttls;
-    bool omits_lengths;
+    bool omits_ttls;      /* ttl_sum_ms and stale stay 0 */
+    bool omits_lengths;   /* length_counts stays NULL */
 };
 
 /* Scatter-gather callback: reads a struct info_query and fills a struct info_shard. */

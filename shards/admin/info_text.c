@@ -1,4 +1,8 @@
-/* info_text.c: formats INFO. Each row of stats.def generates a getter and an entry in the field table. */
+/* info_text.c: formats INFO from the rows of stats.def.
+ *
+ * The file includes stats.def three times. The first inclusion turns the `source` expression of each row into a
+ * function, such as info_read_connected_clients. The second builds info_fields, the table of these functions, and the
+ * third the table of sections. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num_fixed.h"
@@ -33,7 +37,7 @@
 #define INFO_COMPILER                                                                                        \
     INFO_STRING(__GNUC__) "." INFO_STRING(__GNUC_MINOR__) "." INFO_STRING(__GNUC_PATCHLEVEL__)
 
-/* ---- helpers for the expressions in stats.def ---- */
+/* ---- helpers for the expressions in stats.def; a returned text may be in i->word, until the next call ---- */
 
 static const char *info_os(struct info *i) {
     struct utsname name;
@@ -165,7 +169,7 @@ static const struct info_field info_fields[] = {
 };
 /* clang-format on */
 
-enum info_set { INFO_DEFAULT, INFO_ALL };
+enum info_set { INFO_DEFAULT, INFO_ALL }; /* the smallest selection that includes a section */
 
 static const struct {
     const char *title;

@@ -1,7 +1,22 @@
-/* accept.c: distributes new connections to the shards.
+/* accept.c: admits new connections and distributes them to the shards.
  *
- * Choosing a shard reads a few cache lines of shard_loads.h. The socket is sent in a message. Only the shard's
- * own thread may register it with its ring, so the handler queues it and wakes that thread. */
+ * Shard 0 accepts on all listening sockets, and gives each connection to the shard that has the fewest. For example, if
+ * four shards have 12, 9, 11 and 9 connections, the next client goes to shard 1. A connection to a shard port goes to
+ * the shard of that port. Later, conn_move.c may move a connection to the shard that owns most of its keys.
+ *
+ *   shard 0                                  shard 1
+ *   accept_admit    checks maxclients
+ *   accept_choose   picks shard 1
+ *   sends the socket in a message   ------>  accept_on_handoff     queues it, and wakes the shard's thread
+ *                                            accept_open_pending   opens the connection
+ *
+ * The target needs two steps because another thread may run its messages while it sleeps (visit.c), and only the
+ * shard's own thread may register a socket with its event loop.
+ *
+ *   I1  server->conn_count counts every socket from accept_admit until its connection is freed, including sockets that
+ *       are on their way to a shard. maxclients limits this count.
+ *   I2  loads->conns[i] also counts the sockets on their way to shard i, so a burst of new clients is spread evenly.
+ *   I3  Only shard 0 admits sockets, so client IDs follow the order of arrival. */
 #include "shards/clients/accept.h"
 
 #include "core/base/mem.h"
@@ -27,16 +42,18 @@ struct accepted_socket {
     int fd;
     bool is_shard_port;
     bool is_tls;
-    uint64_t id; /* client id; assigned at accept so that ids follow arrival order */
+    uint64_t id; /* the client ID (I3) */
 };
 
+/* A socket on its way to a shard: first in the inbox, then in shard->accepted_sockets. */
 struct pending_conn {
     struct message message;
     struct link link;
     struct accepted_socket socket;
 };
 
-/* A TLS client gets no text: it could not read it. */
+/* Writes the error `text` to a socket that was not admitted, and closes it. A TLS client gets no text, because there
+ * has been no handshake. */
 static void accept_refuse(struct server *server, int fd, bool is_tls, const char *text) {
     server->shards[0]->counters.rejected_connections++;
     ssize_t written = is_tls ? 0 : write(fd, text, strlen(text));
@@ -44,8 +61,9 @@ static void accept_refuse(struct server *server, int fd, bool is_tls, const char
     close(fd);
 }
 
-/* Protected mode: without a password only this machine may connect. It reads the users that conn_user_begin reads:
- * shard 0 may have a password already while this shard would still let the client in without one. */
+/* True if protected mode refuses the connection: without a password, only this machine may connect. The test uses this
+ * shard's user table, as conn_user_begin does. Shard 0 may already have a table with a password, while this shard would
+ * still let the client in without one. */
 static bool accept_is_protected(const struct shard *shard, const struct conn *conn) {
     return shard->engine.config->protected_mode && acl_users_default(shard->host.users)->is_nopass &&
            !conn_is_local(conn);
@@ -103,7 +121,9 @@ void accept_open_pending(struct shard *shard) {
     }
 }
 
-/* On a large server the candidates are the shards after the previous choice, so that all of them get their turn. */
+/* Returns the shard with the fewest connections, skipping shards that are stuck (watchdog.h). With more than
+ * CANDIDATES_MAX shards, only those that follow the previous choice are compared, so that each is considered in
+ * time. */
 static struct shard *accept_choose(struct server *server) {
     struct shard_loads *loads = server->loads;
     unsigned best = 0, fewest = UINT_MAX;
@@ -120,7 +140,7 @@ static struct shard *accept_choose(struct server *server) {
     return server->shards[best];
 }
 
-/* Counts the connection, or closes it and returns false. */
+/* Counts the socket towards maxclients (I1). If the limit is reached, closes the socket and returns false. */
 static bool accept_admit(struct server *server, struct accepted_socket socket) {
     if (atomic_fetch_add(&server->conn_count, 1) < (unsigned)server->config->maxclients)
         return true;
@@ -129,14 +149,16 @@ static bool accept_admit(struct server *server, struct accepted_socket socket) {
     return false;
 }
 
-/* `port_shard` is the shard on whose port the connection arrived, or NULL. */
+/* Admits a new socket and passes it to a shard. `self` is shard 0. `port_shard` is the shard on whose port the
+ * connection arrived, or NULL if it came to an ordinary port. */
 static void accept_assign(struct shard *self, int fd, bool is_tls, struct shard *port_shard) {
     struct accepted_socket socket = {.fd = fd, .is_shard_port = port_shard != NULL, .is_tls = is_tls};
     struct server *server = self->server;
+    dcheck(self->index == 0); /* I3 */
     if (!accept_admit(server, socket))
         return;
     struct shard *target = port_shard ? port_shard : accept_choose(server);
-    atomic_fetch_add(&server->loads->conns[target->index], 1);
+    atomic_fetch_add(&server->loads->conns[target->index], 1); /* I2 */
     socket.id = atomic_fetch_add_explicit(&server->next_conn_id, 1, memory_order_relaxed) + 1;
     if (target == self) {
         accept_open(self, socket);
@@ -159,6 +181,7 @@ void accept_on_shard_port(struct io_listener *io, int fd) {
     accept_assign(port->listener.ctx, fd, port->listener.is_tls, port->shard);
 }
 
+/* Shard 0 receives a socket from accept_post, and keeps it for itself. */
 static void accept_on_posted(struct shard *shard, struct message *message) {
     struct pending_conn *posted = CONTAINER_OF(message, struct pending_conn, message);
     posted->socket.id = atomic_fetch_add_explicit(&shard->server->next_conn_id, 1, memory_order_relaxed) + 1;

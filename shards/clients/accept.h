@@ -1,4 +1,4 @@
-/* accept.h: accepts connections on shard 0 and assigns each to a shard that has few. */
+/* accept.h: accepts connections on shard 0, and assigns each to the shard that has the fewest. */
 #pragma once
 
 #include "net/conn.h"
@@ -14,14 +14,14 @@ void accept_on_connection(struct io_listener *listener, int fd);
 /* A listening socket of a shard port. */
 struct shard_listener {
     struct listener listener;
-    struct shard *shard; /* gets all its connections */
+    struct shard *shard; /* gets every connection that arrives at this socket */
 };
 
-/* The same for a struct shard_listener. */
+/* io_listener.on_accept of a struct shard_listener: takes `fd`. On shard 0. */
 void accept_on_shard_port(struct io_listener *listener, int fd);
 
-/* Gives shard 0 a connection without TLS that another thread has accepted. Takes `fd`, unless it returns false because
- * the shard has closed. From a thread that is not a shard's. */
+/* Passes shard 0 a connection without TLS that a thread other than a shard's has accepted (stand_in.h). Takes `fd` and
+ * returns true. If shard 0 has closed, returns false, and the caller keeps `fd`. */
 bool accept_post(struct server *server, int fd);
 
 /* Opens the connections assigned to this shard. On its own thread, once per event loop iteration. */

@@ -1,6 +1,10 @@
-/* client_filter.c: a table of conditions, each with a parser and a test. NOT- before a name inverts the test.
+/* client_filter.c: parses and applies the filters of CLIENT LIST and CLIENT KILL.
  *
- * A condition that is given twice keeps its last value. Where Redis has the filter, errors have its texts. */
+ * A filter is a set of conditions, all of which a connection must meet. `CLIENT KILL USER alice NOT-DB 0` has two. The
+ * table `kinds` has a parser and a test for each kind of condition, and NOT- before a name inverts the test.
+ *
+ * A condition that is given twice keeps its last value. Errors have the texts of Redis where Redis has the
+ * condition. */
 #include "shards/clients/client_filter.h"
 
 #include "core/base/mem.h"
@@ -11,21 +15,21 @@
 #include <stdlib.h>
 
 struct condition {
-    struct bytes text; /* the argument */
-    int64_t number;
-    const int64_t *ids;
+    struct bytes text;  /* the argument */
+    int64_t number;     /* the parsed argument; for SKIPME, the client ID to skip or 0 */
+    const int64_t *ids; /* for ID: sorted and distinct */
     size_t id_count;
 };
 
 struct parser {
     struct exec *x;
-    int at;             /* of the value; a parser of several values leaves it at the last */
+    int at;             /* index of the value in argv; a parser of several values leaves it at the last */
     const char *name;   /* of the condition, in upper case */
     const char *prefix; /* "NOT-" or "" */
     int64_t *ids;       /* room for one ID per argument */
 };
 
-enum { TYPE_PRIMARY = CONFIG_CLASS_COUNT };
+enum { TYPE_PRIMARY = CONFIG_CLASS_COUNT }; /* TYPE MASTER, which is not a client class */
 
 /* ---- values; a function that returns false has replied ---- */
 
@@ -59,7 +63,7 @@ static bool parse_ids(struct parser *p, struct condition *c) {
     }
     c->id_count = sort_ids(ids, c->id_count);
     c->ids = ids;
-    /* Redis has nothing after the IDs of CLIENT LIST, and calls a last word an invalid ID. */
+    /* In Redis, nothing may follow the IDs of CLIENT LIST, so a single word after them is reported as an invalid ID. */
     is_valid &= c->id_count != 0 && (must_be_positive || p->at != p->x->argc - 1);
     p->at--;
     if (!is_valid)
@@ -131,7 +135,8 @@ static bool parse_skipme(struct parser *p, struct condition *c) {
 
 /* ---- tests ---- */
 
-/* Reads only up to the first difference: the text is rarely cached. */
+/* True if the condition's argument equals the C string `text`, which may be NULL. The loop stops at the first
+ * difference instead of calling strlen, because the string is rarely in the CPU cache. */
 static bool has_text(const struct condition *c, const char *text) {
     if (text == NULL)
         return false;
@@ -213,7 +218,7 @@ static bool is_not_skipped(const struct condition *c, const struct conn *conn) {
 
 enum { KIND_ADDR, KIND_ID, KIND_SKIPME };
 
-/* Tested in this order, so the most selective come first. */
+/* The kinds of condition. They are tested in this order, so the most selective come first. */
 static const struct {
     const char *name;
     bool (*parse)(struct parser *p, struct condition *c); /* NULL: any text */
@@ -238,9 +243,9 @@ static const struct {
 };
 
 struct client_filter {
-    uint32_t given;                                  /* bit 2 * kind + is_negated */
-    struct condition conditions[COUNT_OF(kinds)][2]; /* the second is negated */
-    int64_t ids[];                                   /* by argument; followed by the texts */
+    uint32_t given; /* bit 2 * kind + is_negated is set for each condition in use */
+    struct condition conditions[COUNT_OF(kinds)][2]; /* indexed by kind and is_negated */
+    int64_t ids[]; /* room for one ID per argument; copies of the texts follow */
 };
 
 static struct condition *add_condition(struct client_filter *filter, size_t kind, bool is_negated,
@@ -267,6 +272,7 @@ static bool parse_condition(struct parser *p, struct client_filter *filter) {
     return false;
 }
 
+/* Copies the arguments of all conditions to `to`, so that the filter no longer points into the command. */
 static void copy_texts(struct client_filter *filter, char *to) {
     for (size_t i = 0; i < 2 * COUNT_OF(kinds); i++) {
         struct bytes *text = &filter->conditions[i / 2][i % 2].text;
@@ -283,7 +289,7 @@ struct client_filter *client_filter_parse(struct exec *x) {
         bytes += sizeof(int64_t) + x->argv[i].len;
     struct client_filter *filter = mem_zalloc(bytes);
     struct parser p = {.x = x, .at = 2, .ids = filter->ids};
-    if (is_kill(x) && x->argc == 3) /* the old form */
+    if (is_kill(x) && x->argc == 3) /* the old form: CLIENT KILL ip:port */
         add_condition(filter, KIND_ADDR, false, x->argv[p.at++]);
     else if (is_kill(x))
         add_condition(filter, KIND_SKIPME, false, BYTES_NONE)->number = (int64_t)x->conn->id;

@@ -6,11 +6,12 @@
 struct client_filter;
 struct exec;
 
-/* Gives the filter in the arguments of the command, as one allocation for mem_free that borrows nothing. It is
- * immutable, so any thread may use it. Returns NULL after replying with an error. */
+/* Parses the arguments of CLIENT LIST or CLIENT KILL, and gives the filter. It is one allocation, to be freed with
+ * mem_free, and it is immutable, so any thread may use it. Returns NULL after replying with an error. */
 struct client_filter *client_filter_parse(struct exec *x);
 
-/* Returns the number of IDs to which the filter is limited, or 0 if it is not. They are sorted and distinct. */
+/* If the filter has an ID condition, points *ids_out to its client IDs, sorted and distinct, and returns their number.
+ * Otherwise returns 0. */
 size_t client_filter_ids(const struct client_filter *filter, const int64_t **ids_out);
 
 /* True if the connection meets all conditions. On the connection's thread. */

@@ -10,14 +10,14 @@
 #include "shards/runtime/server.h"
 
 struct kill_input {
-    uint64_t self; /* the caller's client id */
-    bool is_old_form;
+    uint64_t self;    /* the caller's client id */
+    bool is_old_form; /* CLIENT KILL ip:port, which replies +OK instead of a count */
     struct client_filter *filter;
 };
 
 struct kill_result {
     uint64_t count;
-    bool is_self_hit;
+    bool is_self_hit; /* the caller matches the filter */
 };
 
 static bool is_closing(const struct conn *conn) {
@@ -26,7 +26,8 @@ static bool is_closing(const struct conn *conn) {
            (conn->is_primary && conn->close_reason != CONN_OPEN);
 }
 
-/* The filter comes first: it rejects most connections after reading one cache line. */
+/* True if CLIENT KILL must close the connection. The filter is tested first, because it rejects most connections after
+ * reading one cache line. */
 static bool kill_matches(const struct kill_input *f, const struct conn *conn) {
     return client_filter_matches(f->filter, conn) && !is_closing(conn);
 }
@@ -117,7 +118,8 @@ static const struct scatter_gather_ops unblock_ops = {
     .free_input = mem_free,
 };
 
-/* A client whose command is being retried right now may block again, so the request is repeated. */
+/* Replies to CLIENT UNBLOCK. If the blocked client's command is being retried at this moment, the client may block
+ * again, so all shards are asked once more. */
 static void unblock_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     bool has_won = false;
     bool is_busy = false;

@@ -13,6 +13,7 @@
 
 #include <stdlib.h>
 
+/* The description of one client: `len` bytes at offset `at` in the text of its shard. */
 struct list_line {
     uint64_t id;
     size_t at;

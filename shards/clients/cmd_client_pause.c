@@ -1,6 +1,7 @@
-/* cmd_client_pause.c: CLIENT PAUSE and UNPAUSE.
+/* cmd_client_pause.c: CLIENT PAUSE and CLIENT UNPAUSE. shards/gate/client_pause.h implements the pause of one shard.
  *
- * PAUSE pauses each shard and then drains (drain.h), so data and replication offset are final when it replies. */
+ * CLIENT PAUSE pauses each shard, and then waits for the commands that were admitted before (drain.h). So the data and
+ * the replication offset no longer change once it has replied. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/gate/client_pause.h"
@@ -8,8 +9,8 @@
 #include "shards/runtime/shard.h"
 
 struct pause_request {
-    int64_t until_ms; /* 0: unpause */
-    bool is_for_all;
+    int64_t until_ms; /* Unix time at which the pause ends; 0: unpause now */
+    bool is_for_all;  /* pause all commands, and not only writes */
 };
 
 static void pause_collect(struct shard *shard, const void *input, void *result) {

@@ -1,20 +1,28 @@
-/* conn_move.c: chooses a connection at a tick and hands it over in three steps.
+/* conn_move.c: chooses a connection to move, and hands it over to another shard.
  *
- *   1. When it has no request or output pending, its input is held and its socket paused.
- *   2. When the backend has stopped receiving, the struct conn goes to the target in a message, with that input.
- *   3. The target lists it at once. Its own thread starts the socket, and runs the input in the following iteration,
- *      after all messages that were sent before that input arrived.
+ * Suppose that a client of shard 0 uses only the keys {user:7}:*, which shard 2 owns. Each of its commands then needs a
+ * message to shard 2 and one back. The router counts where a connection's commands go (conn_move_vote). If, out of at
+ * least 256, three quarters have gone to the same other shard, the *source* shard moves the connection to that
+ * *target*:
  *
- * The losing interleaving: CLIENT KILL reaches the target, the connection moves, CLIENT KILL reaches the source. Step 2
- * therefore excludes scatter-gathers and global transactions. One that begins later finds the message ahead of it in
- * the target's inbox.
+ *   1. Once the connection has no request or output pending, the source stops parsing its input and pauses its socket.
+ *   2. Once the I/O backend has stopped receiving, the source sends the struct conn, with any unparsed input, to the
+ *      target in a message.
+ *   3. The target adds the connection to its lists at once. Its own thread then starts the socket, and runs the input
+ *      in the following iteration, after all messages that were sent before that input arrived.
  *
- * Sockets cost a shard more than commands do, so all clients of a hot key must not gather on its owner. A shard takes
- * one connection per tick, and only while it has neither much more work than the source nor too many connections.
+ * A command for all shards must not miss a moving connection. The interleaving to prevent is: CLIENT KILL reaches the
+ * target, the connection moves, CLIENT KILL reaches the source. Step 2 therefore happens only while no scatter-gather
+ * or global transaction is running. One that begins later finds the connection ahead of it in the target's inbox.
+ *
+ * Sockets cost a shard more than commands do, so the clients of a hot key must not all gather on its owner. A shard
+ * accepts one connection per tick, and only while it has neither much more work than the source nor too many
+ * connections.
  *
  *   I1  A connection is in the list of exactly one shard, or in a message that precedes every running scatter-gather.
- *   I2  A connection in `arrivals` is not freed: its socket has not been closed yet.
- *   I3  A script may become busy on either shard at any step. Its event loop then completes or cancels the move. */
+ *   I2  A connection in `arrivals` is not freed, because its socket has not been closed yet.
+ *   I3  A script may become busy on either shard at any step. The nested event loop of that script then completes or
+ *       cancels the move. */
 #include "shards/clients/conn_move.h"
 
 #include "core/base/mem.h"
@@ -36,13 +44,15 @@
 enum {
     MOVE_VOTES_MIN = 256,
     SIMULATED_MOVE_VOTES_MIN = 4, /* the simulator's clients send few commands */
-    /* Rough costs, as timed by bench/compare. Measured CPU time would include spinning. */
-    WORK_READ_NS = 5500, /* with its send */
+    /* Rough costs, as timed by bench/compare. A shard's work is estimated from them, because its measured CPU time
+     * would include spinning. */
+    WORK_READ_NS = 5500, /* one read from a socket, and the send of its replies */
     WORK_COMMAND_NS = 250,
-    WORK_HOP_NS = 150,
+    WORK_HOP_NS = 150, /* a command that goes to another shard */
 };
 
-/* shard_loads.work is in microseconds per second, or this from a choice of the shard until its next tick. */
+/* shard_loads.work is a shard's estimated work, in microseconds per second. It has this value from when a source has
+ * chosen the shard as a target until the shard's next tick, so that no other source chooses it. */
 #define WORK_RESERVED UINT_MAX
 
 struct moved_conn {
@@ -70,7 +80,7 @@ void conn_move_tick(struct shard *shard) {
     move->tick_ns = now_ns;
     atomic_store_explicit(&shard->server->loads->work[shard->index], move->work, memory_order_relaxed);
     if (!move->is_holding && !move->is_forced)
-        move->conn_id = 0; /* it was never idle */
+        move->conn_id = 0; /* give up: the chosen connection has had work pending for a whole tick */
 }
 
 /* True if nothing but its shard's lists refers to the connection. */
@@ -88,6 +98,8 @@ static unsigned conns_max(const struct server *server) {
     return mean + mean / 4 + 2;
 }
 
+/* Reserves shard `to` as the target of one move. Returns false if it is reserved already, has over an eighth more work
+ * than this shard, or has too many connections. */
 static bool reserve_target(struct shard *shard, unsigned to) {
     struct server *server = shard->server;
     unsigned work = atomic_load_explicit(&server->loads->work[to], memory_order_relaxed);
@@ -118,7 +130,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
     struct conn *conn = moved->conn;
     conn_set_host(conn, &shard->host);
     conn->routed_iteration = 0;
-    conn->votes = (struct conn_votes){0}; /* they name this shard as a remote one */
+    conn->votes = (struct conn_votes){0}; /* the old votes count this shard as a remote one */
     if (!INJECTED(MOVE_LISTED_LATE))
         accept_add_conn(shard, conn); /* I1 */
     shard->counters.moved_clients++;
@@ -133,6 +145,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
+/* Lets the connection take commands again, but only after the shard has next processed its inbox. */
 static void resume_after_inbox(struct shard *shard, struct conn *conn) {
     conn_suspend(conn, SUSPEND_MOVE);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
@@ -171,6 +184,7 @@ void conn_move_before_dispatch(struct shard *shard) {
     io_stream_pause(shard->io, &conn->stream);
 }
 
+/* Step 2: removes the connection from this shard's lists and sends it to shard `to`. */
 static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     struct moved_conn *moved = mem_alloc(sizeof *moved);
     *moved = (struct moved_conn){.message = {.run = on_arrival, .run_while_busy = shard_run_while_busy},
@@ -185,7 +199,8 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     shard_send(shard, to, &moved->message);
 }
 
-/* `conn` may be NULL. */
+/* Ends the shard's move. If the move was cancelled, `conn` is the connection, which resumes here. It is NULL if the
+ * connection has left or closed. */
 static void end_move(struct shard *shard, struct conn *conn) {
     shard->conn_move->is_holding = shard->conn_move->is_forced = false;
     shard->conn_move->conn_id = 0;
@@ -199,7 +214,7 @@ void conn_move_after_dispatch(struct shard *shard) {
         return;
     struct server *server = shard->server;
     struct conn *conn = shard_find_conn(shard, move->conn_id);
-    /* A reservation ends at the target's next tick, so other moves may have filled it since. */
+    /* A reservation ends at the target's next tick, so other moves may have filled the target since. */
     bool is_full = atomic_fetch_add(&server->loads->conns[move->to], 1) >= conns_max(server);
     bool is_detached = false;
     bool is_cancelled = (!move->is_forced && (is_full || busy_is_any(server))) || conn == NULL ||

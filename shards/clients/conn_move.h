@@ -1,8 +1,9 @@
-/* conn_move.h: moves a connection to the shard that owns most of its keys, so that its commands need no messages
- * (ADR 89). The client notices nothing, except for `io-thread` in CLIENT LIST.
+/* conn_move.h: moves a connection to the shard that owns most of its keys, so that its commands need no messages (ADR
+ * 89). The client notices nothing, except for `io-thread` in CLIENT LIST.
  *
- * A connection moves between two requests, and only if no other shard refers to it: not while it subscribes, tracks
- * keys, watches, blocks or replicates. TLS and shard port connections stay. Only on the shard's own thread. */
+ * A connection moves between two requests, and only if no other shard refers to it. So it stays while it subscribes,
+ * tracks keys, watches, blocks or replicates. TLS connections and those of a shard port never move. Call these
+ * functions on the shard's own thread. */
 #pragma once
 
 #include "net/conn.h"
@@ -12,19 +13,22 @@ struct shard;
 /* Per shard. Fields are private. */
 struct conn_move {
     uint64_t conn_id; /* the connection that is to leave; 0: none */
-    unsigned to;
-    bool is_holding;      /* its input is only buffered */
-    bool is_forced;       /* by conn_move_force */
-    struct link arrivals; /* their sockets are not started yet; a visitor may add to this */
-    /* At the last tick. */
-    uint64_t work_ns;
-    int64_t tick_ns;
-    unsigned work;
+    unsigned to;      /* the shard that the connection is to move to */
+    bool is_holding;  /* the move has begun: the connection's input is not parsed */
+    bool is_forced;   /* conn_move_force has started the move, so load is ignored */
+    /* Connections that have moved here and whose sockets are not started yet; a visiting thread may add to this
+     * list. */
+    struct link arrivals;
+    /* The estimate of the shard's load, as of the last tick. */
+    uint64_t work_ns; /* the total so far */
+    int64_t tick_ns;  /* the time of that tick; monotonic */
+    unsigned work;    /* microseconds per second, between the last two ticks */
 };
 
 void conn_move_init(struct conn_move *move);
 
-/* Counts a command that goes to `owner`, by the Boyer-Moore majority vote over the other shards. */
+/* Counts a command that shard `self` routes to shard `owner`. The Boyer-Moore majority vote finds the other shard that
+ * gets most of the connection's commands, without a counter per shard. */
 static inline void conn_move_vote(struct conn *conn, unsigned self, unsigned owner) {
     struct conn_votes *votes = &conn->votes;
     if (owner == self) {
@@ -36,8 +40,9 @@ static inline void conn_move_vote(struct conn *conn, unsigned self, unsigned own
     votes->lead += votes->shard == owner ? 1 : UINT32_MAX;
 }
 
-/* Call at each tick, and then conn_move_consider for some of the connections. */
+/* Publishes the shard's load. Call at each tick, before conn_move_consider. */
 void conn_move_tick(struct shard *shard);
+/* Chooses the connection for a move if its votes call for one and the shard has no other move under way. */
 void conn_move_consider(struct shard *shard, struct conn *conn);
 
 /* Call before and after each io_dispatch of the event loop, after resuming connections. */

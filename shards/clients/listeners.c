@@ -23,7 +23,9 @@ static bool listeners_poll(struct server *server, struct listener *listener,
     return io_listener_start(server->shards[0]->io, &listener->io) == ERR_OK;
 }
 
-/* `shard` is that of a shard port, which is polled at once; else NULL. */
+/* Opens one listening socket: the Unix socket if `port` is 0, else a TCP socket. An address that begins with '-' is
+ * optional, and is skipped if the machine does not have it. For a shard port, `shard` is the port's shard, and
+ * accepting starts at once; otherwise `shard` is NULL. */
 static bool listeners_open_one(struct server *server, const char *address, int port, bool is_tls,
                                struct shard *shard) {
     char why[256] = "";

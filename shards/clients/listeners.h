@@ -12,23 +12,26 @@ struct server;
 
 /* Per server. */
 struct listeners {
-    pthread_mutex_t mutex; /* held to change `count` or close an item, and by other threads to read them */
+    /* Held to change `count` or close an item, and by other threads while they read either. */
+    pthread_mutex_t mutex;
     struct listener items[LISTENERS_MAX];
     unsigned count;
-    unsigned polled_count;        /* the first items, which shard 0 accepts on */
-    struct shard_listener *ports; /* room for every shard and address; NULL without shard-ports */
+    unsigned polled_count; /* shard 0 accepts on this many items; the rest are only bound */
+    /* The shard ports, with room for every shard and address; NULL without shard-ports. */
+    struct shard_listener *ports;
     unsigned port_count;
-    struct runtime_file unix_file;
+    struct runtime_file unix_file; /* the Unix socket's file, which is removed on closing */
 };
 
 /* Opens the sockets other than shard ports; clients that connect wait in the kernel's queue. Needs no shard. Returns
  * false, and logs the reason, if one cannot be opened. */
 bool listeners_bind(struct server *server);
 
-/* The same for all sockets that are not open yet, and starts accepting. */
+/* Opens all sockets that are not open yet, including the shard ports, and starts accepting on shard 0. Returns false if
+ * one cannot be opened. */
 bool listeners_open(struct server *server);
 
-/* Closes all of them and removes the Unix socket file. Connections stay open. */
+/* Closes all listening sockets and removes the Unix socket file. Connections stay open. */
 void listeners_close(struct server *server);
 
 /* Accepts one waiting connection on a socket other than a shard port, and gives it. Returns -1 if there is none. Never

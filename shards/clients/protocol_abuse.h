@@ -19,8 +19,8 @@ void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *
 /* True if the command name `word` is POST or Host:, which an HTTP request has before its body. Any thread. */
 bool protocol_abuse_is_http_word(struct bytes word);
 
-/* Detects cross-protocol scripting: if the command name `word` is such a word, closes the connection, logs it at
- * most once a minute and returns true. */
+/* Detects cross-protocol scripting, in which a web page makes a browser send an HTTP request to this port. If the
+ * command name `word` is POST or Host:, closes the connection, logs that at most once a minute, and returns true. */
 bool protocol_abuse_is_http(struct conn *conn, struct bytes word);
 
 /* io_listener.on_accept_error: logs the error at most every ten seconds. */

@@ -111,7 +111,8 @@ static void check_events(const struct setup *setup, struct buf *text) {
 
 static const struct warning {
     void (*check)(const struct setup *setup, struct buf *text);
-    enum config_id reads[2]; /* a single directive is given twice */
+    /* The directives that the check reads; if there is only one, it is listed twice. */
+    enum config_id reads[2];
 } warnings[] = {
     {check_maxmemory, {CONFIG_maxmemory, CONFIG_maxmemory}},
     {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy}},
@@ -130,7 +131,8 @@ void config_warnings_find(const struct config *config, const struct config_ids *
     struct setup setup = {config, UINT64_MAX, UINT64_MAX};
     if (config->is_sentinel)
         return;
-    if (changed == NULL || config_ids_has(changed, CONFIG_maxmemory)) { /* this reads files */
+    /* Reading the limits needs file I/O, so do it only if needed. */
+    if (changed == NULL || config_ids_has(changed, CONFIG_maxmemory)) {
         setup.host_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
         setup.cgroup_bytes = cgroup_limit_bytes(cgroups);
     }

@@ -20,5 +20,6 @@ void config_warnings_find(const struct config *config, const struct config_ids *
                           const struct cgroup_mounts *cgroups, config_warnings_report *report,
                           const void *ctx);
 
-/* Logs the warnings for the server's configuration; `changed` is as above. On shard 0. */
+/* Logs the warnings for the server's configuration: those that depend on a directive in `changed`, or all if it is
+ * NULL. On shard 0. */
 void config_warnings_log(const struct server *server, const struct config_ids *changed);

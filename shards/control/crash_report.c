@@ -144,7 +144,8 @@ static void crash_on_signal(int number, siginfo_t *info, void *context) {
     raise(number); /* with the default action again: a core dump, and the right exit status */
 }
 
-/* The handlers stay installed without a report, too: io_map.h depends on the one for SIGBUS. */
+/* Installs the signal handlers. If `server` is NULL they log no report, but they stay installed, because io_map.h
+ * depends on the handler for SIGBUS. */
 static void crash_set(struct server *server) {
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
     (void)server; /* the sanitizer's own report says more */

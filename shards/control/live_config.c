@@ -1,7 +1,12 @@
-/* live_config.c: directives that need an action when they change.
+/* live_config.c: acts on directives that have changed.
  *
- * Most directives are read from the snapshot when used. The exceptions are cached in another form (parser limits,
- * atomic flags) or need a system call that may fail. */
+ * Most directives need no action, because the code reads them from its shard's copy of the configuration at each use.
+ * There are two kinds of exception:
+ *
+ *   - A value that a shard caches in another form, such as the limits of the parser. live_config_install recomputes all
+ *     of these, on each shard.
+ *   - A value that needs a process-wide action, which may fail, such as listening on a new port. live_config_apply
+ *     takes that action on shard 0, before the shards get the new configuration. */
 #include "shards/control/live_config.h"
 
 #include "core/base/mem.h"

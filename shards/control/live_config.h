@@ -1,7 +1,8 @@
 /* live_config.h: applies configuration changes to a running server.
  *
- * Shard 0 owns the master copy (server->config) and modifies it in place. The shards share an immutable snapshot of
- * it, which CONFIG SET replaces shard by shard. */
+ * Shard 0 owns the master copy of the configuration (server->config) and modifies it in place. All shards read an
+ * immutable copy of it (server->snapshot, which is unrelated to RDB snapshots). CONFIG SET makes a new copy and
+ * installs it on each shard (shards/admin/cmd_config.c). */
 #pragma once
 
 #include "core/config/config.h"
@@ -19,5 +20,6 @@ bool live_config_needs_thread(enum config_id id);
  * failure. On shard 0. */
 bool live_config_apply(void *server, const struct config *config, enum config_id id, struct buf *error_out);
 
-/* Ends a series of live_config_apply calls: puts what they prepared into use, or drops it. On shard 0. */
+/* Ends a series of live_config_apply calls. If `is_accepted`, puts the TLS context that they have prepared into use;
+ * otherwise drops it. On shard 0. */
 void live_config_finish(struct server *server, bool is_accepted);

@@ -1,13 +1,29 @@
-/* shutdown.c: the shutdown sequence and its options.
+/* shutdown.c: decides whether and when the server may stop, after SHUTDOWN or a signal.
  *
- * A snapshot is saved with SAVE, or if save points are configured and NOSAVE is absent, but never during loading.
- * The AOF is always flushed and fsynced as the shards close it. Without NOW, writes first pause until replicas
- * catch up. Until the initial AOF is complete a restart would lose the data, so only FORCE shuts down then. If a full
- * sync or a displaced AOF (dir_watch.h) is the reason for it, the shutdown waits instead of failing.
+ * Stopping too early loses data: a replica may lag, the AOF may be incomplete, or a script may be half done. So a
+ * request (struct stop) passes through these steps on shard 0, and may be refused or aborted on the way:
  *
- * A shard cannot stop cleanly inside a script, so every shard must first respond between two commands. If a script
- * is busy, the behavior follows Redis: SHUTDOWN is refused, and a signal waits for the script to end, while clients
- * get -BUSY and can kill it. */
+ *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
+ *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
+ *   drain_tick     also waits while the AOF is being replaced, and checks that its files are still in `dir`
+ *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
+ *
+ * For example, SIGTERM reaches a primary that has `save 3600 1` and a replica that lags by 2 s. Writes pause, 2 s later
+ * the replica has everything, the primary saves dump.rdb, and the process exits. In this file "drain" means that wait,
+ * and not the drain of drain.h.
+ *
+ * A snapshot is saved with SAVE, or if save points are configured and NOSAVE is absent, but never during loading. Until
+ * the initial AOF is complete, a restart would lose the data, so only FORCE shuts down then. If the AOF is incomplete
+ * because of a full sync, or because its files have been moved or deleted (dir_watch.h), the shutdown waits instead of
+ * failing.
+ *
+ * While a script is busy, the behavior follows Redis. SHUTDOWN without NOSAVE is refused. A signal waits for the script
+ * to end, while clients get -BUSY and can kill it.
+ *
+ *   I1  The lists `stops` and `draining` belong to the holder of shard 0's baton.
+ *   I2  Only the first request in `draining` can have paused writes. Later requests share its wait and its deadline.
+ *   I3  The client that sent SHUTDOWN gets at most one error, after which `caller` is NULL. If the server stops, the
+ *       client only sees its connection close. */
 #include "shards/control/shutdown.h"
 
 #include "core/base/mem.h"
@@ -51,7 +67,8 @@ void shutdown_while_busy(struct server *server) {
     server_stop(server);
 }
 
-/* False while the files hold the data set and memory does not. */
+/* True if the data set is in memory. It is false while only the files have the data, as during loading. Saving would
+ * then overwrite them with an incomplete copy. */
 static bool has_data_set(const struct server *server) {
     return !gate_is_loading(server) && server->save->hold != RDB_SAVE_HOLD_EMPTIED;
 }
@@ -71,8 +88,9 @@ bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
     return false;
 }
 
-/* A displaced AOF that could not be written again does not hold up NOSAVE, or a server whose `dir` was deleted. Redis
- * exits in both cases, and test harnesses rely on it. */
+/* True if the server may stop without a loadable AOF. This is the case if the AOF's files have been moved or deleted,
+ * the rewrite that should replace them has failed, and either NOSAVE was given or `dir` itself is gone. Redis exits in
+ * both cases, and test harnesses rely on it. */
 static bool may_abandon_aof(const struct server *server, unsigned options) {
     return server->rewrite->is_displaced && !server->rewrite->is_last_ok &&
            ((options & CONFIG_SHUTDOWN_NOSAVE) || gate_aof_fault(server) == ERR_NOTFOUND);
@@ -149,19 +167,20 @@ void shutdown_publish(struct server *server, const struct config *config) {
 
 /* ---- start ---- */
 
-/* A shutdown request that waits for every shard to respond. */
+/* One request to shut down. It is in shutdown->stops until every shard has responded. If it must wait longer, a copy of
+ * it goes to shutdown->draining. */
 struct stop {
-    struct link link;  /* server->shutdown->stops */
-    struct stop *next; /* in server->shutdown->draining */
-    unsigned options;
-    bool has_paused_writes;  /* it has begun to drain the replicas */
+    struct link link;        /* server->shutdown->stops */
+    struct stop *next;       /* in server->shutdown->draining */
+    unsigned options;        /* enum config_shutdown bits */
+    bool has_paused_writes;  /* this request has paused writes, to let the replicas catch up */
     int number;              /* signal number; 0 for SHUTDOWN */
     struct deferred *caller; /* gets the error on failure; NULL for a signal or after the reply */
 };
 
 static void stop_reply_error(struct shard *shard, struct stop *stop, struct bytes error) {
     struct resp_out out;
-    dcheck(stop->caller != NULL);
+    dcheck(stop->caller != NULL); /* I3 */
     resp_out_init(&out, &stop->caller->reply, stop->caller->request.proto);
     resp_error(&out, error);
     deferred_reply(shard, stop->caller);
@@ -195,8 +214,10 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     }
 }
 
+/* Appends a copy of the request to those that wait. */
 static void drain_join(struct server *server, const struct stop *stop) {
     struct stop **last = &server->shutdown->draining;
+    dcheck(!stop->has_paused_writes || *last == NULL); /* I2 */
     health_set(server, HEALTH_SHUTTING_DOWN, true);
     if (stop->caller != NULL)
         deferred_pause(stop->caller);
@@ -224,7 +245,8 @@ static void drain_on_checked(struct shard *shard) {
         drain_tick(shard, true);
 }
 
-/* The check comes after all waiting, so that the files have no time to change again. */
+/* Starts a check that the AOF's files are still in place, unless one is running. It comes after all other waiting, so
+ * that the files have no time to change again. */
 static void drain_check_aof(struct shard *shard) {
     if (!shard->server->shutdown->is_checking)
         dir_watch_check_aof(shard, drain_on_checked);
@@ -259,7 +281,8 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
     }
 }
 
-/* Writes stay paused if the server is stopping. A final save pauses them itself. */
+/* Frees the waiting requests, and resumes writes unless the server is stopping. A final save pauses writes by
+ * itself. */
 static void drain_end(struct server *server) {
     bool has_paused_writes = server->shutdown->draining->has_paused_writes;
     for (struct stop *stop; (stop = server->shutdown->draining) != NULL; mem_free(stop))
@@ -269,6 +292,8 @@ static void drain_end(struct server *server) {
         replication_end_drain(server);
 }
 
+/* Starts the shutdown if the waiting requests have nothing left to wait for. `is_aof_checked` is true directly after
+ * the check of drain_check_aof. */
 static void drain_tick(struct shard *shard, bool is_aof_checked) {
     struct server *server = shard->server;
     if (must_wait_for_aof(server, server->shutdown->draining))
@@ -287,7 +312,7 @@ static void drain_tick(struct shard *shard, bool is_aof_checked) {
     for (struct stop *stop = server->shutdown->draining; stop != NULL; stop = stop->next) {
         if (!atomic_load(&server->is_stopping))
             stop_begin(shard, stop);
-        else if (stop->caller != NULL) /* overtaken by another request */
+        else if (stop->caller != NULL) /* another request is stopping the server already */
             deferred_reply(shard, stop->caller);
     }
     drain_end(server);
@@ -334,11 +359,12 @@ static void stop_finish(struct shard *shard, struct scatter_gather *gather, stru
 
 static void stop_request(struct shard *shard, unsigned options, int number, struct deferred *caller) {
     static const struct scatter_gather_ops how = {.finish = stop_finish, .free_input = mem_free};
+    dcheck(shard->index == 0); /* I1 */
     struct stop *stop = mem_zalloc(sizeof *stop);
     *stop = (struct stop){.options = options, .number = number, .caller = caller};
     link_push_back(&shard->server->shutdown->stops, &stop->link);
-    if (shard->server->rewrite
-            ->is_displaced) /* the operator may have removed what made the last attempt fail */
+    /* Retry the rewrite of a displaced AOF: the operator may have removed what made the last attempt fail. */
+    if (shard->server->rewrite->is_displaced)
         aof_rewrite_retry_displaced(shard->server);
     scatter_gather_start_silent(shard, &how, stop);
 }
@@ -349,7 +375,8 @@ void shutdown_by_command(struct shard *shard, unsigned options, struct deferred 
 
 /* ---- while a script is busy ---- */
 
-/* Handles a SHUTDOWN received before the script became busy like one received now (busy_loop.c). */
+/* Handles a SHUTDOWN that arrived before a script became busy, in the same way as busy_loop.c handles one that arrives
+ * later: NOSAVE stops the server, and any other gets -BUSY. */
 static void stop_handle_busy(struct shard *shard, struct stop *stop) {
     struct buf error;
     if ((stop->options & CONFIG_SHUTDOWN_NOSAVE) && !shutdown_is_unsafe(shard, stop->options)) {

@@ -18,28 +18,29 @@ enum { SHUTDOWN_ABORT = CONFIG_SHUTDOWN_FAILOVER << 1 }; /* extends enum config_
 
 /* Per server. Any thread may use the atomic fields. */
 struct shutdown {
-    atomic_uint on_sigint;  /* enum config_shutdown: options of the shutdown that the signal starts */
-    atomic_uint on_sigterm; /* the same */
-    /* What the watchdog (watchdog.h) needs to know while shard 0 is stuck; see shutdown_publish. */
+    atomic_uint on_sigint;  /* enum config_shutdown bits: the directive shutdown-on-sigint */
+    atomic_uint on_sigterm; /* enum config_shutdown bits: the directive shutdown-on-sigterm */
+    /* Copies of what the watchdog (watchdog.h) needs to know, since it cannot ask a shard that is stuck.
+     * shutdown_publish writes them. */
     _Atomic int64_t busy_threshold_ms;
     atomic_bool is_protected_mode;
     atomic_uint certified_user_field; /* enum tls_user_field: tls-auth-clients-user */
     atomic_bool may_exit_on_sigint;   /* the shutdown that the signal starts has nothing to save */
     atomic_bool may_exit_on_sigterm;
     atomic_bool has_nosave_request; /* a shard has admitted SHUTDOWN NOSAVE; the watchdog clears it */
-    struct link stops;              /* pending shutdown requests; owned by shard 0 */
+    struct link stops;              /* shard 0: the requests that wait for every shard to respond */
     pthread_t signal_thread;
-    struct stop
-        *draining; /* shard 0: the requests that wait for replicas or the AOF, oldest first, or NULL */
-    int64_t drain_deadline_ns;
-    bool is_checking;    /* shard 0: they wait for dir_watch_check_aof */
-    bool wants_failover; /* shard 0: the last shutdown that began had FAILOVER */
+    struct stop *draining;     /* shard 0: the requests that wait for replicas or the AOF, oldest first */
+    int64_t drain_deadline_ns; /* shard 0: monotonic end of the wait for replicas */
+    bool is_checking;          /* shard 0: dir_watch_check_aof is running for the requests in `draining` */
+    bool wants_failover;       /* shard 0: the last shutdown that began had FAILOVER */
 };
 
-/* Parses the options of SHUTDOWN into a bit mask. Returns false on a syntax error. */
+/* Parses the options of SHUTDOWN into enum config_shutdown bits, or SHUTDOWN_ABORT. Returns false on a syntax error. */
 bool shutdown_parse_options(int argc, const struct bytes *argv, unsigned *options_out);
 
-/* True for a valid SHUTDOWN NOSAVE that needs no shard to decide, so without SAFE and FAILOVER. Any thread. */
+/* True for a valid SHUTDOWN NOSAVE without SAFE and FAILOVER. Such a command can be obeyed without asking a shard. Any
+ * thread. */
 bool shutdown_is_nosave(const struct command *command, int argc, const struct bytes *argv);
 
 /* Updates the fields for the watchdog. On shard 0, with the configuration that it now uses. */
@@ -71,6 +72,7 @@ bool shutdown_must_save(const struct server *server, unsigned options);
 /* True if SAFE forbids the shutdown: this cluster node owns slots, and FORCE is not set. The caller holds the baton. */
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options);
 
-/* SHUTDOWN NOSAVE during a busy script or command: kills them all and stops the server. If one writes or is part
- * of a transaction, the process exits immediately so that partial writes stay out of the AOF. Any thread. */
+/* Handles SHUTDOWN NOSAVE while scripts or commands are busy: kills them all and stops the server. If one of them
+ * writes or is part of a transaction, the process exits immediately instead, so that partial writes stay out of the
+ * AOF. Any thread. */
 void shutdown_while_busy(struct server *server);

@@ -1,4 +1,8 @@
-/* stand_in.c: nonblocking reads and writes on sockets, once per sample of the watchdog.
+/* stand_in.c: a minimal RESP server on the main thread, for the time that shard 0 is stuck.
+ *
+ * Shard 0 accepts all connections, so while it is stuck an operator could not even connect to send SHUTDOWN NOSAVE. The
+ * main thread then stands in for it. At each sample of the watchdog, it accepts the waiting connections and serves them
+ * with nonblocking reads and writes.
  *
  * Shard 0 may continue at any moment. So the listeners and the table of users are read only under their mutexes, and a
  * client keeps the ID of its user, not a pointer. */
@@ -33,12 +37,13 @@ struct stand_in_client {
     struct io_stream stream; /* only its `fd` and `tls` are used */
     uint32_t user_id;        /* 0 until AUTH has succeeded */
     bool has_failed_auth;
-    bool has_lost_transaction; /* MULTI or WATCH has been refused, so its later commands must not run */
+    /* MULTI or WATCH was refused, so the client's later commands must not run on a shard. */
+    bool has_lost_transaction;
     struct buf input;
     struct resp_parser parser;
 };
 
-/* Without `keeps_socket`, closes the connection. */
+/* Removes the client at index `at`. Closes its socket unless `keeps_socket` is set. */
 static void client_remove(struct stand_in *stand_in, unsigned at, bool keeps_socket) {
     struct stand_in_client *client = &stand_in->clients[at];
     io_tls_direct_end(&client->stream);
@@ -49,7 +54,7 @@ static void client_remove(struct stand_in *stand_in, unsigned at, bool keeps_soc
     memmove(client, client + 1, (--stand_in->count - at) * sizeof *client);
 }
 
-/* As conn_is_local. */
+/* True if the peer is on this machine. This is conn_is_local for a bare socket. */
 static bool is_local(int fd) {
     union {
         struct sockaddr any;
@@ -80,7 +85,8 @@ static void run_auth(struct stand_in_client *client, const struct acl_users *use
     resp_ok(out);
 }
 
-/* Returns NULL if the client has not authenticated. */
+/* Returns the client's user: that of AUTH, that of its certificate, or `default` if that needs no password. Returns
+ * NULL if the client has not authenticated. The caller holds the ACL mutex. */
 static const struct acl_user *find_user(const struct stand_in_client *client, const struct server *server) {
     const struct acl_users *users = server->acl->users;
     if (client->user_id != 0)
@@ -93,7 +99,8 @@ static const struct acl_user *find_user(const struct stand_in_client *client, co
     return user == NULL && conn_user_is_open(users) ? acl_users_default(users) : user;
 }
 
-/* Returns true if the server is to exit. Otherwise appends the reply. */
+/* Runs the parsed command. Returns true for a permitted SHUTDOWN NOSAVE, after which the caller must exit. Otherwise
+ * appends the reply. */
 static bool run_command(struct stand_in_client *client, const struct server *server, struct resp_out *out) {
     const struct acl_users *users = server->acl->users;
     struct acl_call call = {.argc = client->parser.argc, .argv = client->parser.argv, .db_count = 1};
@@ -158,7 +165,7 @@ static bool client_read(struct stand_in_client *client) {
     return is_open;
 }
 
-/* Returns false unless the socket takes all of it. */
+/* Sends the data without waiting. Returns false unless the socket takes all of it. */
 static bool client_write(struct stand_in_client *client, struct bytes data) {
     if (client->stream.tls != NULL)
         return io_tls_direct_write(&client->stream, data);
@@ -187,7 +194,8 @@ static bool client_serve(struct stand_in_client *client, struct server *server) 
 void stand_in_serve(struct stand_in *stand_in, struct server *server) {
     if (stand_in->clients == NULL)
         stand_in->clients = mem_alloc(CLIENTS_MAX * sizeof *stand_in->clients);
-    /* Only a part of the places at a time, so that a client stays long enough for AUTH and SHUTDOWN. */
+    /* A new client displaces the oldest. Each call therefore accepts only an eighth of CLIENTS_MAX, so that a client
+     * stays long enough to send AUTH and SHUTDOWN. */
     bool is_tls;
     for (int i = 0, fd; i < CLIENTS_MAX / 8 && (fd = listeners_accept_waiting(server, &is_tls)) >= 0; i++) {
         if (stand_in->count == CLIENTS_MAX)

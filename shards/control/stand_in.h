@@ -6,7 +6,7 @@
 
 struct server;
 
-/* Zero it. Fields are private. */
+/* The state of the stand-in. Initialize it with zeros. Fields are private. */
 struct stand_in {
     struct stand_in_client *clients; /* oldest first; NULL unless it is serving */
     unsigned count;
@@ -16,6 +16,7 @@ struct stand_in {
  * connections it closes the oldest. */
 void stand_in_serve(struct stand_in *stand_in, struct server *server);
 
-/* Passes its connections to shard 0. One that uses TLS, has run AUTH, has tried to begin a transaction, or has sent
- * part of a command, is closed instead. Does nothing if it is not serving. */
+/* Stops serving, and passes the connections to shard 0. A connection whose state shard 0 could not continue is closed
+ * instead: one that uses TLS, has run AUTH, has tried to begin a transaction, or has sent part of a command. Does
+ * nothing if the stand-in is not serving. */
 void stand_in_end(struct stand_in *stand_in, struct server *server);

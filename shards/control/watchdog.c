@@ -1,11 +1,13 @@
-/* watchdog.c: compares each shard's heartbeat with that of the previous sample.
+/* watchdog.c: finds stuck shards, by comparing each shard's heartbeat with that of the previous sample.
  *
- * Time is counted in samples, so a process that has been paused as a whole does not look stuck.
+ * A shard changes its heartbeat in each event loop iteration, and the main thread takes a sample every 100 ms. With the
+ * default busy-reply-threshold of 5 s, a shard is stuck after 70 samples without a change. Time is counted in samples
+ * and not read from a clock, so a process that has been paused as a whole does not look stuck.
  *
  *   I1  The watchdog learns about the shards only through atomics that publish no other data. A shard may continue at
- *       any moment after it has been found stuck; an exit is then like a process crash, which the AOF survives.
- *   I2  A SHUTDOWN NOSAVE is forgotten once every shard has run after it. It may have been refused, and must not end
- *       the server when a shard gets stuck later. */
+ *       any moment after it has been found stuck. An exit is then like a process crash, which the AOF survives.
+ *   I2  A SHUTDOWN NOSAVE is forgotten once every shard has run after it. The request may have been refused, and must
+ *       not end the server when a shard gets stuck later. */
 #include "shards/control/watchdog.h"
 
 #include "core/base/min_max.h"
@@ -19,7 +21,8 @@
 
 enum { THRESHOLD_MS_IF_OFF = 5000 }; /* busy-reply-threshold 0 does not turn the watchdog off */
 
-/* Returns the most samples for which a shard has been silent. */
+/* Takes a sample of the heartbeats. Returns the largest number of consecutive samples for which a shard has been
+ * silent. */
 static int64_t count_silence(struct watchdog *watchdog) {
     struct server *server = watchdog->server;
     bool awaits_disk = disk_stall_blocks_shard(server);

@@ -19,13 +19,13 @@ enum { WATCHDOG_MARGIN_MS = 2000 }; /* an idle shard wakes at least once a secon
 /* Used by the main thread only. Zero it and set `server`. The other fields are private. */
 struct watchdog {
     struct server *server;
-    uint64_t heartbeats[SHARDS_MAX];    /* at the last sample */
-    int64_t silent_samples[SHARDS_MAX]; /* since each has last changed */
-    int64_t request_samples;            /* since a SHUTDOWN NOSAVE that may be waiting; 0: none */
+    uint64_t heartbeats[SHARDS_MAX];    /* each shard's heartbeat at the last sample */
+    int64_t silent_samples[SHARDS_MAX]; /* samples since each shard's heartbeat last changed */
+    int64_t request_samples;            /* samples since a SHUTDOWN NOSAVE that may be waiting; 0: none */
     struct stand_in stand_in;
 };
 
-/* Call every DISK_STALL_SAMPLE_MS with the watchdog. May end the process. */
+/* Takes one sample; the argument is a struct watchdog. Call it every DISK_STALL_SAMPLE_MS. It may end the process. */
 void watchdog_sample(void *watchdog);
 
 void watchdog_deinit(struct watchdog *watchdog);

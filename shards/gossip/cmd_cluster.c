@@ -1,5 +1,8 @@
-/* cmd_cluster.c: passes CLUSTER subcommands to the state machine, and holds their replies (I3 of gossip_internal.h).
- * Queries run on the client's shard. Changes run on shard 0, after the shards have said whether they have keys. */
+/* cmd_cluster.c: passes CLUSTER subcommands to the state machine, and delays their replies until the state that they
+ * saw is in force on all shards (I3 of gossip_internal.h).
+ *
+ * Queries run on the client's shard. Changes run on shard 0, after each shard has reported whether it has keys that
+ * forbid the change. */
 #include "core/base/mem.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/cmd.h"
@@ -19,7 +22,7 @@ struct gossip_call {
     uint64_t version;
 };
 
-/* Returns NULL after an error reply. */
+/* Returns the host of the cluster state. Outside cluster mode, replies with an error and returns NULL. */
 static struct gossip_host *host_of(struct exec *x) {
     const struct shard *shard = x->host;
     if (!shard->server->gossip)
@@ -39,7 +42,7 @@ static void on_released(struct shard *shard, struct message *message) {
     mem_free(call);
 }
 
-/* Under the mutex. */
+/* True if the shards have the current version of the state. The caller holds the mutex. */
 static bool is_applied(const struct gossip_host *host) {
     return gossip_version(host->gossip) <= host->applied_version;
 }
@@ -56,6 +59,7 @@ void cmd_cluster__release(struct shard *shard, uint64_t version) {
     struct link due;
     link_init_head(&due);
     gossip_host__lock(host);
+    dcheck(host->is_stopped || version <= host->saved_version); /* I2 */
     host->applied_version = version;
     LINK_FOR_EACH_SAFE (struct gossip_call, call, &host->waiting, link) {
         if (call->version > version)
@@ -83,7 +87,7 @@ void cmd_cluster_query(struct exec *x) {
     if (request.id == COMMAND_CLUSTER_INFO)
         migration_describe(host->server, &extra_info);
     const struct conn *conn = shard->current ? shard->current->to.conn : NULL;
-    request.is_tls = conn && conn->is_tls; /* constant */
+    request.is_tls = conn && conn->is_tls; /* a constant field, so any shard may read it */
     request.extra_info = buf_bytes(&extra_info);
     gossip_command(gossip_host__lock(host), &request);
     buf_deinit(&extra_info);
@@ -94,7 +98,8 @@ void cmd_cluster_query(struct exec *x) {
 
 /* ---- changes ---- */
 
-/* See gossip_request.has_keys. */
+/* This shard's part of gossip_request.has_keys: for SETSLOT, whether it has keys in that slot, and otherwise whether it
+ * has any. */
 static bool has_keys(struct shard *shard, const struct command *command, const struct bytes *argv) {
     uint64_t slot;
     if (command->id != COMMAND_CLUSTER_SETSLOT)
@@ -109,7 +114,8 @@ static bool changes_moving_slot(const struct server *server, const struct gossip
            slot < KEYHASH_SLOT_COUNT && migration_is_moving(server->shards[0], (unsigned)slot);
 }
 
-/* Under the mutex. */
+/* Runs a subcommand that changes the state, unless a shutdown, a slot migration or replication forbids it. The caller
+ * holds the mutex. */
 static void run_change(struct gossip_host *host, const struct gossip_request *request) {
     if (host->state == GOSSIP_BUS_STOPPED)
         resp_errorf(request->out, "ERR The server is shutting down");
@@ -148,7 +154,8 @@ static void on_keys_checked(struct shard *shard, struct scatter_gather *gather,
         deferred_reply(shard, deferred);
 }
 
-/* In a global transaction, which holds all batons and cannot defer. A new role takes effect only afterwards. */
+/* Runs a change inside a global transaction, which holds all batons and cannot defer its reply. It blocks until the bus
+ * thread has saved the change, and installs the view directly. A new role takes effect only after the transaction. */
 static void change_now(struct exec *x, struct gossip_host *host) {
     struct gossip_request request = request_of(x);
     struct cluster_view *view = NULL;
@@ -172,7 +179,8 @@ static void change_now(struct exec *x, struct gossip_host *host) {
         slots_install_now(host->server, view);
 }
 
-/* A slot that is not MIGRATING accepts new keys, so no write may run between the check for keys and the new view. */
+/* True for a SETSLOT NODE that gives away a slot which is not MIGRATING. Such a slot accepts new keys, so no write may
+ * run between the check for keys and the new view. The command is therefore retried as a global transaction. */
 static bool gives_away_writable_slot(const struct exec *x) {
     const struct cluster_view *view = slots_view(x->host);
     unsigned slot;

@@ -1,8 +1,14 @@
-/* gossip_apply.c: shard 0 applies one saved version at a time.
+/* gossip_apply.c: shard 0 applies the saved versions of the cluster state, one at a time.
  *
- *   to primary   role, then view: writes are held until the promotion is complete, and never see READONLY
- *   to replica   view, then role: writes that a manual failover has held are redirected when they resume
- *   finally      the keys of lost slots are deleted, and waiting CLUSTER commands are answered */
+ * The order of the steps depends on the node's new role:
+ *
+ *   - A primary gets its role first, and then the view. Writes wait until a promotion is complete, and so never get
+ *     -READONLY.
+ *   - A replica gets the view first, and then its role. Writes that a manual failover has paused are then redirected
+ *     when they resume.
+ *
+ * Finally the keys of lost slots are deleted, and the CLUSTER commands that have waited for this version are
+ * answered. */
 #include "shards/gate/gate.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/health/health.h"
@@ -44,7 +50,7 @@ static void begin_update(struct shard *shard, struct gossip_host *host) {
     host->applying.view = NULL;
 }
 
-/* Returns false while the role is changing. */
+/* Completes an update after its view has been installed. Returns false while the replication role is still changing. */
 static bool finish_update(struct shard *shard, struct gossip_host *host) {
     set_role(shard, host);
     uint_fast64_t demoting = atomic_load(&host->demoting_version);
@@ -60,8 +66,9 @@ static bool finish_update(struct shard *shard, struct gossip_host *host) {
     return true;
 }
 
-/* A bus thread that waits for the disk is silent, and would not notice that this node has been replaced. So the node
- * stops serving, as it would in a partition. The version being saved brings the next view. */
+/* Marks the cluster as down on this node if saving nodes.conf takes longer than cluster-node-timeout. A bus thread that
+ * waits for the disk is silent, and would not notice that this node has been replaced. So the node stops serving, as it
+ * would in a partition. The version that is being saved brings the next view. */
 static void check_stall(struct shard *shard, struct gossip_host *host) {
     const struct cluster_view *view = slots_view(shard);
     int64_t since_ms = atomic_load(&host->saving_ms);
@@ -80,6 +87,8 @@ static void check_stall(struct shard *shard, struct gossip_host *host) {
     install(shard, copy);
 }
 
+/* Refreshes the addresses of the hostnames that the bus thread has asked for, and forgets those that it no longer
+ * needs. The caller holds the mutex. */
 static void resolve_names(struct gossip_host *host) {
     struct gossip_name *names = host->names.items;
     size_t kept = 0;
@@ -91,7 +100,8 @@ static void resolve_names(struct gossip_host *host) {
     host->names.count = kept;
 }
 
-/* I4. Shard 0 also runs its loop while a global transaction yields; server->actor is set until that has ended. */
+/* Lets the bus thread continue after a transaction (I4). Shard 0 also runs its event loop while a global transaction
+ * yields, so the caller first checks server->actor, which is set until the transaction has ended. */
 static void end_transaction(struct gossip_host *host) {
     gossip_host__lock(host);
     atomic_store(&host->is_in_transaction, false);

@@ -116,7 +116,8 @@ static void notify_shard(struct gossip_host *host) {
     io_wake(host->server->shards[0]->io);
 }
 
-/* A node that cannot save can neither vote nor learn that it was replaced. Like Redis, it makes way for a replica. */
+/* Writes nodes.conf, or exits the process if that fails. A node that cannot save can neither vote nor record that it
+ * was replaced. So, like Redis, it makes way for a replica. */
 static void write_file(struct gossip_host *host, const char *dir, struct bytes text) {
     const struct server *server = host->server;
     struct buf error = {0};
@@ -135,7 +136,8 @@ static void write_file(struct gossip_host *host, const char *dir, struct bytes t
     atomic_store(&host->saving_ms, 0);
 }
 
-/* Releases the mutex while it writes. */
+/* Saves the current version to nodes.conf, and passes it to shard 0. The caller holds the mutex, which is released
+ * during the write (I1). */
 static void save(struct gossip_host *host) {
     struct gossip *g = host->gossip;
     struct gossip_update update = {
@@ -152,16 +154,17 @@ static void save(struct gossip_host *host) {
     write_file(host, dir, buf_bytes(&text));
     buf_deinit(&text);
     gossip_host__lock(host);
-    if (!update.role.is_replica) /* a replica's keys are its primary's to delete */
+    if (!update.role.is_replica) /* a replica leaves the deletion of keys to its primary */
         slot_set_add_all(&update.lost, &host->saved.lost);
     mem_free(host->saved.view);
+    dcheck(update.version >= host->saved_version); /* I2 */
     host->saved = update;
     host->saved_version = update.version;
     pthread_cond_broadcast(&host->changed);
     notify_shard(host);
 }
 
-/* I4. Under the mutex. */
+/* Waits while a transaction changes the cluster state, and only saves its changes (I4). The caller holds the mutex. */
 static void wait_for_transaction(struct gossip_host *host) {
     while (atomic_load(&host->is_in_transaction) && host->state != GOSSIP_BUS_STOPPED) {
         gossip_flush(host->gossip); /* the view needs the resulting cluster state and role */

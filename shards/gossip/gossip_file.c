@@ -1,4 +1,5 @@
-/* gossip_file.c: saving replaces nodes.conf, so the lock is on another file, NAME.lock. */
+/* gossip_file.c: locks nodes.conf. Saving replaces that file, which would lose a lock on it. So the lock is on another
+ * file, such as nodes.conf.lock. */
 #include "shards/gossip/gossip_file.h"
 
 #include "core/base/err.h"
@@ -17,7 +18,8 @@ static bool is_same_file(int fd, const char *path) {
            held.st_ino == named.st_ino;
 }
 
-/* Returns 0 or an errno value. */
+/* Locks the file `lock_path` and releases the previous lock. Returns 0, or an errno value if the previous lock
+ * stays. */
 static int move_lock(struct gossip_file *file, const char *lock_path) {
     if (file->lock_fd >= 0 && is_same_file(file->lock_fd, lock_path))
         return 0;

@@ -81,7 +81,8 @@ static bool load_file(struct gossip_host *host, struct buf *error_out) {
     return is_loaded;
 }
 
-/* A replica must load its data as one: it keeps expired keys and resumes from the saved offset. */
+/* Sets `replicaof` if nodes.conf says that this node is a replica. A replica must know its role before it loads its
+ * data, because it keeps expired keys and resumes from the saved offset. */
 static bool restore_role(struct gossip_host *host, struct config *config, struct buf *error_out) {
     char value[2 * BUS_IP_SIZE];
     gossip_configure(host->gossip, config);

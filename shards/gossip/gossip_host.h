@@ -1,5 +1,6 @@
-/* gossip_host.h: runs the cluster state machine (cluster/gossip) on the bus thread and applies its decisions to the
- * shards (ADR 60). Except for the first three and gossip_host_debug, the functions require server->gossip. */
+/* gossip_host.h: runs the cluster state machine (cluster/gossip) on the bus thread, and applies its decisions to the
+ * shards (ADR 60). gossip_internal.h explains how. A function that takes a server or a shard requires cluster mode
+ * (server->gossip), unless it says otherwise. */
 #pragma once
 
 #include "cluster/gossip/gossip.h"
@@ -19,19 +20,19 @@ int gossip_host_bus_port(const struct config *config);
 /* True if the configuration allows cluster mode; otherwise the reason is appended. Opens nothing. */
 bool gossip_host_check(const struct config *config, struct buf *error_out);
 
-/* Before server_new: locks and loads nodes.conf, sets `replicaof` in the configuration, and gives the value for
- * server->gossip. NULL: the reason is appended. */
+/* Locks and loads nodes.conf, sets `replicaof` in the configuration, and gives the value for server->gossip. Call it
+ * before server_new. Returns NULL after appending the reason to `error_out`. */
 struct gossip_host *gossip_host_open(struct config *config, struct buf *error_out);
 
-/* Takes the host, which may be NULL, before server_free. */
+/* Frees the host, which may be NULL. Call it before server_free. */
 void gossip_host_close(struct gossip_host *host);
 
 /* ---- shard 0's own thread ---- */
 
-/* Binds the bus port and starts the thread. False: the reason is logged. */
+/* Binds the bus port and starts the bus thread. Returns false after logging the reason. */
 bool gossip_host_start(struct shard *shard);
 
-/* The data is loaded: starts talking to other nodes. Until then they consider this one failed. */
+/* Starts talking to the other nodes. Call it once the data is loaded. Until then they consider this node failed. */
 void gossip_host_join(struct shard *shard);
 
 /* Applies saved changes and reports replication progress. Once per event loop iteration. */
@@ -43,6 +44,7 @@ void gossip_host_stop(struct shard *shard, bool wants_failover);
 
 /* ---- any thread ---- */
 
+/* Copies the directives that the state machine and the bus thread need. */
 void gossip_host_configure(struct server *server, const struct config *config);
 
 /* Has nodes.conf written again, without waiting for that. On shard 0. */
@@ -52,7 +54,7 @@ void gossip_host_request_save(struct server *server);
 void gossip_host_publish(struct server *server, const struct command *command, struct bytes channel,
                          struct bytes payload);
 
-/* For INFO. Also works without server->gossip, and is zero then. */
+/* Returns the statistics of the cluster bus links, for INFO. Outside cluster mode they are zero. */
 struct gossip_link_stats gossip_host_link_stats(const struct server *server);
 
 /* Appends the lines of CLUSTER INFO, without those about slot migration. */
@@ -61,7 +63,8 @@ void gossip_host_put_info(struct server *server, struct buf *text);
 /* Writes the password of internal connections: 40 characters and a NUL. */
 void gossip_host_secret(struct server *server, char *secret_out);
 
-/* Takes the slots under a new epoch; a view follows once that is durable. False if this node is a replica. */
+/* Makes this node the owner of the slots, under a new epoch. The shards get the new view once that has been saved.
+ * Returns false if this node is a replica. */
 bool gossip_host_claim_slots(struct server *server, const struct slot_set *slots);
 
 /* DEBUG CLUSTERLINK, DROP-CLUSTER-PACKET-FILTER and INTERNAL_SECRET. */

@@ -1,12 +1,26 @@
 /* gossip_internal.h: the state that the bus thread and the shards share.
  *
+ * A cluster node must answer heartbeats while a shard runs a long command, or the other nodes would replace it. So the
+ * cluster's state machine (cluster/gossip) has its own thread, the *bus thread*, and a mutex. The shards do not ask it
+ * where a key belongs. They read an immutable *view* of the slots' owners.
+ *
+ * Each change of the state raises its *version*, which is first saved and then applied. For CLUSTER ADDSLOTS 5:
+ *
+ *   shard 0      changes the state under the mutex, and keeps the reply back        gossip_version  = 8
+ *   bus thread   writes nodes.conf, and only then tells the other nodes             saved_version   = 8
+ *   shard 0      installs the new view on all shards, and sets the role             applied_version = 8
+ *   shard 0      sends +OK
+ *
+ * A change that a message from another node causes takes the same path, without the reply.
+ *
  *   I1  `mutex` is never held while waiting for the disk, the network or a shard. `queue_mutex` may be taken under it.
- *   I2  applied_version <= saved_version <= gossip_version. The shards and other nodes see only saved versions.
- *   I3  a CLUSTER command is answered once the version that it saw is applied, so the client's next command sees it.
- *   I4  from a transaction's first change to its end, the bus thread only saves. Otherwise a heartbeat could reassign
- *       a slot between the DELSLOTS and ADDSLOTS of `redis-cli --cluster fix`.
- *   I5  writes wait from when the bus thread learns that this primary is a replica until the shards do, which a stuck
- *       script or disk can delay. The full sync would lose them. */
+ *   I2  Until shutdown, applied_version <= saved_version <= gossip_version. The shards and the other nodes see only
+ *       saved versions.
+ *   I3  A CLUSTER command is answered once the version that it saw is applied, so the client's next command sees it.
+ *   I4  From a transaction's first change to its end, the bus thread only saves. Otherwise a heartbeat could reassign a
+ *       slot between the DELSLOTS and ADDSLOTS of `redis-cli --cluster fix`.
+ *   I5  When the bus thread learns that this primary has become a replica, writes wait until the shards know it too. A
+ *       stuck script or disk can delay that, and the full sync would lose the writes accepted meanwhile. */
 #pragma once
 
 #include "cluster/gossip/gossip.h"
@@ -25,13 +39,13 @@ struct gossip_update {
     uint64_t version; /* 0: nothing */
     struct gossip_role role;
     struct cluster_view *view; /* owned; NULL once it is passed to the shards */
-    struct slot_set lost;
+    struct slot_set lost;      /* slots that now belong to another node, and whose keys must be deleted */
 };
 
 /* A node's cluster-announce-ip that is a hostname. The bus thread asks, and shard 0 resolves. */
 struct gossip_name {
     char host[BUS_IP_SIZE], ip[BUS_IP_SIZE];
-    int64_t wanted_ms;
+    int64_t wanted_ms; /* when the bus thread last asked for the address */
 };
 
 enum gossip_bus_state { GOSSIP_BUS_LOADING, GOSSIP_BUS_JOINED, GOSSIP_BUS_STOPPED };
@@ -40,34 +54,38 @@ struct gossip_host {
     /* Constant while the bus thread runs. */
     struct server *server;
     int bus_port;
-    int64_t clock_offset_ms;
+    int64_t clock_offset_ms; /* from CLOCK_BOOTTIME to the Unix time, as of start-up */
     struct io_worker *worker;
     struct link task;
 
+    /* `mutex` guards this group of fields. */
     pthread_mutex_t mutex;
-    pthread_cond_t changed; /* state, saved_version, is_in_transaction, or a transaction's change */
+    /* Signalled when `state`, saved_version or is_in_transaction changes, and after a transaction's change. */
+    pthread_cond_t changed;
     struct gossip *gossip;
     enum gossip_bus_state state;
     uint64_t saved_version, applied_version;
-    struct gossip_update saved;                /* not yet taken by shard 0 */
-    struct link waiting;                       /* struct gossip_call, by version */
+    struct gossip_update saved; /* not yet taken by shard 0 */
+    struct link waiting;        /* the replies that wait for I3 (struct gossip_call), by version */
     struct DYNARRAY(struct gossip_name) names; /* the hostnames that the bus thread has asked for */
     char source_ip[BUS_IP_SIZE];
     bool is_tls; /* tls-cluster */
     char dir[PATH_MAX];
 
+    /* `queue_mutex` guards this group of fields. */
     pthread_mutex_t queue_mutex;
-    struct io *sleeping_io; /* the bus thread's, if nobody has woken it since it last took `published` */
-    struct buf published;   /* messages for other nodes */
+    /* The bus thread's event loop, unless that has been woken since it last took `published`; else NULL. */
+    struct io *sleeping_io;
+    struct buf published; /* messages for other nodes */
 
     atomic_bool is_in_transaction;         /* I4; written under `mutex`, by a holder of shard 0's baton */
-    atomic_bool has_news;                  /* for shard 0 */
+    atomic_bool has_news;                  /* shard 0 should report its progress and take `saved` */
     atomic_int_fast64_t saving_ms;         /* when the running save began; 0: none */
-    atomic_uint_fast64_t demoting_version; /* I5; unless 0, it has paused writes */
-    atomic_size_t dropped_count;           /* messages, since the last warning */
-    atomic_size_t undelivered_bytes;       /* of messages in the shards' inboxes */
+    atomic_uint_fast64_t demoting_version; /* I5: the version for which writes are paused; 0: none */
+    atomic_size_t dropped_count;           /* Pub/Sub messages dropped since the last warning */
+    atomic_size_t undelivered_bytes;       /* of the Pub/Sub messages in the shards' inboxes */
 
-    /* The bus thread. */
+    /* These fields belong to the bus thread. */
     struct gossip_file file;
     struct outbound_set sockets;
     struct listener listeners[LISTENERS_MAX];
@@ -77,17 +95,18 @@ struct gossip_host {
     size_t forwarded_bytes;
     int64_t warned_ms;
 
-    /* The holder of shard 0's baton. */
-    struct gossip_update applying;
-    uint64_t role_serial; /* of the role that replication was last given */
-    unsigned busy_count;  /* view installations and key counts in flight */
-    bool was_link_up;     /* at any time since the last report, in this role */
+    /* These fields belong to the holder of shard 0's baton. */
+    struct gossip_update applying; /* taken from `saved`, and not fully applied yet */
+    uint64_t role_serial;          /* of the role that replication was last given */
+    unsigned busy_count;           /* view installations and key counts in flight */
+    bool was_link_up;              /* the replication link has been up since the last report, in this role */
     bool is_stopped;
     struct resolver resolver;
 };
 
 /* ---- gossip_host.c: any thread ---- */
 
+/* The state machine's clock. It starts at the Unix time, never jumps, and advances while the machine is suspended. */
 int64_t gossip_host__now_ms(const struct gossip_host *host);
 
 /* Takes `mutex` and updates the state machine's clock. */
@@ -111,8 +130,9 @@ void gossip_bus__main(void *host, struct link *task);
 
 /* ---- gossip_pubsub.c: the bus thread ---- */
 
-/* gossip_env.deliver. gossip_pubsub__post sends the collected messages to the shards, without `mutex`. */
+/* gossip_env.deliver: copies a message from another node for each shard that may have subscribers. */
 void gossip_pubsub__deliver(void *host, const struct gossip_message *message);
+/* Sends the messages that gossip_pubsub__deliver has collected to the shards. Call it without `mutex`. */
 void gossip_pubsub__post(struct gossip_host *host);
 
 /* Under `mutex`: passes the shards' messages to the state machine, and asks to be woken again. */

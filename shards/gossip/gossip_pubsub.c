@@ -8,11 +8,11 @@
 
 enum {
     QUEUE_BYTES_MAX = 256 << 20,
-    FORWARD_COUNT_MAX = 256, /* per iteration: each becomes over 2 KiB per node */
+    FORWARD_COUNT_MAX = 256, /* messages per iteration; each becomes over 2 KiB per node */
     WARNING_PERIOD_MS = 1000,
 };
 
-/* A record is the struct, whose pointers are ignored, followed by the channel and the payload. */
+/* Appends a message as a record: the struct, whose pointers are ignored, followed by the channel and the payload. */
 static void put_record(struct buf *records, const struct gossip_message *message) {
     buf_put(records, message, sizeof *message);
     buf_put_bytes(records, message->channel);

@@ -21,11 +21,12 @@ static unsigned bit(enum health_reason reason, bool is_set) {
     return (unsigned)is_set << reason;
 }
 
-/* 0 is no time. */
+/* Returns the earlier of two times, where 0 means "none". */
 static int64_t earlier(int64_t a_ms, int64_t b_ms) {
     return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
 }
 
+/* Returns the start of the oldest script that is a delay, or 0. */
 static int64_t script_since_ms(const struct server *server) {
     int64_t since_ms = 0;
     for (unsigned i = 0; atomic_load(&server->health->script_count) != 0 && i < server->shard_count; i++)
@@ -37,6 +38,7 @@ static int64_t age_ms(int64_t since_ms) {
     return since_ms ? disk_stall_now_ms() - since_ms : 0;
 }
 
+/* Returns the start of the file operation that writes wait for, if that has become a delay; else 0. */
 static int64_t disk_since_ms(const struct server *server) {
     int64_t since_ms = atomic_load(&server->aof_stall->awaited_since_ms);
     return age_ms(since_ms) >= HEALTH_DELAY_MS ? since_ms : 0;
@@ -61,9 +63,11 @@ struct health health_check(const struct server *server) {
                        bit(HEALTH_SUPERSEDED, gate_is_closed(server, GATE_SUPERSEDED)) |
                        bit(HEALTH_DISK_STUCK, disk_ms >= HEALTH_STUCK_MS) |
                        bit(HEALTH_SCRIPT_STUCK, script_ms >= HEALTH_STUCK_MS);
-    /* Read last, because it begins just before loading or a sync ends. */
+    /* Indexing is read last. It begins just before loading or a full sync ends, so in this order the server never looks
+     * healthy between the two. */
     reasons |= bit(HEALTH_INDEXING, atomic_load(&server->health->indexing_count) != 0);
-    /* After `appendonly no`, an error still refuses writes until a running rewrite has been canceled. */
+    /* An AOF error is never ignored: after `appendonly no`, it still refuses writes until a running rewrite has been
+     * canceled. */
     reasons = (reasons & ~ignored) | bit(HEALTH_AOF_ERROR, has_aof_error);
     struct health health = rows[reasons ? __builtin_ctz(reasons) : HEALTH_OK];
     for (; reasons != 0; reasons &= reasons - 1)
@@ -97,6 +101,7 @@ void health_set_indexing(struct shard *shard, bool is_indexing) {
     if (shared->is_indexing[shard->index] == is_indexing)
         return;
     shared->is_indexing[shard->index] = is_indexing;
+    dcheck(is_indexing || atomic_load(&shared->indexing_count) != 0); /* I2 */
     if (is_indexing)
         atomic_fetch_add(&shared->indexing_count, 1);
     else
@@ -119,12 +124,13 @@ void health_end_script(struct shard *shard) {
     if (LIKELY(atomic_load(&shared->script_since_ms[shard->index]) == 0))
         return;
     atomic_store(&shared->script_since_ms[shard->index], 0);
+    dcheck(atomic_load(&shared->script_count) != 0); /* I2 */
     atomic_fetch_sub(&shared->script_count, 1);
     if (shared->is_pausing_writes[shard->index])
         gate_open(shard->server, GATE_BACKPRESSURE);
 }
 
-/* The texts of disk errors are those that writes get. */
+/* After a disk error, PING gets the same error text from the gate as a write would. */
 bool health_admit_ping(struct shard *shard, struct buf *error) {
     struct health health = health_check(shard->server);
     if (LIKELY(!(health.effects & HEALTH_FAILS)))

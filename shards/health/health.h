@@ -1,11 +1,22 @@
-/* health.h: the one definition of "able to serve" (ADR 140). Every signal that a failover or a probe acts on derives
- * from health_check.
+/* health.h: the one definition of "able to serve" (ADR 140).
  *
- * A *delay* is one script, or one file operation that writes wait for, that has run for HEALTH_DELAY_MS. PING waits
- * for it, as it would in Redis. After HEALTH_STUCK_MS it is a reason. Load and long commands are neither.
+ * Sentinels, cluster nodes and load balancers each probe the server in their own way. If the answers disagreed, a
+ * primary with a full disk could refuse every write and yet never be replaced. So every such answer derives from
+ * health_check, which looks for the *reasons* in health.def:
  *
- * Invariant: each field publishes no other data and is written only when a reason or a delay begins or ends, so any
- * thread may read it often. Functions run on any thread and never wait, unless stated otherwise. */
+ *   full disk, stuck script, loading, ...  -->  health_check  -->  PING, INFO, /readyz, replica priority, failover
+ *
+ * A *delay* is one script, or one file operation that writes wait for, that has run for HEALTH_DELAY_MS. For example, a
+ * client starts an endless script on shard 2. After 0.1 s it is a delay, and PING waits on every shard, as it would in
+ * Redis. After 1 s (HEALTH_STUCK_MS) it is also a reason: /readyz fails, and health_status is script-stuck. Heavy load
+ * and long commands are neither delays nor reasons, because a failover would only move them.
+ *
+ * Unless stated otherwise, the functions run on any thread and never wait.
+ *
+ *   I1  The atomic fields of struct health_shared publish no other data. They are written only when a reason or a delay
+ *       begins or ends, or the configuration changes, so any thread may read them often.
+ *   I2  script_count is the number of shards with a nonzero script_since_ms, and indexing_count the number of shards
+ *       with is_indexing. Each count lets a reader skip the array. */
 #pragma once
 
 #include "core/base/shard_set.h"
@@ -22,9 +33,10 @@ struct shard;
 
 enum { HEALTH_DELAY_MS = 100, HEALTH_STUCK_MS = 1000 };
 
+/* What a reason does, beyond failing /readyz. These are bits. */
 enum health_effect {
     HEALTH_FAILS = 1,        /* PING gets MISCONF */
-    HEALTH_HANGS = 2,        /* one delay has lasted for stuck_ms */
+    HEALTH_HANGS = 2,        /* a delay has lasted too long; see health.stuck_ms */
     HEALTH_STOPS_STREAM = 4, /* a replica does not apply its primary's writes */
 };
 
@@ -37,23 +49,26 @@ enum health_reason {
 };
 
 struct health {
-    const char *status, *text; /* of the first reason; static. "ok" and NULL if there is none */
-    unsigned effects;          /* of all reasons. With any, another node is preferred as the primary */
-    int64_t stuck_ms;          /* with HEALTH_HANGS: the age of the oldest delay; else 0 */
+    /* Static texts of the first reason in health.def that applies; "ok" and NULL if none does. */
+    const char *status, *text;
+    /* Enum health_effect bits of all reasons. If any is set, another node is preferred as the primary. */
+    unsigned effects;
+    int64_t stuck_ms; /* with HEALTH_HANGS: the age of the oldest delay; else 0 */
 };
 
 /* server->health. All zeros is the initial state. */
 struct health_shared {
-    atomic_uint reported;     /* a bit for each reason given to health_set */
-    atomic_uint ignored;      /* a bit for each reason that the configuration rules out */
-    atomic_uint script_count; /* of nonzero script_since_ms */
-    _Atomic int64_t
-        script_since_ms[SHARDS_MAX];    /* monotonic start of a shard's delay; its baton holder writes */
-    bool is_pausing_writes[SHARDS_MAX]; /* that delay does; only for that baton holder */
-    atomic_uint indexing_count;         /* of true is_indexing */
-    bool is_indexing[SHARDS_MAX];       /* only for the shard's baton holder */
+    atomic_uint reported;       /* a bit for each reason given to health_set */
+    atomic_uint ignored;        /* a bit for each reason that the configuration rules out */
+    atomic_uint script_count;   /* I2 */
+    atomic_uint indexing_count; /* I2 */
+    /* Per shard, and written by the holder of its baton. Other threads read only the atomic. */
+    _Atomic int64_t script_since_ms[SHARDS_MAX]; /* monotonic start of a script that is a delay; 0: none */
+    bool is_pausing_writes[SHARDS_MAX];          /* the shard's script has closed the gate for writes */
+    bool is_indexing[SHARDS_MAX];                /* the shard is rebuilding its search indexes */
 };
 
+/* Returns the server's health at this moment. It reads only atomics, so it also works while a shard is stuck. */
 struct health health_check(const struct server *server);
 
 /* ---- inputs ---- */
@@ -61,15 +76,18 @@ struct health health_check(const struct server *server);
 /* Copies the directives that decide which reasons apply. */
 void health_configure(struct server *server, const struct config *config);
 
-/* Begins or ends a reason that only its owner can see, such as DIVERGED. */
+/* Begins or ends a reason that health_check cannot find by itself, such as HEALTH_DIVERGED. */
 void health_set(struct server *server, enum health_reason reason, bool is_present);
 
-/* Begins or ends one shard's part of INDEXING. The caller holds its baton. */
+/* Records whether the shard is rebuilding its search indexes. HEALTH_INDEXING applies while any shard is. The caller
+ * holds the shard's baton. */
 void health_set_indexing(struct shard *shard, bool is_indexing);
 
-/* Call while a script runs, with its own run time, and when one that has made this call ends. The caller holds the
- * shard's baton. A delay holds back the replication stream, so writes on all shards then wait: a failover would lose
- * them. */
+/* Call health_note_script periodically while a script runs, with the script's own run time, and health_end_script when
+ * such a script ends. The caller holds the shard's baton.
+ *
+ * A script that has become a delay holds back the replication stream. If the replication log is on, writes on all
+ * shards therefore wait until the script ends: they would not reach the replicas, and a failover would lose them. */
 void health_note_script(struct shard *shard, int64_t elapsed_ms);
 void health_end_script(struct shard *shard);
 

@@ -12,9 +12,8 @@
 #include "shards/runtime/shard.h"
 #include "shards/stats/latency.h"
 
-enum {
-    DB_WORK = BUDGET_ALLOWANCE / 4
-}; /* of a step in a database so small that the step does not count its work */
+/* Charged for each step, because a step in a very small database counts no work of its own. */
+enum { DB_WORK = BUDGET_ALLOWANCE / 4 };
 
 struct cycle {
     struct shard *shard;
@@ -42,8 +41,9 @@ static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
     return is_empty;
 }
 
-/* A locked key must not expire: the DEL would follow the reservations of the waiting requests and undo their
- * writes on replay. A replica expires only what its own clients have written. */
+/* True if the expired key may be deleted now. A locked key must stay: the requests that wait for it have reserved their
+ * places in the AOF, so the DEL would follow their writes and undo them on replay. A replica expires only keys that its
+ * own clients have written. Keys of hidden slots (hidden_slots.h) are left to the slot migration. */
 static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
     const struct cycle *t = ctx;
     return (!t->shard->engine.is_replica || (e->flags & ENTRY_FLAG_LOCAL)) &&
@@ -77,5 +77,5 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *b
     shard->counters.expiry_ns += (uint64_t)(end_ns - begun_ns);
     shard->counters.expiry_overruns += budget_has_ended(budget);
     return budget_has_ended(budget) &&
-           (!is_replica || removed != 0); /* the primary's expired keys stay due */
+           (!is_replica || removed != 0); /* on a replica, the primary's expired keys are always left over */
 }

@@ -7,6 +7,6 @@
 struct budget;
 struct shard;
 
-/* Deletes expired keys until the budget ends; `begun_ns` is the current time, from io_fresh_ns. Returns true if
- * it ended first. Only on the shard's own thread. */
+/* Deletes expired keys until none is left or the budget ends. `begun_ns` is the current time, from io_fresh_ns. Returns
+ * true if the budget ended first, so that another cycle should follow soon. Only on the shard's own thread. */
 bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget);

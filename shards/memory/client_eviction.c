@@ -1,10 +1,12 @@
-/* client_eviction.c: tracks client memory usage and finds the largest client.
+/* client_eviction.c: tracks the memory of clients, and finds the largest client of the server.
+ *
+ * Each shard publishes the usage of its largest client. A shard can close only its own connections, so if another shard
+ * has a larger client, it asks that shard to evict.
+ *
  *   I1  server->client_bytes plus all shards' unpublished_bytes is the sum of conn->eviction_bytes over all
  *       connections. Together the shards leave at most 1/CLIENT_EVICTION_SLACK_DIVISOR of the limit unpublished.
- *   I2  largest_bytes is an upper bound on the usage of each evictable connection of the shard. A scan makes it
- *       exact before an eviction.
- *
- * A shard closes only its own connections. If another shard has a larger client, it asks that shard to evict. */
+ *   I2  largest_bytes is an upper bound on the usage of each evictable connection of the shard. A scan makes it exact
+ *       before an eviction. */
 #include "shards/memory/client_eviction.h"
 
 #include "core/base/mem.h"
@@ -22,6 +24,7 @@ struct client_eviction_call {
     struct message message;
 };
 
+/* Returns maxmemory-clients in bytes, or 0 if there is no limit. A negative setting is a percentage of maxmemory. */
 static size_t client_eviction_bytes(const struct config *config) {
     size_t bytes = config->maxmemory_clients >= 0
                        ? (size_t)config->maxmemory_clients
@@ -61,7 +64,8 @@ bool client_eviction_update_usage(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     size_t bytes = conn_memory(conn);
     if (conn->close_asap ||
-        output_limit_is_exceeded(shard, conn)) /* another shard would evict for it meanwhile */
+        /* The connection is about to close, and counting it would make another shard evict a client meanwhile. */
+        output_limit_is_exceeded(shard, conn))
         return false;
     bool is_new = bytes != conn->eviction_bytes;
     if (is_new)

@@ -16,9 +16,9 @@ struct conn;
 
 /* A shard's state. Any thread may read the atomic field. */
 struct client_eviction {
-    atomic_size_t largest_bytes; /* see client_eviction.c */
-    size_t limit_bytes;          /* of maxmemory-clients; 0: none */
-    size_t unpublished_bytes;    /* change of usage, modulo SIZE_MAX + 1 */
+    atomic_size_t largest_bytes; /* an upper bound on the usage of the shard's largest client */
+    size_t limit_bytes;          /* maxmemory-clients in bytes; 0: no limit */
+    size_t unpublished_bytes;    /* not yet added to server->client_bytes; a decrease wraps around */
     size_t slack_bytes;          /* a larger change is published */
     bool is_exceeded;            /* client_eviction_enforce must check the total */
 };

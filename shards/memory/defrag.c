@@ -1,12 +1,12 @@
-/* defrag.c: when to defragment, and how fast.
+/* defrag.c: decides when to defragment, and how fast.
  *
  * The active-defrag-* directives work as in Redis, on the bytes that moving blocks can free. In addition, a pass runs
- * at full effort while fragmentation keeps the heaps above maxmemory: the default thresholds alone would let a full
- * cache exceed its limit by 100 MB or more. If writes outpace even that, maxmemory takes precedence over
- * active-defrag-cycle-max; slices stay as short, with almost no pause between them.
+ * at full effort while fragmentation keeps the heaps above maxmemory, because the default thresholds alone would let a
+ * full cache exceed its limit by 100 MB or more. If writes outpace even that, maxmemory takes precedence over
+ * active-defrag-cycle-max: the time slices stay as short as before, but there is almost no pause between them.
  *
- * Blocks that are not part of a key or an index cannot move. A pass that moved almost nothing therefore delays the
- * next one, unless fragmentation grows again. */
+ * Blocks that are not part of a key or an index cannot move. A pass that has moved almost nothing is *futile*, and
+ * delays the next pass unless fragmentation grows again. */
 #include "shards/memory/defrag.h"
 
 #include "core/base/min_max.h"
@@ -21,9 +21,9 @@ enum {
     DEFRAG_MAXMEMORY_DIVISOR = 40, /* this fraction of maxmemory is tolerated above it */
     DEFRAG_URGENT_DIVISOR = 25,    /* fragmentation above this fraction of maxmemory is urgent */
     DEFRAG_URGENT_PERCENT = 99,
-    DEFRAG_GROWTH_DIVISOR = 16,
+    DEFRAG_GROWTH_DIVISOR = 16, /* growth by this fraction ends the delay after a futile pass */
     DEFRAG_FUTILE_MISSES_PER_HIT = 200,
-    DEFRAG_FUTILE_DELAY_FACTOR = 20, /* times the CPU time of the pass */
+    DEFRAG_FUTILE_DELAY_FACTOR = 20, /* a futile pass delays the next by this many times its CPU time */
     DEFRAG_ADOPT_BLOCKS_MAX = 8,
 };
 
@@ -67,7 +67,8 @@ static bool defrag_is_pinned(void *ctx, uint64_t hash) {
     return !key_locks_is_empty(&shard->locks) && key_locks_is_locked(&shard->locks, hash);
 }
 
-/* Loaders keep pointers to entries between their slices. Snapshots point only to frozen values, which do not move. */
+/* Defragmentation pauses during loading, because a loader keeps pointers to entries between its time slices. A snapshot
+ * needs no pause: it points only to frozen (copy-on-write) values, which are never moved. */
 static bool defrag_is_paused(const struct shard *shard) {
     return gate_is_loading(shard->server);
 }
@@ -103,7 +104,7 @@ static void defrag_end_pass(struct defrag *d, int64_t now_ns) {
     keyspace_defrag_reset(&d->pass);
 }
 
-/* task.step. */
+/* task.step: runs one time slice of the pass, and schedules the next so that the pass uses cpu_percent of the CPU. */
 static bool defrag_slice(struct shard *shard, struct task *task, struct budget *budget) {
     struct defrag *d = shard->defrag;
     bool is_on = shard->engine.config->activedefrag;
@@ -146,7 +147,8 @@ void defrag_tick(struct shard *shard) {
                              .pass_begun_ms = shard->engine.now_ms};
         task_add(shard, &d->task);
     }
-    /* Most slabs become empty only near the end of a pass, so it slows down only from above cycle-max. */
+    /* Most slabs become empty only near the end of a pass. So a running pass may speed up, but slows down only if it is
+     * above active-defrag-cycle-max. */
     if ((unsigned)percent > d->cpu_percent ||
         d->cpu_percent > (unsigned)shard->engine.config->active_defrag_cycle_max)
         d->cpu_percent = (unsigned)percent;

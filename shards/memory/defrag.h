@@ -19,12 +19,12 @@ struct defrag {
     unsigned cpu_percent;        /* 0: no pass is running */
     enum mem_defrag_mode mode;   /* changed only by tests */
     struct heap_stats published; /* this shard's part of defrag_shared */
-    uint64_t pass_hits;
-    uint64_t pass_misses;
-    int64_t pass_ns;       /* time spent in this pass's slices */
-    int64_t pass_begun_ms; /* Unix time */
-    int64_t next_pass_ns;
-    size_t reclaimable_min; /* the lowest total since the last pass began */
+    uint64_t pass_hits;          /* blocks that this pass has moved */
+    uint64_t pass_misses;        /* blocks that this pass has left in place */
+    int64_t pass_ns;             /* time spent in this pass's slices */
+    int64_t pass_begun_ms;       /* Unix time */
+    int64_t next_pass_ns;        /* the earliest start of the next pass; monotonic */
+    size_t reclaimable_min;      /* the lowest defrag_shared.reclaimable since the last pass began */
 };
 
 /* Per server; any thread. Invariant: each field is the sum of that field of every shard's `published`. A shard adds

@@ -1,18 +1,30 @@
-/* eviction.c: publishes memory usage and decides when to evict.
+/* eviction.c: publishes memory usage, and decides when to evict keys and when to refuse a write.
  *
- * The total is an atomic to which each shard adds its change once that exceeds its slack. In a full cache it
- * changes all the time, so a shard that can evict reads it only once per message or iteration, and when it publishes.
+ * maxmemory limits the whole server, but each shard allocates from its own heap and can delete only its own keys. A
+ * counter that every write updated would be a bottleneck. So each shard adds its change to the atomic total only once
+ * that change exceeds the shard's *slack*. In a full cache the total still changes all the time, so a shard that can
+ * evict reads it only once per message or event loop iteration, and when it publishes.
  *
- *   total > maxmemory           a reclaim run starts; writes are admitted if any shard can evict
- *   total > maxmemory + margin  coordinators hold new writes back. Writes that are already in flight cannot wait, so
- *                               their owner evicts its own keys for them, whatever their scores.
+ * What happens depends on how far the total is above the limit. With `maxmemory 1gb` and 4 shards, the slack is 256 KiB
+ * per shard and the *margin* is 32 MiB:
  *
- * After the limit is lowered, the margin counts from the lowest total since then, so writes go on while it shrinks.
+ *   total above          action
+ *   1024 MiB             A reclaim run starts (memory_reclaim.h) and evicts on whichever shard has the best
+ *   (the limit)          victims. Writes continue if any shard can evict, and otherwise get -OOM.
+ *   1056 MiB             Eviction is *behind*. New writes wait on the shard of their connection.
+ *   (plus one margin)
+ *   1088 MiB             Writes that were already routed cannot wait. The shard that runs them evicts its own
+ *   (plus two margins)   keys to make up for them, whatever their scores (eviction_limit_growth).
  *
- *   I1  evictable_shards counts the shards whose is_evictable is set. It changes only when a shard gains its first
- *       or loses its last evictable key, and after used_bytes: a thread that reads 0 also sees the memory freed by
- *       the last eviction.
- *   I2  used_bytes is base_bytes plus the published_bytes of all shards. */
+ * After CONFIG SET has lowered maxmemory, the total may be far above the limit for a long time. The margins then count
+ * from the lowest total since the change (inherited_bytes), so writes continue while the data shrinks.
+ *
+ *   I1  evictable_shards counts the shards whose is_evictable is set. It changes only when a shard gains its first or
+ *       loses its last evictable key, and after used_bytes. So a thread that reads 0 also sees the memory that the last
+ *       eviction has freed.
+ *   I2  server->used_bytes is base_bytes plus the published_bytes of all shards.
+ *
+ * The simulator verifies both counts in node_check. */
 #include "shards/memory/eviction.h"
 
 #include "core/base/heap.h"
@@ -51,7 +63,8 @@ static int64_t unpublished_bytes(const struct shard *shard) {
     return eviction_used_bytes(shard) - shard->eviction->published_bytes;
 }
 
-/* A global transaction allocates from the heap of whichever key it has opened last, so all its shards count. */
+/* A global transaction allocates from the heap of the shard whose key it has opened last, so the unpublished changes of
+ * all its shards are added. */
 uint64_t eviction_peek_total_bytes(const struct shard *shard) {
     int64_t change = unpublished_bytes(shard);
     for (unsigned i = 0; shard->stop != NULL && i < shard->server->shard_count; i++)
@@ -77,7 +90,8 @@ static void eviction_publish_bytes(struct shard *shard) {
     eviction->seen_bytes =
         atomic_fetch_add_explicit(&shard->server->used_bytes, change, memory_order_relaxed) + change; /* I2 */
     eviction->published_bytes += change;
-    /* Evictions sample for themselves. More samples than configured would leave new keys less room under LFU. */
+    /* While the shard grows, it samples a key for its pool of victims. It stops once it evicts, because each eviction
+     * takes its own samples, and under LFU more samples than configured would leave new keys less room. */
     if (change > 0 && shard->engine.stats.evicted == eviction->evicted_at_tick)
         evict_pool_advance(&eviction->pool, &shard->engine.evict, 1);
     YIELD_POINT();
@@ -89,7 +103,8 @@ ATTR_NOINLINE void eviction_publish(struct shard *shard) {
     eviction_victim_offer(shard);
     if (eviction_victim_exists(shard) == shard->eviction->is_evictable)
         return;
-    shard->eviction->is_evictable = !shard->eviction->is_evictable; /* I1 */
+    dcheck(!shard->eviction->is_evictable || eviction_is_possible(shard)); /* I1 */
+    shard->eviction->is_evictable = !shard->eviction->is_evictable;
     if (shard->eviction->is_evictable)
         atomic_fetch_add_explicit(&shard->server->eviction->evictable_shards, 1, memory_order_release);
     else
@@ -118,7 +133,8 @@ void eviction_publish_change(struct shard *shard) {
     uint64_t total = eviction_total_bytes(shard);
     if (LIKELY(!eviction_has_limit(shard)))
         return;
-    /* Where writes are refused, all shards must agree: a DEL admits the next write, whichever shard runs it. */
+    /* If nothing can be evicted and memory is nearly full, every change is published, because all shards must agree on
+     * whether to refuse writes. After a DEL, the next write must succeed on any shard. */
     bool is_exact = !eviction_is_possible(shard) &&
                     total + shard->eviction->slack_bytes > shard->engine.config->maxmemory;
     if (is_exact || eviction_victim_is_offer_stale(shard))
@@ -160,18 +176,20 @@ bool eviction_fits(struct shard *shard, uint64_t bytes) {
            eviction_total_bytes(shard) + bytes <= shard->engine.config->maxmemory;
 }
 
-/* The limit, or the inherited total if that is higher. */
+/* Returns the total from which the margins count: maxmemory, or inherited_bytes if that is higher. */
 static uint64_t eviction_accepted_bytes(const struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory, inherited = shard->eviction->inherited_bytes;
     return MAX_OF(limit, inherited);
 }
 
-/* Publishes nothing: the total may include a value that is about to be refused, and no shard must evict for that. */
+/* This function publishes nothing. The total may include a value that is about to be refused, and no shard must evict
+ * keys for that value. */
 uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     if (!eviction_has_limit(shard))
         return UINT64_MAX;
     uint64_t total = eviction_peek_total_bytes(shard), limit = shard->engine.config->maxmemory;
-    bool may_shrink = shard->engine.evict.policy != EVICT_NOEVICTION; /* to a limit that has been lowered */
+    /* The data can shrink to a lowered limit. */
+    bool may_shrink = shard->engine.evict.policy != EVICT_NOEVICTION;
     if (eviction_is_possible(shard))
         limit = (may_shrink ? eviction_accepted_bytes(shard) : limit) + limit / EVICTION_ONE_COMMAND_DIVISOR;
     if (__builtin_add_overflow(limit, overdraft_bytes, &limit))
@@ -184,7 +202,7 @@ static uint64_t eviction_margin_bytes(const struct shard *shard) {
     return MAX_OF(margin, EVICTION_MARGIN_BYTES_MIN);
 }
 
-/* The bytes above both the limit and the inherited total. */
+/* Returns by how many bytes the total exceeds both maxmemory and inherited_bytes. */
 static uint64_t eviction_excess_bytes(struct shard *shard) {
     uint64_t total = eviction_total_bytes(shard), accepted = eviction_accepted_bytes(shard);
     return total > accepted && eviction_has_limit(shard) ? total - accepted : 0;
@@ -216,9 +234,9 @@ static bool eviction_must_be_local(const struct shard *shard) {
                shard->engine.config->maxmemory;
 }
 
-/* Undoes this shard's growth since its reclaim run started, as far as the total exceeds twice the margin. The largest
- * write is left to the run, and so are large victims: one large key must not cost a shard all its keys, or be lost
- * while other shards hold colder ones. */
+/* Evicts this shard's own keys, to undo its growth since its reclaim run started, for as long as the excess is above
+ * twice the margin. The largest single write is left to the run, and so are large victims. Otherwise one large key
+ * could cost a shard all its other keys, or could itself be lost while other shards hold colder keys. */
 static void eviction_limit_growth(struct shard *shard) {
     struct eviction_growth *growth = &shard->eviction->growth;
     int64_t used = eviction_used_bytes(shard);
@@ -235,7 +253,7 @@ static void eviction_limit_growth(struct shard *shard) {
 void eviction_enforce(struct shard *shard) {
     if (eviction_fits(shard, 0) || !eviction_is_allowed(shard))
         return;
-    if (shard->undo != NULL) /* a rollback would discard the effects */
+    if (shard->undo != NULL) /* a script may be rolled back, which would discard the DEL effects */
         return;
     if (memory_reclaim_start(shard))
         return;
@@ -262,7 +280,7 @@ bool eviction_needs_locked_keys(struct shard *shard) {
         shard->engine.evict.policy == EVICT_NOEVICTION || !eviction_must_be_local(shard))
         return false;
     if (!link_is_empty(&shard->locks.shard_lock_queue) && !eviction_is_behind(shard))
-        return false; /* the barrier hides better victims only briefly */
+        return false; /* a waiting shard lock covers all keys, but hides the better victims only briefly */
     eviction_publish(shard);
     return atomic_load_explicit(&shard->eviction->offer.score, memory_order_relaxed) == 0;
 }

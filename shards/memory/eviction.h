@@ -1,8 +1,9 @@
-/* eviction.h: enforces maxmemory for the whole server (ADR 72).
+/* eviction.h: enforces maxmemory for the whole server (ADR 72). eviction.c has an example with numbers.
  *
- * Every shard publishes its heap's count (heap.h) and the score of its best victim. The sum, not RSS, is compared with
- * maxmemory. A shard that finds it exceeded starts a reclaim run (memory_reclaim.h), which evicts wherever the best
- * victims are. The caller holds the shard's baton. */
+ * Every shard publishes the bytes that its heap has handed out (heap.h), and the score of its best *victim*: the key
+ * that it would evict next. A higher score means a better victim. The *total* of the bytes, and not the RSS, is
+ * compared with maxmemory. A shard that finds the limit exceeded starts a reclaim run (memory_reclaim.h), which evicts
+ * wherever the best victims are. The caller holds the shard's baton. */
 #pragma once
 
 #include "core/keyspace/evict_pool.h"
@@ -16,37 +17,38 @@ struct shard;
 /* What a shard could evict. Its baton holder writes, and any thread reads. Both fields are hints that may be stale or
  * disagree; the shard checks the actual score before it evicts. */
 struct eviction_offer {
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t score; /* of its best victim; 0: none */
-    atomic_uint_fast64_t keys;                             /* eligible keys */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t score; /* the score of the shard's best victim; 0: none */
+    atomic_uint_fast64_t keys;                             /* the number of keys that the policy may evict */
 };
 
 /* A shard's eviction state; apart from the offer, owned by the holder of its baton. */
 struct eviction {
     struct eviction_offer offer;
-    int64_t published_bytes; /* our part of server->used_bytes */
+    int64_t published_bytes; /* this shard's part of server->used_bytes */
     int64_t seen_bytes;      /* server->used_bytes as last read */
-    uint64_t seen_at;        /* the message or iteration in which it was read; see eviction.c */
+    uint64_t seen_at;        /* the message or iteration in which seen_bytes was read */
     uint64_t slack_bytes;    /* a change up to this size need not be published */
-    uint64_t lent_bytes;     /* of our entries that are lent to a transaction */
-    int64_t
-        backlog_bytes; /* on shard 0: the part of the replication backlog that counts, as of the last tick */
+    uint64_t lent_bytes;     /* the size of this shard's entries that a transaction has borrowed */
+    /* On shard 0: the part of the replication backlog that counts towards maxmemory, as of the last tick. */
+    int64_t backlog_bytes;
     uint64_t limit_bytes;     /* maxmemory at the last eviction_configure */
     uint64_t evicted_at_tick; /* engine.stats.evicted at the last tick */
-    uint64_t inherited_bytes; /* lowest total since the limit changed or eviction was impossible */
+    uint64_t inherited_bytes; /* the lowest total since maxmemory changed or eviction was last impossible */
     bool is_evictable;        /* counted in server->eviction->evictable_shards */
     unsigned best_shard;      /* the last result of eviction_victim_choose */
-    struct eviction_growth {  /* our usage since our last reclaim run started */
+    struct eviction_growth {  /* this shard's usage since its last reclaim run started */
         int64_t start_bytes, last_bytes, largest_step_bytes;
     } growth;
-    uint64_t evicted_bytes;               /* since we last advanced the model clock */
-    uint32_t exposed_clock, ranked_clock; /* see eviction_model.c */
-    struct evict_pool pool;
+    uint64_t evicted_bytes;               /* evicted here since this shard last advanced the model clock */
+    uint32_t exposed_clock, ranked_clock; /* the model clock at this shard's last sampling and last ranking */
+    struct evict_pool pool;               /* the best victims found by sampling */
 };
 
 /* Per server; any thread. */
 struct eviction_shared {
-    _Alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* shards that can free memory (eviction.c) */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock; /* this and the rest: eviction_model.c */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
+    /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_merging;
     uint32_t merged_clock;
     struct hit_counts counts;
@@ -61,20 +63,23 @@ void eviction_tick(struct shard *shard);
 /* Publishes this shard's exact usage and its best victim. */
 void eviction_publish(struct shard *shard);
 
-/* The same if the change matters to other shards. Call after a batch, a visit and an event loop iteration. */
+/* Calls eviction_publish if this shard's state has changed enough to matter to other shards. Call after a batch, a
+ * visit and an event loop iteration. */
 void eviction_publish_change(struct shard *shard);
 
-/* This shard's part of the total, in O(1). It falls when the shard frees memory that another has allocated, and may be
- * negative. Use it only to measure changes. */
+/* Returns this shard's part of the total, in O(1). It falls when the shard frees memory that another shard has
+ * allocated, and may be negative. Use it only to measure changes. */
 int64_t eviction_used_bytes(const struct shard *shard);
 
 /* The total as the shards have last published it. Any thread. */
 uint64_t eviction_published_bytes(const struct server *server);
 
-/* The server's accounted bytes. Exact for this shard; each other shard's part may be off by its slack. */
+/* Returns the total that maxmemory limits. It is exact for this shard; each other shard's part may be off by its slack.
+ * Publishes this shard's change if that exceeds the slack. */
 uint64_t eviction_total_bytes(struct shard *shard);
 
-/* The same, without publishing anything. In a global transaction it is exact for all shards that it holds. */
+/* Like eviction_total_bytes, but publishes nothing. In a global transaction the result is exact for all shards that the
+ * transaction holds. */
 uint64_t eviction_peek_total_bytes(const struct shard *shard);
 
 /* The remaining functions may be called whether or not maxmemory is set. */
@@ -85,9 +90,9 @@ bool eviction_has_limit(const struct shard *shard);
 /* True if the total plus `bytes` is within maxmemory, or no limit applies. */
 bool eviction_fits(struct shard *shard, uint64_t bytes);
 
-/* The bytes that one command may add: the free memory and, if keys can be evicted, a quarter of maxmemory. UINT64_MAX
- * if no limit applies. It is for commands that add much more than the size of their arguments. `overdraft_bytes` is
- * added to the limit first. */
+/* Returns the bytes that one command may add: the free memory and, if keys can be evicted, a quarter of maxmemory.
+ * Returns UINT64_MAX if no limit applies. Commands that can add much more than the size of their arguments ask this
+ * first. `overdraft_bytes` is treated as if it were part of maxmemory. */
 uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
@@ -105,7 +110,8 @@ bool eviction_has_headroom(struct shard *shard, uint64_t bytes);
 /* Starts eviction if memory is over the limit. Other shards do their part later. */
 void eviction_enforce(struct shard *shard);
 
-/* Like eviction_enforce. Returns true if a command that needs memory may run. */
+/* Starts eviction if memory is over the limit. Returns true if a command that needs memory may run, which is the case
+ * if memory fits or some shard can evict. */
 bool eviction_free_memory(struct shard *shard);
 
 /* Applies maxmemory to a command with these flags (enum command_flag), and evicts if it needs memory. Returns false

@@ -1,11 +1,15 @@
-/* eviction_model.c: shares the statistics of allkeys-auto, so that scores are comparable between shards and the policy
- * learns as fast with many shards as with one.
+/* eviction_model.c: shares the statistics of allkeys-auto between the shards.
  *
- * The clock advances with the mean of the bytes created and evicted. Created bytes alone would miss collections, which
- * grow later; evicted bytes alone would stop it while the cache fills.
+ * The policy measures how often keys of each age and number of uses are hit (core/keyspace/hit_model.h, which defines
+ * the terms). If each shard learned alone, scores would not be comparable between shards, and more shards would learn
+ * more slowly. So all shards use one logical clock, and every 16 ticks of it each shard merges its counts into shared
+ * ones and recomputes its scores from them.
  *
- *   I1  Only the thread that set is_merging accesses the shared counts and merged_clock. Nobody waits for it: a shard
- *       that finds it set keeps its counts and tries again at a later tick of the clock. */
+ * The clock advances with the mean of the bytes created and the bytes evicted. Created bytes alone would miss
+ * collections, which grow after their creation. Evicted bytes alone would stop the clock while the cache fills.
+ *
+ *   I1  Only the thread that has set is_merging accesses the shared counts and merged_clock. Nobody waits for that
+ *       flag: a shard that finds it set keeps its counts, and tries again at a later tick of the clock. */
 #include "shards/memory/eviction_model.h"
 
 #include "shards/memory/eviction.h"
@@ -13,9 +17,9 @@
 #include "shards/runtime/server.h"
 
 enum {
-    MODEL_FRACTION_BITS = 24, /* of the shared clock */
-    MODEL_EXPOSE_TICKS = 2,
-    MODEL_RANK_TICKS = 16,
+    MODEL_FRACTION_BITS = 24, /* the shared clock is a fixed-point number of ticks */
+    MODEL_EXPOSE_TICKS = 2,   /* between two samplings of a shard's keys */
+    MODEL_RANK_TICKS = 16,    /* between two computations of a shard's scores */
     MODEL_CAPACITY_BYTES_MIN = 256 * 1024,
 };
 
@@ -25,6 +29,7 @@ void eviction_model_configure(struct shard *shard) {
         hit_model_rank(model, &model->counts);
 }
 
+/* Adds this shard's created and evicted bytes to the shared clock, if they exceed its slack. Returns the clock. */
 static uint32_t model_advance_clock(struct shard *shard) {
     struct hit_model *model = shard->engine.evict.model;
     atomic_uint_fast64_t *clock = &shard->server->eviction->model_clock;
@@ -41,6 +46,7 @@ static uint32_t model_advance_clock(struct shard *shard) {
     return (uint32_t)(atomic_load_explicit(clock, memory_order_relaxed) >> MODEL_FRACTION_BITS);
 }
 
+/* Merges this shard's counts into the shared ones, and recomputes the shard's scores from the sum. */
 ATTR_NOINLINE static void model_rank(struct shard *shard, uint32_t clock) {
     struct eviction_shared *shared = shard->server->eviction;
     if (atomic_exchange_explicit(&shared->is_merging, true, memory_order_acquire)) /* I1 */
@@ -53,7 +59,7 @@ ATTR_NOINLINE static void model_rank(struct shard *shard, uint32_t clock) {
     atomic_store_explicit(&shared->is_merging, false, memory_order_release);
     hit_model_rank(shard->engine.evict.model, &total);
     shard->eviction->ranked_clock = clock;
-    shard->eviction->pool.count = 0; /* its scores are outdated */
+    shard->eviction->pool.count = 0; /* the scores of the pooled victims are outdated */
 }
 
 void eviction_model_update(struct shard *shard) {

@@ -13,7 +13,8 @@ void eviction_model_configure(struct shard *shard);
 /* Advances the clock and, when due, samples keys and recomputes the scores. Does nothing under other policies. */
 void eviction_model_update(struct shard *shard);
 
-/* Fits the ghost table to the shard's keys and policy. There is none until `may_create`. */
+/* Resizes the table of ghosts, which remember evicted keys, to suit the shard's keys and policy. If the shard has no
+ * such table yet, it is created only with `may_create`. */
 void eviction_model_size_ghosts(struct shard *shard, bool may_create);
 
 /* Call under allkeys-auto before the victim is removed. */

@@ -1,7 +1,11 @@
-/* eviction_victim.c: makes the shards' victims those that one cache would choose.
+/* eviction_victim.c: chooses victims across the shards as one undivided cache would.
  *
- * The highest offer wins. Ties are common: LRU counts seconds, and all keys tie under the random policies. Among tied
- * shards the choice is random, weighted by their keys, so that each key has the same chance. */
+ * Each shard publishes an *offer*: the score of its best victim, and its number of evictable keys. The highest offer
+ * wins. If three shards offer 40, 95 and 70, the second shard evicts until its best score falls below about 70, or it
+ * has evicted a 64th of its keys. Then the offers are compared again.
+ *
+ * Ties are common, because LRU counts whole seconds and all keys tie under the random policies. Among tied shards the
+ * choice is random and weighted by their numbers of keys, so that each key has the same chance. */
 #include "shards/memory/eviction_victim.h"
 
 #include "cluster/replication/repl_log.h"
@@ -19,11 +23,12 @@ enum {
     VICTIM_OFFERS_MAX = 16,  /* offers compared per choice */
     VICTIM_TIE_DIVISOR = 64, /* one choice takes at most this fraction of an average tied shard */
     VICTIM_LAZY_FREE_WORK = 256 * BUDGET_BLOCK_WORK,
-    VICTIM_LAZY_FREE_KEYS = 16, /* the evictions that this work counts as */
+    VICTIM_LAZY_FREE_KEYS = 16, /* one step of lazy free counts as this many evictions */
 };
 
-/* A DEL must reach the AOF in execution order. Inside a request that has waited, it goes into the place reserved on
- * arrival, which is in order only if no later request has run (ADR 10). */
+/* True if the key with this hash must not be evicted now. The DEL of an eviction must reach the AOF in execution order.
+ * Inside a request that has waited for locks, the DEL goes to the place in the AOF that the request reserved on
+ * arrival. That place is in order only if no later request has run since (ADR 10). */
 static bool victim_is_locked(const void *ctx, uint64_t hash) {
     const struct shard *shard = ctx;
     bool is_reserved = shard_aof_reservation(shard) != NULL;
@@ -50,7 +55,8 @@ static bool victim_has_lazy_free(const struct shard *shard) {
     return engine_has_garbage(&shard->engine);
 }
 
-/* Keys that are being imported count as eligible but are never evicted, so only sampling shows if there are others. */
+/* True if the shard has a key that it may evict. The keys of slots that are being imported count as eligible but are
+ * never evicted, so during an import only sampling shows whether there are other keys. */
 static bool victim_has_key(struct shard *shard, const struct evict_source *source) {
     if (UNLIKELY(source->skipped_slots != NULL) && source->is_locked == NULL)
         return evict_pool_peek(&shard->eviction->pool, source).entry != NULL;
@@ -87,10 +93,11 @@ bool eviction_victim_is_offer_stale(struct shard *shard) {
 
 struct victim_ranking {
     unsigned shard;
-    uint64_t best, second; /* scores */
-    uint64_t tied_shards, tied_keys;
+    uint64_t best, second;           /* the two highest scores so far */
+    uint64_t tied_shards, tied_keys; /* the shards that offer `best`, and the sum of their keys */
 };
 
+/* Adds the offer of shard `other` to the ranking. */
 static void victim_rank(struct shard *shard, unsigned other, struct victim_ranking *ranking) {
     const struct eviction_offer *offer = &shard->server->shards[other]->eviction->offer;
     uint64_t score = atomic_load_explicit(&offer->score, memory_order_relaxed);
@@ -108,7 +115,7 @@ static void victim_rank(struct shard *shard, unsigned other, struct victim_ranki
         ranking->shard = other;
 }
 
-/* With many shards, compares the previous winner with a random range of the others. */
+/* With more than VICTIM_OFFERS_MAX shards, this compares only the previous winner and a random range of the others. */
 struct eviction_choice eviction_victim_choose(struct shard *shard) {
     unsigned count = shard->server->shard_count, previous = shard->eviction->best_shard;
     unsigned first = (unsigned)rng_below(&shard->engine.rng, count);
@@ -144,7 +151,8 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
     if (engine->indexes.count != 0 && victim->db == 0)
         engine->indexes.ops->on_evicted(engine->indexes.catalog, entry_key(taken), victim->hash);
     lazyfree_put(&engine->lazyfree, taken);
-    hash_names_pool_trim(engine->hash_names); /* or more keys would be evicted for names that nothing uses */
+    /* Free unused field names now, or more keys would be evicted for them. */
+    hash_names_pool_trim(engine->hash_names);
 }
 
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {
@@ -158,7 +166,8 @@ unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t
         (bytes_max != UINT64_MAX && entry_bytes(victim.entry) > bytes_max))
         return 0;
     evict_pool_pop(&shard->eviction->pool, source.rules);
-    /* Later requests may have written the key already, unless they wait behind a barrier. */
+    /* Later requests may have written the key already, unless they wait behind a barrier. The DEL must follow their
+     * writes, so it goes to the end of the replication log. */
     struct repl_target outer = shard->repl_log->target;
     if (shard->holder == NULL || !shard->holder->is_shard_lock)
         (void)repl_log_enter_tail(shard->repl_log);

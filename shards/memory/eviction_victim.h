@@ -9,7 +9,7 @@ struct shard;
 /* Where to evict next, and when to choose again. */
 struct eviction_choice {
     unsigned shard;
-    uint64_t keys_max;  /* 0: no shard offers anything */
+    uint64_t keys_max;  /* evict at most this many keys; 0: no shard offers a victim */
     uint64_t score_min; /* below this, another shard has a better victim */
 };
 
@@ -25,13 +25,15 @@ void eviction_victim_offer(struct shard *shard);
 /* True if the offer is wrong about whether there is a victim, or memory waiting for lazy free. */
 bool eviction_victim_is_offer_stale(struct shard *shard);
 
-/* Compares the shards' offers. Reads a bounded number of them, unless fewer than two of those have a victim. */
+/* Compares the shards' offers and returns where to evict next. It reads a bounded number of offers, but continues until
+ * it has seen two with a victim. */
 struct eviction_choice eviction_victim_choose(struct shard *shard);
 
 /* Does a step of lazy free, or else evicts the shard's best victim if its score and size are within the bounds. Returns
  * the work done, in keys; 0 if none. */
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max);
 
-/* Evicts the keys of a waiter that has just become ready, until memory fits. The caller directs the effects to the
- * waiter's positions in the AOF and the replication log. */
+/* Evicts the keys that a request has just locked, before the request runs, until memory fits. This is the last resort
+ * when all of a shard's victims are always locked (eviction_needs_locked_keys). The caller directs the effects to the
+ * waiter's places in the AOF and the replication log. */
 void eviction_victim_evict_held(struct shard *shard, const struct lock_waiter *waiter);

@@ -1,13 +1,21 @@
-/* memory_reclaim.c: moves a run between shards and resumes the waiting clients.
+/* memory_reclaim.c: moves a reclaim run between the shards, and resumes the clients that wait for it.
  *
- *   I1  A shard has at most one run under way, so at most one message per shard is in flight. A run goes only to
- *       shards that offer a victim.
- *   I2  Runs carry no amount. Each reads the total before every eviction, so concurrent runs do not add up.
- *   I3  Clients wait only in the states RUNNING and UNFINISHED, and every run's end resumes them.
+ * For example, a write takes shard 0 over the limit, and shard 2 offers the best victim:
  *
- * Redis evicts down to maxmemory before each command. Here most commands do not wait for other shards. Those that could
- * tell the difference wait for one run: INFO, DBSIZE and the like, and the commands of clients that receive
- * notifications, which precede the returning run in the same inbox. */
+ *   shard 0   starts a run, with a budget of at least 256 keys by default, and sends it to shard 2
+ *   shard 2   evicts until shard 1 has the better victims, and sends the run there
+ *   shard 1   evicts until memory fits, and sends the run back
+ *   shard 0   resumes the clients that have waited
+ *
+ * Redis evicts down to maxmemory before each command. Here most commands do not wait for other shards. Only commands
+ * that could tell the difference wait, for one run. These are commands such as INFO and DBSIZE, and all commands of
+ * clients that receive notifications. The notifications about the evicted keys reach the inbox ahead of the returning
+ * run.
+ *
+ *   I1  A shard has at most one run under way, so at most one message per shard is in flight. A run goes only to shards
+ *       that offer a victim, and then back.
+ *   I2  A run carries no amount to free. It reads the total before every eviction, so concurrent runs do not add up.
+ *   I3  Clients begin to wait only in the states RUNNING and UNFINISHED, and the end of every run resumes them. */
 #include "shards/memory/memory_reclaim.h"
 
 #include "core/base/min_max.h"
@@ -20,16 +28,18 @@
 
 enum {
     RECLAIM_KEYS_MIN = 16,      /* budget at tenacity 0 */
-    RECLAIM_KEYS_PER_STEP = 24, /* up to the default tenacity */
+    RECLAIM_KEYS_PER_STEP = 24, /* per step of tenacity, up to the default */
     RECLAIM_TENACITY_DEFAULT = 10,
     RECLAIM_TENACITY_FULL = 100,
-    RECLAIM_BUDGETS_MAX = 8,
-    RECLAIM_ROOM_DIVISOR = 1024,              /* a run frees this fraction of maxmemory in advance */
-    RECLAIM_ROOM_BYTES_PER_SHARD = 32 * 1024, /* at most, so that freed blocks are reused while cached */
-    RECLAIM_WAIT_MS = 1000,
+    RECLAIM_BUDGETS_MAX = 8,     /* writes can multiply a run's budget by at most this */
+    RECLAIM_ROOM_DIVISOR = 1024, /* a run frees this fraction of maxmemory in advance */
+    /* Limits what a run frees in advance, so that freed blocks are reused while they are in the CPU cache. */
+    RECLAIM_ROOM_BYTES_PER_SHARD = 32 * 1024,
+    RECLAIM_WAIT_MS = 1000, /* clients wait at most this long for a run */
 };
 
-/* Linear up to the default tenacity, 15 % more per step above it, unlimited at 100. */
+/* Returns the keys that one run may evict. The number grows linearly up to the default tenacity and by 15 % per step
+ * above it, and is unlimited at 100. */
 static int64_t reclaim_budget_keys(int tenacity) {
     if (tenacity >= RECLAIM_TENACITY_FULL)
         return INT64_MAX;
@@ -39,8 +49,9 @@ static int64_t reclaim_budget_keys(int tenacity) {
     return keys;
 }
 
-/* A run waits in the inboxes of busy shards for about an iteration each, so with a fixed budget eviction could not keep
- * up with long iterations. It may also evict a key for each write on its shard while the previous run was active. */
+/* Returns the budget of the next run. A run waits about one iteration in the inbox of each busy shard, so a fixed
+ * budget could not keep up when iterations are long. The run may therefore evict one more key for each write that this
+ * shard has made during its previous run. */
 static int64_t reclaim_next_budget(struct shard *shard) {
     struct memory_reclaim *reclaim = shard->reclaim;
     int64_t keys = reclaim_budget_keys(shard->engine.config->maxmemory_eviction_tenacity);
@@ -61,7 +72,7 @@ static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run
            eviction_fits(shard, MIN_OF(room, room_max)); /* I2 */
 }
 
-/* Evicts on the chosen shard. */
+/* Evicts keys of this shard, within the bounds of run->choice. */
 static void reclaim_evict(struct shard *shard, struct memory_reclaim_run *run) {
     bool is_timed = shard->engine.config->latency_monitor_threshold > 0;
     int64_t begun_ns = is_timed ? io_fresh_ns(shard->io) : 0;
@@ -119,6 +130,7 @@ static void reclaim_on_arrival(struct shard *shard, struct message *message) {
 
 static void reclaim_begin(struct shard *shard) {
     struct memory_reclaim *reclaim = shard->reclaim;
+    dcheck(reclaim->state != RECLAIM_RUNNING && reclaim->state != RECLAIM_LATE); /* I1 */
     reclaim->run = (struct memory_reclaim_run){
         .message.run = reclaim_on_arrival,
         .origin = shard->index,

@@ -20,11 +20,11 @@ enum memory_reclaim_state {
     RECLAIM_STUCK,      /* all victims were locked; the next run starts a millisecond later at the earliest */
 };
 
-/* Owned by the shard that it was last sent to. */
+/* A reclaim run. It belongs to the shard that it was last sent to. */
 struct memory_reclaim_run {
     _Alignas(CACHE_LINE_BYTES) struct message message;
-    unsigned origin;
-    int64_t budget_keys;
+    unsigned origin;     /* the shard that has started the run */
+    int64_t budget_keys; /* the keys that the run may still evict */
     struct eviction_choice choice;
 };
 
@@ -38,7 +38,7 @@ struct memory_reclaim {
 /* Starts a run and does this shard's part of it. False if one is under way already or nothing can be evicted. */
 bool memory_reclaim_start(struct shard *shard);
 
-/* Follows up on an unfinished run. Call once per event loop iteration. */
+/* Starts the next run if the last one has used up its budget. Call once per event loop iteration. */
 void memory_reclaim_continue(struct shard *shard);
 
 /* True if simple commands need neither memory_reclaim_must_wait nor eviction_free_memory. */
@@ -48,10 +48,10 @@ bool memory_reclaim_allows_fast_path(struct shard *shard);
  * the work must wait for eviction, as a write would; it then asks again in a later iteration. */
 bool memory_reclaim_allows_growth(struct shard *shard);
 
-/* Starts a run if memory is over the limit. Returns true if the connection's next command must wait for it; the
- * connection is resumed automatically. */
+/* Starts a run if memory is over the limit. Returns true if the connection's next command must wait for the run. The
+ * connection is then suspended, and resumed automatically. `may_grow` says whether the command can add data. */
 bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const struct command *command,
                               bool may_grow);
 
-/* Times out the wait. Call at each tick. */
+/* Resumes the waiting clients if the run has been away for a second, or a script is busy. Call at each tick. */
 void memory_reclaim_tick(struct shard *shard);

@@ -1,11 +1,12 @@
-/* memory_trim.c: the budgets for free pages and spare buffers.
+/* memory_trim.c: limits the free pages and spare buffers that a shard keeps.
  *
- * Releasing a page and faulting it in again costs more than copying it, so a heap keeps free pages for reuse. They are
- * limited in time, to two periods without use, and in amount. Each shard gets an equal part of a budget for the
- * process, which shrinks as used_memory approaches maxmemory, plus a fraction of what it has allocated.
+ * Releasing a page and faulting it in again costs more than copying it, so a heap keeps free pages for reuse. A page is
+ * released after two periods of 500 ms without use, or when the heap keeps too many. Each shard may keep an equal part
+ * of a budget for the process, plus a fraction of what it has allocated. That budget is 128 MiB, and shrinks to 1 MiB
+ * as used_memory approaches maxmemory.
  *
- * Spare buffers are simply freed once per period: allocating them again is cheap. So are the lists of
- * field names that no hash uses. */
+ * Spare buffers are simply freed once per period, because allocating them again is cheap. Each tick also frees some of
+ * the shared lists of field names that no hash uses any more (hash_names.h). */
 #include "shards/memory/memory_trim.h"
 
 #include "core/base/heap.h"
@@ -29,12 +30,13 @@ enum {
     RECEIVE_MAXMEMORY_DIVISOR = 64,
     RECEIVE_ADDRESS_SPACE_DIVISOR = 32,
     RECEIVE_BYTES_MIN = 256 << 10,
-    RECEIVE_IDLE_BYTES = 64 << 10, /* per period */
+    RECEIVE_IDLE_BYTES = 64 << 10, /* a shard that receives less in a period trims its receive buffers */
     BATCHES_PROCESS_BYTES = 32 << 20,
     BATCHES_MAXMEMORY_DIVISOR = 256,
     BATCHES_BYTES_MIN = 4 << 10,
 };
 
+/* Returns the bytes of free pages that all heaps together may keep, apart from their fractions of what they use. */
 static uint64_t trim_process_budget(const struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory;
     uint64_t used = eviction_published_bytes(shard->server);
@@ -74,7 +76,7 @@ static void trim_buffers(struct shard *shard) {
     trim->period_net_in_bytes = host->net_in_bytes;
 }
 
-/* task.step. The kernel takes milliseconds to unmap the pages of one tick. */
+/* task.step: releases idle pages in small pieces, because the kernel takes milliseconds to unmap those of one tick. */
 static bool release_pages(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
     struct memory_trim *trim = shard->trim;
     do {

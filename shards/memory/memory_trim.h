@@ -13,7 +13,7 @@ struct memory_trim {
     uint64_t period_net_in_bytes;  /* bytes received before this period */
     uint64_t trimmed_net_in_bytes; /* bytes received before the last io_trim */
     struct task task;              /* releases idle pages; linked while it is queued */
-    size_t tick_bytes_left;        /* that it may still release before the next tick */
+    size_t tick_bytes_left;        /* the bytes that `task` may still release before the next tick */
 };
 
 /* The shard's part of the budget for receive buffers. */

@@ -1,6 +1,11 @@
-/* output_limit.c: a connection is checked when new output takes it above the smallest limit (net/conn_write), and by
- * the cron while its soft limit timer runs. The common case costs one comparison per connection and event loop
- * iteration. */
+/* output_limit.c: closes clients whose unsent output exceeds a limit.
+ *
+ * A connection is checked when new output takes it above the smallest of all limits (net/conn_write.c), and by the cron
+ * while its soft limit timer runs. The common case therefore costs one comparison per connection and event loop
+ * iteration.
+ *
+ * Replies that other shards have built are not in the connection's buffers yet. Large ones are counted in
+ * conn->undelivered_bytes as soon as they exist, so that a pipeline cannot pile them up beyond the limit. */
 #include "shards/memory/output_limit.h"
 
 #include "core/base/min_max.h"
@@ -41,8 +46,9 @@ void output_limit_check(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     const struct config *config = shard->engine.config;
     size_t bytes = conn_output_bytes(conn);
-    /* A replica's unsent stream is in the backlog, where repl_primary.c applies the limit. So is that of a slot
-     * migration, whose internal connections get one piece at a time. */
+    /* Replicas and internal connections are exempt here. A replica's unsent stream is in the backlog, where
+     * repl_primary.c applies the limit. The stream of a slot migration is in the backlog too, and its internal
+     * connections get one piece at a time. */
     if (bytes <= OUTPUT_LIMIT_EXEMPT_BYTES || conn->is_internal ||
         (conn->client_class == CONFIG_CLASS_REPLICA && conn->reply_mode == CONN_REPLY_OFF))
         bytes = 0;
@@ -110,7 +116,8 @@ size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, st
     if (LIKELY(bytes == 0))
         return 0;
     size_t total = bytes + atomic_fetch_add_explicit(&conn->undelivered_bytes, bytes, memory_order_relaxed);
-    if (conn->host == &shard->host) /* not conn_output_bytes: during a visit the stream is another thread's */
+    /* conn_output_bytes is not used, because during a visit the socket belongs to another thread. */
+    if (conn->host == &shard->host)
         total += conn->waiting.bytes + buf_size(&conn->out) + conn->order.stored_bytes;
     if (total <= OUTPUT_LIMIT_EXEMPT_BYTES || total < output_limit_hard_bytes(shard, conn))
         return bytes;

@@ -1,12 +1,24 @@
-/* metrics_http.c: libmicrohttpd, driven by one thread that never waits for a shard or a peer.
+/* metrics_http.c: the HTTP server of metrics-port. One thread drives libmicrohttpd.
  *
- * A connection carries one request, whose body is never read. Requests for /metrics and /readyz are suspended until a
- * report arrives. /status.json is answered at once from the history, for which the thread also requests reports.
+ * Monitoring matters most when the server is in trouble, so this thread never waits for a shard or for a client. It
+ * asks the shards for a *report*, which holds what INFO collects (metrics_source.h), and serves other requests
+ * meanwhile:
  *
- *   I1  A new connection is always accepted. If there are too many, the address that has most loses its oldest.
+ *   GET /metrics       is suspended in the list `queued`
+ *   serve_reports      asks shard 0 for a report, and moves the queued requests to the list `asked`
+ *   shard 0            collects from all shards, and wakes this thread
+ *   respond_to_all     converts the report once (metrics_text.h), and answers every request in `asked`
+ *
+ * Twenty scrapers that arrive together thus cost the shards one or two reports. If no report comes within 3 s, the
+ * requests get status 503 with the reason. /readyz waits in the same way, for a report without figures. /status.json is
+ * answered at once from the history, for which this thread also requests reports. A connection carries one request,
+ * whose body is never read.
+ *
+ *   I1  A new connection is always accepted, and at most CONNECTIONS_MAX are kept. At that limit, the address that has
+ *       the most connections loses its oldest.
  *   I2  A connection is closed CONNECTION_MS after it was accepted, however slowly it sends or receives.
- *   I3  A report is requested at most every REPORT_INTERVAL_MS. It answers all requests that arrived before that, so
- *       no answer is older than its request. */
+ *   I3  A report is requested at most every REPORT_INTERVAL_MS. It answers only the requests that arrived before it was
+ *       requested, so no answer is older than its request. */
 #include "shards/metrics/metrics_http.h"
 
 #include "core/base/mem.h"
@@ -34,12 +46,13 @@ enum {
     REPORT_TIMEOUT_MS = 3000,
 };
 
+/* One HTTP connection. */
 struct peer {
     struct link link;    /* on http->peers, until it is dropped */
     struct link waiting; /* on http->queued or http->asked, while it is suspended */
     struct MHD_Connection *connection;
     int64_t deadline_ms;
-    bool wants_metrics; /* else readiness */
+    bool wants_metrics; /* the request is for /metrics, and not for /readyz */
     char address[INET6_ADDRSTRLEN];
 };
 
@@ -54,10 +67,10 @@ struct metrics_http {
     atomic_bool is_stopping;
     struct link peers; /* oldest first */
     unsigned peer_count;
-    struct link queued; /* wait for the next report */
-    struct link asked;  /* wait for the outstanding one */
-    bool is_asking;
-    int64_t asked_ms; /* when the latest report was requested */
+    struct link queued; /* peers that wait for the next report to be requested */
+    struct link asked;  /* peers that wait for the report that has been requested */
+    bool is_asking;     /* a report has been requested and has not arrived */
+    int64_t asked_ms;   /* when the latest report was requested */
 };
 
 /* The arrays status_html, status_css, status_js and chart_min_js; see cmake/embed.cmake. */
@@ -99,7 +112,7 @@ static const char *why_silent(const struct server *server) {
     return health.effects & HEALTH_HANGS ? health.text : METRICS_SHARD_SILENT;
 }
 
-/* Answers and resumes a suspended request. A NULL report: there is none in time. */
+/* Answers and resumes a suspended request. `report` is NULL if none has arrived in time. */
 static void respond_with_report(struct metrics_http *http, struct peer *peer,
                                 const struct metrics_report *report, struct bytes metrics) {
     const char *problem = report ? report->not_ready : why_silent(http->server);
@@ -115,7 +128,7 @@ static void respond_with_report(struct metrics_http *http, struct peer *peer,
     buf_deinit(&text);
     link_remove(&peer->waiting);
     MHD_resume_connection(peer->connection);
-    (void)eventfd_write(http->wake_fd, 1); /* it continues in the next MHD_run */
+    (void)eventfd_write(http->wake_fd, 1); /* the connection continues in the next MHD_run */
 }
 
 static void respond_to_all(struct metrics_http *http, struct link *waiting,
@@ -185,7 +198,7 @@ static enum MHD_Result on_request(void *http, struct MHD_Connection *connection,
 
 /* ---- connections ---- */
 
-/* libmicrohttpd closes the connection when it sees the end of the stream. */
+/* Shuts the peer's socket down. libmicrohttpd closes the connection when it sees the end of the stream. */
 static void drop(struct metrics_http *http, struct peer *peer) {
     link_remove(&peer->link);
     http->peer_count--;
@@ -195,7 +208,7 @@ static void drop(struct metrics_http *http, struct peer *peer) {
         respond_with_report(http, peer, NULL, BYTES_NONE);
 }
 
-/* I1 */
+/* Returns the oldest connection of the address that has the most (I1). */
 static struct peer *choose_victim(const struct metrics_http *http) {
     struct peer *victim = NULL;
     unsigned most = 0;
@@ -231,11 +244,12 @@ static void on_connection(void *context, struct MHD_Connection *connection, void
         drop(http, choose_victim(http));
     link_push_back(&http->peers, &peer->link);
     http->peer_count++;
+    dcheck(http->peer_count <= CONNECTIONS_MAX); /* I1 */
 }
 
 /* ---- the thread ---- */
 
-/* I2. Returns the time of the next deadline, or INT64_MAX. */
+/* Drops the connections that have reached their deadline (I2). Returns the next deadline, or INT64_MAX. */
 static int64_t drop_expired(struct metrics_http *http, int64_t now_ms) {
     for (struct peer *oldest; (oldest = LINK_FIRST(struct peer, &http->peers, link)) != NULL;) {
         if (oldest->deadline_ms > now_ms)
@@ -245,7 +259,8 @@ static int64_t drop_expired(struct metrics_http *http, int64_t now_ms) {
     return INT64_MAX;
 }
 
-/* I3. Returns when to call it again at the latest, or INT64_MAX. */
+/* Answers the waiting requests if their report has arrived or is overdue, and requests the next report (I3). Returns
+ * the latest time for the next call, or INT64_MAX. */
 static int64_t serve_reports(struct metrics_http *http, int64_t now_ms) {
     struct metrics_report *report = metrics_source_take(http->source);
     if (report) {
@@ -262,6 +277,7 @@ static int64_t serve_reports(struct metrics_http *http, int64_t now_ms) {
             return http->asked_ms + REPORT_INTERVAL_MS;
         LINK_FOR_EACH (const struct peer, peer, &http->queued, waiting)
             is_full |= peer->wants_metrics;
+        dcheck(link_is_empty(&http->asked)); /* I3 */
         link_move_all(&http->asked, &http->queued);
         http->is_asking = true;
         http->asked_ms = now_ms;
@@ -284,10 +300,10 @@ static void *serve(void *context) {
         (void)MHD_run(http->daemon);
         int64_t now_ms = monotonic_ms();
         int64_t wait_ms = drop_expired(http, now_ms) - now_ms;
-        int64_t round_ms = status_history_tick(http->history, now_ms) - now_ms;
+        int64_t probe_ms = status_history_tick(http->history, now_ms) - now_ms;
         int64_t report_ms = serve_reports(http, now_ms) - now_ms;
         MHD_UNSIGNED_LONG_LONG library_ms;
-        wait_ms = MIN_OF(round_ms, wait_ms);
+        wait_ms = MIN_OF(probe_ms, wait_ms);
         wait_ms = MIN_OF(report_ms, wait_ms);
         if (MHD_get_timeout(http->daemon, &library_ms) == MHD_YES && library_ms < (uint64_t)wait_ms)
             wait_ms = (int64_t)library_ms;

@@ -5,9 +5,11 @@ struct metrics_http;
 struct server;
 struct shard;
 
-/* Listens and gives a server with its own thread. NULL: the reason is logged. On the main thread, whose affinity and
- * signal mask that thread inherits, once the event loops of all shards are open. */
+/* Listens on metrics-port, and gives an HTTP server with its own thread. Returns NULL after logging the reason. Call it
+ * on the main thread, whose CPU affinity and signal mask the new thread inherits, once the event loops of all shards
+ * are open. */
 struct metrics_http *metrics_http_start(struct server *server);
 
-/* Takes the server, which may be NULL. On shard 0's own thread, while the other shards still process messages. */
+/* Stops the thread and frees the server, which may be NULL. On shard 0's own thread, while the other shards still
+ * process messages. */
 void metrics_http_stop(struct metrics_http *http, struct shard *shard);

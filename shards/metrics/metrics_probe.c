@@ -1,10 +1,11 @@
-/* metrics_probe.c: one reusable message per shard. Commands pay nothing for it.
+/* metrics_probe.c: a *probe* is an empty message that records when it runs. There is one per shard, and it is reused.
+ * Commands pay nothing for the measurement.
  *
  *   I1  A probe is sent again only after it has run, so a stuck shard's inbox holds at most one.
  *   I2  While ran_ns is 0, `message` belongs to the shard. Storing ran_ns is the shard's last access. Everything else
  *       belongs to the probing thread.
- *   I3  A probe that still waits is recorded in every round. Otherwise a stall would count as one slow probe among many
- *       fast ones. */
+ *   I3  A probe that is still waiting is recorded at every call of metrics_probe_send. Otherwise a long stall would
+ *       count as one slow probe among many fast ones. */
 #include "shards/metrics/metrics_probe.h"
 
 #include "core/base/mem.h"
@@ -46,7 +47,7 @@ struct metrics_probes *metrics_probe_new(struct server *server) {
     return probes;
 }
 
-void metrics_probe_round(struct metrics_probes *probes) {
+void metrics_probe_send(struct metrics_probes *probes) {
     for (unsigned i = 0; i < probes->server->shard_count; i++) {
         struct probe *probe = &probes->of_shard[i];
         int64_t ran_ns = atomic_load(&probe->ran_ns), now_ns = monotonic_ns();

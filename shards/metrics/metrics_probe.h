@@ -8,7 +8,7 @@ struct metrics_probes;
 struct server;
 struct shard;
 
-/* In seconds. */
+/* The waiting times of probes, in seconds. */
 struct metrics_waits {
     double mean, max;
 };
@@ -17,13 +17,14 @@ struct metrics_probes *metrics_probe_new(struct server *server);
 
 /* Records the wait of each shard's last probe, or its age if it still waits, and sends new ones. Never waits. The event
  * loops of all shards must be open. */
-void metrics_probe_round(struct metrics_probes *probes);
+void metrics_probe_send(struct metrics_probes *probes);
 
-/* Returns what was recorded since the last call. */
+/* Returns the mean and the longest wait that were recorded since the last call. */
 struct metrics_waits metrics_probe_take(struct metrics_probes *probes);
 
 /* The age in seconds of the shard's probe; 0 if it has run. */
 double metrics_probe_pending_s(const struct metrics_probes *probes, unsigned shard);
 
-/* Takes probes that no other thread uses. Runs the event loop of `shard` until none is outstanding. */
+/* Frees the probes, which no other thread may use any more. First runs the event loop of `shard` until no probe is in
+ * an inbox. */
 void metrics_probe_free(struct metrics_probes *probes, struct shard *shard);

@@ -14,7 +14,7 @@ struct shard;
 
 struct metrics_report {
     const char *not_ready; /* why clients should go elsewhere, as static text; NULL if the server is ready */
-    bool is_full;          /* it has the rest; never once the server is stopping */
+    bool is_full;          /* the remaining fields are filled in; never true once the server is stopping */
     struct buf lines;      /* `name:value` lines of INFO and CLUSTER INFO, and a few more like them */
     struct command_stats *commands; /* COMMAND_COUNT sums over the shards */
     struct error_stats *errors;
@@ -23,18 +23,20 @@ struct metrics_report {
     struct status_figures figures;
 };
 
-/* Takes the report, which may be NULL. */
+/* Frees the report, which may be NULL. */
 void metrics_report_free(struct metrics_report *report);
 
 /* Borrows `wake_fd`, an eventfd that is signalled whenever a report has arrived. */
 struct metrics_source *metrics_source_new(struct server *server, int wake_fd);
 
-/* Asks the shards for a report and returns at once. The previous one must have been taken. One thread only, once shard
- * 0's event loop is open. */
+/* Asks the shards for a report, and returns at once. Without `is_full`, the report only shows that every shard
+ * responds, and whether the server is ready. The previous report must have been taken. Only one thread may request
+ * reports, and only once shard 0's event loop is open. */
 void metrics_source_request(struct metrics_source *source, bool is_full);
 
-/* Gives the requested report; NULL until all shards have answered. The same thread. */
+/* Gives the requested report, or NULL if not all shards have answered yet. On the thread that has requested it. */
 struct metrics_report *metrics_source_take(struct metrics_source *source);
 
-/* Takes a source that no other thread uses. Runs shard 0's event loop until no request is outstanding. */
+/* Frees the source, which no other thread may use any more. First runs shard 0's event loop until no request is
+ * outstanding. */
 void metrics_source_free(struct metrics_source *source, struct shard *shard);

@@ -1,7 +1,11 @@
-/* metrics_text.c: names, kinds, units and help come from stats.def and metrics.def, and values from the report's lines.
+/* metrics_text.c: converts the lines of a report into Prometheus series.
  *
- *   I1  Only what those tables list is shown. The one text that clients choose, an error code, is shown only if it
- *       consists of capital letters. */
+ * The names, kinds, units and help texts come from stats.def and metrics.def, and the values from the report's
+ * `name:value` lines. For example, the line `total_active_defrag_time:1500`, which stats.def describes as a counter in
+ * milliseconds, becomes `basalt_active_defrag_time_seconds_total 1.5`.
+ *
+ *   I1  Only what those tables list is shown. An error code is the one text that clients can choose, and it is shown
+ *       only if it consists of capital letters. */
 #include "shards/metrics/metrics_text.h"
 
 #include "core/base/num.h"
@@ -13,6 +17,7 @@
 
 enum kind { GAUGE, COUNTER, HISTOGRAM, SUMMARY, UNTYPED };
 
+/* How to make a series from lines of the report. metrics.def describes the fields, under METRIC_LINE. */
 struct series {
     const char *line, *key, *name;
     enum kind kind;
@@ -29,6 +34,7 @@ static struct bytes cut(struct bytes *rest, char separator) {
     return head;
 }
 
+/* A line of the report. For `db3:keys=7`, the name is db3, the number 3 and the value keys=7. */
 struct line {
     struct bytes name, number, value;
 };
@@ -52,6 +58,7 @@ static bool next_line(struct bytes *lines, struct bytes name, struct line *line_
     return false;
 }
 
+/* Finds the value of `key` in a list such as `keys=7,expires=0`. */
 static bool find_key(struct bytes pairs, struct bytes key, struct bytes *value_out) {
     while (pairs.len) {
         *value_out = cut(&pairs, ',');
@@ -61,6 +68,7 @@ static bool find_key(struct bytes pairs, struct bytes key, struct bytes *value_o
     return false;
 }
 
+/* Returns the value of a label. `source` is a key of the line, the name of another line, # or @ (metrics.def). */
 static struct bytes label_value(struct bytes lines, const struct line *line, struct bytes source) {
     struct line other = {0};
     if (bytes_is_word(source, "#"))
@@ -84,7 +92,8 @@ static const struct unit {
              {"ms", "_seconds", MS_PER_S},
              {"us", "_seconds", US_PER_S}};
 
-/* NULL for rates and other units that Prometheus derives itself. */
+/* Returns the unit with this name. Returns NULL for rates and other units that Prometheus derives by itself; such
+ * fields get no series. */
 static const struct unit *find_unit(const char *name) {
     for (size_t i = 0; i < COUNT_OF(units); i++)
         if (strcmp(units[i].name, name) == 0)
@@ -113,7 +122,8 @@ static void put_labels(struct buf *text, struct bytes lines, const struct line *
     }
 }
 
-/* A status counts as 1 if it is "ok" or "up", and as 0 otherwise. */
+/* Appends a sample's value, converted to seconds or bytes. A status word counts as 1 if it is "ok" or "up", and as 0
+ * otherwise. */
 static void put_value(struct buf *text, struct bytes value, const struct unit *unit) {
     double number;
     if (!num_parse_double(value, &number))
@@ -156,9 +166,9 @@ static const struct series fields[FIELD_COUNT] = {
 };
 
 static const struct renaming {
-    const char *name; /* NULL: derived */
-    bool is_of_exporter;
-    enum kind kind; /* if so */
+    const char *name;    /* NULL: derive_name makes the name */
+    bool is_of_exporter; /* the series has the name, kind and unit that it has in redis_exporter */
+    enum kind kind;      /* only with is_of_exporter */
 } renamings[FIELD_COUNT] = {
 #define METRIC_NAME(field, name)        [FIELD_##field] = {name, false, GAUGE},
 #define METRIC_REDIS(field, name, kind) [FIELD_##field] = {name, true, kind},
@@ -260,7 +270,7 @@ static void put_distribution(struct buf *text, const struct metrics_report *repo
 static void put_histograms(struct buf *text, const struct metrics_report *report) {
     static const double bounds_s[] = {2.5e-7, 5e-7, 1e-6,   2.5e-6, 5e-6, 1e-5,   2.5e-5, 5e-5, 1e-4, 2.5e-4,
                                       5e-4,   1e-3, 2.5e-3, 5e-3,   1e-2, 2.5e-2, 0.1,    0.5,  2.5};
-    /* Those of LATENCY HISTOGRAM. */
+    /* These are the bucket bounds of LATENCY HISTOGRAM. */
     static const double bounds_us[] = {1,    2,    4,    8,    16,    33,    66,    132,    264,    528,
                                        1056, 2113, 4227, 8454, 16908, 33816, 67633, 135266, 270532, 541065};
     static const double percentiles[] = {50, 99, 99.9};

@@ -22,10 +22,10 @@ enum status_refusal {
 struct status_figures {
     double values[STATUS_FIGURE_COUNT];
     bool refusals[STATUS_REFUSAL_COUNT];
-    double at_s; /* the mean of the shards' */
+    double at_s; /* the mean of shards[].at_s */
     struct {
         double commands, cpu_s, cpu_wait_s; /* counters */
-        double at_s;                        /* when they were read, which a busy shard does late; monotonic */
+        double at_s; /* monotonic time at which the counters were read; a busy shard reads them late */
     } shards[SHARDS_MAX];
 };
 

@@ -1,10 +1,13 @@
-/* status_history.c: a ring of samples, each stored as its JSON text (ADR 174).
+/* status_history.c: keeps a ring of 600 samples, one per second, each stored as its JSON text (ADR 174).
  *
- * A second has ten rounds of probes. A report is wanted from the last round on, so that it is fresh for the sample that
- * the next one adds. While a shard is stuck, samples have only the waits; the next report then covers the whole gap.
+ * The shards are probed every 100 ms (metrics_probe.h), and every tenth time a sample is added. The sample holds the
+ * waits of those probes, and the rates between two reports. A report is requested at the ninth time, so that it is
+ * fresh for the sample. While a shard is stuck no report arrives, and samples hold only the waits. The next report then
+ * covers the whole gap.
  *
- *   I1  `base` is the report of the last complete sample, and `next` a later one or NULL.
- *   I2  A refusal is shown only while reports confirm it, so an old one cannot hide why they have stopped. */
+ *   I1  `base` is the report of the last complete sample, and `next` is a later report or NULL.
+ *   I2  A refusal (status.def) is shown only while reports confirm it, so an old refusal cannot hide why the reports
+ *       have stopped. */
 #include "shards/metrics/status_history.h"
 
 #include "core/base/mem.h"
@@ -23,24 +26,24 @@
 
 enum {
     SAMPLES_MAX = 600,
-    ROUND_MS = 100,
-    ROUNDS_PER_SAMPLE = 10,
-    REFUSAL_MS = 3000, /* for which one report confirms a refusal */
+    PROBE_PERIOD_MS = 100,
+    PROBES_PER_SAMPLE = 10,
+    REFUSAL_MS = 3000, /* one report confirms a refusal for this long */
     SHARD_AVERAGE_S = 5,
 };
 
 #define INTERVAL_S_MIN 0.05 /* rates over less time are noise */
 
 struct sample {
-    int64_t t;
+    int64_t t; /* milliseconds since the history began */
     struct buf json;
 };
 
 struct status_history {
     const struct server *server;
     struct metrics_probes *probes;
-    int64_t started_ms, next_round_ms;
-    uint64_t rounds, sample_count;
+    int64_t started_ms, next_probe_ms;
+    uint64_t probe_count, sample_count;
     bool wants_report;
     struct metrics_report *base, *next;
     int64_t refused_until_ms[STATUS_REFUSAL_COUNT];
@@ -55,7 +58,7 @@ struct status_history *status_history_new(struct server *server, int64_t now_ms)
     struct status_history *history = mem_zalloc(sizeof *history);
     history->server = server;
     history->probes = metrics_probe_new(server);
-    history->started_ms = history->next_round_ms = now_ms;
+    history->started_ms = history->next_probe_ms = now_ms;
     history->wants_report = true;
     return history;
 }
@@ -77,15 +80,16 @@ bool status_history_wants_report(const struct status_history *history) {
 
 void status_history_add_report(struct status_history *history, struct metrics_report *report,
                                int64_t asked_ms) {
-    /* One that has waited for a stuck shard has old numbers from the others. */
-    history->wants_report = history->next_round_ms - asked_ms > ROUND_MS * ROUNDS_PER_SAMPLE;
+    /* A report that has waited for a stuck shard has old numbers from the other shards, so another is needed. */
+    history->wants_report = history->next_probe_ms - asked_ms > PROBE_PERIOD_MS * PROBES_PER_SAMPLE;
     struct metrics_report **place = history->base ? &history->next : &history->base; /* I1 */
     metrics_report_free(*place);
     *place = report;
 }
 
-/* A report shows one instant. Memory and connections hover around their limits, so a refused client counts as well.
- * Writes are often held back for a moment, so that counts only if two reports show it. */
+/* Decides which refusals the status page shows. A report shows only one instant, and memory and connections hover
+ * around their limits. So these two also count if a client has been refused since the previous report. Writes are often
+ * held back for just a moment, so that counts only if both reports show it. */
 static void note_refusals(struct status_history *history, int64_t now_ms) {
     const struct status_figures *before = &history->base->figures, *now = &history->next->figures;
     bool applies[STATUS_REFUSAL_COUNT];
@@ -144,15 +148,15 @@ static void add_sample(struct status_history *history, int64_t now_ms) {
 }
 
 int64_t status_history_tick(struct status_history *history, int64_t now_ms) {
-    if (now_ms < history->next_round_ms)
-        return history->next_round_ms;
-    metrics_probe_round(history->probes);
-    uint64_t round = ++history->rounds % ROUNDS_PER_SAMPLE;
-    if (round == 0)
+    if (now_ms < history->next_probe_ms)
+        return history->next_probe_ms;
+    metrics_probe_send(history->probes);
+    uint64_t phase = ++history->probe_count % PROBES_PER_SAMPLE;
+    if (phase == 0)
         add_sample(history, now_ms);
-    history->wants_report |= round == ROUNDS_PER_SAMPLE - 1;
-    history->next_round_ms += ((now_ms - history->next_round_ms) / ROUND_MS + 1) * ROUND_MS;
-    return history->next_round_ms;
+    history->wants_report |= phase == PROBES_PER_SAMPLE - 1;
+    history->next_probe_ms += ((now_ms - history->next_probe_ms) / PROBE_PERIOD_MS + 1) * PROBE_PERIOD_MS;
+    return history->next_probe_ms;
 }
 
 /* ---- /status.json ---- */
@@ -163,7 +167,7 @@ static void put_separator(struct buf *json) {
         buf_put_char(json, ',');
 }
 
-/* Replaces whatever would need escaping. */
+/* Appends a JSON string. Each byte that would need escaping becomes '?'. */
 static void put_string(struct buf *json, struct bytes text) {
     buf_put_char(json, '"');
     for (const char *c = text.ptr; c < text.ptr + text.len; c++)
@@ -200,6 +204,7 @@ static void put_problems(const struct status_history *history, int64_t now_ms, s
     buf_put_char(json, ']');
 }
 
+/* True if status.def has a LINE row for this name, ignoring a number at its end. */
 static bool is_shown(struct bytes name) {
     static const char *const names[] = {
 #define LINE(name) name,

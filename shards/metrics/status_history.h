@@ -28,9 +28,10 @@ void status_history_add_report(struct status_history *history, struct metrics_re
  *   lines     {"name": "value"} for the LINE rows
  *   samples   those whose "t" is above `after`, oldest first. Each has "t", "wait" and "wait_max" (metrics_probe.h),
  *             and "wait_disk" while writes wait for the disk. If the shards have answered, it also has "seconds",
- *             which they cover, "cpu", "cpu_max" and the members of status_sample_put */
+ *             the interval of its rates, "cpu", "cpu_max", "cpu_wait" and the members of status_sample_put */
 void status_history_put(const struct status_history *history, int64_t after, int64_t now_ms,
                         struct buf *json);
 
-/* Takes a history that no other thread uses; see metrics_probe_free. */
+/* Frees the history, which no other thread may use any more. Runs the event loop of `shard` as metrics_probe_free
+ * does. */
 void status_history_free(struct status_history *history, struct shard *shard);

@@ -20,7 +20,8 @@ static uint64_t bucket_count(const struct histogram *h, unsigned bucket) {
     return h && bucket >= h->first && bucket < h->end ? h->counts[bucket - h->first] : 0;
 }
 
-/* Adds the values that `now` has gained to `all`, and returns the largest; 0 if there is none. */
+/* Adds to `all` the values that the histogram `now` has gained since `before`, which may be NULL. Returns the upper
+ * bound of the largest new value, or 0 if there is none. */
 static uint64_t add_gained(struct histogram *all, const struct histogram *before,
                            const struct histogram *now) {
     uint64_t largest = 0;
@@ -33,6 +34,7 @@ static uint64_t add_gained(struct histogram *all, const struct histogram *before
     return largest;
 }
 
+/* Marks the TOP_COMMANDS commands with the highest rate as shown or, with `is_by_time`, those with the longest run. */
 static void show_top(struct command_change *changes, unsigned count, bool is_by_time) {
     for (unsigned i = 0; i < count; i++) {
         unsigned above = 0;
@@ -52,7 +54,8 @@ static void put_command_rates(const struct metrics_report *before, const struct 
     unsigned count = 0;
     for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
         const struct command_stats *a = &before->commands[c], *b = &now->commands[c];
-        /* A command in parts is counted when its first part runs, and timed when its last one has. */
+        /* A command that runs on several shards is counted when its first part runs, and timed when its last part has
+         * run. So an interval may have its time without its call. */
         uint64_t longest = b->times ? add_gained(all, a->times, b->times) : 0;
         if (b->calls <= a->calls && longest == 0)
             continue;

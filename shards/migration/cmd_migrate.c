@@ -19,12 +19,13 @@ static void detach(struct conn *conn) {
     conn->migrate_job = NULL;
 }
 
-/* Appends a job after `last`, which may be NULL, and returns the new last one. */
+/* Creates the job for one MIGRATE and appends it after `last`, which may be NULL. Returns the new last job. Invalid
+ * arguments get no job. */
 static struct migrate_job *add_job(struct shard *shard, struct conn *conn, struct migrate_job *last, int argc,
                                    const struct bytes *argv) {
     struct key_transfer_options options;
     struct bytes *copy = request_copy_args(argc, argv);
-    if (key_transfer_parse(argc, copy, &options).ptr != NULL) { /* the handler reports it */
+    if (key_transfer_parse(argc, copy, &options).ptr != NULL) { /* the handler replies with the error */
         mem_free(copy);
         return last;
     }
@@ -120,7 +121,7 @@ void cmd_migrate__run(struct shard *shard) {
     }
 }
 
-/* NULL if the keys have not been sent. */
+/* Returns the job of the running MIGRATE, or NULL if its keys have not been sent. */
 static const struct migrate_job *find_job(const struct exec *x) {
     const struct shard *shard = x->host;
     const struct migrate_job *job = exec_is_replay(x) ? NULL : shard->current->to.conn->migrate_job; /* I1 */
@@ -129,7 +130,8 @@ static const struct migrate_job *find_job(const struct exec *x) {
     return job;
 }
 
-/* Returns false if it kept a key that differs from what the target has received. */
+/* Deletes the keys that the target has accepted. A key that has changed since it was sent is kept, and the result is
+ * then false. */
 static bool delete_accepted(struct exec *x, const struct key_transfer *transfer) {
     bool is_complete = true;
     for (const struct transfer_key *key = transfer->keys; key < transfer->keys + transfer->key_count; key++) {

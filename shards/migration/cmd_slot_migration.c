@@ -3,7 +3,8 @@
 #include "shards/migration/slot_internal.h"
 #include "shards/request/deferred.h"
 
-/* Returns NULL after an error reply. */
+/* Returns the state of the slot migrations. Outside cluster mode and during shutdown, replies with an error and returns
+ * NULL. */
 static struct slot_tasks *tasks_of(struct exec *x) {
     const struct shard *shard = x->host;
     if (shard->migration->tasks == NULL)
@@ -15,7 +16,8 @@ static struct slot_tasks *tasks_of(struct exec *x) {
     return NULL;
 }
 
-/* Fills in the slots from argv[first..] and their owner, which it returns. CLUSTER_VIEW_NONE: an error was replied. */
+/* Parses the slot ranges from argv[first] on into the task, and makes their owner the task's source. Returns that
+ * owner, or CLUSTER_VIEW_NONE after replying with an error. */
 static unsigned read_slots(struct exec *x, int first, struct slot_task *task) {
     const struct cluster_view *view = slots_view(x->host);
     char error[SLOT_TASK_ERROR_SIZE];
@@ -84,7 +86,8 @@ static void run_migration(struct exec *x, struct slot_tasks *tasks) {
 
 /* CLUSTER MIGRATION IMPORT first last [first last ...] | (CANCEL | STATUS) (ID id | ALL)
  *
- * A client that is told of the end of an attempt can start the next task, because the reply waits for the cleanup. */
+ * If the current attempt has ended, the reply waits for its cleanup. So a client that learns of the end can start the
+ * next task at once. */
 void cmd_cluster_migration(struct exec *x) {
     struct slot_tasks *tasks = tasks_of(x);
     size_t mark = resp_defer(x->out);
@@ -107,7 +110,8 @@ static const struct request *request_of(const struct exec *x) {
     return ((const struct shard *)x->host)->current;
 }
 
-/* The command sets the wait position, so the connection's shard does not access these fields meanwhile. */
+/* SYNCSLOTS CONF stores the peer's options in its connection, which may belong to another shard. That shard does not
+ * access these fields meanwhile, because the connection's later commands wait for this reply. */
 static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
     for (int i = 3; i + 1 < x->argc; i += 2) {
         if (bytes_is_word(x->argv[i], "capa") && bytes_is_word(x->argv[i + 1], "basalt"))
@@ -137,8 +141,8 @@ static void on_sync(struct exec *x, struct slot_tasks *tasks) {
         if (strcmp(task.dest, tasks->current->dest) == 0 && !slot_task_is_committed(tasks->current))
             slot_task_fail(tasks->current, "the destination has started again");
         resp_errorf(x->out, "NOTREADY Another slot migration is in progress");
-    } else if (tasks->current !=
-               NULL) { /* NOTREADY would leave two nodes that import from each other waiting */
+    } else if (tasks->current != NULL) {
+        /* The error is not NOTREADY, which would leave two nodes that import from each other waiting. */
         resp_errorf(x->out, "ERR another ASM task is already in progress");
     } else {
         tasks->exporter = slot_exporter__new(slot_tasks__add(x->host, &task), request_of(x));
@@ -156,7 +160,7 @@ static void on_rdbchannel(struct exec *x, struct slot_tasks *tasks) {
     RESP_SIMPLE_LIT(x->out, "SLOTSSNAPSHOT");
 }
 
-/* It has no reply, because the connection carries the stream. */
+/* SYNCSLOTS ACK gets an empty reply, because its connection carries the stream of writes. */
 static void on_ack(struct exec *x, struct slot_tasks *tasks) {
     int64_t offset;
     if (tasks->exporter != NULL && num_parse_int(x->argv[4], &offset))
@@ -184,7 +188,7 @@ static void follow_primary(struct exec *x, const struct slot_tasks *tasks) {
         slot_tasks__follow(x->host, &task);
 }
 
-/* Admission lets only internal connections through. */
+/* CLUSTER SYNCSLOTS. Only other nodes and this node's primary get here; admission refuses ordinary clients. */
 void cmd_cluster_syncslots(struct exec *x) {
     static const struct {
         const char *name;

@@ -17,7 +17,8 @@ static void command_free(struct exec_task *task) {
     mem_free(task);
 }
 
-/* Later commands of the connection wait for the reply (route.c), so the keys that they write survive. */
+/* Deletes this shard's keys in the slots, in time slices if the command can be deferred. Later commands of the
+ * connection wait for the reply (route.c), so the keys that they write survive. */
 static void trim_and_reply(struct exec *x, const struct slot_set *slots) {
     if (!exec_can_defer(x) || x->engine->is_replaying || !x->engine->config->cluster_enabled) {
         hidden_slots_trim_now(x->engine, slots);
@@ -30,7 +31,8 @@ static void trim_and_reply(struct exec *x, const struct slot_set *slots) {
     x->engine->ops.defer(x->engine->ops.ctx, x, task);
 }
 
-/* Returns false after an error reply. */
+/* True if a client may trim the slots, because this node neither serves nor imports any of them. Otherwise replies with
+ * an error. */
 static bool client_may_trim(struct exec *x, const struct slot_set *slots) {
     const struct hidden_slots *hidden = x->engine->hidden_slots;
     SLOT_SET_EACH(slot, slots) {

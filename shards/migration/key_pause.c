@@ -1,6 +1,6 @@
 /* key_pause.c: each shard's list of pauses.
  *
- *   I1  a shard acknowledges a pause from its inbox, after it has pushed the commands that it admitted earlier. A
+ *   I1  A shard acknowledges a pause from its inbox, after it has pushed the commands that it admitted earlier. A
  *       message that shard 0 sends after the last acknowledgement therefore arrives behind them. */
 #include "shards/migration/key_pause.h"
 

@@ -9,7 +9,7 @@
 #include "shards/runtime/shard.h"
 
 struct key_pause {
-    /* Called by all shards concurrently, so the set must be constant. */
+    /* True if the key is in the paused set. All shards call it concurrently, so the set must be constant. */
     bool (*has_key)(const struct key_pause *pause, struct bytes key, uint64_t hash);
     /* Called on a key's owner for every change during the pause. May be NULL. */
     void (*on_changed)(struct key_pause *pause, const struct shard *shard, int db, struct bytes key,
@@ -18,7 +18,8 @@ struct key_pause {
     bool is_changing; /* some shard has not seen `is_on` yet */
 };
 
-/* Starts or ends the pause, which must not be changing. It is borrowed while is_on or is_changing. */
+/* Starts or ends the pause on all shards. is_changing must be false, and is true until all shards have the new state.
+ * `pause` is borrowed while is_on or is_changing. */
 void key_pause_set(struct shard *shard, struct key_pause *pause, bool is_on);
 
 /* Makes the shard's own thread call migration_run soon. */
@@ -26,7 +27,7 @@ static inline void migration__wake(struct shard *shard) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* Monotonic. On the shard's own thread. */
+/* The event loop's monotonic time. On the shard's own thread. */
 static inline int64_t migration__now_ms(const struct shard *shard) {
     return io_now_ns(shard->io) / NS_PER_MS;
 }

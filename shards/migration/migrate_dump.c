@@ -11,6 +11,7 @@
 
 enum { STEP_BYTES = 64 << 10 };
 
+/* One shard's part of a job. It travels from shard 0 to the owner of the keys, and back. */
 struct dump {
     struct message message;
     struct lock_waiter waiter;
@@ -31,7 +32,7 @@ static void on_dumped(struct shard *shard, struct message *message) {
     migration__wake(shard);
 }
 
-/* Returns false if there is no such key. */
+/* Starts serializing a key. Returns false, and marks the key as missing, if it does not exist or has expired. */
 static bool begin_key(struct shard *shard, struct dump *dump, struct transfer_key *key) {
     const struct keyspace *ks = engine_find_db(&shard->engine, dump->job->db);
     const struct entry *e = ks == NULL ? NULL : keyspace_find(ks, key->name, key->node.hash);
@@ -53,7 +54,8 @@ static uint16_t version_of(enum rdb_type type) {
     return (uint16_t)MAX_OF(needed, RDB_VERSION_COMMON);
 }
 
-/* Returns true when the payload (rdb_dump.h) is complete. */
+/* Serializes about STEP_BYTES more of a key. Returns true when its DUMP payload (rdb_dump.h) is complete, or if the key
+ * is missing. */
 static bool step_key(struct shard *shard, struct dump *dump, struct transfer_key *key) {
     struct rdb_writer w;
     size_t from = key->payload.len;

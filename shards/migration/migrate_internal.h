@@ -1,5 +1,8 @@
 /* migrate_internal.h: the state of MIGRATE commands.
  *
+ * In Redis, MIGRATE blocks the server until the target has answered. Here the keys are sent *before* the command runs,
+ * while it waits in its connection's input. A *job* is that transfer. Its steps are:
+ *
  *   client's shard   postpones the command and sends a job to shard 0                         cmd_migrate.c
  *   shard 0          pauses writes to the keys                                                migrate_queue.c
  *   owners           serialize the values                                                     migrate_dump.c
@@ -19,18 +22,18 @@
 #include "shards/runtime/server.h"
 
 enum migrate_step {
-    MIGRATE_QUEUED,
-    MIGRATE_PAUSING,
-    MIGRATE_CONNECTING, /* once the values are serialized */
-    MIGRATE_SENDING,
-    MIGRATE_DELETING,
-    MIGRATE_RESUMING,
+    MIGRATE_QUEUED,     /* waits for older jobs that share a key with it */
+    MIGRATE_PAUSING,    /* the shards are pausing writes to the keys */
+    MIGRATE_CONNECTING, /* waits for the values to be serialized, and then connects */
+    MIGRATE_SENDING,    /* exchanges commands and replies with the target */
+    MIGRATE_DELETING,   /* the client's shard runs the command, which deletes the keys */
+    MIGRATE_RESUMING,   /* the shards are ending the pause */
 };
 
 struct migrate_job {
     struct message message;
     struct key_transfer transfer; /* I1 */
-    uint64_t transfer_ticks;      /* I1; its duration, without the wait for older jobs */
+    uint64_t transfer_ticks;      /* I1; the transfer's duration, without the wait for older jobs */
 
     /* Constant. */
     int argc;
@@ -42,23 +45,23 @@ struct migrate_job {
     struct migrate_job *first, *previous, *next;
     const struct bytes *queued_argv; /* identifies the command in that EXEC; else NULL */
 
-    /* The client's shard. */
+    /* These fields belong to the client's shard. */
     struct link home_link;
     struct conn *conn; /* NULL: the command has ended, or the client is gone */
     bool is_sent;      /* shard 0 has returned the job */
-    bool is_routed;
+    bool is_routed;    /* the command has left the connection's input */
 
-    /* Shard 0. */
+    /* These fields belong to shard 0. */
     struct link link;
     enum migrate_step step;
     struct key_pause pause;
-    unsigned pending_dumps;
+    unsigned pending_dumps; /* shards that are still serializing values */
     struct migrate_socket *socket;
-    int64_t progress_ms;
+    int64_t progress_ms; /* when the transfer last made progress, for its timeout */
     uint64_t begun_ticks;
 };
 
-/* Shard 0. */
+/* All jobs of the server, and their connections to the targets. It belongs to shard 0. */
 struct migrate_queue {
     struct link jobs; /* oldest first */
     struct link idle; /* struct migrate_socket, least recently used first */
@@ -72,7 +75,7 @@ struct migrate_queue {
 /* The handler of job->message after the exchange with the target. */
 void cmd_migrate__on_sent(struct shard *shard, struct message *message);
 
-/* Sends back the jobs whose command has ended. */
+/* Sends the jobs whose command has ended back to shard 0. */
 void cmd_migrate__run(struct shard *shard);
 
 /* ---- shard 0 ---- */
@@ -85,5 +88,5 @@ void migrate_queue__run(struct shard *shard);
 void migrate_queue__add(struct shard *shard, struct message *message);
 void migrate_queue__end(struct shard *shard, struct message *message);
 
-/* Has the owners serialize the WANTED keys. They are done when pending_dumps is 0. */
+/* Asks the owners to serialize the keys in the state TRANSFER_KEY_WANTED. They are done when pending_dumps is 0. */
 void migrate_dump__start(struct shard *shard, struct migrate_job *job);

@@ -14,7 +14,7 @@ struct migrate_socket {
     struct migrate_job *job; /* NULL while idle */
     char host[KEY_TRANSFER_HOST_SIZE];
     int port;
-    int64_t db;
+    int64_t db; /* the database that is selected on the target */
     int64_t idle_since_ms;
     bool is_reused, is_broken, has_new_input;
 };
@@ -101,8 +101,9 @@ static bool job_has_key(const struct key_pause *pause, struct bytes key, uint64_
            NULL;
 }
 
-/* Two kinds of write were admitted before the pause and may run during it: a blocked command such as BLMOVE, and a
- * script that is retried as a global transaction. Fields that expire need no action: the target has their TTLs. */
+/* key_pause.on_changed: marks a key that has changed during its transfer. Two kinds of write were admitted before the
+ * pause and may run during it: a blocked command such as BLMOVE, and a script that is retried as a global transaction.
+ * The expiry of hash fields does not count as a change, because the target has their TTLs. */
 static void on_changed(struct key_pause *pause, const struct shard *shard, int db, struct bytes name,
                        uint64_t hash) {
     struct migrate_job *job = CONTAINER_OF(pause, struct migrate_job, pause);
@@ -186,8 +187,8 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
     struct key_transfer *t = &job->transfer;
     struct migrate_socket *socket = job->socket;
     struct buf out = {0};
-    if (socket->is_broken && socket->is_reused &&
-        !t->has_input) { /* the target had closed the idle connection */
+    /* If the target had closed the idle connection, start again on another. */
+    if (socket->is_broken && socket->is_reused && !t->has_input) {
         release_socket(shard, job);
         return MIGRATE_CONNECTING;
     }
@@ -204,19 +205,20 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
     release_socket(shard, job);
     if (t->is_failed || key_transfer_count(t, TRANSFER_KEY_WANTED) == 0)
         return return_job(shard, job);
+    /* The target has refused hashes with field TTLs in Redis's format, so they are sent again in Valkey's. */
     t->format = RDB_TARGET_VALKEY;
     migrate_dump__start(shard, job);
     return MIGRATE_CONNECTING;
 }
 
-/* The keys leave before the command runs, and the job may have waited in MULTI or behind others. Its permissions are
- * therefore checked when they are read. */
+/* Checks the user's permissions, and has the values serialized. The check is needed here because the keys leave before
+ * the command runs, and the job may have waited in MULTI or behind other jobs. */
 static enum migrate_step read_keys(struct shard *shard, struct migrate_job *job) {
     struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(COMMAND_MIGRATE), job->argc, job->argv,
                                   job->db};
     if (!acl_enforce_is_allowed(shard, job->user, &request)) {
-        key_transfer_fail(&job->transfer,
-                          false); /* the client gets NOPERM when the command is checked again */
+        /* The client gets NOPERM when the command is checked again. */
+        key_transfer_fail(&job->transfer, false);
         return return_job(shard, job);
     }
     migrate_dump__start(shard, job);
@@ -267,6 +269,7 @@ void migrate_queue__add(struct shard *shard, struct message *message) {
 
 void migrate_queue__end(struct shard *shard, struct message *message) {
     for (struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message); job; job = job->next) {
+        dcheck(job->step == MIGRATE_DELETING);
         job->step = MIGRATE_RESUMING;
         key_pause_set(shard, &job->pause, false);
     }

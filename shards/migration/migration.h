@@ -1,4 +1,25 @@
-/* migration.h: moves keys (MIGRATE) and slots to other servers (ADR 63); the interface for the layers above. */
+/* migration.h: moves keys and slots to other servers (ADR 63). This is the interface for the layers above.
+ *
+ * There are two mechanisms. Both must move data while all other keys stay available, and lose no write:
+ *
+ *   - MIGRATE moves single keys. Writes to those keys wait while their values travel. migrate_internal.h has the steps.
+ *   - An atomic slot migration moves whole slots, like a full sync of only those slots. Writes wait only at its end.
+ *
+ * For example, an operator sends CLUSTER MIGRATION IMPORT 0 99 to the destination:
+ *
+ *   destination (slot_importer.c)                     source (slot_exporter.c)
+ *   empties and hides slots 0 to 99
+ *   connects, and asks for the slots       ------>    takes a snapshot of the slots, and keeps serving them
+ *   runs the commands, like a replica      <------    sends the snapshot, and then the later writes
+ *   acknowledges its progress              ------>    pauses writes once the destination is under 1 MiB behind
+ *                                          <------    sends the last writes, and STREAM-EOF
+ *   claims the slots on the cluster bus    ------>    gets the new view, ends the pause and deletes its keys
+ *
+ * The paused writes are then redirected with -MOVED. Deleting the keys of whole slots is called *trimming*.
+ *
+ *   I1  A node has at most one task (slot_tasks.c), and that task has at most one importer or exporter at a time.
+ *   I2  The destination hides the imported keys until it claims the slots, and trims them if the attempt fails.
+ *   I3  The source runs no write to the slots from STREAM-EOF until it learns of the claim, or the pause times out. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -16,13 +37,14 @@ struct migration {
     struct DYNARRAY(struct key_pause *) pauses; /* the pauses that are on; borrowed */
     bool is_observing;                          /* see shard_observe_changes */
     struct link jobs;                           /* struct migrate_job of this shard's clients */
-    struct link outputs; /* for the destination of a slot migration (slot_exporter.c) */
-    struct task trim;
+    /* Data that this shard's connections are sending to the destination (slot_exporter.c). */
+    struct link outputs;
+    struct task trim;            /* deletes the keys of lost slots in the background */
     struct migrate_queue *queue; /* shard 0 only */
     struct slot_tasks *tasks;    /* shard 0 in cluster mode, else NULL */
 };
 
-/* Create and free shard->migration. No thread is running. */
+/* These two create and free shard->migration. No thread is running. */
 void migration_init(struct shard *shard);
 void migration_deinit(struct shard *shard);
 
@@ -37,16 +59,19 @@ unsigned migration_cached_sockets(const struct server *server);
 
 /* ---- for the router, on the connection's thread ---- */
 
-/* True if the open transaction consists of MIGRATE commands and reads. */
+/* True if the connection's open transaction can send its keys before EXEC runs. It must consist of MIGRATE commands and
+ * reads, without WATCH and SELECT. */
 bool migration_is_migrate_exec(const struct conn *conn);
 
-/* True if an admitted MIGRATE, or such an EXEC, is postponed until its keys have been sent. */
+/* Starts sending the keys of an admitted MIGRATE, or of an EXEC for which migration_is_migrate_exec is true. Returns
+ * true while the command must stay in the connection's input. The connection is resumed when the keys have been
+ * sent. */
 bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const struct conn_request *request);
 
-/* Before each command of a connection that has a migrate_job: clears it if its command has ended. */
+/* Clears conn->migrate_job if its command has ended. Call before each command of a connection that has such a job. */
 void migration_forget_finished(struct conn *conn);
 
-/* A connection that has a migrate_job has consumed a command, whether it was routed or rejected. */
+/* Call when a connection that has a migrate_job has consumed a command, whether that was routed or rejected. */
 void migration_note_routed(struct conn *conn);
 
 /* ---- notifications; the caller holds the baton ---- */
@@ -56,7 +81,7 @@ void migration_conn_gone(struct conn *conn);
 /* For hooks.on_key_changed. */
 void migration_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash);
 
-/* The shard has a new cluster view. */
+/* Call when the shard has a new cluster view. */
 void migration_note_view(struct shard *shard);
 
 /* A database has been flushed or replaced: cancels the slot migration. */
@@ -64,10 +89,12 @@ void migration_note_flush(struct shard *shard);
 
 /* ---- atomic slot migration ---- */
 
-/* If the shard has `tasks`: routes imported commands. On its own thread, when client input is processed. */
+/* Routes the commands that an import has received. Only if the shard has `tasks`, on its own thread, at the point where
+ * client input is processed. */
 void migration_apply(struct shard *shard);
 
-/* True if a visitor has delivered replies to them, so that the shard's own thread must run. */
+/* True if replies to imported commands are waiting, so that the shard's own thread must run. A visiting thread may have
+ * delivered them. */
 bool migration_has_replies(const struct shard *shard);
 
 /* Ends the current task and runs the event loop until it is gone. On shard 0's thread, before replication_stop. */
@@ -83,8 +110,9 @@ void migration_follow_task(struct shard *shard, struct bytes text);
 /* On shard 0 in cluster mode: true if the slot is part of the current task. */
 bool migration_is_moving(const struct shard *shard, unsigned slot);
 
-/* On shard 0: true if this primary has search indexes, but only others have slots and no import brings any. It then
- * misses the changes to them, and a TEMPORARY one that has ended would delete the keys that arrive later. */
+/* On shard 0: true if this primary has search indexes, but all slots belong to other nodes and no import is bringing
+ * any. Such a node misses the changes to the indexes' definitions. A TEMPORARY index that has ended elsewhere would
+ * then delete the keys that arrive later. */
 bool migration_has_stale_indexes(const struct shard *shard);
 
 /* Appends the lines for CLUSTER INFO. Any thread, in cluster mode. */

@@ -1,10 +1,16 @@
-/* slot_exporter.c: sends the snapshot and the later writes to the destination, and pauses writes for the hand-over.
+/* slot_exporter.c: the source's side of a slot migration. It sends the snapshot and the later writes to the
+ * destination, and pauses writes for the hand-over.
  *
- *   I1  the destination's connections stay on their shards. An output message names one by ID, waits there until its
- *       data has been passed to the socket or the connection is gone, and returns.
- *   I2  after STREAM-EOF the destination may claim the slots whatever happens to the connections. Only the claim or
+ * The destination opens two ordinary client connections, called *channels*: one for the snapshot, and the main one for
+ * the later writes and its acknowledgements. The data comes from replication, through repl_tap.h.
+ *
+ *   I1  The channels stay on their shards, while the exporter runs on shard 0. An output message names a connection by
+ *       its ID. It waits on that shard until its data has been passed to the socket or the connection is gone, and then
+ *       returns. The exporter sends more data only after that.
+ *   I2  After STREAM-EOF the destination may claim the slots, whatever happens to the connections. Only the claim or
  *       the pause timeout ends the pause.
- *   I3  each shard writes the `key_counts` of its own slots, while the count is pending on the snapshot channel. */
+ *   I3  Each shard writes the `key_counts` of its own slots. Meanwhile the counting is pending on the snapshot channel,
+ *       so nothing is sent there. */
 #include "cluster/migration/slot_export.h"
 #include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
@@ -16,14 +22,14 @@
 #include "shards/replication/repl_tap.h"
 #include "shards/request/scatter_gather.h"
 
-/* A script that was admitted before the pause may run as a global transaction, which takes several steps. Each round
- * lets it advance one. A retry that begins later waits for the pause (txn_retry.h). */
-enum { HANDOFF_ROUNDS = 3, PROBE_MS = 100, KEEPALIVE_MS = 1000 };
+/* A script that was admitted before the pause may run as a global transaction, which takes several steps. Each pass of
+ * advance_handoff lets it advance by one. A retry that begins later waits for the pause (txn_retry.h). */
+enum { HANDOFF_PASSES = 3, PROBE_MS = 100, KEEPALIVE_MS = 1000 };
 
 struct export_channel {
     uint64_t conn_id; /* 0: not connected yet */
-    unsigned home;
-    unsigned pending; /* output messages */
+    unsigned home;    /* the shard of the connection */
+    unsigned pending; /* output messages that have not returned yet */
     int64_t sent_ms;
     bool is_closed;
 };
@@ -31,9 +37,9 @@ struct export_channel {
 struct output {
     struct message message;
     struct link link;
-    struct export_channel *channel; /* only its first two fields may be read on `home` */
+    struct export_channel *channel; /* the connection's shard may read only conn_id and `home` */
     struct buf data;
-    bool is_closed; /* a request, then the result */
+    bool is_closed; /* on the way out: close the connection; on the way back: it is closed */
 };
 
 struct slot_exporter {
@@ -41,14 +47,14 @@ struct slot_exporter {
     struct export_channel main, snapshot;
     struct repl_tap *tap;
     size_t *key_counts; /* by slot; NULL once sent */
-    struct buf indexes; /* commands that define those of the snapshot point; empty once sent */
+    struct buf indexes; /* the commands that create the search indexes of the snapshot; empty once sent */
     struct slot_export_snapshot converter;
     struct repl_stream stream;
     int64_t sent_bytes, acked_bytes; /* on the main channel; -1: no acknowledgement yet */
     bool has_new_ack;
-    bool is_to_basalt;
-    int64_t state_ms; /* when the current wait began */
-    int64_t ack_ms;
+    bool is_to_basalt; /* the destination is a Basalt node, and so knows all our commands */
+    int64_t state_ms;  /* when the current wait began */
+    int64_t ack_ms;    /* when the destination last made progress, for repl-timeout */
     struct key_pause pause;
     unsigned handoff_steps;
 };
@@ -90,7 +96,7 @@ void slot_exporter__run_outputs(struct shard *shard) {
     }
 }
 
-/* Takes the data. An empty message only checks that the connection exists, or closes it. */
+/* Takes the data and sends it on the channel. An empty message only checks that the connection exists, or closes it. */
 static void send_output(struct shard *shard, struct export_channel *channel, struct buf data) {
     struct output *output = mem_alloc(sizeof *output);
     *output = (struct output){
@@ -100,7 +106,7 @@ static void send_output(struct shard *shard, struct export_channel *channel, str
     shard_send(shard, channel->home, &output->message);
 }
 
-/* Returns true once no message refers to the channel. */
+/* Closes the channel. Returns true once no message refers to it any more. */
 static bool close_channel(struct shard *shard, struct export_channel *channel) {
     if (channel->conn_id != 0 && !channel->is_closed) {
         channel->is_closed = true;
@@ -172,7 +178,8 @@ static void put_definition(void *out, const struct command *command, int argc, c
         resp_bulk(out, i == 0 ? command_names_propagated(command) : argv[i]);
 }
 
-/* The stream must not repeat a change to these: a name may have become an alias of another index. */
+/* Writes the commands that create the search indexes, at the snapshot's point in time. The later writes must not repeat
+ * a change that these commands contain, because a name may have become an alias of another index since. */
 static void describe_indexes(struct shard *shard, void *commands) {
     for (const struct search_definition *d = NULL; (d = search_definitions_next(&shard->engine, d)) != NULL;)
         search_definitions_describe(d, put_definition, &(struct resp_out){.buf = commands, .proto = 2});
@@ -186,8 +193,8 @@ static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) 
     scatter_gather_start_silent(shard, &ops, exporter);
 }
 
-/* Redis skips a command that it lacks or has under another name, and takes over the slots without those keys. On
- * failure frees the commands and fails the task. */
+/* Checks that the destination knows all these commands. Redis skips a command that it lacks or has under another name,
+ * and would take over the slots without those keys. On failure, frees the commands, fails the task and returns false. */
 static bool check_commands(const struct shard *shard, struct slot_exporter *exporter, struct buf *commands) {
     const char *why;
     bool lacks_modules = repl_types_lacked_modules(shard->engine.config, REPL_LEVEL_REDIS_8) != 0 ||
@@ -214,7 +221,7 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     slot_export_convert(&exporter->converter, is_complete, &out);
     if (!check_commands(shard, exporter, &out))
         return;
-    exporter->ack_ms = migration__now_ms(shard); /* the destination is not late */
+    exporter->ack_ms = migration__now_ms(shard); /* the destination need not acknowledge the snapshot */
     if (out.len == 0 && exporter->ack_ms - exporter->snapshot.sent_ms >= KEEPALIVE_MS)
         BUF_PUT_LIT(&out, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n");
     if (out.len != 0)
@@ -225,12 +232,12 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
         set_state(shard, exporter, SLOT_TASK_SEND_STREAM);
 }
 
-/* Alternates between passing the pause through every inbox and merging the logs. Returns true when no write to the
- * slots is left outside the stream. */
+/* Takes one step of the hand-over. A pass has two steps: sending the pause through every shard's inbox, and merging the
+ * shards' replication logs. Returns true when every write to the slots is in the stream. */
 static bool advance_handoff(struct shard *shard, struct slot_exporter *exporter) {
     if (exporter->pause.is_changing || !repl_tap_is_collected(shard, exporter->tap))
         return false;
-    if (exporter->handoff_steps == 2 * HANDOFF_ROUNDS)
+    if (exporter->handoff_steps == 2 * HANDOFF_PASSES)
         return true;
     if (exporter->handoff_steps++ % 2 == 0)
         key_pause_set(shard, &exporter->pause, true);
@@ -263,6 +270,7 @@ static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
 
 /* ---- the attempt ---- */
 
+/* Returns the reason why the attempt must fail, or NULL. */
 static const char *find_fault(const struct shard *shard, const struct slot_exporter *exporter) {
     const struct config *config = shard->engine.config;
     enum slot_task_state state = exporter->task->state;
@@ -281,6 +289,7 @@ static const char *find_fault(const struct shard *shard, const struct slot_expor
     return exporter->tap == NULL ? NULL : repl_tap_find_fault(shard, exporter->tap);
 }
 
+/* Closes the channels and ends the pause. Once nothing is in flight, frees the exporter and returns true. */
 static bool try_end_export(struct shard *shard, struct slot_exporter *exporter) {
     bool is_closed = close_channel(shard, &exporter->main);
     is_closed &= close_channel(shard, &exporter->snapshot);

@@ -1,11 +1,12 @@
-/* slot_importer.c: connects to the source and runs its commands, as a replica does (ADR 51).
+/* slot_importer.c: the destination's side of a slot migration. It connects to the source and runs the commands that it
+ * receives, as a replica does (ADR 51).
  *
- * They are ordinary writes for this node's AOF and replicas. Their replies follow the AOF write, so the slots are
- * claimed only when a restart would find the keys.
+ * These commands are ordinary writes for this node's AOF and replicas. Their replies follow the AOF write, and the
+ * slots are claimed only after the last reply. So a restart after the claim would find the keys.
  *
- *   I1  the slots are empty and hidden on all shards, and stale indexes are gone, before the first command is routed.
- *   I2  after a failure they are trimmed once no command is in flight, but never after a claim.
- *   I3  while `is_presizing`, all shards read `expected_keys` and no command is consumed. */
+ *   I1  Before the first command is routed, the slots are empty and hidden on all shards, and stale indexes are gone.
+ *   I2  After a failure the slots are trimmed, once no command is in flight. They are never trimmed after a claim.
+ *   I3  While is_presizing is set, all shards read `expected_keys`, and no command is consumed. */
 #include "cluster/migration/slot_import.h"
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
@@ -24,7 +25,7 @@
 
 enum {
     PRESIZE_KEYS_MAX = 2 << 20, /* per shard; limits the delay, and the effect of a wrong count */
-    PRESIZE_KEY_BYTES = 64,     /* of maxmemory, per key */
+    PRESIZE_KEY_BYTES = 64,     /* presize only if the shard's share of maxmemory has this much per key */
     SNAPSHOT_BUFFER_BYTES = 256 << 10,
     STREAM_BUFFER_BYTES = 256 << 20,
     REPLIES_KEEP_BYTES = 64 << 10
@@ -44,11 +45,11 @@ struct slot_importer {
     struct outbound_set set;
     struct import_socket sockets[SLOT_IMPORT_CHANNELS];
     struct conn_host conn_host;
-    struct conn *conn;
-    bool is_prepared; /* I1 */
+    struct conn *conn; /* has no socket; routes the imported commands and collects their replies */
+    bool is_prepared;  /* I1 */
     bool has_claimed;
     bool is_presizing, has_presized;
-    uint64_t expected_keys[SHARDS_MAX];
+    uint64_t expected_keys[SHARDS_MAX]; /* for presizing the hash tables, as the source announces */
 };
 
 /* ---- sockets ---- */
@@ -115,6 +116,7 @@ static void begin_presizing(struct shard *shard, struct slot_importer *importer)
 
 /* ---- commands ---- */
 
+/* Returns the input whose commands may be routed now, or NULL if the import must wait. */
 static struct repl_stream *routable_input(struct shard *shard, struct slot_importer *importer) {
     bool can_route = !importer->is_presizing && reply_has_capacity(importer->conn) &&
                      !writer_hold_has(shard, importer->conn->id) &&
@@ -123,8 +125,11 @@ static struct repl_stream *routable_input(struct shard *shard, struct slot_impor
     return can_route ? slot_import_input(&importer->import) : NULL;
 }
 
-/* Returns false if the rest of the window must wait. */
+/* Routes or skips one imported command. Returns false if it must wait, and with it the commands that were parsed after
+ * it. */
 static bool route_one(struct shard *shard, struct slot_importer *importer, struct conn_request *request) {
+    dcheck(importer->is_prepared);   /* I1 */
+    dcheck(!importer->is_presizing); /* I3 */
     if (UNLIKELY(shard->engine.names != NULL || request->command == NULL))
         repl_names_resolve(&shard->engine, false, request);
     bool must_run = slot_import_must_run(&importer->import, request);
@@ -140,7 +145,8 @@ static bool route_one(struct shard *shard, struct slot_importer *importer, struc
     return true;
 }
 
-/* Imported keys cannot be evicted, so an import fails when it has displaced all the others. */
+/* True if there is memory for more imported commands now. Imported keys cannot be evicted, so the import fails for good
+ * once it has displaced all other keys. */
 static bool has_memory(struct shard *shard, struct slot_importer *importer) {
     if (eviction_free_memory(shard))
         return !eviction_is_behind(shard);
@@ -175,7 +181,8 @@ bool migration_has_replies(const struct shard *shard) {
     return tasks != NULL && tasks->importer != NULL && link_is_linked(&tasks->importer->conn->output_link);
 }
 
-/* Returns true if no command is in flight. */
+/* Checks the replies to the imported commands for errors, and discards them. Returns true if no command is in
+ * flight. */
 static bool collect_replies(struct slot_importer *importer) {
     struct conn *conn = importer->conn;
     while (conn->waiting.count != 0) {
@@ -214,6 +221,7 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     return importer;
 }
 
+/* Makes the imported keys visible and takes over the slots, unless slot_import_finish fails the attempt. */
 static void claim(struct shard *shard, struct slot_importer *importer) {
     struct slot_task *task = importer->import.task;
     slot_import_finish(&importer->import, shard->engine.config, io_fresh_ns(shard->io) / NS_PER_MS);
@@ -225,6 +233,7 @@ static void claim(struct shard *shard, struct slot_importer *importer) {
         slot_task_fail(task, "this node has become a replica");
 }
 
+/* Closes the connections. Once nothing is in flight, frees the importer and returns true. */
 static bool try_end_import(struct shard *shard, struct slot_importer *importer, bool is_idle) {
     for (int i = 0; i < SLOT_IMPORT_CHANNELS; i++) {
         if (importer->sockets[i].outbound != NULL)

@@ -10,25 +10,26 @@
 #include "shards/slots/slots.h"
 
 struct slot_tasks {
-    /* Set from its creation until its last attempt has been cleaned up. At most one of the next two is then set. */
+    /* The running task, from its creation until its last attempt has been cleaned up; else NULL. During an attempt,
+     * either `importer` or `exporter` is set. */
     struct slot_task *current;
     struct slot_importer *importer;
     struct slot_exporter *exporter;
-    int64_t retry_at_ms; /* of an import between attempts; 0: it ends with this attempt */
+    int64_t retry_at_ms; /* when an import makes its next attempt; 0: the task ends with this attempt */
     struct DYNARRAY(struct slot_task) archive; /* the tasks that have ended, oldest first */
     bool has_new_view;
-    bool expects_slots;      /* an import is receiving them, or its claim is not yet in the view */
+    bool expects_slots;      /* an import is receiving slots, or its claim is not yet in the view */
     struct link replies;     /* struct deferred, held until the attempt has been cleaned up */
-    atomic_bool has_current; /* the atomics are for CLUSTER INFO, on any shard */
+    atomic_bool has_current; /* `current` is set; the atomics are for CLUSTER INFO, on any shard */
 
     struct buf announcements; /* commands for the replicas, not yet in the stream */
     int64_t announced_ms;
-    struct slot_task *primary_task; /* on a replica: the last that its primary has announced, or NULL */
+    struct slot_task *primary_task; /* on a replica: the last task that its primary has announced, or NULL */
 
-    /* slot_trim.c */
-    struct slot_set importing; /* as last sent to the shards */
-    unsigned pending_updates;
-    atomic_bool is_trimming; /* on some shard, at the last update */
+    /* The state of slot_trim.c. */
+    struct slot_set importing; /* the hidden slots of an import, as last sent to the shards */
+    unsigned pending_updates;  /* calls of slot_trim__update that not all shards have applied yet */
+    atomic_bool is_trimming;   /* some shard was trimming at the last update */
     int64_t updated_ms;
     atomic_uint trims_started;
 };
@@ -38,10 +39,12 @@ struct slot_tasks {
 /* Copies the task, and makes it the current one. There must be none. */
 struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *task);
 
-/* A source ignores the claim of a destination that it does not know, and both would then serve the slots. */
+/* True if the task's destination is in this node's view. A source ignores the claim of a destination that it does not
+ * know, and both would then serve the slots. */
 bool slot_tasks__knows_dest(const struct shard *shard, const struct slot_task *task);
 
-/* Returns false if there is no task, or it is too late. */
+/* Cancels the current task. Returns false if there is none, or if it is too late because the slots may have been
+ * claimed. */
 bool slot_tasks__cancel(struct shard *shard, const char *reason);
 
 /* On a replica: copies the description of its primary's task. */
@@ -50,20 +53,22 @@ void slot_tasks__follow(struct shard *shard, const struct slot_task *task);
 void slot_tasks__run(struct shard *shard);
 void slot_tasks__free(struct slot_tasks *tasks);
 
-/* ---- one attempt; `run` returns true, and takes its object, when the task has ended and nothing is in flight ---- */
+/* ---- one attempt; `run` frees its object and returns true once the attempt has ended and nothing is in flight ---- */
 
 struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *task,
                                          const struct cluster_view_node *source);
 bool slot_importer__run(struct shard *shard, struct slot_importer *importer);
 
-/* The exporter's connections are those of the requests: SYNCSLOTS SYNC, RDBCHANNEL and ACK. */
+/* These three handle SYNCSLOTS SYNC, RDBCHANNEL and ACK. The connection of the first request becomes the exporter's
+ * main channel, and that of the second its snapshot channel. */
 struct slot_exporter *slot_exporter__new(struct slot_task *task, const struct request *request);
 void slot_exporter__attach(struct slot_exporter *exporter, const struct request *request);
 void slot_exporter__acknowledge(struct slot_exporter *exporter, const struct request *request,
                                 int64_t offset);
 bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter);
 
-/* On every shard's own thread: reports on the exporter's output to this shard's connections. */
+/* Returns to shard 0 the exporter's output messages whose data this shard's connections have sent. On every shard's own
+ * thread. */
 void slot_exporter__run_outputs(struct shard *shard);
 
 /* ---- slot_trim.c ---- */

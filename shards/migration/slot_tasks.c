@@ -13,6 +13,7 @@
 /* A running import is announced repeatedly, for replicas that have synced since its start. */
 enum { RETRY_MS = 1000, ANNOUNCE_MS = 1000, ANNOUNCEMENTS_BYTES_MAX = 1 << 20 };
 
+/* Logs that an attempt has started or ended, and queues the announcement of that for the replicas. */
 static void report(struct shard *shard, const struct slot_task *task) {
     struct buf *announcements = &shard->migration->tasks->announcements;
     bool has_failed = slot_task_has_ended(task) && task->state != SLOT_TASK_COMPLETED;
@@ -32,6 +33,7 @@ static void report(struct shard *shard, const struct slot_task *task) {
 
 struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *task) {
     struct slot_tasks *tasks = shard->migration->tasks;
+    dcheck(tasks->current == NULL); /* I1 of migration.h */
     struct slot_task *added = tasks->current = mem_alloc(sizeof *added);
     *added = *task;
     tasks->has_current = true;
@@ -42,7 +44,7 @@ struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *t
         added->retries = last->retries + 1;
         tasks->archive.count--;
     }
-    tasks->retry_at_ms = task->is_import ? 1 : 0; /* at once */
+    tasks->retry_at_ms = task->is_import ? 1 : 0; /* an import makes its first attempt at once */
     if (!task->is_import)
         report(shard, added);
     migration__wake(shard);
@@ -103,7 +105,8 @@ void migration_follow_task(struct shard *shard, struct bytes text) {
         slot_tasks__follow(shard, &task);
 }
 
-/* A promoted replica deletes what its primary had half imported or half trimmed. */
+/* Forgets the primary's task. If this replica has been promoted, it deletes what its primary had half imported or half
+ * trimmed. */
 static void stop_following(struct shard *shard, struct slot_tasks *tasks, bool is_promoted) {
     struct slot_task *task = tasks->primary_task;
     bool may_be_ours = task->is_import && task->state == SLOT_TASK_COMPLETED;
@@ -134,6 +137,7 @@ static bool holds_any_slot(const struct cluster_view *view) {
     return false;
 }
 
+/* Acts on a new cluster view, which may complete the current task or make it fail. */
 static void check_view(struct shard *shard, struct slot_tasks *tasks) {
     const struct cluster_view *view = slots_view(shard);
     struct slot_task *task = tasks->current;
@@ -163,7 +167,8 @@ static void check_view(struct shard *shard, struct slot_tasks *tasks) {
     }
 }
 
-/* After a failover of the source, the next attempt uses its successor. */
+/* Starts an attempt, with the node that owns the slots now. So after a failover of the source, the next attempt uses
+ * its successor. */
 static void start_import(struct shard *shard, struct slot_tasks *tasks) {
     const struct cluster_view *view = slots_view(shard);
     struct slot_task *task = tasks->current;
@@ -183,6 +188,7 @@ static void start_import(struct shard *shard, struct slot_tasks *tasks) {
 
 static void run_task(struct shard *shard, struct slot_tasks *tasks) {
     int64_t now_ms = migration__now_ms(shard);
+    dcheck(tasks->importer == NULL || tasks->exporter == NULL); /* I1 of migration.h */
     if (tasks->importer == NULL && tasks->exporter == NULL) {
         if (now_ms >= tasks->retry_at_ms)
             start_import(shard, tasks);

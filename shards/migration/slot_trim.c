@@ -1,6 +1,6 @@
 /* slot_trim.c: passes the hidden slots (core/exec/hidden_slots.h) to all shards, and trims in the background.
  *
- *   I1  a background trim never covers a slot that the shard's view lets commands use. */
+ *   I1  A background trim never covers a slot that the shard's view lets commands use. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/exec/hidden_slots.h"
@@ -18,9 +18,10 @@ struct update {
 /* ---- every shard ---- */
 
 static bool trim_step(struct shard *shard, struct task *task, struct budget *budget) {
-    if (atomic_load(&shard->server->is_stopping)) /* the next start completes it */
+    if (atomic_load(&shard->server->is_stopping)) /* the server's next start completes the trim */
         return false;
-    /* The waiters that it passes have no place in the logs, and use other slots (I1). */
+    /* Trimming may overtake only the requests that LOCK_PASS_TO_SAVE allows. Those have reserved no place in the AOF or
+     * the replication log, and they use other slots (I1). */
     if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_SAVE) ||
         gate_check(shard, GATE_FOR_MIGRATION, CMD_WRITE, NULL) != GATE_RUN) {
         task_add_delayed(shard, task, io_now_ns(shard->io) + RETRY_NS);

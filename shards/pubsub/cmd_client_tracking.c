@@ -17,7 +17,7 @@ enum { REDIRECT_NONE = -1, REDIRECT_MISSING = -2 }; /* special values for the re
 struct tracking_options {
     uint8_t mode; /* enum conn_tracking */
     bool is_off;
-    int64_t redirect;
+    int64_t redirect; /* the client ID after REDIRECT; 0: none */
     int prefix_count;
 };
 
@@ -155,7 +155,8 @@ static bool check_prefixes(const struct conn *conn, const struct request *r, str
     return true;
 }
 
-/* Applies the options. `found` is the redirect target's shard, or a REDIRECT_ value. */
+/* Applies the options of CLIENT TRACKING and replies. `found` is the shard of the redirect target, or a REDIRECT_
+ * value. */
 static void tracking_change(struct shard *shard, const struct request *r, int found, struct resp_out *out) {
     struct conn *conn = r->to.conn;
     struct tracking_options w;
@@ -209,7 +210,7 @@ static void tracking_collect(struct shard *shard, const void *input, void *resul
     struct conn *target = shard_find_conn(shard, redirect_id(r));
     *(bool *)result = target != NULL;
     if (target != NULL)
-        target->is_pinned = true; /* the caller remembers its shard */
+        target->is_pinned = true; /* the target must not move, because the caller remembers its shard */
     if (has_word(r, "bcast"))
         tracking_begin_broadcast(shard);
 }
@@ -232,7 +233,8 @@ void cmd_client_tracking(struct exec *x) {
         tracking_change(shard, shard->current, REDIRECT_NONE, x->out);
         return;
     }
-    /* Register until all shards have answered: one that saw no BCAST client would stop reporting changes. */
+    /* Count as a BCAST client until all shards have answered. A shard that found no such client in the index would stop
+     * reporting its changes. */
     subscriber_index_add(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, shard->index);
     scatter_gather_start_with_request(x, &tracking_ops);
 }

@@ -29,7 +29,8 @@ static const struct {
     [CONN_SHARD_CHANNELS] = {"ssubscribe", "sunsubscribe"},
 };
 
-/* Shard channels are counted separately. */
+/* Returns the subscription count for the reply to a SUBSCRIBE or UNSUBSCRIBE. Channels and patterns count together, and
+ * shard channels separately. */
 static int64_t topics_left(const struct conn *conn, enum conn_topic_kind kind) {
     if (kind == CONN_SHARD_CHANNELS)
         return conn->subscribed[CONN_SHARD_CHANNELS];
@@ -64,6 +65,7 @@ static void unpin_all(struct shard *shard, const struct request *r) {
         pubsub_unpin(shard, subscribe_kind(r->command), r->argv[i]);
 }
 
+/* Completes a deferred SUBSCRIBE, now that all shards know of its topics. */
 static void subscribe_announced(struct shard *shard, struct deferred *deferred) {
     const struct request *r = &deferred->request;
     deferred_resume(deferred);
@@ -71,7 +73,7 @@ static void subscribe_announced(struct shard *shard, struct deferred *deferred) 
     struct buf error;
     resp_out_init(&out, &deferred->reply, r->proto);
     buf_init(&error);
-    /* Permissions may have changed and the slot may have moved. */
+    /* During the announcement, the user's permissions may have changed, and a shard channel's slot may have moved. */
     if (shard->server->hooks->recheck_acl(shard, r, &error) && slot_check_is_served(shard, r, 0, &error))
         subscribe_all(shard, r, &out);
     else
@@ -94,7 +96,8 @@ static void announce_finish(struct shard *shard, struct scatter_gather *gather, 
     publish_txn_run_change(shard, &shard->pubsub->announced, subscribe_all_announced);
 }
 
-/* A shard has one scatter-gather at a time, for all topics that were pinned before it began. */
+/* Starts the announcement of the pinned topics (pubsub.c). A shard runs one announcement at a time, which covers all
+ * topics that were pinned before it began. */
 static void announce(struct shard *shard) {
     static const struct scatter_gather_ops ops = {.finish = announce_finish};
     struct pubsub *pubsub = shard->pubsub;
@@ -104,8 +107,9 @@ static void announce(struct shard *shard) {
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
-/* The scatter-gather is skipped with one shard and inside a transaction, where the client may receive an older
- * message. */
+/* Runs a command of the SUBSCRIBE family. Its reply waits for an announcement unless all its topics have had one. A
+ * single shard needs no announcement. A transaction cannot wait for one, so there the client may receive a message that
+ * was published before it subscribed. */
 static void subscribe(struct exec *x) {
     struct shard *shard = x->host;
     bool is_announced = true;
@@ -183,7 +187,8 @@ void cmd_sunsubscribe(struct exec *x) {
 
 /* ---- publishing ---- */
 
-/* Once per message, although several shards may deliver it. */
+/* Passes the message to the replicas or, in cluster mode, to the other nodes. PUBLISH may run on several shards, and
+ * only one of them does this. */
 static void propagate_message(const struct exec *x) {
     const struct shard *shard = x->host;
     const struct reply_to *to = &shard->current->to;
@@ -197,8 +202,13 @@ static void propagate_message(const struct exec *x) {
     }
 }
 
-/* Returns the number of receivers. Subscribers that are out of reach cause a retry. Without an undo log this is a
- * command of EXEC, which was routed to all that had subscribed by then (route_plan.c). */
+/* Publishes from inside EXEC or a script, and returns the number of receivers. There are three cases:
+ *
+ *   - A transaction that has stopped all shards delivers directly.
+ *   - A script with an undo log keeps the message until it commits. If some subscribers are on a shard that it has not
+ *     locked, it is retried.
+ *   - Otherwise this is a command of EXEC. It was routed to all shards that had subscribers by then (route_plan.c), and
+ *     later subscribers do not get the message. */
 static uint64_t publish_nested(const struct exec *x) {
     const struct server *server = ((const struct shard *)x->host)->server;
     struct shard_set later_subscribers = {{0}};
@@ -234,7 +244,7 @@ static enum conn_topic_kind query_kind(const struct request *r) {
 }
 
 struct channels_result {
-    struct buf names; /* as elements of the reply */
+    struct buf names; /* the channel names, encoded as RESP */
     size_t count;
 };
 

@@ -1,9 +1,11 @@
-/* notify.c: publishes an event on the channels that are enabled.
+/* notify.c: turns a keyspace event into messages on the channels that notify-keyspace-events enables.
  *
- * The event is sent once per shard, and the receiving shard builds the messages. A transaction's own messages travel in
- * the same batches, so that they keep their order with its events.
+ * With `notify-keyspace-events KEA`, `SET a 1` publishes "set" on __keyspace@0__:a, and "a" on __keyevent@0__:set. The
+ * key's owner looks both channels up in the subscriber index. It sends the event once to each shard that may have
+ * subscribers, and that shard builds the messages. Events for one shard are *collected* into one batch where possible.
+ * The messages that a transaction publishes travel in the same batches, so that they keep their order with its events.
  *
- *   I1  Collected events are sent before any other message of this shard, and before it writes to a socket.
+ *   I1  Collected events are sent before any other message of this shard, and before the shard writes to a socket.
  *   I2  collected[i] is a batch exactly if i is in collected_for. */
 #include "shards/pubsub/notify.h"
 
@@ -21,14 +23,15 @@
 
 enum { NOTIFY_KEEP_BYTES = 4096, NOTIFY_BATCH_BYTES_MAX = 16 << 10 };
 
-/* Followed by the key and the fields, or by the channel and payload of a message. */
+/* The header of a record in a batch. The key and the fields of an event follow it, or the channel and the payload of a
+ * transaction's message. */
 struct notify_event {
     const char *name; /* constant text; NULL: a message */
     size_t key_len;
     size_t fields_len;
     int db;
-    enum conn_topic_kind kind; /* of a message */
-    struct push_cause cause;
+    enum conn_topic_kind kind; /* for a message: channel or shard channel */
+    struct push_cause cause;   /* the command that has caused it */
 };
 
 /* The events for one shard. */
@@ -57,8 +60,8 @@ static unsigned notify_flag(unsigned event_class) {
     return 0;
 }
 
-/* In the order of delivery. A template has K for the key, L for its length, E for the event, F for all fields and I for
- * one of them. */
+/* The kinds of channel, in the order of delivery. In a template, K stands for the key, L for its length, E for the
+ * event, F for all fields and I for one field. */
 static const struct notify_channel {
     unsigned flag;
     const char *prefix;  /* followed by the database */
@@ -87,7 +90,8 @@ static void notify_expand(struct buf *text, const char *template, const struct k
         }
 }
 
-/* Adds the shards that may have subscribers to `found`. If that is NULL, delivers the message on this shard instead. */
+/* Handles the event's message on one channel. With `found`, adds the shards that may have subscribers to that set. If
+ * `found` is NULL, delivers the message to this shard's subscribers. */
 static void notify_message(struct shard *shard, const struct notify_channel *channel,
                            const struct key_event *e, struct bytes field, struct shard_set *found) {
     struct buf *text = &shard->pubsub->notify_text;
@@ -121,8 +125,8 @@ static void notify_messages(struct shard *shard, const struct key_event *e, stru
             continue;
         if (c->flag != CONFIG_NOTIFY_SUBKEYSPACE_ITEM)
             notify_message(shard, c, e, BYTES_NONE, found);
-        else if (e->key.len == 0 ||
-                 !memchr(e->key.ptr, '\n', e->key.len)) /* the channel would be ambiguous */
+        /* A key with a newline is skipped, because the name of this channel would be ambiguous. */
+        else if (e->key.len == 0 || !memchr(e->key.ptr, '\n', e->key.len))
             for (struct bytes rest = e->fields; rest.len > 0;)
                 notify_message(shard, c, e, field_event_next_name(&rest), found);
     }
@@ -193,7 +197,7 @@ static void notify_put(struct notify_batch *batch, struct bytes text) {
     batch->len += text.len;
 }
 
-/* Returns true if the batch is full. */
+/* Appends a record to the batch for shard `to`. Returns true if the batch is now full, and should be sent. */
 static bool notify_collect(struct shard *shard, unsigned to, struct notify_event e, struct bytes key,
                            struct bytes payload) {
     e.cause = shard_get_cause(shard);
@@ -246,7 +250,8 @@ static void notify_publish(struct shard *shard, const struct key_event *event) {
         notify_deliver(shard, event);
 }
 
-/* The header of a held message, followed by the channel and payload, or by the key and fields of an event. */
+/* The header of a record in undo->messages, which waits until its script commits. The channel and the payload of a
+ * message follow it, or the key and the fields of an event. */
 struct held_message {
     const struct command *command; /* NULL: an event */
     const char *event;

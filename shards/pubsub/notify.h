@@ -24,12 +24,13 @@ struct message;
 struct shard;
 struct undo;
 
-/* The events between these calls share one message per shard, as far as their order with other messages allows. Do not
- * write to a socket in between. */
+/* The events between these two calls travel in one message per shard, as far as their order with other messages allows.
+ * Do not write to a socket in between. */
 void notify_begin_batch(struct shard *shard);
 void notify_end_batch(struct shard *shard);
 
-/* Adds a copy of a transaction's message to the events for shard `to`. It does not wait for the subscribers' lock. */
+/* Adds a copy of a transaction's message to the events for shard `to`. That shard delivers it on arrival, without
+ * waiting for the lock on its subscribers, which the transaction holds (publish_txn.h). */
 void notify_collect_message(struct shard *shard, unsigned to, enum conn_topic_kind kind, struct bytes channel,
                             struct bytes payload);
 
@@ -40,7 +41,7 @@ void notify_collect_last(struct shard *shard, unsigned to, struct message *messa
 /* Applies notify-keyspace-events to the shard. */
 void notify_configure(struct shard *shard);
 
-/* Holds a PUBLISH or SPUBLISH in the undo log. */
+/* Keeps a copy of a PUBLISH or SPUBLISH in the undo log, because a script that is rolled back must publish nothing. */
 void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv);
 
 /* Delivers the messages and events that were held and not rolled back. Call it before undo_end. */

@@ -12,11 +12,13 @@
 enum {
     LAG_BYTES = 1 << 20,   /* unsent output from which a subscriber lags */
     LAG_LIMIT_DIVISOR = 4, /* or this fraction of its output limit, if that is less */
-    LAG_VALID_MS = 10, /* the probe directly follows the events, so an older observation is of other ones */
+    /* How long an observed lag counts; the probe directly follows the events, so an older lag is from other events. */
+    LAG_VALID_MS = 10,
 };
 
 /* ---- the subscribers' shard ---- */
 
+/* Lowers the threshold `bytes` to a fraction of an output limit, unless that limit is 0 (none). */
 static uint64_t lower_to_limit(uint64_t bytes, uint64_t limit_bytes) {
     return limit_bytes == 0 ? bytes : MIN_OF(limit_bytes / LAG_LIMIT_DIVISOR, bytes);
 }
@@ -24,7 +26,7 @@ static uint64_t lower_to_limit(uint64_t bytes, uint64_t limit_bytes) {
 void notify_pace_note_delivered(struct shard *shard, const struct conn *subscriber, const char *event) {
     const struct config_output_limit *limit =
         &shard->engine.config->client_output_buffer_limit.of[CONFIG_CLASS_PUBSUB];
-    /* Not conn_output_bytes: during a visit, the stream belongs to another thread. */
+    /* conn_output_bytes is not used, because during a visit the socket belongs to another thread. */
     size_t bytes = subscriber->waiting.bytes + buf_size(&subscriber->out) + subscriber->order.stored_bytes;
     if (bytes >= lower_to_limit(lower_to_limit(LAG_BYTES, limit->hard_bytes), limit->soft_bytes) &&
         (strcmp(event, "expired") == 0 || strcmp(event, "hexpired") == 0))
@@ -35,7 +37,8 @@ static bool has_lagging_subscriber(const struct shard *shard) {
     return (uint64_t)(shard->engine.now_ms - shard->pubsub->pace.lag_seen_ms) <= LAG_VALID_MS;
 }
 
-/* Asks this shard if it is among the remaining ones, and passes the probe on (I3). */
+/* Notes whether a subscriber of this shard lags, if the probe has yet to ask this shard. Then passes the probe to the
+ * next shard, or back to its origin (I3). */
 static void probe_advance(struct shard *shard, struct message *message) {
     struct notify_probe *probe = CONTAINER_OF(message, struct notify_probe, message);
     probe->has_found_lag |= shard_set_has(&probe->remaining, shard->index) && has_lagging_subscriber(shard);

@@ -26,20 +26,20 @@ enum {
 struct notify_probe {
     struct message message;
     unsigned origin;
-    struct shard_set remaining; /* the shards that it has yet to ask */
+    struct shard_set remaining; /* the shards that the probe has yet to ask */
     bool has_found_lag;
 };
 
 /* One per shard; zero-initialize it. Fields are private. */
 struct notify_pace {
-    /* As the shard whose keys expire. */
+    /* The shard's role as the one whose keys expire. */
     bool is_in_cycle;
     bool is_probing;            /* the probe is away */
-    bool has_lag;               /* its last answer */
-    struct shard_set receivers; /* of the expiry events since it last left */
+    bool has_lag;               /* the last probe has found a lagging subscriber */
+    struct shard_set receivers; /* the shards that have got expiry events since the probe last left */
     int64_t behind_since_ms;    /* since when expired keys have been left after each cycle; 0: none were */
     struct notify_probe probe;
-    /* As the shard of subscribers: when an expiry event last found one lagging. */
+    /* The shard's role as that of subscribers: when an expiry event last found one of them lagging. */
     int64_t lag_seen_ms;
 };
 

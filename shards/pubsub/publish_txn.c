@@ -1,16 +1,21 @@
-/* publish_txn.c: one lock per shard with subscribers, and the messages for them.
+/* publish_txn.c: locks the subscribers of other shards for a transaction that publishes.
+ *
+ * PUBLISH inside EXEC or a script must return its receiver count at once, and its message must take the transaction's
+ * place in the serial order. So before the transaction runs, each shard with subscribers grants it a lock. A *part* is
+ * the transaction's state on one such shard. The runner then reads these shards' counts directly, and the messages
+ * follow with the release of the locks.
  *
  *   I1  The request runs only while all parts hold their locks. Every message that is earlier in the serial order has
- *       then been delivered there, and no later one is delivered before these.
- *   I2  From a part's grant until its messages are delivered, its shard's subscriptions change only by this request
- *       or by closing. So all counts in the request are of one moment, and equal the receivers.
- *   I3  Each part holds a reference, and so does the runner.
+ *       then been delivered on those shards, and no later message is delivered before the request's own.
+ *   I2  From a part's grant until its messages are delivered, its shard's subscriptions change only by this request or
+ *       by a connection closing. So all counts in the request are of one moment, and equal the receivers.
+ *   I3  Each part holds a reference to the struct publish_txn, and so does the runner.
  *
- * UNSUBSCRIBE waits in its connection's input. If it queued for the lock it would have a reply position, and the
- * messages would follow its reply.
+ * An UNSUBSCRIBE that meets the lock waits unparsed in its connection's input. If it queued for the lock instead, it
+ * would have a place in the order of replies, and the transaction's messages would arrive after its reply.
  *
  * There is no deadlock, because these locks are requested in the same order as all others (key_locks.h). A runner that
- * owns the keys has no part: its request may wait as a barrier, which excludes the part's lock. */
+ * owns the keys has no part of its own: its request may wait as a barrier, which would exclude the part's lock. */
 #include "shards/pubsub/publish_txn.h"
 
 #include "core/base/mem.h"
@@ -96,6 +101,8 @@ bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publi
 
 /* ---- running ---- */
 
+/* True if the running transaction may count and serve the subscribers of this shard, because it has stopped the shard,
+ * runs on its keys, or has locked its subscribers. */
 static bool can_reach(const struct exec *x, unsigned shard) {
     const struct publish_txn *txn = ((const struct shard *)x->host)->current->publish;
     if (x->engines != NULL)
@@ -148,7 +155,9 @@ static void unlock(struct shard *shard, struct publish_part *part) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
-/* If connections wait, the lock is kept for them. The next transaction would otherwise take it first, every time. */
+/* Runs on a part's shard after the transaction's messages, and ends the lock. If connections wait to change their
+ * subscriptions, the lock is kept until they have run. Otherwise the next transaction would take it first, every
+ * time. */
 static void on_delivered(struct shard *shard, struct message *message) {
     struct publish_part *part = CONTAINER_OF(message, struct publish_part, message);
     struct pubsub *pubsub = shard->pubsub;

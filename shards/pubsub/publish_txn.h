@@ -8,8 +8,8 @@
  *   deliver  each shard delivers the messages and unlocks
  *
  * A runner that owns the keys serves its own subscribers directly, under the request's locks. A global transaction
- * does the same on the shards that it has stopped, and needs no object. The object is in
- * request.publish. It belongs to the coordinator until publish_txn_lock, and then to the runner. */
+ * serves the shards that it has stopped directly, and needs no struct publish_txn. That object is in request.publish.
+ * It belongs to the coordinator until publish_txn_lock, and then to the runner. */
 #pragma once
 
 #include "core/base/shard_set.h"
@@ -28,8 +28,9 @@ void publish_txn_get_shards(const struct publish_txn *txn, struct shard_set *sha
 
 struct publish_txn_runner {
     unsigned shard;
-    bool owns_keys;
-    void (*on_locked)(struct shard *shard, void *ctx); /* called on the runner */
+    bool owns_keys; /* the request runs on the owner of its keys, and not on lent keys */
+    /* Called on the runner when all locks have been granted. */
+    void (*on_locked)(struct shard *shard, void *ctx);
     void *ctx;
 };
 
@@ -42,8 +43,8 @@ void publish_txn_end(struct shard *shard, struct publish_txn *txn);
 
 /* ---- while the request runs, with or without an object; `x` is the script or EXEC ---- */
 
-/* Returns the number of subscribers that a PUBLISH or SPUBLISH will reach. Adds the shards that may have others to
- * `missed`. */
+/* Returns the number of subscribers that a PUBLISH or SPUBLISH will reach. Adds to `missed` the shards that may have
+ * subscribers too, but that the transaction has not locked. */
 uint64_t publish_txn_count(const struct exec *x, const struct command *command, struct bytes channel,
                            struct shard_set *missed);
 
@@ -57,12 +58,14 @@ void publish_txn_send(const struct exec *x, const struct command *command, struc
  * the connection is resumed later. */
 bool publish_txn_postpone(struct shard *shard, struct conn *conn);
 
-/* Resumes those connections now. They may be postponed again. */
+/* Resumes the connections that publish_txn_postpone has suspended. They may be postponed again. */
 void publish_txn_resume_conns(struct shard *shard);
 
-/* Call in each event loop iteration, after resuming connections. */
+/* Releases a lock that was kept for waiting connections. Call in each event loop iteration, after resuming
+ * connections. */
 void publish_txn_after_resume(struct shard *shard);
 
-/* Calls `run`, which changes subscriptions, now or as soon as it may. Calls with the same `change` are merged. */
+/* Calls `run`, which changes subscriptions: now, or when the transaction that has locked the subscribers has ended.
+ * Calls with the same `change` that wait together are merged into one. */
 void publish_txn_run_change(struct shard *shard, struct pubsub_change *change,
                             void (*run)(struct shard *shard));

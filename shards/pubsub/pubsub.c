@@ -1,18 +1,30 @@
-/* pubsub.c: the subscriptions of one shard's connections, and delivery to them.
+/* pubsub.c: the subscriptions of one shard's connections, and the delivery of messages to them.
  *
- *   I1  The subscriber index counts a topic for this shard exactly while it has local subscribers or pins.
- *   I2  A topic's home counts the same shards as the index. No message is involved, so a global transaction, which
- *       does not process the inboxes, reads current counts.
+ * A subscriber may be on any shard, and a publisher on any other. Sending each message to all shards would make PUBLISH
+ * slower with every core. So each shard stores the subscriptions of its own connections, and a shared index
+ * (subscriber_index.h) tells a publisher which shards have any. A *topic* is a channel, a pattern, a shard channel or a
+ * tracking prefix.
+ *
+ *   SUBSCRIBE news, on shard 1               PUBLISH news hello, later, on shard 0
+ *   1. pin: adds `news` to the index         1. finds shard 1 in the index, and sends the command there
+ *   2. announce: waits until every shard     2. shard 1 encodes the message once, and copies it to each subscriber
+ *      has answered a scatter-gather         3. shard 0 sums the receiver counts of all shards, and replies
+ *   3. subscribes, unpins and replies
+ *
+ * Without the first two steps, a subscriber could see a gap. Suppose that the last subscriber leaves while message 1 is
+ * in transit, so that message 2 skips this shard. A new client subscribes, and receives message 1 and then message 3.
+ * The announcement prevents this. A shard answers it between two pushes of its outbox, so every message that the shard
+ * has routed earlier arrives before its answer, and no later message skips this shard. A topic that is announced
+ * already needs no new announcement.
+ *
+ * RESP2 and RESP3 messages differ only in their first byte, so one encoding serves both. Subscribers share a long
+ * payload as a reference-counted blob.
+ *
+ *   I1  The subscriber index counts a topic for this shard exactly while the topic has local subscribers or pins.
+ *   I2  A topic's home (pubsub.h) counts the same shards as the index. It is updated under a mutex and not by message,
+ *       so a global transaction, which does not process the inboxes, reads current counts.
  *   I3  client_class is CONFIG_CLASS_PUBSUB exactly while the connection has a subscription.
- *   I4  is_announced is set only if the topic has been in the index continuously since all shards acknowledged it.
- *
- * Without pins a subscriber could see a gap: the last subscriber leaves, publishers start skipping this shard, a new
- * client subscribes and receives a message still in transit from before the skipped ones. A shard acknowledges
- * between two outbox pushes, so what it routed earlier arrives before its acknowledgement, and nothing later is
- * skipped.
- *
- * A message is encoded once, because RESP2 and RESP3 differ only in its first byte. Subscribers share a long
- * payload as a blob. */
+ *   I4  is_announced is set only if the topic has been in the index continuously since all shards acknowledged it. */
 #include "shards/pubsub/pubsub.h"
 
 #include "core/base/keyhash.h"
@@ -50,7 +62,7 @@ void pubsub_deinit(struct pubsub *pubsub) {
 
 /* ---- topics of the whole server ---- */
 
-/* Any thread. */
+/* Adds one shard to the topic's count on its home, or removes one. Any thread. */
 static void pubsub_count_shard(struct pubsub *home, enum conn_topic_kind kind, const struct topic *local,
                                bool is_added) {
     pthread_mutex_lock(&home->home_mutex);
@@ -73,6 +85,8 @@ static void pubsub_set_registered(struct shard *shard, enum conn_topic_kind kind
                                   bool is_added) {
     struct server *server = shard->server;
     uint64_t hash = topic->node.hash;
+    dcheck(topic->count + topic->pins == (is_added ? 1u : 0u)); /* I1 */
+    dcheck(!topic->is_announced);                               /* I4 */
     if (is_added)
         subscriber_index_add(server->subscribers, kind, topic_name(topic), shard->index); /* I1 */
     else
@@ -166,7 +180,7 @@ void pubsub_unsubscribe_all(struct conn *conn) {
     topics_free_subscriptions(conn);
 }
 
-/* May free the topic. */
+/* Unsubscribes the last subscriber of a shard channel, and sends it `sunsubscribe`. May free the topic. */
 static void pubsub_drop_last_subscriber(struct shard *shard, const struct topic *topic) {
     struct conn *conn = topic->subscribers[topic->count - 1].conn;
     struct resp_out out;
@@ -222,7 +236,8 @@ uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, stru
     return count;
 }
 
-/* Completes the message in `out` and moves it to each subscriber, setting the first byte for its RESP version. */
+/* Completes the message that `out` has begun, and copies it to each subscriber of the topic, with the first byte that
+ * the subscriber's RESP version needs. */
 static void pubsub_send(struct shard *shard, const struct topic *topic, struct resp_out *out,
                         struct bytes message) {
     struct buf *text = out->buf;
@@ -240,13 +255,15 @@ static void pubsub_send(struct shard *shard, const struct topic *topic, struct r
             continue;
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
         if (!shard_push(shard, conn, buf_span_all(text)))
-            reply_order_fence(&conn->order); /* all subscribers see one order */
+            /* Keep later pushes behind this one, so that all subscribers see one order. */
+            reply_order_fence(&conn->order);
         if (UNLIKELY(shard->pubsub->event != NULL))
             notify_pace_note_delivered(shard, conn, shard->pubsub->event);
     }
     buf_clear(text, PUBSUB_KEEP_BYTES);
 }
 
+/* Delivers a message to the subscribers of all patterns that match the channel, and adds their number to *receivers. */
 static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes message,
                          struct resp_out *out, uint64_t *receivers) {
     const struct topics *patterns = &shard->pubsub->of[CONN_PATTERNS];

@@ -1,12 +1,12 @@
-/* pubsub.h: subscriptions and message delivery.
+/* pubsub.h: subscriptions and message delivery. pubsub.c has an example.
  *
  * Each shard stores the subscriptions of its own connections. A message goes once to each shard that may have
- * subscribers (subscriber_index.h), as an ordered fan-out, so a subscriber that receives it also sees all of the
- * publisher's earlier writes. Each shard encodes it once and copies it to its subscribers. A slow subscriber delays
- * no client; it reaches its output buffer limit. It can only slow down active expiry (notify_pace.h).
+ * subscribers (subscriber_index.h). It travels in the same global order as commands, so a subscriber that receives it
+ * also sees all of the publisher's earlier writes. A slow subscriber delays no client: it reaches its output buffer
+ * limit and is closed. It can only slow down active expiry (notify_pace.h).
  *
- * Each topic has a *home* shard, chosen by hash, which counts the shards with subscribers. PUBSUB and INFO use it to
- * count each topic once.
+ * Each topic has a *home* shard, chosen by the hash of its name, which counts the shards that have subscribers to it.
+ * PUBSUB and INFO ask the homes, so that they count each topic once.
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -21,7 +21,7 @@
 
 struct shard;
 
-/* A change of subscriptions that no command is running for (publish_txn_run_change). */
+/* A change of subscriptions that happens outside a running command, and may have to wait (publish_txn_run_change). */
 struct pubsub_change {
     struct link link;
     void (*run)(struct shard *shard);
@@ -30,26 +30,28 @@ struct pubsub_change {
 struct pubsub {
     /* Held to change the channels or patterns, and by other threads to count their subscribers. */
     pthread_mutex_t mutex;
-    struct topics of[CONN_TOPIC_KINDS];
+    struct topics of[CONN_TOPIC_KINDS]; /* the topics of this shard's connections, by kind */
     /* The subscribed topics whose home is this shard. Any thread may use them while it holds home_mutex. */
     pthread_mutex_t home_mutex;
     struct topics home[CONN_TOPIC_KINDS];
-    uint32_t clients;  /* local connections with subscriptions */
-    bool skips_ports;  /* while delivering an event about another shard's key: not to shard ports */
+    uint32_t clients; /* local connections with subscriptions */
+    /* The event being delivered is about another shard's key, so clients of shard ports do not get it. */
+    bool skips_ports;
     const char *event; /* the name of the keyspace event that is being delivered, or NULL */
     struct notify_pace pace;
     /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */
     struct link announcing;
     struct link unannounced;
-    /* While a transaction counts the subscribers, changes wait (publish_txn.h). */
+    /* A transaction has locked this shard's subscribers, so changes of subscriptions wait (publish_txn.h). */
     bool is_counted;
-    struct link waiting_changes; /* of the next two */
-    struct pubsub_change announced;
-    struct pubsub_change view_changed;
-    struct publish_part *finished; /* keeps its lock until the waiting connections have run; may be NULL */
-    /* Between notify_begin_batch and notify_end_batch. */
-    bool is_collecting;
-    struct shard_set collected_for;
+    struct link waiting_changes;       /* holds `announced` and `view_changed` while they wait */
+    struct pubsub_change announced;    /* completes the SUBSCRIBE commands in `announcing` */
+    struct pubsub_change view_changed; /* drops the shard channels of slots that have moved */
+    /* The lock of an ended transaction, kept until the waiting connections have run; or NULL. */
+    struct publish_part *finished;
+    /* Keyspace events that have not been sent to other shards yet (notify.c). */
+    bool is_collecting;              /* between notify_begin_batch and notify_end_batch */
+    struct shard_set collected_for;  /* the shards that have a batch in `collected` */
     struct notify_batch **collected; /* per shard; allocated on first use */
     struct buf text;                 /* scratch: the encoded message */
     struct buf notify_text;          /* scratch: the channel names of a keyspace event */
@@ -61,9 +63,9 @@ void pubsub_deinit(struct pubsub *pubsub);
 /* The number of subscribed topics whose home is this shard. */
 uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum conn_topic_kind kind);
 
-/* Registers this shard for a topic before a client subscribes. Returns true if all shards already route the topic
- * here. Otherwise complete a scatter-gather first, or the subscriber could receive an old message and miss newer
- * ones. */
+/* Registers this shard for a topic before a client subscribes, until pubsub_unpin. Returns true if all shards already
+ * send the topic's messages here. Otherwise the caller must complete a scatter-gather before it subscribes, or the
+ * subscriber could receive an old message and miss newer ones. */
 bool pubsub_pin(struct shard *shard, enum conn_topic_kind kind, struct bytes name);
 
 /* Releases a pin, once all shards have seen the registration. */
@@ -79,7 +81,8 @@ void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum conn_t
 /* Unsubscribes from everything and frees the connection's lists. */
 void pubsub_unsubscribe_all(struct conn *conn);
 
-/* Ends the subscriptions to shard channels whose slot has a new owner or is not held, and notifies the clients. */
+/* In cluster mode, ends the subscriptions to shard channels whose slot has a new owner or is no longer on this node,
+ * and sends `sunsubscribe` to the clients. */
 void pubsub_drop_foreign_channels(struct shard *shard);
 
 /* The kind of channel that PUBLISH or SPUBLISH addresses. */
@@ -87,7 +90,7 @@ static inline enum conn_topic_kind pubsub_kind(const struct command *command) {
     return command_has(command, TRAIT_SHARD_CHANNELS) ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
 }
 
-/* The shards that a message for the channel must reach, by PUBLISH or SPUBLISH; returns their number. Any thread. */
+/* Finds the shards that a PUBLISH or SPUBLISH to the channel must reach, and returns their number. Any thread. */
 unsigned pubsub_find_shards(const struct shard *shard, const struct command *command, struct bytes channel,
                             struct shard_set *shards_out);
 

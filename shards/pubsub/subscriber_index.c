@@ -1,18 +1,21 @@
-/* subscriber_index.c: topics hash to rows, and a row has one bit per shard.
+/* subscriber_index.c: a bit matrix. Each topic hashes to a row, and a row has one bit per shard.
  *
- * A lookup reads one row for the channel and one for each length of pattern prefix. A row lies in one cache line, which
- * stays cached on every CPU until subscriptions change. The table never grows, so readers need no protection.
+ * A pattern is indexed by its literal prefix. With a subscription to `news.*`, PUBLISH news.sport reads the row of the
+ * channel and the row of its first 5 bytes. In general a lookup reads one row for the channel, and one for each length
+ * of prefix in use. A row lies in one cache line, which stays cached on every CPU until subscriptions change. The table
+ * never grows, so readers need no lock.
  *
  *   I1  A shard's bit in a row is set exactly while its private table `counts` has a node for that row.
- *   I2  prefix_lengths has the bit of a pattern before its row does. Bits are never cleared. */
+ *   I2  A pattern's bit in prefix_lengths is set before its bit in the row. prefix_lengths never loses a bit. */
 #include "shards/pubsub/subscriber_index.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "shards/pubsub/topics.h"
 
+/* How many of one shard's topics hash to a row. */
 struct row_count {
-    struct hashtable_node node; /* its hash is the row */
+    struct hashtable_node node; /* node.hash is the number of the row */
     uint64_t topics;
 };
 
@@ -44,7 +47,8 @@ static struct bytes indexed_name(enum conn_topic_kind kind, struct bytes name) {
     return kind == CONN_PATTERNS ? topics_prefix(kind, name) : name;
 }
 
-/* Row 0 is that of all tracking prefixes, which every write may look up. */
+/* Returns the row of a topic. All tracking prefixes share row 0, so that a write, which may look them up, needs no
+ * hash. */
 static size_t row_of(const struct subscriber_index *index, enum conn_topic_kind kind, struct bytes indexed) {
     return kind == CONN_PREFIXES
                ? 0

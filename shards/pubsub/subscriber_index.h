@@ -18,11 +18,11 @@ enum { SUBSCRIBER_INDEX_ROWS = 1 << 20 };
 
 /* Fields are private. */
 struct subscriber_index {
-    _Atomic uint64_t *words;
-    struct hashtable *counts; /* per shard */
+    _Atomic uint64_t *words;  /* the rows, one after the other */
+    struct hashtable *counts; /* for each shard, its struct row_count by row */
     uint64_t seed;
     unsigned shard_count;
-    unsigned row_bits;
+    unsigned row_bits;               /* shard_count, rounded up to a power of two */
     _Atomic uint64_t prefix_lengths; /* bit n: some pattern has had a prefix of n bytes */
 };
 
@@ -30,13 +30,14 @@ struct subscriber_index {
 void subscriber_index_init(struct subscriber_index *index, unsigned shard_count, uint64_t seed);
 void subscriber_index_deinit(struct subscriber_index *index);
 
-/* Count a topic of `shard` in and out; it may be added several times. The name of a CONN_PREFIXES topic is ignored. */
+/* These two add a topic of `shard` and remove it. A topic may be added several times, and must then be removed as
+ * often. The name of a CONN_PREFIXES topic is ignored. */
 void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
                           unsigned shard);
 void subscriber_index_remove(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
                              unsigned shard);
 
-/* The shards that a message for this channel or shard channel must reach, or those with CONN_PREFIXES topics. Returns
- * their number. */
+/* Finds the shards that a message for this channel or shard channel must reach. For CONN_PREFIXES, finds the shards
+ * that have any tracking prefix. Returns their number. */
 unsigned subscriber_index_find(const struct subscriber_index *index, enum conn_topic_kind kind,
                                struct bytes name, struct shard_set *shards_out);

@@ -41,7 +41,8 @@ struct bytes topics_prefix(enum conn_topic_kind kind, struct bytes name) {
     return bytes_of(name.ptr, len);
 }
 
-/* The length is part of the ID, so that a collision cannot make an iterator return a topic twice. */
+/* Returns the ID of a prefix's group in topics.by_prefix. The length is part of the ID, so that a hash collision cannot
+ * make an iterator return a topic twice. */
 static uint64_t group_of(struct bytes prefix) {
     return keyhash_hash(prefix, 0) >> 8 | (uint64_t)prefix.len << 56;
 }

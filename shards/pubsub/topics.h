@@ -15,7 +15,7 @@
 
 enum { TOPICS_PREFIX_BYTES_MAX = 48 }; /* of topics_prefix */
 
-/* `at` is the topic's index in the connection's list. struct subscription holds the reverse index. */
+/* One subscriber of a topic. `at` is the index of this topic among the connection's subscriptions of that kind. */
 struct topic_subscriber {
     struct conn *conn;
     uint32_t at;
@@ -23,13 +23,13 @@ struct topic_subscriber {
 
 struct topic {
     struct hashtable_node node;
-    struct link link;
+    struct link link;      /* in topics.all */
     struct link by_prefix; /* in topics.by_prefix */
     struct topic_subscriber *subscribers;
-    uint32_t count;
+    uint32_t count; /* of `subscribers` */
     uint32_t cap;
     uint32_t pins;     /* SUBSCRIBE commands in progress */
-    bool is_announced; /* every shard sends its messages here */
+    bool is_announced; /* every shard sends this topic's messages to this shard (pubsub.c) */
     uint32_t shards;   /* shards with subscribers; in the home's table only */
     uint32_t name_len;
     char name[];
@@ -46,6 +46,7 @@ struct topics {
     uint32_t prefix_counts[TOPICS_PREFIX_BYTES_MAX + 1]; /* the topics with a prefix of each length */
 };
 
+/* One subscription of a connection. `at` is the index of the connection in topic->subscribers. */
 struct subscription {
     struct topic *topic;
     uint32_t at;
@@ -72,12 +73,13 @@ struct topic *topics_find(const struct topics *topics, struct bytes name, uint64
 /* Like topics_find, but creates a missing topic. */
 struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash);
 
-/* What every name that a pattern or a tracking prefix matches begins with, as far as TOPICS_PREFIX_BYTES_MAX. */
+/* Returns the literal prefix of a pattern or a tracking prefix: the bytes that every matching name begins with, cut to
+ * TOPICS_PREFIX_BYTES_MAX. For the pattern `news.*` it is `news.`. */
 struct bytes topics_prefix(enum conn_topic_kind kind, struct bytes name);
 
-/* Iterates over the patterns or tracking prefixes that may match a channel or key: those whose topics_prefix it begins
- * with. The caller must still test each. It costs one lookup for each distinct length of a prefix, however many topics
- * there are. No topic may be added or freed meanwhile. Fields are private. */
+/* An iterator over the patterns or tracking prefixes that may match a channel or key, because that name begins with
+ * their topics_prefix. The caller must still test each candidate. Iterating costs one lookup for each distinct length
+ * of a prefix, however many topics there are. No topic may be added or freed meanwhile. Fields are private. */
 struct topics_candidates {
     const struct topics *topics;
     struct bytes name;
@@ -90,7 +92,7 @@ static inline struct topics_candidates topics_candidates_of(const struct topics 
     return (struct topics_candidates){.topics = topics, .name = name, .lengths_left = topics->prefix_lengths};
 }
 
-/* Shorter prefixes come first, and then older topics. NULL at the end. */
+/* Returns the next candidate, or NULL at the end. Shorter prefixes come first, and among equal ones, older topics. */
 const struct topic *topics_next_candidate(struct topics_candidates *candidates);
 
 /* Frees the topic if nobody refers to it. */

@@ -1,13 +1,18 @@
-/* tracking.c: sends invalidations to the readers of a changed key.
+/* tracking.c: sends invalidations to the clients that have read a key, when that key changes.
+ *
+ * For example, a client of shard 0 sends CLIENT TRACKING ON and GET k. Shard 2 owns k, and records the client as a
+ * *reader*. When any client later changes k, shard 2 forgets the readers of k and sends one message to each shard that
+ * has some. Shard 0 then pushes `invalidate [k]` to its client.
+ *
+ * An invalidation must not overtake the reply of the read, or the client would cache a stale value. It cannot, because
+ * the owner sends both to the same inbox. If the read and the write are in one batch, the invalidation arrives first.
+ * But the reply is still outstanding then, and pushes wait behind outstanding replies (net/reply_order.h). FLUSHALL
+ * reaches all shards at one point of the global order, so each shard notifies its own clients.
  *
  *   I1  engine_ops.on_changed is set while any key is tracked or broadcasting is on (shard_observe_changes).
- *   I2  Messages identify clients by ID and are dropped if the client is gone.
- *   I3  Push messages normally overtake a blocked command, but invalidations caused by that command must follow its
- *       reply. They arrive first, and their cause tells them apart.
- *
- * An invalidation cannot overtake a read's reply, because the owner sends both to the same inbox. Within one batch
- * the invalidation arrives first, but the reply position is still open then, and pushes wait behind open positions
- * (net/reply_order.h). FLUSHALL is an ordered multicast, so each shard notifies its own clients. */
+ *   I2  Messages identify clients by ID, and are dropped if the client is gone.
+ *   I3  Push messages normally overtake a blocked command, but the invalidations that this command has caused must
+ *       follow its reply. They arrive before that reply, and are recognized by their push_cause. */
 #include "shards/pubsub/tracking.h"
 
 #include "core/base/keyhash.h"
@@ -29,18 +34,19 @@ struct tracking_change {
     struct push_cause cause;
     uint32_t count;
     uint32_t name_len;
-    uint64_t conns[]; /* then the name */
+    uint64_t conns[]; /* `count` client IDs; the key's name follows them */
 };
 
-/* An invalidation for a redirect target. It is sent back if the target is gone. */
+/* An invalidation for the client that REDIRECT names. If that client is gone, the message returns to the shard of the
+ * tracking client. */
 struct tracking_redirect {
     struct message message;
-    uint64_t to;
-    uint64_t from;
+    uint64_t to;   /* the client ID of the redirect target */
+    uint64_t from; /* the client ID of the tracking client */
     unsigned from_shard;
     bool is_returned;
     size_t len;
-    char keys[];
+    char keys[]; /* a RESP array of `len` bytes; empty: all keys */
 };
 
 void tracking_init(struct tracking *tracking) {
@@ -159,7 +165,8 @@ static void tracking_publish(struct shard *shard) {
                           memory_order_relaxed);
 }
 
-/* On the readers' shard. They may have disconnected or changed their tracking mode. */
+/* Sends an invalidation to the readers on this shard. A reader may have disconnected, or changed its tracking mode,
+ * since its read. */
 static void tracking_invalidate_readers(struct shard *shard, const struct tracking_change *c) {
     struct resp_out out;
     struct buf keys;
@@ -309,7 +316,8 @@ static void tracking_note_use(struct shard *shard, struct tracking_use use, cons
     buf_put(&t->held, &use, sizeof use);
     buf_put_bytes(&t->held, bytes_of(name, use.name_len));
     shard_observe_changes(shard, &t->is_observing, true); /* I1 */
-    if (t->held.len > TRACKING_HELD_BYTES_MAX) /* a rollback then causes needless invalidations at worst */
+    /* Apply them early; at worst, a rollback makes some invalidations needless. */
+    if (t->held.len > TRACKING_HELD_BYTES_MAX)
         tracking_end_attempt(shard, true);
 }
 
@@ -329,7 +337,8 @@ static void tracking_evict(struct shard *shard, uint64_t count) {
     tracking_publish(shard);
 }
 
-/* Enforces a small limit on the sum of all shards, one shard at a time. */
+/* Enforces a limit that is too small to divide among the shards. It applies to the sum over all shards, and only one
+ * shard at a time evicts. */
 static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
     struct server *server = shard->server;
     uint64_t sum = 0;
@@ -370,7 +379,8 @@ static bool tracking_free_step(ATTR_UNUSED struct shard *shard, struct task *tas
 
 void tracking_note_flush(struct shard *shard) {
     struct tracking *t = shard->tracking;
-    uint64_t now = shard->engine.stats.commands + shard->iteration + 1; /* a full sync is not a command */
+    /* Identifies this flush; the iteration is added because a full sync is no command. */
+    uint64_t now = shard->engine.stats.commands + shard->iteration + 1;
     if (t->flushed_at == now)
         return;
     t->flushed_at = now; /* FLUSHALL empties one database after the other */

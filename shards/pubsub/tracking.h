@@ -28,7 +28,7 @@ struct tracking {
     struct link dropped;                    /* flushed tables waiting for lazy free */
     struct buf held;                        /* reads and changes by a script that may be rolled back */
     bool is_broadcasting;                   /* some shard may have BCAST clients */
-    uint64_t flushed_at;                    /* sequence number of the last flush command */
+    uint64_t flushed_at;                    /* identifies the last flush, so that it is announced only once */
     uint32_t clients;                       /* local connections with tracking on */
     bool is_observing;                      /* see shard_observe_changes */
     atomic_uint_fast64_t published_tracked; /* number of keys in `table`; any thread may read */
@@ -52,17 +52,17 @@ static inline bool tracking_is_read(const struct command *command) {
  * unless the command is EXEC. */
 uint8_t tracking_flag(struct conn *conn, const struct command *command);
 
-/* The same for the rest of a transaction, after CLIENT TRACKING or CLIENT CACHING has run in it. */
+/* Like tracking_flag, for the rest of a transaction after CLIENT TRACKING or CLIENT CACHING has run in it. */
 uint8_t tracking_flag_in_exec(const struct conn *conn);
 
-/* CLIENT CACHING lasts for one command, or to the end of a transaction. */
+/* Ends the effect of CLIENT CACHING, which lasts for one command, or to the end of a transaction. */
 void tracking_end_caching(struct conn *conn);
 
 /* Records that `reader` has read a key of this shard. */
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash);
 
-/* While a script may be rolled back (undo_log.h), up to 1 MiB of its reads and changes are held. This applies or
- * discards them. */
+/* Ends an attempt of a script that could be rolled back (undo_log.h). Up to 1 MiB of the attempt's reads and changes
+ * have been set aside. They are applied if `is_kept`, and otherwise discarded. */
 void tracking_end_attempt(struct shard *shard, bool is_kept);
 
 /* Returns the reader ID (tracking_table.h) of the request's client. */
@@ -79,7 +79,8 @@ void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash)
 /* Starts reporting this shard's key changes to BCAST clients. */
 void tracking_begin_broadcast(struct shard *shard);
 
-/* Databases were emptied: engine_ops.on_db_replaced. */
+/* engine_ops.on_db_replaced: forgets all tracked keys, and sends a null invalidation to the shard's tracking
+ * clients. */
 void tracking_note_flush(struct shard *shard);
 
 /* Evicts and invalidates tracked keys in excess of tracking-table-max-keys. */

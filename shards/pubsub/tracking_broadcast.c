@@ -96,6 +96,8 @@ static bool broadcast_text(const struct changed_list *list, struct bytes prefix,
     return count != 0;
 }
 
+/* Sends one invalidation to each client of the prefix. Clients share the encoded text, except that one with NOLOOP
+ * needs its own. */
 static void broadcast_prefix(struct shard *shard, const struct changed_list *list, const struct topic *prefix,
                              struct buf *text) {
     bool is_for_all = false;
@@ -113,7 +115,8 @@ static void broadcast_prefix(struct shard *shard, const struct changed_list *lis
     }
 }
 
-/* The keys with a prefix are adjacent in the list. They are sent when the first of them is reached. */
+/* Sends the invalidations for each prefix whose first key in the list is the nth. The list is sorted, so all keys with
+ * a prefix are adjacent. */
 static void broadcast_from(struct shard *shard, const struct changed_list *list, size_t nth,
                            struct buf *text) {
     struct changed_list rest = {list->keys + nth, list->count - nth};

@@ -51,7 +51,7 @@ void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint6
 /* Removes and gives the key with its readers, or NULL if it is not tracked. Free it with tracking_table_free_key. */
 struct tracked_key *tracking_table_take(struct tracking_table *tracked, struct bytes name, uint64_t hash);
 
-/* The same for some key, chosen by `random`; there must be one. */
+/* Like tracking_table_take, for an arbitrary key that `random` selects. The table must not be empty. */
 struct tracked_key *tracking_table_take_any(struct tracking_table *tracked, uint64_t random);
 
 void tracking_table_free_key(struct tracked_key *key);

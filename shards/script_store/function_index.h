@@ -12,7 +12,7 @@ enum { FUNCTION_INDEX_LIBRARY = -1 };
 struct function_index_entry {
     struct hashtable_node node;
     struct bytes name;
-    void *owner;
+    void *owner;  /* the library, in the form that the user of the index keeps */
     int function; /* index in its library, or FUNCTION_INDEX_LIBRARY */
 };
 

@@ -71,7 +71,8 @@ static void validator_log(void *ctx, int level, struct bytes text) {
                    text.ptr);
 }
 
-/* Finds out which functions the library has. */
+/* Runs the library in a temporary VM, to learn which functions it registers. Returns false, with the reason in `error`,
+ * if it fails or registers none. */
 static bool validate_library(struct function_library *library, const struct function_store *store,
                              bool is_replay, struct buf *error) {
     struct validator validator = {is_replay ? 0 : validator_now_ms() + STORE_LOAD_MS_MAX, store->logger};
@@ -135,8 +136,8 @@ static void store_unindex(struct function_store *store, const struct function_li
     }
 }
 
-/* Adds the library's names to the index. Of its own names that differ only in case, the first wins. Returns false on
- * a conflict with another library, leaving the names added so far. */
+/* Adds the library's names to the index. If two of its functions differ only in case, the first wins. Returns false on
+ * a conflict with another library; the names added so far then stay in the index. */
 static bool store_index(struct function_store *store, struct function_library *library, struct buf *error) {
     if (find_library(store, library->name)) {
         buf_printf(error, "Library '%.*s' already exists", (int)library->name.len, library->name.ptr);
@@ -180,7 +181,7 @@ static void store_commit(struct function_store *store, struct function_list *rem
         link_push_back(&store->libraries, &added->items[i]->link);
         store_count(store, added->items[i], true);
     }
-    function_list_deinit(removed); /* the store's references */
+    function_list_deinit(removed); /* releases the store's references */
 }
 
 /* Removes all libraries from the index and lists them in `removed`. */
@@ -269,7 +270,8 @@ struct function_list function_store_list(struct function_store *store) {
     return list;
 }
 
-/* Redis refuses a name that is taken before it runs the library. */
+/* True if the source has a valid header and its library's name is free. This is checked before the library runs,
+ * because Redis reports the errors in that order. */
 static bool store_may_load(struct function_store *store, struct bytes text, struct buf *error) {
     struct resp_parser line;
     struct bytes name;

@@ -17,28 +17,29 @@
 
 struct rdb_writer;
 
-/* A library. Constant, except for the atomics and the store's link. */
+/* A library. It is constant, except for the atomics and the list node. */
 struct function_library {
     struct bytes name;
-    struct bytes text;              /* full source */
-    size_t skip;                    /* length of the shebang line */
-    struct script_library compiled; /* its function metadata; the VM references are not valid */
-    atomic_bool *is_reported;       /* per function: the log says that it needs a global transaction */
-    atomic_uint refs;               /* the store's, and one for each shard that keeps it */
-    atomic_bool is_dropped;         /* removed from the store */
-    struct link link;               /* in store->libraries, in load order */
+    struct bytes text; /* full source */
+    size_t skip;       /* length of the shebang line */
+    /* The names and flags of the functions; the VM references are not valid. */
+    struct script_library compiled;
+    atomic_bool *is_reported; /* per function: the log has reported that it needs a global transaction */
+    atomic_uint refs;         /* the store's, and one for each shard that keeps it */
+    atomic_bool is_dropped;   /* removed from the store */
+    struct link link;         /* in store->libraries, in load order */
 };
 
 struct function_store {
     pthread_mutex_t mutex;
     const char *redis_version;   /* what libraries see as redis.REDIS_VERSION; borrowed */
     const struct logger *logger; /* gets redis.log of libraries that load; borrowed; NULL after init */
-    struct link libraries;       /* a reference each */
+    struct link libraries;       /* in load order; the store holds a reference to each */
     struct function_index index;
-    atomic_uint library_count; /* this and the next: read by any thread */
+    atomic_uint library_count; /* any thread may read the atomics without the mutex */
     atomic_uint function_count;
     atomic_uint_fast64_t bytes; /* of the libraries' texts */
-    atomic_uint_fast64_t drops; /* drops so far; shards sweep their caches when it grows */
+    atomic_uint_fast64_t drops; /* libraries removed so far; shards sweep their caches when it grows */
 };
 
 void function_store_init(struct function_store *store, const char *redis_version);
@@ -48,7 +49,7 @@ void function_store_deinit(struct function_store *store);
 struct function_library *function_store_find(struct function_store *store, struct bytes function);
 void function_library_release(struct function_library *library);
 
-/* Libraries, a reference each. */
+/* An array of libraries that holds a reference to each. function_list_deinit releases them. */
 struct function_list DYNARRAY(struct function_library *);
 
 /* Gives references to all libraries, in load order. */
@@ -57,7 +58,7 @@ void function_list_deinit(struct function_list *list);
 
 struct function_load {
     bool is_replacing; /* replace a library of the same name */
-    bool is_repeat;    /* replace it only if its source is the same */
+    bool is_repeat;    /* replace a library of the same name only if its source is identical */
     bool is_replay;    /* loading from disk: no time limit */
 };
 
@@ -66,7 +67,7 @@ struct function_load {
 bool function_store_load(struct function_store *store, struct bytes text, struct function_load how,
                          struct buf *name, struct buf *error);
 
-/* False: there is no such library. */
+/* Deletes a library. Returns false if there is none with this name. */
 bool function_store_delete(struct function_store *store, struct bytes name);
 void function_store_flush(struct function_store *store);
 

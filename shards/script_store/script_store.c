@@ -1,10 +1,19 @@
-/* script_store.c: a hash table of scripts, and an LRU list of those added by EVAL.
+/* script_store.c: a hash table of scripts, and an LRU list of those that EVAL has added.
  *
- * A script may run a million times a second on all shards, so a run must not write shared memory. The LRU clock
- * therefore advances only when a script is added, and a run writes used_at only if the clock has changed.
+ * SCRIPT LOAD on one connection must make EVALSHA work on all, so the sources are shared. But a script may run a
+ * million times a second on all shards, so a run must not write shared memory, and cannot move the script to the end of
+ * a list. Instead the LRU clock advances only when EVAL adds a script, and a run stores the clock in used_at only if it
+ * has changed. The list is corrected when a script must be evicted:
  *
- *   I1  The list is sorted by placed_at, and used_at >= placed_at. The first script not used since its insertion is
- *       thus the least recently used; eviction reinserts the ones before it. */
+ *   list        A    B    C         The clock is 3, and A has run since C was added. Eviction finds that A's
+ *   placed_at   1    2    3         used_at is above its placed_at, and reinserts A after C. B has not run since
+ *   used_at     3    2    3         it was placed, so B is evicted.
+ *
+ *   I1  The list is sorted by placed_at, which is the value that used_at had when the script was inserted. So the first
+ *       script whose used_at has not grown since is the least recently used.
+ *   I2  eval_count is the length of the list, and at most SCRIPT_STORE_EVALS_MAX.
+ *   I3  The store holds one reference to each script in by_sha. It sets is_dropped before it releases that
+ *       reference. */
 #include "shards/script_store/script_store.h"
 
 #include "core/base/mem.h"
@@ -20,6 +29,7 @@ void script_store_deinit(struct script_store *store) {
     pthread_mutex_destroy(&store->mutex);
 }
 
+/* Gives a reference to the script with this SHA-1, or NULL. The caller holds the mutex. */
 static struct script_text *find_script(struct script_store *store, const char *sha) {
     for (struct hashtable_node *n = hashtable_find(&store->by_sha, script_store_sha_hash(sha)); n;
          n = hashtable_find_next(n)) {
@@ -56,6 +66,7 @@ static void store_drop(struct script_store *store, struct script_text *text) {
     }
     store->count--;
     store->bytes -= store_bytes(text);
+    dcheck(!atomic_load(&text->is_dropped)); /* I3 */
     atomic_store_explicit(&text->is_dropped, true, memory_order_release);
     atomic_fetch_add_explicit(&store->drops, 1, memory_order_relaxed);
     script_store_release(text);
@@ -71,6 +82,7 @@ static void store_lru_insert(struct script_store *store, struct script_text *tex
     link_insert_before(&text->link, at);
 }
 
+/* Drops the least recently used script of the list, which must not be empty (I1). */
 static void store_evict(struct script_store *store) {
     for (;;) {
         struct script_text *text = CONTAINER_OF(store->evals.next, struct script_text, link);
@@ -116,6 +128,7 @@ struct script_text *script_store_add(struct script_store *store, const struct sc
             atomic_store_explicit(&known->used_at, ++store->lru_clock, memory_order_relaxed);
             store_lru_insert(store, known);
             store->eval_count++;
+            dcheck(store->eval_count <= SCRIPT_STORE_EVALS_MAX); /* I2 */
         }
     } else if (is_loaded && link_is_linked(&known->link)) {
         link_remove(&known->link);

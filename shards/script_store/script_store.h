@@ -25,12 +25,12 @@ enum {
 struct script_text {
     struct bytes text;
     char sha[SHA1_HEX_BYTES];
-    uint32_t flags; /* enum script_flag */
-    size_t skip;    /* length of the shebang line */
-    enum script_proof proof;
+    uint32_t flags;               /* enum script_flag */
+    size_t skip;                  /* length of the shebang line */
+    enum script_proof proof;      /* whether the source proves that it uses only its declared keys */
     atomic_bool is_visible;       /* EVAL or SCRIPT LOAD has run; until then only routing knows it */
-    atomic_bool is_reported;      /* the log says that it needs a global transaction */
-    atomic_uint quick_runs;       /* in a row, up to SCRIPT_STORE_QUICK_RUNS */
+    atomic_bool is_reported;      /* the log has reported that the script needs a global transaction */
+    atomic_uint quick_runs;       /* consecutive fast runs, up to SCRIPT_STORE_QUICK_RUNS */
     atomic_uint refs;             /* the store's, and one for each shard that keeps it */
     atomic_bool is_dropped;       /* removed from the store */
     atomic_uint_fast64_t used_at; /* store->lru_clock at its last run */
@@ -39,7 +39,8 @@ struct script_text {
     uint64_t placed_at;           /* used_at when it was inserted into that list */
 };
 
-/* True if its recent runs were all fast, so it may run during a visit. */
+/* True if the script's recent runs were all fast. Only such a script may run on a thread that visits its shard, because
+ * a long run would hold up the visitor's own clients. */
 static inline bool script_text_is_quick(const struct script_text *text) {
     return atomic_load_explicit(&text->quick_runs, memory_order_relaxed) >= SCRIPT_STORE_QUICK_RUNS;
 }
@@ -54,14 +55,14 @@ static inline void script_text_note_run(struct script_text *text, bool was_quick
 struct script_store {
     pthread_mutex_t mutex;
     struct hashtable by_sha;
-    struct link evals; /* I1: in the order of placed_at, lowest first */
+    struct link evals; /* the scripts from EVAL, lowest placed_at first */
     unsigned eval_count;
     atomic_uint_fast64_t lru_clock; /* number of scripts ever added by EVAL */
-    atomic_uint count;              /* this and the next two: read by any thread */
+    atomic_uint count;              /* any thread may read the atomics without the mutex */
     atomic_uint_fast64_t bytes;
     atomic_uint_fast64_t evicted;
     atomic_uint flushes;        /* shards free their VM when this changes */
-    atomic_uint_fast64_t drops; /* drops so far; shards sweep their caches when it grows */
+    atomic_uint_fast64_t drops; /* scripts removed so far; shards sweep their caches when it grows */
 };
 
 /* The hash table hash of a SHA-1 given as lower-case hex digits. */
@@ -74,7 +75,7 @@ static inline uint64_t script_store_sha_hash(const char *sha) {
 void script_store_init(struct script_store *store);
 void script_store_deinit(struct script_store *store);
 
-/* The script with this SHA (lower case), with a reference for the caller; NULL: unknown. */
+/* Gives a reference to the script with this SHA-1 (40 lower-case hex digits), or NULL if it is unknown. */
 struct script_text *script_store_find(struct script_store *store, const char *sha);
 
 /* Adds a copy of the script unless present, and gives a reference. Reads only the constant fields of `script`.
@@ -85,5 +86,5 @@ struct script_text *script_store_add(struct script_store *store, const struct sc
 /* Releases a reference. */
 void script_store_release(struct script_text *text);
 
-/* SCRIPT FLUSH. */
+/* Removes all scripts, for SCRIPT FLUSH. References to them stay valid. */
 void script_store_flush(struct script_store *store);

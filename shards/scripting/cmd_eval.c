@@ -118,7 +118,7 @@ void cmd_script_debug(struct exec *x) {
         resp_error(x->out, BYTES_LIT("ERR Use SCRIPT DEBUG YES/SYNC/NO"));
 }
 
-/* As in Valkey. */
+/* SCRIPT SHOW, which Valkey has and Redis lacks. */
 void cmd_script_show(struct exec *x) {
     struct script_entry *entry = script_cache_find(&scripting_of(x->host)->cache, x->argv[2]);
     if (entry)

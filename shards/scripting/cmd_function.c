@@ -1,7 +1,7 @@
 /* cmd_function.c: FUNCTION and its subcommands.
  *
- * They run on shard 0. Changes are written to the AOF in an idempotent form (LOAD with REPLACE), because the
- * snapshot may already contain the library. */
+ * The subcommands that change or list libraries run on shard 0. A change is written to the AOF in an idempotent form,
+ * such as LOAD with REPLACE, because the snapshot before it may already contain the library. */
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "core/rdb/rdb_dump.h"
@@ -22,7 +22,9 @@ static void function_refuse(struct exec *x, const struct buf *error) {
 
 /* ---- changes ---- */
 
-/* After an attempt: true if it failed as the copy of a command that another shard port has run. */
+/* Call after trying a change. A cluster client sends such a command to every shard port, so all copies but the first
+ * would fail. Returns true, and clears `error`, if the change has failed and the same command has succeeded on another
+ * shard port (port_request.h). */
 static bool function_is_repeat(const struct exec *x, bool is_done, struct buf *error) {
     if (is_done)
         port_request_note_done(x);

@@ -62,7 +62,8 @@ static void functions_cache(struct functions *f, struct function_library *librar
     }
 }
 
-/* The function's library; NULL: there is none. */
+/* Returns the cached library that has this function, and the function's index in it. Asks the store if the library is
+ * not cached or has been dropped. Returns NULL if there is no such function. */
 static struct cached_library *functions_lookup(struct shard *shard, struct bytes name, int *function_out) {
     struct functions *f = shard->functions;
     const struct function_index_entry *entry = function_index_find(&f->index, name, false);

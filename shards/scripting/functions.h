@@ -24,7 +24,7 @@ struct functions {
 /* A function that can be called. */
 struct functions_found {
     struct script_vm *vm;
-    const struct script_function *function; /* in `vm` */
+    const struct script_function *function; /* compiled in `vm` */
     atomic_bool *is_reported;               /* shared by all shards; see scripting_call */
 };
 
@@ -39,5 +39,6 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
 /* Returns the function's flags (enum script_flag), or 0 if it does not exist. */
 uint32_t functions_flags(struct shard *shard, struct bytes name);
 
-/* Frees garbage and dropped libraries, and the VM with the last one. Must not be called while a function runs. */
+/* Frees the VM's garbage and the libraries that the store has dropped. Frees the VM too if no library is left. Must not
+ * be called while a function runs. */
 void functions_tick(struct shard *shard);

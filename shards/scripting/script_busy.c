@@ -1,19 +1,25 @@
-/* script_busy.c: one atomic word per shard, holding a run number, flags and a state.
+/* script_busy.c: makes a long script or command *busy*, and lets another client kill it.
+ *
+ * Work becomes busy when it has run for busy-reply-threshold. From then on, each of its periodic checks runs a
+ * restricted event loop (busy_loop.h), which replies -BUSY and accepts SCRIPT KILL. That command may arrive on any
+ * shard, so the state is one atomic word per shard (busy.h), with a run number, flags and one of these states:
  *
  *   0 -> MAY_BE_KILLED            the threshold has passed
- *   MAY_BE_KILLED -> HAS_WRITTEN  the first write
+ *   0 -> HAS_WRITTEN              the threshold has passed, and the script has written before
+ *   MAY_BE_KILLED -> HAS_WRITTEN  the script's first write
  *   MAY_BE_KILLED -> KILLED       SCRIPT KILL
  *   any -> 0                      the script ends
  *
- * The write and the kill both compare-and-swap the whole word, so a script is never killed after writing, and a kill
- * never hits the next script.
+ * The word describes the running script once that script alone has run for the threshold. Otherwise it describes the
+ * client's command, which may be EXEC. So many short scripts or commands in one EXEC add up. Only a script's own time
+ * counts for the server's health: a long command is load, which a failover would only move (health.h).
  *
- * The word describes the running script once that alone has run for the threshold, and otherwise the client's command,
- * which may be EXEC. So many short scripts or commands in one EXEC add up. Only a script's own time counts for the
- * server's health: a long command is load, which a failover would only move (health.h).
+ * A script or command in a global transaction holds the batons of the shards that it has stopped. It periodically
+ * yields to those shards (txn_global_yield), so that they can receive SCRIPT KILL. They access no keys meanwhile.
  *
- * A script or command in a global transaction holds its shards' batons. It periodically yields to them
- * (txn_global_yield), so that they, without accessing keys, can receive SCRIPT KILL. */
+ *   I1  Only the running work changes the word from or to 0, and server->busy_shards counts the nonzero words.
+ *   I2  The first write and the kill both compare-and-swap the whole word, including the run number. So a script is
+ *       never killed after it has written, and a kill never hits the next script. */
 #include "shards/scripting/script_busy.h"
 
 #include "cluster/replication/repl_log.h"
@@ -35,9 +41,9 @@
 
 enum {
     BUSY_CHECK_US = 5000,    /* time in redis.call between two checks */
-    BUSY_HOLD_LOG_MS = 1000, /* for the redis.log lines of an attempt */
-    BUSY_SLOW_COMMAND_MS =
-        100, /* then requests for several shards wait for a command, as for a slow script */
+    BUSY_HOLD_LOG_MS = 1000, /* how long an attempt's redis.log lines wait for its commit */
+    /* After this time, requests for several shards wait for a command as they do for a slow script (script_wait.h). */
+    BUSY_SLOW_COMMAND_MS = 100,
     BUSY_YIELD_INTERVAL_NS = 200 * NS_PER_MS,
     BUSY_YIELD_NS = 20 * NS_PER_MS, /* long enough for threads that share CPUs */
 };
@@ -83,10 +89,11 @@ static void busy_refuse_waiting(struct shard *shard) {
     }
 }
 
-/* Publishes the word. `flags` has the state and what kind of work it is. */
+/* Marks the shard as busy. `flags` has the state and the kind of work (enum busy_state). */
 static void busy_announce(struct shard *shard, const struct exec *x, uint64_t flags) {
     struct script_busy *busy = busy_of(shard);
     const struct shard *runner = x->host;
+    dcheck(atomic_load(&shard->busy->word) == 0); /* I1 */
     busy->host = shard->server->hooks->busy_loop.begin(shard);
     atomic_store_explicit(&shard->busy->client, (uintptr_t)runner->current->to.conn, memory_order_relaxed);
     uint64_t word = ++busy->run << BUSY_RUN_SHIFT | flags;
@@ -102,7 +109,8 @@ static void busy_note_kill(struct shard *shard) {
         busy_of(shard)->killed_ns = io_fresh_ns(shard->io);
 }
 
-/* Undoes busy_announce, if that has been called. A command stays killed. */
+/* Undoes busy_announce, if that has been called. If the client's command has been killed, is_command_killed remembers
+ * it. */
 static void busy_withdraw(struct shard *shard) {
     struct script_busy *busy = busy_of(shard);
     uint64_t word = atomic_exchange_explicit(&shard->busy->word, 0, memory_order_acq_rel);
@@ -151,7 +159,8 @@ struct yield_timer {
     int64_t until_ns;
 };
 
-/* The yield lasts longer if another script has meanwhile started on the thread of a stopped shard. */
+/* True once the time of a yield has passed. The yield may last much longer, if another script has meanwhile started on
+ * the thread of a stopped shard. This shard's clients are then served from here. */
 static bool yield_is_over(const void *ctx) {
     const struct yield_timer *yield_timer = ctx;
     struct shard *shard = yield_timer->shard;
@@ -189,27 +198,30 @@ static bool busy_serve(struct shard *shard, const struct exec *x, int64_t now_ns
     return true;
 }
 
-/* The time since the first check. If this is the first, it is stored in `seen_ns`. */
+/* Returns the milliseconds since the first check. At the first check, stores the time in *seen_ns. */
 static int64_t busy_elapsed_ms(int64_t *seen_ns, int64_t now_ns) {
     if (*seen_ns == 0)
         *seen_ns = now_ns;
     return (now_ns - *seen_ns) / NS_PER_MS;
 }
 
-/* Once the server is stopping, no client can send SCRIPT KILL. A script is then stopped unless that could leave it or
- * its transaction half applied. Otherwise it stops serving clients, so that the watchdog ends an endless one. */
+/* True if a script may be stopped because the server is stopping, when no client can send SCRIPT KILL any more. It may
+ * not if that could leave the script or its transaction half applied. Such a script stops serving clients instead, so
+ * that the watchdog ends the process if it is endless. */
 static bool busy_may_stop_for_shutdown(const struct script_run *run) {
     return !run->has_written && !(run->x->is_in_exec && command_may_write(run->x->command));
 }
 
-/* A transaction goes on after a kill. Where it would become busy again, it is killed again without being asked. */
+/* True if the transaction must be killed again. It goes on with its next command after a kill. If it then runs for
+ * another busy-reply-threshold, it is killed without a second SCRIPT KILL. */
 static bool busy_is_kill_repeated(struct shard *shard, int64_t now_ns) {
     int64_t killed_ns = busy_of(shard)->killed_ns;
     return killed_ns != 0 && (now_ns - killed_ns) / NS_PER_MS >= shard->engine.config->busy_reply_threshold;
 }
 
-/* Makes the client's command as a whole busy once it is due, and then serves the clients. Returns true if it has been
- * killed. A shutdown signal kills a busy command, so that the shutdown can begin. */
+/* The periodic check of the client's command as a whole. Makes the command busy once it has run for the threshold, and
+ * from then on serves the shard's clients. Returns true if the command has been killed. A shutdown signal also kills a
+ * busy command, so that the shutdown can begin. */
 static bool busy_is_command_killed(struct shard *shard, const struct exec *x, int64_t now_ns) {
     const struct server *server = shard->server;
     int64_t elapsed_ms = busy_elapsed_ms(&busy_of(shard)->seen_ns, now_ns);
@@ -242,7 +254,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
     health_note_script(shard, elapsed_ms);
     if (run->x->undo != NULL && (word != 0 || elapsed_ms >= BUSY_HOLD_LOG_MS))
-        undo_write_log_lines(run->x->undo); /* it may never end */
+        undo_write_log_lines(run->x->undo); /* the attempt may never end */
     if (word != 0 && !(word & BUSY_IS_COMMAND))
         return busy_serve(shard, run->x, now_ns);
     if (threshold_ms > 0 && elapsed_ms >= SCRIPT_WAIT_SLOW_MS)
@@ -256,7 +268,8 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     return false;
 }
 
-/* The check of a command that a script has called. It is the script that becomes busy, and can be killed. */
+/* The periodic check of a long command that a script has called. The script, and not the command, becomes busy and can
+ * be killed. Returns true if it has been. */
 static bool busy_is_call_killed(struct shard *shard, const struct exec *x) {
     struct script_run *run = busy_of(shard)->script;
     if (run->x->undo != NULL && undo_has_failed(run->x->undo))
@@ -266,12 +279,13 @@ static bool busy_is_call_killed(struct shard *shard, const struct exec *x) {
     return run->is_due;
 }
 
-/* In a global transaction, a command may run on the engine of a shard that the coordinator has stopped. */
+/* Returns the shard that keeps the busy state. In a global transaction this is the coordinator, although the command
+ * may be running on the engine of a stopped shard. */
 static struct shard *busy_find_coordinator(struct shard *shard) {
     return shard->stop != NULL ? shard->server->shards[shard->stop->coordinator] : shard;
 }
 
-/* The simulator is left out, because script_busy_is_due reads the real clock. */
+/* In the simulator no command becomes busy, because script_busy_is_due reads the real clock. */
 bool script_busy_check_command(void *ctx, struct exec *x) {
     struct shard *shard = busy_find_coordinator(ctx);
     struct script_busy *busy = busy_of(shard);
@@ -312,8 +326,9 @@ bool script_busy_may_write(struct shard *shard) {
 
 void script_busy_end(struct shard *shard, struct exec *x) {
     busy_of(shard)->script_seen_ns = 0;
-    busy_of(shard)->polled_ticks = 0; /* the checks of its scripts must not crowd out those of EXEC */
-    x->out->needs_review = true;      /* for script_busy_end_command */
+    /* The checks of scripts must not displace those of a surrounding EXEC. */
+    busy_of(shard)->polled_ticks = 0;
+    x->out->needs_review = true; /* so that script_busy_end_command is called */
     health_end_script(shard);
     if (!(atomic_load_explicit(&shard->busy->word, memory_order_relaxed) & BUSY_IS_COMMAND))
         busy_withdraw(shard);
@@ -321,6 +336,7 @@ void script_busy_end(struct shard *shard, struct exec *x) {
 
 /* ---- other shards ---- */
 
+/* Kills the work that `word` describes (I2). Returns false if it has written, or if the word has changed. */
 static bool busy_kill(struct shard *shard, uint_fast64_t word) {
     if ((word & BUSY_STATE_BITS) != BUSY_MAY_BE_KILLED)
         return (word & BUSY_STATE_BITS) == BUSY_KILLED;
@@ -354,7 +370,7 @@ void script_busy_kill(struct server *server, bool is_function, struct resp_out *
         resp_err(out, REPLY_ERR_NOTBUSY);
 }
 
-/* A transaction is left alone. If its script were killed, the rest of it could reach the AOF before the exit. */
+/* A transaction is not killed. If its script were, the rest of the transaction could reach the AOF before the exit. */
 bool script_busy_kill_all(struct server *server) {
     bool has_written = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
@@ -432,14 +448,17 @@ static uint64_t busy_word_for_request(struct shard *shard, const struct request 
     return word;
 }
 
-/* Writes are rejected instead of waiting, for the replication stream (health.h) or for AOF markers that incomplete work
- * holds back (aof_epoch.c). A primary with replicas rejects reads too: it may have been replaced without knowing. */
+/* True if the request gets -BUSY although it needs no busy shard. Busy work holds back the replication stream
+ * (health.h) and the epoch markers of the AOF (aof_epoch.c), which can close the gate for writes. Those writes are
+ * rejected instead of waiting. A primary with replicas then rejects reads too, because it may have been replaced
+ * without knowing. */
 static bool busy_stops_all_shards(const struct shard *shard, const struct request *r) {
     return gate_check(shard, GATE_FOR_BUSY, shard->repl_log->is_on ? CMD_WRITE : r->command->flags, NULL) !=
            GATE_RUN;
 }
 
-/* A sentinel counts -BUSY as no reply, so PING gets it only from a script, as in Redis. */
+/* True if the command may run while some shard is busy. A sentinel counts -BUSY as no reply. So PING gets it only while
+ * a script is busy, as in Redis, and not for a long command. */
 static bool busy_allows(const struct server *server, const struct command *command) {
     if (!health_is_probe(command))
         return (command->flags & CMD_ALLOW_BUSY) != 0;

@@ -23,13 +23,13 @@ struct shard;
 struct shard_set;
 
 struct script_busy {
-    uint64_t run;              /* number of busy scripts so far */
+    uint64_t run;              /* counts the announcements; the run number in the word */
     uint64_t polled_ticks;     /* cycles_now() when script_busy_is_due last returned true */
     int64_t seen_ns;           /* time of the first check during the client's command; 0: none yet */
-    int64_t script_seen_ns;    /* the same during the running script */
+    int64_t script_seen_ns;    /* time of the first check during the running script; 0: none yet */
     int64_t killed_ns;         /* when a kill was first noticed during the client's command; 0: never */
     int64_t next_yield_ns;     /* when a global script next lets the other shards run */
-    struct shard *host;        /* the shard whose thread runs it; NULL: no restricted loop */
+    struct shard *host;        /* the shard whose thread runs the busy work; NULL: no restricted loop */
     struct buf description;    /* RESP name and command for FUNCTION STATS; under busy_mutex */
     struct script_run *script; /* the script that runs, borrowed; NULL: none */
     bool is_command_killed;    /* the client's command has been killed, as opposed to a script in it */
@@ -51,13 +51,15 @@ bool script_busy_is_due(struct shard *shard);
 /* Makes the script unkillable before its first write. Returns false if it was already killed. */
 bool script_busy_may_write(struct shard *shard);
 
-/* Call when a script that has been noticed ends. `x` is the command that has run it. */
+/* Call when a script ends for which script_busy_is_noticed is true. `x` is the command that has run the script. */
 void script_busy_end(struct shard *shard, struct exec *x);
 
-/* engine_ops.on_check_in and on_check_out; `ctx` is the shard. */
+/* engine_ops.on_check_in and on_check_out; `ctx` is the shard. The first is the periodic check of a long command, and
+ * returns false if the command must stop. The second is called when such a command ends. */
 bool script_busy_check_command(void *ctx, struct exec *x);
 void script_busy_end_command(void *ctx);
 
+/* True if the running script has lasted until its first periodic check. */
 static inline bool script_busy_is_noticed(const struct script_busy *busy) {
     return UNLIKELY(busy->script_seen_ns != 0);
 }
@@ -70,7 +72,8 @@ bool script_busy_show(struct server *server, struct resp_out *out);
  * also kills busy commands and transactions. Any thread. */
 void script_busy_kill(struct server *server, bool is_function, struct resp_out *out);
 
-/* Adds the shards, other than its connection's, on which a script would hold up the command. */
+/* Adds to `shards` those on which a script would hold up the request. The connection's shard is added only if the
+ * request needs it for another reason than the connection. */
 void script_busy_add_shards(struct shard *shard, const struct request *request, struct shard_set *shards);
 
 /* Returns true, with the -BUSY text in `error`, if the request needs a busy shard. */
@@ -80,5 +83,6 @@ bool script_busy_refuses(struct shard *shard, const struct request *request, str
  * may run there. */
 bool script_busy_admit(struct shard *shard, const struct command *command, struct buf *error);
 
-/* Kills what is busy, except for writes and transactions. Returns false if there is such a one. Any thread. */
+/* Kills all busy work, except for work that writes or is part of a transaction. Returns false if any such work is busy.
+ * Any thread. */
 bool script_busy_kill_all(struct server *server);

@@ -31,11 +31,11 @@ void script_cache_deinit(struct script_cache *cache);
 /* Returns the compiled script with this SHA-1, or NULL if it is not in the store. */
 struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha);
 
-/* Returns the compiled script for this source, adding it to the store if needed. Returns NULL, with the reply text
- * in `error`, if it is invalid. */
+/* Returns the compiled script for this source, and adds it to the store if needed. `is_loaded` (SCRIPT LOAD) exempts it
+ * from eviction. Returns NULL, with the text of the error reply in `error`, if the source is invalid. */
 struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
                                       struct buf *error);
 
-/* The same for a command that has not run yet, and may never: script_cache_find does not see the script because of
- * this call. Returns NULL if it is invalid. */
+/* Like script_cache_get, for routing an EVAL that has not run yet and may never run. This call does not make the script
+ * visible to script_cache_find, and so to EVALSHA. Returns NULL if the source is invalid. */
 struct script_entry *script_cache_prepare(struct script_cache *cache, struct bytes text);

@@ -1,8 +1,9 @@
-/* script_wait.c: each shard publishes its running script in a word of its own, and the commands that wait poll it.
+/* script_wait.c: each shard publishes its running script in an atomic word, and the commands that wait poll these
+ * words.
  *
- * server->slow_scripts spares other commands from reading these words while all scripts are fast. A waiting connection
- * keeps the latest start time of its scripts in last_ms and ignores younger ones, so a stream of scripts cannot delay
- * it forever. */
+ * While all scripts are fast, server->slow_scripts is 0, and other commands need not read the words. A waiting
+ * connection stores in conn->last_ms the latest start time of the scripts that it waits for. It ignores scripts that
+ * start later, so a stream of scripts cannot delay it forever. */
 #include "shards/scripting/script_wait.h"
 
 #include "shards/health/health.h"
@@ -12,10 +13,11 @@
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/multi.h"
 
+/* The bits of script_wait.running. The start time, in milliseconds, is above them. */
 enum {
     RUNNING_IS_ON = 1,
     RUNNING_IS_SLOW = 2,
-    RUNNING_IS_GLOBAL = 4, /* it holds keys of other shards */
+    RUNNING_IS_GLOBAL = 4, /* the script uses keys of other shards */
     RUNNING_TIME_SHIFT = 3,
 };
 
@@ -48,7 +50,8 @@ void script_wait_end(struct shard *shard) {
     set_running(shard, 0);
 }
 
-/* The shards that the request needs, or none if its only owner can still refuse it when a script becomes busy. */
+/* Returns the shards whose slow scripts the request must wait for. The set is empty if a command needs only one shard,
+ * because that shard can still refuse it with -BUSY when a script becomes busy. */
 static struct shard_set find_needed_shards(struct shard *shard, const struct conn *conn,
                                            const struct request *r) {
     struct shard_set needed = {{0}};
@@ -56,7 +59,7 @@ static struct shard_set find_needed_shards(struct shard *shard, const struct con
         script_busy_add_shards(shard, r, &needed);
         return shard_set_count(&needed) > 1 ? needed : (struct shard_set){{0}};
     }
-    /* EXEC: WATCH is allowed while busy, and does not get here. */
+    /* The command is EXEC. WATCH has the same scope, but is allowed while busy and so does not get here. */
     const struct multi_batch *batch = conn->is_queueing ? multi_queued(conn) : NULL;
     for (unsigned i = 0; batch != NULL && i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
@@ -67,7 +70,8 @@ static struct shard_set find_needed_shards(struct shard *shard, const struct con
     return needed;
 }
 
-/* Returns the latest start time of the scripts to wait for, or -1. */
+/* Returns the latest start time of the scripts to wait for, or -1 if there is none. These are the scripts that have
+ * `flag` and are global or run on a shard in `needed` (NULL: any shard). */
 static int64_t find_awaited_ms(const struct shard *shard, const struct shard_set *needed, uint64_t flag) {
     int64_t horizon_ms = shard->scripting->wait.horizon_ms, latest_ms = -1;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
@@ -80,7 +84,8 @@ static int64_t find_awaited_ms(const struct shard *shard, const struct shard_set
     return latest_ms;
 }
 
-/* Overlapping delays on several shards are load: one of them has to end, not all. */
+/* Suspends a PING while there is a delay (health.h), and returns true if it did. The PING waits only for the oldest
+ * delay to end. Overlapping delays on several shards are just load, and must not make the server look dead. */
 static bool postpone_ping(struct shard *shard, struct conn *conn) {
     struct script_wait *wait = &shard->scripting->wait;
     int64_t since_ms = health_delay_since_ms(shard->server);

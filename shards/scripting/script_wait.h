@@ -19,15 +19,16 @@ struct shard;
 enum { SCRIPT_WAIT_SLOW_MS = 5 }; /* a script is slow after this time */
 
 struct script_wait {
-    atomic_uint_fast64_t
-        running;        /* the running script's start time and flags; 0: none. Read by any thread. */
-    int64_t polled_ms;  /* when the waiting commands were last offered again */
-    int64_t horizon_ms; /* while a command is offered again: it ignores later scripts; else 0 */
+    /* The running script's start time and flags; 0: none. Any thread may read it. */
+    atomic_uint_fast64_t running;
+    int64_t polled_ms; /* when the waiting commands were last offered again */
+    /* While a command is offered again: scripts that began after this are ignored; else 0. */
+    int64_t horizon_ms;
     int64_t delay_ms;   /* start of the delay that this shard's PINGs wait for; 0: none */
-    bool is_delay_over; /* while commands are offered again: that delay has ended */
+    bool is_delay_over; /* while commands are offered again: the delay of delay_ms has ended */
 };
 
-/* Bracket each run of a script. They write a shared cache line only if it was slow. */
+/* Call these two before and after each run of a script. They write a shared cache line only if the script was slow. */
 void script_wait_begin(struct shard *shard, const struct exec *x);
 void script_wait_end(struct shard *shard);
 

@@ -1,7 +1,25 @@
-/* scripting.c: the host interface through which scripts run commands.
+/* scripting.c: admits and runs a script, and implements redis.call for it.
  *
- * A rejected command is an ordinary error reply: redis.call raises it and redis.pcall returns it. OOM and disk
- * errors apply only until the script's first write; after that it must run to completion. */
+ * A script must be atomic, but it may compute the names of its keys, so nobody knows in advance which shards it needs.
+ * Stopping all shards for every script would be too slow. A script therefore first runs where its declared keys are, as
+ * an *attempt* that can be rolled back:
+ *
+ *   EVAL "redis.call('SET', KEYS[1], 1); return redis.call('GET', 'other')" 1 a
+ *
+ *   1. The script runs on shard 0, which owns `a`. Before the SET, the old value goes into an undo log (undo_log.h).
+ *   2. `other` belongs to shard 3, so the GET cannot run. The attempt ends, and the SET is undone.
+ *   3. The coordinator stops shards 0 and 3, and runs the script again from the start (txn_retry.h).
+ *
+ * A script needs no undo log if its source proves that it uses only its declared keys (script_keys.h), or if the server
+ * has only one shard.
+ *
+ * A command that redis.call may not run gets an ordinary error reply: redis.call raises it, and redis.pcall returns it.
+ *
+ *   I1  A script without an undo log can reach every key that it uses. nested_call.c asserts this.
+ *   I2  An attempt publishes nothing until it commits. Its messages, keyspace events and redis.log lines wait in the
+ *       undo log. Only the log lines of a long attempt are written early (script_busy.c).
+ *   I3  Errors about memory and the disk apply only until the script's first write. After that it must run to its end,
+ *       or its writes would stay half done. */
 #include "shards/scripting/scripting.h"
 
 #include "core/base/keyhash.h"
@@ -24,6 +42,7 @@
 
 enum { SCRIPTING_MEMORY_MAX = 1024 * 1024 * 1024 };
 
+/* Returns true, with the error in `error`, if the script may not call this command now (I3). */
 static bool scripting_refuses(struct shard *shard, const struct script_run *run,
                               const struct command *command, struct buf *error) {
     if (run->has_written)
@@ -50,6 +69,7 @@ static bool scripting_serves_slot(const struct script_run *run, const struct acl
     return slot_check_script_call(run->x, &shard->scripting->slots, &r, error);
 }
 
+/* Records the slots of a write that redis.set_repl keeps from the AOF or the replicas. */
 static void note_unpropagated_write(struct server *server, const struct nested_call *call) {
     struct command_keys keys;
     command_keys_init(&keys);
@@ -61,7 +81,8 @@ static void note_unpropagated_write(struct server *server, const struct nested_c
     command_keys_deinit(&keys);
 }
 
-/* An error in the middle of a script would leave its writes half done, so then only the interpreter's limit applies. */
+/* An error in the middle of a script would leave its writes half done. So the limit of maxmemory-clients applies only
+ * to scripts that cannot write, and others are bound only by the interpreter's memory. */
 size_t scripting_reply_limit(const struct resp_client *client) {
     const struct shard *shard = CONTAINER_OF(client, const struct shard, script_client);
     const struct script_run *run = shard->scripting->busy.script;
@@ -70,7 +91,7 @@ size_t scripting_reply_limit(const struct resp_client *client) {
     return MIN_OF(bytes, SCRIPTING_MEMORY_MAX);
 }
 
-/* The script gets an error instead of a reply that has been dropped. */
+/* Replaces a reply that has exceeded scripting_reply_limit, and so has been dropped, by an error. */
 ATTR_COLD static void scripting_replace_gap(const struct script_run *run, struct buf *reply) {
     struct resp_out out;
     buf_deinit(reply);
@@ -79,6 +100,8 @@ ATTR_COLD static void scripting_replace_gap(const struct script_run *run, struct
         &out, BYTES_LIT("ERR the reply is too large for a script; ask for less, or raise maxmemory-clients"));
 }
 
+/* script_host.call: runs one command for redis.call or redis.pcall, and appends its reply. Returns false if the command
+ * could not run on this shard, so that the script must be retried. */
 static bool scripting_call(void *ctx, struct script_run *run, const struct command *command, int argc,
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
@@ -101,7 +124,8 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     }
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         monitor_feed_script_call(shard, run->db, command, argc, argv);
-    /* A function could keep a guess in a variable of its library. */
+    /* After its attempt has failed, a script may get guessed replies (nested_call.h). A function gets none, because it
+     * could keep one in a variable of its library. */
     struct nested_call call = {command, argc, argv, &run->db, run->proto, .may_guess = !run->is_function};
     if (UNLIKELY(run->repl != EFFECT_SINK_ALL) && effect_is_wanted(&shard->engine) &&
         (command->flags & CMD_WRITE))
@@ -113,7 +137,8 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
         scripting_replace_gap(run, reply);
     if (UNLIKELY(script_busy_is_due(shard))) {
         run->is_due = true;
-        outbox_wake(shard); /* its keyspace events must not pile up in the inbox of a sleeping shard */
+        /* A long script's keyspace events must not pile up in the inbox of a sleeping shard. */
+        outbox_wake(shard);
     }
     run->may_skip = end == NESTED_SKIPPED;
     if (end == NESTED_DONE && (command->flags & CMD_WRITE))
@@ -137,7 +162,8 @@ static void scripting_log(void *ctx, int level, struct bytes text) {
         logger_log(&shard->server->logger, loglevel, "%.*s", (int)text.len, text.ptr);
 }
 
-/* A failed attempt continues only to show what else it needs, and not for long. The first check may come at once. */
+/* script_host.must_stop. An attempt that has failed continues only to show which other shards it needs. It is stopped
+ * at its second check after the failure, because the first may come at once. */
 static bool scripting_must_stop(void *ctx, struct script_run *run) {
     struct undo *undo = run->x->undo;
     if (undo != NULL && undo_has_failed(undo))
@@ -189,7 +215,7 @@ void scripting_tick(struct shard *shard) {
     scripting->vm = NULL;
 }
 
-/* Applies the script's flags in cluster mode. False: the error was written. */
+/* Applies the script's flags in cluster mode. Returns false after replying with an error. */
 static bool scripting_admit_in_cluster(struct shard *shard, const struct script_run *run) {
     const struct request *r = shard->current;
     shard->scripting->slots = (struct slot_check_script){
@@ -209,7 +235,8 @@ static bool scripting_admit_in_cluster(struct shard *shard, const struct script_
     return false;
 }
 
-/* Asks the gate about the script as a whole, by the flags that it declares. False: the error was written. */
+/* Asks the gate (shards/gate) whether the script as a whole may run, by the flags that it declares. Returns false after
+ * replying with an error. */
 static bool scripting_pass_gate(struct shard *shard, const struct script_run *run) {
     uint32_t flags = run->flags & SCRIPT_ALLOW_STALE ? CMD_STALE : 0;
     if ((run->flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS)
@@ -222,7 +249,8 @@ static bool scripting_pass_gate(struct shard *shard, const struct script_run *ru
     return false;
 }
 
-/* The checks that Redis makes before a script runs, which read its flags. False: the error was written. */
+/* Makes the checks that Redis makes before a script runs, which depend on the script's flags. Returns false after
+ * replying with an error. */
 static bool scripting_admit(struct shard *shard, struct script_run *run) {
     struct resp_out *out = run->x->out;
     shard->scripting->is_full = !eviction_free_memory(shard);
@@ -268,7 +296,8 @@ bool scripting_read_keys(struct exec *x, struct scripting_call *call_out, struct
     return true;
 }
 
-/* `name` is the SHA-1 of a script or the name of a function as the call spells it. */
+/* Returns the nonzero number under which escalations.h remembers the retries of a script. `name` is the SHA-1 of a
+ * script, or the name of a function as the call spells it. */
 static uint64_t scripting_subject(const struct shard *shard, struct bytes name) {
     return keyhash_hash(name, shard->engine.hash_seed) | 1;
 }
@@ -293,7 +322,7 @@ static void scripting_report(struct shard *shard, const struct script_run *run,
                          : ", give them one hash tag, or set key-placement-prefixes (for BullMQ: bull:*:).");
 }
 
-/* `text` may be NULL. */
+/* True if the script is known to use only its declared keys. `text` is NULL for a function, which never is. */
 static bool has_proof(const struct shard *shard, const struct script_text *text) {
     return text != NULL && (text->proof == SCRIPT_PROOF_FULL ||
                             (text->proof == SCRIPT_PROOF_WITHOUT_LINKS && !linked_keys_may_exist(shard)));
@@ -324,7 +353,7 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         scripting_report(shard, run, call);
     if (has_undo) {
         txn_retry_end_attempt(&undo, call->key_count ? call->keys[0] : BYTES_NONE);
-    } else if (x->undo != NULL) { /* that of EXEC */
+    } else if (x->undo != NULL) { /* the undo log is that of the surrounding EXEC */
         x->needs_retry = run->stop == SCRIPT_NEEDS_RETRY;
         x->undo->has_diverged |= run->stop == SCRIPT_KILLED && undo_has_failed(x->undo);
     } else {
@@ -373,7 +402,8 @@ bool scripting_is_declared(struct shard *shard, const struct command *command, c
     return has_proof(shard, scripting_find(shard, command, argv));
 }
 
-/* enum script_flag of what the command runs; 0 if it is unknown or the command runs no script. */
+/* Returns the flags (enum script_flag) of the script or function that the command runs. Returns 0 if it is unknown, or
+ * if the command runs none. */
 static uint32_t scripting_flags(struct shard *shard, const struct command *command,
                                 const struct bytes *argv) {
     if (command_has(command, TRAIT_CALLS_FUNCTION))

@@ -29,12 +29,13 @@ void scripting_deinit(struct shard *shard);
 /* Frees the VM's garbage, and the VM itself after a SCRIPT FLUSH. Must not be called while a script runs. */
 void scripting_tick(struct shard *shard);
 
-/* resp_client.limit_bytes of shard->script_client. */
+/* resp_client.limit_bytes of shard->script_client: the largest reply that redis.call may get. */
 size_t scripting_reply_limit(const struct resp_client *client);
 
 /* Gives a new VM whose redis.call runs on this shard. */
 struct script_vm *scripting_new_vm(struct shard *shard);
 
+/* What to run, and with which KEYS and ARGV. All pointers are borrowed. */
 struct scripting_call {
     struct script_vm *vm;
     int function; /* in `vm` */
@@ -43,7 +44,7 @@ struct scripting_call {
     int arg_count;
     const struct bytes *args;
     struct script_text *text; /* NULL: a function */
-    atomic_bool *is_reported; /* set when the log says that it needs a global transaction */
+    atomic_bool *is_reported; /* set once the log has reported that the script needs a global transaction */
 };
 
 /* Parses `<command> <name> <numkeys> key ... arg ...`. Returns false after writing an error if numkeys is invalid;
@@ -56,10 +57,11 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
 
 /* What routing needs to know about a command. All zero if it is not a script, or if there is only one shard. */
 struct scripting_plan {
-    uint64_t
-        retry_subject; /* for escalations.h if it may need a retry, which later commands must wait for; else 0 */
-    struct bytes first_key; /* empty if it declares none */
-    bool may_be_long;       /* it is not known to be fast */
+    /* If the script may need a retry, the number that identifies it in escalations.h; else 0. The connection's later
+     * commands must wait for such a script. */
+    uint64_t retry_subject;
+    struct bytes first_key; /* empty if the script declares no keys */
+    bool may_be_long;       /* the script is not known to be fast */
     bool is_missing;        /* EVALSHA of a script that is not loaded */
 };
 

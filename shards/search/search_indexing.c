@@ -1,10 +1,14 @@
-/* search_indexing.c: a few changed keys are indexed in the iteration or the visit that has changed them. The rest, and
- * the linking of vectors, is one task; the scans of existing keys are another. Writers that outrun the first are held
- * (writer_hold.h), as the catalog decides.
+/* search_indexing.c: decides when a shard indexes its changed keys, and drops indexes that have expired.
  *
- * Shard 0 of a primary decides that an index has expired, since every query passes there. It sends FT.DROPINDEX through
- * a connection of its own, so that the drop is ordered, logged and replicated like a client's. Stale indexes
- * (migration.h) go the same way, without their keys. */
+ * A write only records its key in the shard's catalog (core/search/catalog). A few changed keys are indexed in the same
+ * event loop iteration or visit. The rest is the *backlog*, which one incremental task works off, together with adding
+ * vectors to their graphs. Another task scans the existing keys for a new index. If a client writes faster than the
+ * backlog shrinks, the catalog has its next commands wait (writer_hold.h).
+ *
+ * Shard 0 of a primary decides that a TEMPORARY index has expired, because every query runs there too. It sends
+ * FT.DROPINDEX through an internal connection, so that the drop is ordered, logged and replicated like a client's.
+ * Indexes that are stale after a slot migration (migration_has_stale_indexes) are dropped in the same way, but their
+ * keys are kept. */
 #include "shards/search/search_indexing.h"
 
 #include "core/base/mem.h"
@@ -26,25 +30,25 @@
 #include "shards/suspend/writer_hold.h"
 
 enum {
-    IMMEDIATE_ALLOWANCES = 4, /* of changes that are read without a task */
+    IMMEDIATE_ALLOWANCES = 4, /* the budget for changes that are indexed at once, without a task */
     OVERDRAFT_DIVISOR = 32,   /* a scan may exceed maxmemory by this fraction, which makes it evict */
     CEILING_DIVISOR = 4, /* a full server may be over the limit by this fraction after indexing its backlog */
-    DROPS_MAX = 64,      /* per tick */
+    DROPS_MAX = 64,      /* indexes dropped per tick */
     CHECKS_MAX = 256,    /* indexes whose idle time is checked per tick */
-    GROWTH_FACTOR =
-        32, /* times the size of a document; each distinct word takes over 100 bytes in an index */
+    /* A document may add this many times its size to the indexes. Each distinct word takes over 100 bytes. */
+    GROWTH_FACTOR = 32,
     GROWTH_BYTES_MIN = 16 << 10, /* a document may always add this much to an index */
 };
 
 struct search_indexing {
-    struct task backlog, scans; /* each is linked while it is queued */
+    struct task backlog, scans; /* each task's list node is linked while it is queued */
     bool is_observing;
 
     /* Shard 0. */
-    bool verdicts[SEARCH_QUESTION_COUNT]; /* see agree */
+    bool verdicts[SEARCH_QUESTION_COUNT]; /* shard 0's answers during a transaction; see agree */
     int64_t blind_at_ms;                  /* the last tick at which this node did not see all queries */
-    struct conn_host *conn_host;          /* this and the next: NULL until the first drop */
-    struct conn *conn;
+    struct conn_host *conn_host;          /* the host of `conn` */
+    struct conn *conn;                    /* sends FT.DROPINDEX; NULL until the first drop */
 };
 
 /* ---- search_catalog_ops ---- */
@@ -67,17 +71,23 @@ static bool may_scan(void *ctx, bool is_loaded) {
     return !eviction_has_limit(shard) || eviction_total_bytes(shard) <= limit + overdraft;
 }
 
-/* A document that fails must not cost the cache its keys. So it may cause evictions only in proportion to its size, or
- * up to the overdraft. The overdraft is added to the free memory, because after a restart a full server has only as
- * much free as the document takes, and the estimate may be higher. Its own size is added for the copy that indexing
- * makes of its values.
+/* Returns how much one document may add to each of the `index_count` indexes that cover it. A document that needs more
+ * is not indexed. The aim is that one oversized document cannot cost a cache its keys. The limit is the largest of:
  *
- * A backlog has hundreds of documents whose writes were admitted while there was room. Without eviction, their
- * overdrafts would add up, so they end at a ceiling. It is high, because ordinary documents should not reach it.
+ *   - the free memory plus the *overdraft*, a 32nd of maxmemory. The overdraft is needed because after a restart a full
+ *     server has only as much free as the document takes, and the estimate may be higher;
+ *   - GROWTH_FACTOR times the document's size, as far as eviction can make room;
+ *   - GROWTH_BYTES_MIN per index.
  *
- * A replica that ignores maxmemory has no ceiling, and always allows the growth in proportion. It still leaves out what
- * a primary with its maxmemory would: otherwise one small write could exhaust the memory of all replicas. It counts
- * with more free memory than it has, so that it accepts what its primary has accepted. */
+ * The document's own size is added, for the copy that indexing makes of its values.
+ *
+ * A backlog may have hundreds of documents whose writes were admitted while there was room. Without eviction their
+ * overdrafts would add up, so above a *ceiling* of 1.25 times maxmemory only the minimum is allowed. The ceiling is
+ * high, because ordinary documents should not reach it.
+ *
+ * A replica that ignores maxmemory has no ceiling, and always allows the growth in proportion. It still leaves out a
+ * document that a primary with the same maxmemory would leave out. Otherwise one small write could exhaust the memory
+ * of all replicas. It calculates with a higher limit than it has, so that it accepts what its primary has accepted. */
 static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_count) {
     struct shard *shard = ctx;
     uint64_t limit = shard->engine.config->maxmemory;
@@ -97,7 +107,9 @@ static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_co
     return most / index_count + document_bytes;
 }
 
-/* A transaction has no fan-out to agree in, so one table of users decides. */
+/* Returns the user table that decides on permissions. Shards may have different tables for a moment. The parts of an
+ * ordinary command agree on one answer (fanout_agree). A global transaction has no such parts, so it always uses the
+ * table of shard 0. */
 static const struct acl_users *deciding_users(const struct shard *shard) {
     return (shard->stop != NULL ? shard->server->shards[0] : shard)->host.users;
 }
@@ -113,7 +125,8 @@ static struct bytes user_name(void *ctx) {
     return user != NULL ? acl_user_name(user) : BYTES_NONE;
 }
 
-/* A transaction runs the command on one shard after the other, beginning with shard 0. */
+/* search_catalog_ops.agree: returns the same answer on all shards. A global transaction runs the command on one shard
+ * after the other, beginning with shard 0, so that shard's proposal is the answer. */
 static bool agree(void *ctx, enum search_question question, bool proposal) {
     _Static_assert((int)SEARCH_QUESTION_COUNT <= (int)FANOUT_QUESTIONS_MAX, "each has a verdict");
     const struct shard *shard = ctx;
@@ -145,7 +158,8 @@ static bool has_backlog(const struct shard *shard) {
     return search_catalog_has_backlog(shard->engine.indexes.catalog) && is_serving(shard);
 }
 
-/* key-load-delay lets tests prolong this part of loading too. */
+/* True if existing keys are to be scanned now. Tests set key-load-delay to prolong loading, and it pauses the scans
+ * too. */
 static bool has_scans(const struct shard *shard) {
     return search_catalog_has_scans(shard->engine.indexes.catalog) && is_serving(shard) &&
            shard->engine.config->key_load_delay == 0;
@@ -157,7 +171,7 @@ static bool run_backlog(struct shard *shard, ATTR_UNUSED struct task *task, stru
     return has_backlog(shard);
 }
 
-/* The scans take turns of one allowance. */
+/* task.step: the scans of different indexes take turns, with one allowance of the budget (budget.h) each. */
 static bool run_scans(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
     while (has_scans(shard)) {
         search_catalog_scan_step(shard->engine.indexes.catalog, BUDGET_FIXED(shard->engine.allowance));
@@ -167,7 +181,8 @@ static bool run_scans(struct shard *shard, ATTR_UNUSED struct task *task, struct
     return has_scans(shard);
 }
 
-/* A transaction changes the keys of other shards without a request there. It counts as a write whatever it runs. */
+/* Classifies the running command, so that the catalog can decide whether to slow its client down. A transaction changes
+ * the keys of other shards without a request on them. There it counts as a write, whatever it runs. */
 static enum search_cause find_cause(const struct shard *shard) {
     const struct command *command = shard->current != NULL ? shard->current->command : NULL;
     if (!writer_hold_is_possible(shard))
@@ -233,8 +248,8 @@ static bool may_drop(const struct shard *shard, bool keeps_keys) {
            gate_check(shard, GATE_FOR_DELAYED, keeps_keys ? 0 : CMD_WRITE, NULL) == GATE_RUN;
 }
 
-/* The expiry of an index stands for an FT.DROPINDEX of its creator, with the permissions that this user has now. Logs a
- * refusal. */
+/* True if the keys of an expired index may be deleted with it. The expiry counts as an FT.DROPINDEX by the index's
+ * creator, with the permissions that this user has now. Logs a refusal. */
 static bool check_creator(struct shard *shard, const struct search_handle *handle) {
     const struct search_schema *schema = search_index_schema(search_catalog_index(handle));
     struct bytes name = search_schema_creator(schema), argv[] = {BYTES_LIT("FT.DROPINDEX"), schema->name};
@@ -260,7 +275,7 @@ static void send_drop(struct shard *shard, const struct search_handle *handle, b
         indexing->conn = shard_new_primary_conn(shard, indexing->conn_host,
                                                 atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
     }
-    struct buf name = {0}; /* the drop may run at once */
+    struct buf name = {0}; /* a copy, because the drop may run at once and free the schema */
     char id[NUM_INT_TEXT_MAX];
     buf_put_bytes(&name, search_index_schema(search_catalog_index(handle))->name);
     struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), buf_bytes(&name),

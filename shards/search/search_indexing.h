@@ -10,16 +10,18 @@ struct search_handle;
 void search_indexing_init(struct shard *shard);
 void search_indexing_deinit(struct shard *shard);
 
-/* On the shard's own thread. */
+/* Resumes indexing that has paused and, on shard 0, drops expired indexes. Call at each tick, on the shard's own
+ * thread. */
 void search_indexing_tick(struct shard *shard);
 
-/* Likewise, at shutdown: runs the event loop until the drops of expired indexes are done. */
+/* Runs the event loop until the drops of expired indexes are done. Call at shutdown, on the shard's own thread. */
 void search_indexing_stop(struct shard *shard);
 
-/* Keeps a TEMPORARY index alive, for a command that runs on this shard only. */
+/* Tells shard 0 that a TEMPORARY index is in use, so that it does not expire. For a command that runs on this shard
+ * only. */
 void search_indexing_report_use(struct shard *shard, const struct search_handle *handle);
 
-/* hooks.on_key_changed */
+/* For hooks.on_key_changed: records a changed key, to be indexed later. */
 void search_indexing_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash);
 
 void search_indexing__run(struct shard *shard);

@@ -1,12 +1,13 @@
-/* search_owner.c: each step checks that the query may go on, and then works on this shard's keys.
+/* search_owner.c: one shard's task in a query. Each step checks that the query may go on, and then works on the shard's
+ * keys.
  *
- * A query of an index brings the index up to date, and matches. That of a data type takes a step of its own.
+ * A query of an index first brings the index up to date, and then matches documents. A query that a data type defines
+ * runs that type's step function. A task holds no lock between its steps, so anything may have happened since the
+ * previous one.
  *
- * A task holds no lock between its steps, so anything may have happened since the last.
- *
- *   I1  `handle` and `part` exist only from the first round until an outcome other than SEARCH_OUTCOME_STATISTICS, and
+ *   I1  `handle` and `part` exist only from the first pass until an outcome other than SEARCH_OUTCOME_STATISTICS, and
  *       are used only on their shard.
- *   I2  `lsn` covers every write that a step may have seen. */
+ *   I2  `lsn` covers every write that a step may have seen, so the reply shows no write that could still be lost. */
 #include "shards/search/search_owner.h"
 
 #include "core/exec/hidden_slots.h"
@@ -54,7 +55,7 @@ bool search_check_memory(const struct shard *shard, size_t *counted, size_t byte
     return false;
 }
 
-/* Fails unless this node has all keys. */
+/* Checks that this node can answer a query: it is not loading, has the keys of all slots, and its cluster is up. */
 static bool check_node(const struct shard *shard, const struct search_input *input, struct buf *why) {
     if (gate_is_loading(shard->server))
         buf_put_bytes(why, reply_err_text(REPLY_ERR_LOADING));
@@ -74,15 +75,16 @@ static bool check_node(const struct shard *shard, const struct search_input *inp
     return false;
 }
 
-/* I2. Once at the end would be too late: a demotion forgets which writes were unconfirmed. A transaction waits for all
- * writes itself. */
+/* Makes the reply wait for the shard's writes so far (I2). This is done at each step. Once at the end would be too
+ * late, because a primary that is demoted forgets which writes were unconfirmed. A transaction waits for all writes by
+ * itself. */
 static void note_seen_writes(struct shard *shard, struct search_owner *owner) {
     uint64_t seen = shard->has_lsns && !owner->input->is_nested ? commit_read_all_lsn(shard) : 0;
     if (seen != 0 && !pending_replies_is_abandoned(shard->pending_replies, shard->index, owner->lsn))
         owner->lsn = commit_await(shard, owner->input->request, lsn_later(owner->lsn, seen));
 }
 
-/* I1 */
+/* Ends the task with this outcome, and releases its index (I1). Any outcome but rows cancels the other shards' tasks. */
 static enum step_result end_with(struct search_owner *owner, enum search_outcome outcome) {
     owner->outcome = outcome;
     if (outcome != SEARCH_OUTCOME_ROWS)
@@ -106,7 +108,8 @@ static bool accepts_key(void *ctx, struct bytes key) {
     return owner->input->user == NULL || acl_may_read(owner->input->user, &call, key);
 }
 
-/* A key filter makes a query slow, and is not needed if the user's patterns cover the prefixes of the index. */
+/* True if the user's key patterns cover all prefixes of the index. The query then needs no filter on keys, which would
+ * make it slow. */
 static bool may_read_whole_index(const struct search_owner *owner) {
     const struct search_schema *schema = search_index_schema(search_catalog_index(owner->handle));
     const struct request *r = owner->input->request;
@@ -137,7 +140,7 @@ static bool parse(struct shard *shard, struct search_owner *owner) {
     return owner->part != NULL;
 }
 
-/* The step of a task whose index is current. */
+/* Takes one step of matching. The index is up to date. */
 static enum step_result match(struct shard *shard, struct search_owner *owner) {
     if (owner->part == NULL && !parse(shard, owner))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
@@ -169,6 +172,7 @@ static bool is_freeing_memory(const struct shard *shard) {
     return engine_has_garbage(&shard->engine) || eviction_is_possible(shard);
 }
 
+/* Takes one step of a query of an index. While the index is behind, the step goes into indexing. */
 static enum step_result step_index(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     if (!input->is_nested && search_catalog_has_backlog(shard->engine.indexes.catalog) &&
@@ -190,7 +194,8 @@ static enum step_result step_index(struct shard *shard, struct search_owner *own
     return end_with(owner, SEARCH_OUTCOME_FAILED);
 }
 
-/* A step is outside the serial order, so it must not delete the expired keys that it meets. */
+/* Takes one step of a data type's query. A step is outside the serial order of commands, so it must not delete the
+ * expired keys that it meets. */
 static enum step_result step_keys(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     struct exec x = {.engine = &shard->engine,
@@ -236,10 +241,10 @@ static bool run_steps(struct shard *shard, struct task *task, struct budget *bud
     return false;
 }
 
-bool search_owner_begin_round(struct search_owner *owner) {
+bool search_owner_begin_pass(struct search_owner *owner) {
     struct shard *shard = owner->shard;
     const struct request *r = owner->input->request;
-    if (owner->input->ops == NULL && owner->task.step != NULL) /* the second round */
+    if (owner->input->ops == NULL && owner->task.step != NULL) /* the second pass */
         return owner->outcome == SEARCH_OUTCOME_STATISTICS;
     owner->task = (struct task){.step = run_steps, .task_class = TASK_CLASS_QUERY};
     if (owner->input->ops != NULL)

@@ -1,14 +1,24 @@
-/* search_run.c: the coordinator's side of a query: rounds of tasks on all shards, and then one task of its own.
+/* search_run.c: the coordinator's side of a query. It runs tasks on all shards, and then merges their rows.
  *
- * A round is a barrier, inside which each shard runs a first slice. A task that needs more leaves the barrier all the
- * same, and reports its end by a message. So a long query delays nobody, and is not a scatter-gather, which would stop
- * connection moves. Nothing waits for it either: if its index or its user changes, it starts again. That is possible
- * because its connection waits for it.
+ * Each shard indexes only its own keys, so a query needs every shard. It may run for seconds, and must delay no other
+ * client meanwhile. A query therefore consists of *passes*. In a pass, every shard runs a task (search_owner.h) in time
+ * slices and without locks. For `FT.SEARCH idx hello LIMIT 0 10` on several shards:
  *
- * Queries of an index and those of a data type (exec_query.h) differ only in what a round leaves, and in how that
- * becomes the reply.
+ *   pass 1   each shard brings its index up to date, and reports the statistics that scores need
+ *            the coordinator sums them, so that scores do not depend on the number of shards
+ *   pass 2   each shard finds its ten best rows
+ *   reply    a task on the coordinator merges the rows, and writes the ten best of all
  *
- *   I1  During a round, each shard uses its own element of `owners`. Between rounds, all belongs to the coordinator.
+ * A query without scores needs only one pass. Queries that a data type defines (exec_query.h) differ only in what a
+ * pass produces, and in how that becomes the reply.
+ *
+ * A pass begins with a barrier (barrier.h), so that the query sees all earlier writes. Each shard runs its first slice
+ * inside the barrier. A task that needs more time leaves the barrier all the same, and reports its end by a message. A
+ * scatter-gather would not do, because no connection can move while one runs. Nothing waits for a query except its own
+ * connection. So if its index or its user changes, the query can simply start again.
+ *
+ *   I1  During a pass, each shard uses its own element of `owners`. Between passes, everything belongs to the
+ *       coordinator.
  *   I2  `pending` counts the barrier and the tasks that have outlasted it. A shard adds its task before it leaves the
  *       barrier, and only the coordinator subtracts, so the count reaches 0 once.
  *   I3  A reply is sent only if the user is still the one that the rows were filtered for. */
@@ -23,8 +33,9 @@
 #include "shards/search/search_owner.h"
 
 enum {
-    NESTED_WAIT_MS_MAX = 1000, /* for existing keys to be indexed, while all clients wait too */
-    RESTARTS_MIN = 4,          /* more are allowed during search-indexing-wait */
+    /* In EXEC or a script: the longest wait for existing keys to be indexed, which delays all clients. */
+    NESTED_WAIT_MS_MAX = 1000,
+    RESTARTS_MIN = 4, /* a query may start again this often, and more often within search-indexing-wait */
     REPLY_FIRST_BYTES = 2048,
 };
 
@@ -38,62 +49,63 @@ struct search_run {
     struct deferred *deferred;
     struct exec *nested; /* the command, if it is part of EXEC or a script; else NULL */
     atomic_uint pending; /* I2 */
-    bool is_in_handler;
+    bool is_in_handler;  /* the command's handler has not returned yet */
     unsigned restart_count;
 
     struct task task;            /* merges and replies */
     bool is_reply_queued;        /* the task has outlasted its first slice */
-    int64_t spent_ns;            /* by the task */
-    struct search_cursor result; /* also without WITHCURSOR */
+    int64_t spent_ns;            /* the execution time of `task` */
+    struct search_cursor result; /* the rows and their user, even without WITHCURSOR */
     bool is_merged;
     int64_t timeout_ms;
-    int64_t longest_ns; /* of the owners' tasks */
+    int64_t longest_ns; /* the execution time of the slowest shard's task */
     size_t counted_bytes;
-    struct buf why; /* empty unless it has failed */
+    struct buf why; /* the error reply; empty unless the query has failed */
 
-    unsigned owner_count; /* 0 when it reads a cursor */
+    unsigned owner_count; /* the number of shards; 0 for FT.CURSOR READ */
     struct run_owner owners[];
 };
 
 static bool run_proceed(struct shard *shard, struct search_run *run);
 static void run_complete(struct shard *shard, struct search_run *run);
 
-/* ---- rounds ---- */
+/* ---- passes ---- */
 
 static struct search_run *run_of(const struct search_owner *owner) {
     return CONTAINER_OF(owner->input, struct search_run, input);
 }
 
-static void round_count_down(struct shard *shard, void *ctx) {
+static void pass_count_down(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
-    if (atomic_fetch_sub(&run->pending, 1) == 1 && run_proceed(shard, run)) /* I2 */
+    dcheck(atomic_load(&run->pending) != 0); /* I2 */
+    if (atomic_fetch_sub(&run->pending, 1) == 1 && run_proceed(shard, run))
         run_complete(shard, run);
 }
 
-static void round_on_report(struct shard *shard, struct message *message) {
-    round_count_down(shard, run_of(&CONTAINER_OF(message, struct run_owner, message)->owner));
+static void pass_on_report(struct shard *shard, struct message *message) {
+    pass_count_down(shard, run_of(&CONTAINER_OF(message, struct run_owner, message)->owner));
 }
 
-static void round_on_task_ended(struct shard *shard, struct search_owner *owner) {
+static void pass_on_task_ended(struct shard *shard, struct search_owner *owner) {
     struct run_owner *own = CONTAINER_OF(owner, struct run_owner, owner);
-    own->message.run = round_on_report;
+    own->message.run = pass_on_report;
     shard_send(shard, own->owner.input->request->to.coordinator, &own->message);
 }
 
-static void round_on_exclusive(struct shard *shard, void *ctx) {
+static void pass_on_exclusive(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
     struct search_owner *owner = &run->owners[shard->index].owner; /* I1 */
     owner->on_ended = NULL;
     if (!search_owner_begin_round(owner) || task_try_now(shard, &owner->task))
         return;
-    owner->on_ended = round_on_task_ended;
+    owner->on_ended = pass_on_task_ended;
     task_add(shard, &owner->task);
     atomic_fetch_add(&run->pending, 1); /* I2 */
 }
 
-/* In EXEC or a script a task cannot pause, and all clients wait for it. So search-timeout limits the time of all their
- * queries together, whatever TIMEOUT says. A data type's query has no timeout, and can be killed like other reads.
- * `spent_ns` is where the task counts its execution time. */
+/* Runs a task to its end, inside EXEC or a script. There a task cannot pause, and all clients wait for it. So
+ * search-timeout limits the time of all the transaction's queries together, whatever TIMEOUT says. A data type's query
+ * has no timeout, and can be killed like other reads. `spent_ns` is where the task counts its execution time. */
 static void run_whole(struct search_run *run, struct shard *shard, struct task *task,
                       const int64_t *spent_ns) {
     shard_assert_baton(shard);
@@ -108,8 +120,8 @@ static void run_whole(struct search_run *run, struct shard *shard, struct task *
     }
 }
 
-/* The caller holds all batons. */
-static void round_run_whole(struct search_run *run) {
+/* Runs a whole pass inside EXEC or a script, one shard after the other. The caller holds the batons of all shards. */
+static void pass_run_whole(struct search_run *run) {
     for (unsigned i = 0; i < run->owner_count; i++) {
         struct search_owner *owner = &run->owners[i].owner;
         struct heap *outer = mem_use_heap(owner->shard->engine.heap);
@@ -119,15 +131,17 @@ static void round_run_whole(struct search_run *run) {
     }
 }
 
-/* Returns true if the round is over already. Only vector sets are rearranged under a lock, so it passes those. */
-static bool round_start(struct shard *shard, struct search_run *run) {
-    static const struct barrier_ops ops = {NULL, round_on_exclusive, round_count_down, LOCK_PASS_TO_LIST};
+/* Starts a pass. Returns true if it is over already. The barrier does not wait for the locks of long reads, or of
+ * commands that only rearrange a vector set, because a query is not affected by either. */
+static bool pass_start(struct shard *shard, struct search_run *run) {
+    static const struct barrier_ops ops = {NULL, pass_on_exclusive, pass_count_down, LOCK_PASS_TO_LIST};
     if (run->input.is_nested) {
-        round_run_whole(run);
+        pass_run_whole(run);
         return true;
     }
-    if (run->is_in_handler && run->owner_count == 1) { /* the handler has waited like a barrier */
-        round_on_exclusive(shard, run);
+    /* The handler has already waited for the key locks, as a barrier would. */
+    if (run->is_in_handler && run->owner_count == 1) {
+        pass_on_exclusive(shard, run);
         return atomic_load(&run->pending) == 0;
     }
     atomic_store_explicit(&run->pending, 1, memory_order_relaxed);
@@ -137,7 +151,8 @@ static bool round_start(struct shard *shard, struct search_run *run) {
 
 /* ---- starting, and starting again ---- */
 
-/* Shards get a new table of users at different times, so the query carries its user with it. */
+/* Records the query's user. Shards get a new table of users at different times, so a query whose user may not read all
+ * keys carries a copy of that user. */
 static void run_set_user(const struct shard *shard, struct search_run *run) {
     const struct request *r = run->input.request;
     run->result.user = acl_enforce_version(shard, r);
@@ -164,12 +179,12 @@ static void run_parse(struct shard *shard, struct search_run *run) {
                      .db = r->db,
                      .out = &out};
     run->input.query = run->input.ops->begin(&x, run->owner_count);
-    if (run->input.query == NULL) /* the line is between the type byte and CR LF */
+    if (run->input.query == NULL) /* the error's text lies between the type byte and CR LF */
         buf_put(&run->why, error.ptr + 1, error.len - 3);
     buf_deinit(&error);
 }
 
-/* Prepares for a first round, or fails with false. */
+/* Prepares for the first pass. Returns false, with the error in run->why, if the query cannot run. */
 static bool run_begin(struct shard *shard, struct search_run *run) {
     run_set_user(shard, run);
     if (run->why.len == 0 && run->input.ops != NULL)
@@ -199,7 +214,8 @@ static void run_reset(const struct shard *shard, struct search_run *run) {
     buf_deinit(&run->why);
 }
 
-/* Prepares for a new first round, or fails with false. */
+/* Discards the attempt and prepares for a new first pass. Returns false, with the error in run->why, if the query may
+ * not start again. */
 static bool run_restart(struct shard *shard, struct search_run *run) {
     run_reset(shard, run);
     buf_truncate(&run->deferred->reply, 0);
@@ -214,7 +230,7 @@ static bool run_restart(struct shard *shard, struct search_run *run) {
     return false;
 }
 
-/* ---- between rounds ---- */
+/* ---- between passes ---- */
 
 static void run_sum_statistics(struct search_run *run) {
     for (unsigned i = 0; i < run->owner_count; i++) {
@@ -244,7 +260,7 @@ static void run_take_rows(const struct shard *shard, struct search_run *run) {
     run->result.count = cursor.is_wanted ? cursor.count : UINT64_MAX;
 }
 
-/* Takes the results of a round. Returns true if another is needed. */
+/* Takes the results of a pass. Returns true if another is needed. */
 static bool run_collect(struct shard *shard, struct search_run *run) {
     const struct search_owner *decisive = &run->owners[0].owner;
     for (unsigned i = 1; i < run->owner_count; i++)
@@ -270,7 +286,7 @@ static bool run_has_cursor(const struct search_run *run) {
     return run->result.rows != NULL && search_rows_cursor_options(run->result.rows).is_wanted;
 }
 
-/* This and the next return true when the reply is complete or has failed. */
+/* Takes one step of the reply to a data type's query. Returns true when the reply is complete or has failed. */
 static bool reply_step_keys(struct shard *shard, struct search_run *run) {
     run->deferred->client.takes_blobs = !run->is_in_handler; /* deferred_reply_now copies plain text */
     return !search_check_time(shard, &run->input, run->spent_ns, 0, &run->why) ||
@@ -278,6 +294,8 @@ static bool reply_step_keys(struct shard *shard, struct search_run *run) {
                                       BUDGET_FIXED(shard->engine.allowance), &run->why);
 }
 
+/* Takes one step of merging the rows of an index query, or of writing them. Returns true when the reply is complete or
+ * has failed. */
 static bool reply_step_rows(struct shard *shard, struct search_run *run) {
     struct search_rows *rows = run->result.rows;
     struct resp_out *out = &run->deferred->out;
@@ -309,7 +327,7 @@ static bool reply_run_steps(struct shard *shard, struct task *task, struct budge
     return !has_ended;
 }
 
-/* Returns true if the task has ended already. */
+/* Starts the task that merges and writes the reply. Returns true if it has ended already. */
 static bool reply_start(struct shard *shard, struct search_run *run) {
     struct resp_out *out = &run->deferred->out;
     (void)buf_room(out->buf, REPLY_FIRST_BYTES);
@@ -342,10 +360,10 @@ static void reply_end(const struct shard *shard, struct search_run *run) {
 
 /* ---- the command ---- */
 
-/* Continues after a round. Returns true if only reply_end remains; if not, run_complete will be called. */
+/* Continues after a pass. Returns true if only reply_end remains; if not, run_complete will be called. */
 static bool run_proceed(struct shard *shard, struct search_run *run) {
     while (run_collect(shard, run))
-        if (!round_start(shard, run))
+        if (!pass_start(shard, run))
             return false;
     return run->why.len != 0 || reply_start(shard, run);
 }
@@ -355,10 +373,11 @@ static void run_free(const struct shard *shard, struct search_run *run) {
     mem_free(run);
 }
 
+/* Sends the deferred reply and frees the query, or starts the query again if its user has changed. */
 static void run_complete(struct shard *shard, struct search_run *run) {
     if (!acl_version_is_same(run->result.user, acl_enforce_version(shard, run->input.request)) &&
         run_restart(shard, run)) { /* I3 */
-        must(!round_start(shard, run));
+        must(!pass_start(shard, run));
         return;
     }
     reply_end(shard, run);
@@ -390,6 +409,7 @@ static struct search_run *run_new(struct exec *x, unsigned owner_count) {
     return run;
 }
 
+/* Ends the command's handler: replies now if the query has ended, and otherwise leaves the reply deferred. */
 static void run_leave_handler(struct exec *x, struct search_run *run, bool has_ended) {
     run->is_in_handler = false;
     if (!has_ended) {
@@ -405,7 +425,7 @@ static void run_start(struct exec *x, struct search_run *run) {
     struct shard *shard = x->host;
     int64_t wait_ms = shard->engine.config->search_indexing_wait;
     run->input.wait_ns = (x->is_nested ? MIN_OF(wait_ms, NESTED_WAIT_MS_MAX) : wait_ms) * NS_PER_MS;
-    run_leave_handler(x, run, !run_begin(shard, run) || (round_start(shard, run) && run_proceed(shard, run)));
+    run_leave_handler(x, run, !run_begin(shard, run) || (pass_start(shard, run) && run_proceed(shard, run)));
 }
 
 void search_run_query(struct exec *x, enum search_command command) {

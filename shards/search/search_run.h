@@ -8,10 +8,10 @@
 #include "core/search/results/search_part.h"
 #include "shards/search/search_shared.h"
 
-/* The index is argv[1]. */
+/* Runs FT.SEARCH, FT.AGGREGATE or FT.TAGVALS on the index that argv[1] names. */
 void search_run_query(struct exec *x, enum search_command command);
 
-/* engine_ops.run_query: the same for a query that a data type defines (ADR 192). */
+/* engine_ops.run_query: runs a query that a data type defines, such as a label query of time series (ADR 192). */
 void search_run_keys(struct exec *x, const struct exec_query_ops *ops);
 
 /* Takes the cursor, replies with its next rows, and puts it back if any are left. */

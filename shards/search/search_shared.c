@@ -15,11 +15,11 @@
 
 #include <inttypes.h>
 
-/* Jobs are counted in whole units, so that most never write the shared line. */
+/* A query's memory is counted in whole units, so that small queries never write the shared cache line. */
 enum { COUNTED_UNIT_BYTES = 256 * 1024 };
 
-/* Queries and cursors may have this fraction of maxmemory at the cost of keys. More must be free memory: a result
- * is a copy, and could otherwise evict all that it has read. */
+/* Queries and cursors may use 1/MAXMEMORY_DIVISOR of maxmemory even if keys must be evicted for it. Anything more must
+ * be free memory: a result is a copy, and could otherwise evict all the keys that it has read. */
 enum { MAXMEMORY_DIVISOR = 16, FULL_GAP_DIVISOR = 256 };
 
 /* JavaScript and Lua hold integers of this size exactly. */
@@ -46,8 +46,9 @@ static size_t used_bytes(const struct search_shared *shared) {
     return atomic_load(&shared->query_bytes) + atomic_load(&shared->cursor_bytes);
 }
 
-/* The allocator has counted `added_bytes` already. Eviction keeps a full cache just below its limit, so memory is
- * free only if more than that gap is left. */
+/* True if maxmemory allows the queries and cursors to use `added_bytes` more. The allocator has counted those bytes
+ * already. Eviction keeps a full cache just below its limit, so memory counts as free only if more than
+ * 1/FULL_GAP_DIVISOR of the limit is left. */
 static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
     const struct server *server = shard->server;
     uint64_t limit = shard->engine.config->maxmemory, bytes = used_bytes(server->search) + added_bytes;
@@ -144,7 +145,7 @@ bool search_cursor_put(const struct shard *shard, struct search_cursor *cursor, 
     return is_kept;
 }
 
-/* The last cursor takes its place. */
+/* Removes and gives the cursor at index `i`. The last cursor takes its place. The caller holds the mutex. */
 static struct search_cursor take_at(struct search_shared *shared, size_t i) {
     struct search_cursor cursor = shared->cursors.items[i];
     shared->cursors.items[i] = DYNARRAY_LAST(&shared->cursors);
@@ -169,7 +170,8 @@ bool search_cursor_take(const struct shard *shard, struct search_cursor *cursor)
     return is_found;
 }
 
-/* Every shard has had the index before its first cursor, since all take part in a query. */
+/* Shard 0 can tell whether a cursor's index is gone. All shards take part in a query, so shard 0 has had the index
+ * before any cursor of it existed. */
 void search_shared_tick(struct shard *shard) {
     struct search_shared *shared = shard->server->search;
     if (shard->index != 0 || atomic_load(&shared->cursor_bytes) == 0 || gate_is_loading(shard->server))

@@ -11,18 +11,18 @@
 #include <pthread.h>
 
 enum {
-    SEARCH_CURSORS_MAX = 4096, /* of all indexes */
+    SEARCH_CURSORS_MAX = 4096, /* open cursors of all indexes together */
     /* All running queries together may use this many times search-max-query-memory. So may all idle cursors. */
     SEARCH_SHARED_QUERIES = 4,
 };
 
-/* The rest of a result. */
+/* A cursor: the rows of a query that the client has not read yet. */
 struct search_cursor {
-    uint64_t id;       /* random and below 2^53; 0: none yet */
-    uint64_t index_id; /* search_catalog_id */
-    struct acl_version user;
+    uint64_t id;              /* random and below 2^53; 0: none yet */
+    uint64_t index_id;        /* search_catalog_id */
+    struct acl_version user;  /* only this user, with these rules, may read the cursor */
     struct search_rows *rows; /* owned */
-    uint64_t count;           /* of rows in a reply */
+    uint64_t count;           /* the most rows in one reply */
 
     /* Set by search_cursor_put. */
     size_t bytes;
@@ -43,19 +43,21 @@ struct search_shared {
 void search_shared_init(struct search_shared *shared);
 void search_shared_deinit(struct search_shared *shared);
 
-/* The most that one query could take now. search_shared_count is asked only between its steps, so a step must keep to
- * this. */
+/* Returns the most memory that one query could take now. search_shared_count is asked only between the steps of a
+ * query, so each step must keep to this limit by itself. */
 uint64_t search_shared_query_bytes_max(const struct shard *shard);
 
-/* Accounts for a job that now has `bytes`. *counted is the job's record of that; it starts at 0, and must end at
- * 0. False if the job has grown and all together are over their limit or maxmemory. */
+/* Records that a task now uses `bytes`. *counted is the amount recorded for that task so far. It starts at 0, and the
+ * task must end with a call for 0 bytes. Returns false if the task has grown, and all queries together are over their
+ * limit or over maxmemory. */
 bool search_shared_count(const struct shard *shard, size_t *counted, size_t bytes);
 
-/* Keeps a copy of the cursor until its idle time is over, and takes its rows. One without an ID gets one, or fails
- * with false if a limit has been reached. */
+/* Stores a copy of the cursor until its idle time is over, and takes its rows. A new cursor, whose ID is 0, gets an ID.
+ * If a limit forbids a new cursor, returns false with the error in `why`, and the caller keeps the rows. */
 bool search_cursor_put(const struct shard *shard, struct search_cursor *cursor, struct buf *why);
 
-/* Removes the cursor with the ID, index and user of *cursor, and gives it there. False if there is none. */
+/* Removes the stored cursor that has the ID, index and user of *cursor, and moves it into *cursor. Returns false if
+ * there is none. */
 bool search_cursor_take(const struct shard *shard, struct search_cursor *cursor);
 
 /* search_catalog_ops.count_cursors; `ctx` is a shard. */

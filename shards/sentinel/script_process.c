@@ -1,4 +1,6 @@
-/* script_process.c: a script runs without a shell and in its own process group, so a timeout also ends its children. */
+/* script_process.c: runs a sentinel's notification and reconfiguration scripts as child processes.
+ *
+ * A script runs without a shell and in its own process group, so killing it after a timeout also ends its children. */
 #include "shards/sentinel/script_process.h"
 
 #include <signal.h>

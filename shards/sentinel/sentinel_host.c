@@ -1,7 +1,19 @@
-/* sentinel_host.c: implements struct sentinel_env with the server's event loop, log, pub/sub and configuration file.
+/* sentinel_host.c: connects the Sentinel state machine to the outside world.
  *
- * Saving blocks the event loop: a vote may not be answered before it is durable, and a sentinel whose disk stalls
- * should enter TILT. */
+ * The state machine (cluster/sentinel) does no I/O, so that tests can simulate it. It asks for everything through
+ * struct sentinel_env, which this file implements with the server's event loop, log, Pub/Sub and configuration file.
+ * For example, another sentinel asks for a vote:
+ *
+ *   SENTINEL IS-MASTER-DOWN-BY-ADDR 10.0.0.1 6379 7 <ID of the candidate>
+ *     sentinel_host_execute   passes the command to the state machine, which votes in epoch 7
+ *     env_save                rewrites the configuration file and syncs it
+ *     the state machine       writes the reply
+ *
+ * A *sentinel link* is a connection from this sentinel to a data node or to another sentinel.
+ *
+ *   I1  A sentinel has one shard, so only that shard's thread calls the state machine, and it needs no lock.
+ *   I2  env_save returns only when the file is durable or saving has failed, because a vote must not be answered
+ *       before. It blocks the event loop on purpose: a sentinel whose disk stalls should enter TILT mode. */
 #include "shards/sentinel/sentinel_host.h"
 
 #include "cluster/sentinel/sentinel.h"
@@ -29,15 +41,16 @@ _Static_assert(SENTINEL_IP_SIZE >= INET6_ADDRSTRLEN, "room for outbound_local_ip
 struct sentinel_host {
     struct server *server;
     struct sentinel *sentinel;
-    struct outbound_set links;
+    struct outbound_set links; /* the sockets of all sentinel links */
     struct resolver resolver;
     struct buf file; /* the configuration file as last written, in case it is deleted */
 
-    /* Finds a read-only file system before a vote has to be saved. */
+    /* Once a second, an I/O thread opens the configuration file for writing. This finds a read-only file system before
+     * a vote has to be saved. */
     struct background_io probe;
     int64_t probed_ms;
     bool is_probing;
-    bool is_read_only; /* the worker's while is_probing */
+    bool is_read_only; /* the probe's result; it belongs to the I/O thread while is_probing */
 };
 
 /* Unlike the event loop's clock, CLOCK_BOOTTIME advances while the machine is suspended. */
@@ -82,7 +95,8 @@ static void env_resolve(void *ctx, const char *name, bool may_block, char *ip_ou
         resolver_find_cached(&host->resolver, name, ip_out);
 }
 
-/* Replaces host->file with old_text, which may point into it, brought up to date. */
+/* Writes the current state into the text `old_text` of the configuration file, and stores the result in host->file.
+ * `old_text` may point into host->file. */
 static void render_file(struct sentinel_host *host, struct bytes old_text) {
     struct config *config = host->server->config;
     struct buf text = {0};
@@ -183,6 +197,7 @@ bool sentinel_host_start(struct shard *shard) {
     struct sentinel_host *host = server->sentinel = mem_zalloc(sizeof *host);
     struct config_lines lines = config->sentinel_lines;
     struct buf error = {0};
+    dcheck(server->shard_count == 1); /* I1 */
     config->sentinel_lines = (struct config_lines){0};
     host->server = server;
     host->links =
@@ -220,7 +235,8 @@ void sentinel_host_stop(struct shard *shard) {
     mem_free(host);
 }
 
-/* access(2) would miss an ext4 that has stopped writing after an error. */
+/* Runs on the I/O thread. It opens the file, because access(2) would miss an ext4 file system that has stopped writing
+ * after an error. */
 static void probe_work(struct background_io *op) {
     struct sentinel_host *host = CONTAINER_OF(op, struct sentinel_host, probe);
     int fd = open(host->server->config->config_file, O_WRONLY | O_NONBLOCK | O_CLOEXEC);

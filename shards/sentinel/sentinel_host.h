@@ -1,6 +1,6 @@
 /* sentinel_host.h: runs the state machine of cluster/sentinel in a server with one shard and no data.
  *
- * Except for sentinel_host_configure, these are for that shard's thread, and only in Sentinel mode. */
+ * These functions are only for Sentinel mode. Except for the first two, they run on that shard's thread. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -8,16 +8,19 @@
 struct sentinel_host;
 struct shard;
 
-/* Before the server is created: selects one shard and turns persistence off. False: there is no configuration file. */
+/* Selects one shard and turns persistence off. Call it before the server is created. Returns false if there is no
+ * configuration file, which a sentinel needs for its state. */
 bool sentinel_host_configure(struct config *config);
 
 /* Appends a line for each `sentinel` line that a start would refuse. Resolves hostnames, but writes no file. */
 void sentinel_host_check(const struct config *config, struct buf *errors_out);
 
-/* Loads the state and sets server->sentinel. Call it before any client is served. False: the reason was logged. */
+/* Loads the state and sets server->sentinel. Call it before any client is served. Returns false after logging the
+ * reason. */
 bool sentinel_host_start(struct shard *shard);
 
-/* Call it after the clients are closed. Runs the event loop until links and lookups have ended. */
+/* Frees the state machine, and runs the event loop until all sentinel links and name lookups have ended. Call it after
+ * the clients are closed. */
 void sentinel_host_stop(struct shard *shard);
 
 /* Runs the timers and sends the queued commands. Returns the nanoseconds until the next call. */
@@ -29,5 +32,5 @@ void sentinel_host_execute(struct exec *x);
 /* Appends the lines of INFO's Sentinel section. */
 void sentinel_host_put_info(const struct sentinel_host *host, struct buf *text);
 
-/* Appends the lines of sentinel_put_groups. */
+/* Appends the lines about the monitored primaries that the metrics port needs (sentinel_put_groups). */
 void sentinel_host_put_groups(const struct sentinel_host *host, struct buf *text);
