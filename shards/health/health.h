@@ -51,7 +51,7 @@ enum health_reason {
 struct health {
     /* Static texts of the first reason in health.def that applies; "ok" and NULL if none does. */
     const char *status, *text;
-    /* Enum health_effect bits of all reasons. If any is set, another node is preferred as the primary. */
+    /* The effects of all reasons, as bits. If any is set, another node is preferred as the primary. */
     unsigned effects;
     int64_t stuck_ms; /* with HEALTH_HANGS: the age of the oldest delay; else 0 */
 };

@@ -166,8 +166,8 @@ unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t
         (bytes_max != UINT64_MAX && entry_bytes(victim.entry) > bytes_max))
         return 0;
     evict_pool_pop(&shard->eviction->pool, source.rules);
-    /* Later requests may have written the key already, unless they wait behind a barrier. The DEL must follow their
-     * writes, so it goes to the end of the replication log. */
+    /* Later requests may have written the key already, unless they wait behind a shard lock (key_locks.h). The DEL must
+     * follow their writes, so it goes to the end of the replication log. */
     struct repl_target outer = shard->repl_log->target;
     if (shard->holder == NULL || !shard->holder->is_shard_lock)
         (void)repl_log_enter_tail(shard->repl_log);

@@ -4,8 +4,8 @@
 const POLL_MS = 1000, TIMEOUT_MS = 5000, HISTORY_MS = 600e3, SLOTS = 16384;
 const [BLUE, ORANGE, GREEN, PURPLE, RED, GREY] = ['#2f74d0', '#e08a1e', '#2e9e6b', '#9a5fd0', '#d23b3b', '#8a94a1'];
 const UNEVEN = 1.5; // a shard with this multiple of the mean load stands out
-const SLOW_S = 0.1; // so does a wait or a command that takes this long
-const STARVED = 0.1; // and a shard that waits for a CPU for this share of the time
+const SLOW_S = 0.1; // a wait or a command that takes this many seconds stands out
+const STARVED = 0.1; // a shard that waits for a CPU for this share of the time stands out
 const SILENT_S = 3; // a replica acknowledges every second, so one that has not for this long does not answer
 const IDLE_RATE = 10; // commands/s of the busiest shard below which imbalance means nothing
 

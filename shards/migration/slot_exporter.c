@@ -194,7 +194,8 @@ static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) 
 }
 
 /* Checks that the destination knows all these commands. Redis skips a command that it lacks or has under another name,
- * and would take over the slots without those keys. On failure, frees the commands, fails the task and returns false. */
+ * and would take over the slots without those keys. If the check fails, this function frees the commands, fails the
+ * task and returns false. */
 static bool check_commands(const struct shard *shard, struct slot_exporter *exporter, struct buf *commands) {
     const char *why;
     bool lacks_modules = repl_types_lacked_modules(shard->engine.config, REPL_LEVEL_REDIS_8) != 0 ||

@@ -15,7 +15,7 @@
  * would have a place in the order of replies, and the transaction's messages would arrive after its reply.
  *
  * There is no deadlock, because these locks are requested in the same order as all others (key_locks.h). A runner that
- * owns the keys has no part of its own: its request may wait as a barrier, which would exclude the part's lock. */
+ * owns the keys has no part of its own: its request may lock the whole shard, which would exclude the part's lock. */
 #include "shards/pubsub/publish_txn.h"
 
 #include "core/base/mem.h"

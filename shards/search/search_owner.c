@@ -84,7 +84,8 @@ static void note_seen_writes(struct shard *shard, struct search_owner *owner) {
         owner->lsn = commit_await(shard, owner->input->request, lsn_later(owner->lsn, seen));
 }
 
-/* Ends the task with this outcome, and releases its index (I1). Any outcome but rows cancels the other shards' tasks. */
+/* Ends the task with this outcome, and releases its index (I1). Any outcome other than SEARCH_OUTCOME_ROWS cancels the
+ * tasks of the other shards. */
 static enum step_result end_with(struct search_owner *owner, enum search_outcome outcome) {
     owner->outcome = outcome;
     if (outcome != SEARCH_OUTCOME_ROWS)

@@ -96,7 +96,7 @@ static void pass_on_exclusive(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
     struct search_owner *owner = &run->owners[shard->index].owner; /* I1 */
     owner->on_ended = NULL;
-    if (!search_owner_begin_round(owner) || task_try_now(shard, &owner->task))
+    if (!search_owner_begin_pass(owner) || task_try_now(shard, &owner->task))
         return;
     owner->on_ended = pass_on_task_ended;
     task_add(shard, &owner->task);
@@ -125,7 +125,7 @@ static void pass_run_whole(struct search_run *run) {
     for (unsigned i = 0; i < run->owner_count; i++) {
         struct search_owner *owner = &run->owners[i].owner;
         struct heap *outer = mem_use_heap(owner->shard->engine.heap);
-        if (search_owner_begin_round(owner))
+        if (search_owner_begin_pass(owner))
             run_whole(run, owner->shard, &owner->task, &owner->spent_ns);
         mem_use_heap(outer);
     }
