@@ -35,7 +35,8 @@ static void put_first_key(struct buf *text, const struct aof_command *c, const s
     command_keys_deinit(&keys);
 }
 
-/* `command` is NULL unless the arguments have a valid number for it. */
+/* Formats the message for a command that cannot be replayed. Pass `command` only if the arity is valid; the message
+ * then names the first key. */
 static void report(const struct aof_command *c, const struct command *command, struct bytes reason, char *why,
                    size_t why_size) {
     struct buf text;

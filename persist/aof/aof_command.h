@@ -10,8 +10,8 @@
 struct aof_command {
     const struct bytes *argv; /* borrowed */
     int argc;                 /* at least 1 */
-    uint64_t offset;          /* of its first byte in the file */
-    int db;                   /* selected for it; set by whoever replays it */
+    uint64_t offset;          /* of the command's first byte in the file */
+    int db;                   /* the selected database; set by the replaying code */
 };
 
 /* Decides about a command that is unknown or has failed. `why` names it, with its key, database and offset. `decide`

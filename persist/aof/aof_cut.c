@@ -1,10 +1,24 @@
-/* aof_cut.c: computes the consistent cut.
+/* aof_cut.c: decides how much of each segment recovery keeps, by the three rules in aof_cut.h.
  *
- * Rule 3 is a fixpoint: dropping a part drops all later frames of its segment, which may include parts of other
- * transactions. The iteration terminates because tails only shrink. The result is the unique greatest cut, because
- * each step drops only frames that no consistent cut can contain. Transactions before the last common marker are
- * complete by definition, so only later frames are examined, about a second's worth.
- *   I1  Transaction ids are unique within a generation; recovery continues above the highest one seen. */
+ * The problem. Each shard appends to its own segment, and a power loss takes a different amount from the end of each.
+ * Replaying all that is left could apply half of a transaction, or a write without an earlier one on another shard.
+ *
+ * Example. M7 and M8 are epoch markers, and T5 is an MSET with a part on both shards. The power fails:
+ *
+ *   segment 0   ... M7 | SET a   T5   SET b   M8   SET c
+ *   segment 1   ... M7 | SET x   (the rest had not been fsynced, and is lost)
+ *
+ * Under appendfsync everysec, both segments are cut after M7, the last marker that all have (rule 2). Under always, SET
+ * a and SET x may have been acknowledged, and are kept. T5 lacks its second part, so segment 0 is cut before T5 (rule
+ * 3). SET b goes too. No client has seen it, because a reply waits for all earlier transactions of its shard
+ * (shards/durability/commit.c).
+ *
+ * Rule 3 is repeated until nothing changes: dropping a part drops all later frames of its segment, which may include
+ * parts of other transactions. Each step drops only frames that no consistent cut can contain, so the result is the
+ * unique greatest cut. Transactions before the last common marker are complete by definition, so only the frames after
+ * it, a segment's *tail*, are examined. That is about a second's worth.
+ *   I1  Transaction ids are unique within a generation; recovery continues above the highest one seen.
+ *   I2  Rule 3 only ever shortens a tail, so the repetition ends. */
 #include "persist/aof/aof_cut.h"
 
 #include "core/base/mem.h"
@@ -29,6 +43,7 @@ uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count, uint64_
     return epoch;
 }
 
+/* The highest epoch that any marker declares durable on all shards. */
 static uint64_t cut_settled(const struct segment_scan *scans, unsigned count) {
     uint64_t settled = 0;
     for (unsigned k = 0; k < count; k++)
@@ -74,6 +89,7 @@ static struct cut_index cut_index_of(const struct aof_cut_tail *tail) {
     return index;
 }
 
+/* True if the part of transaction `txn_id` is among the frames that `tail` still keeps. */
 static bool cut_has(const struct cut_index *index, const struct aof_cut_tail *tail, uint64_t txn_id) {
     struct cut_entry key = {txn_id, 0};
     const struct cut_entry *found =
@@ -91,6 +107,7 @@ static bool cut_lower(struct aof_cut_tail *tails, const struct cut_index *indexe
              q = shard_set_next(&part->participants, q + 1)) {
             if (cut_has(&indexes[q], &tails[q], part->txn_id))
                 continue;
+            dcheck(part->at < tail->end); /* I2 */
             tail->end = part->at;
             tail->seq = part->seq - 1;
             tail->part_count = i;
@@ -178,7 +195,8 @@ static bool cut_find_loss(const struct segment_scan *scan, const struct aof_cut_
     return true;
 }
 
-/* A loss is blamed on a damaged segment if there is one, and otherwise on a short one. */
+/* Reports whether the cut lacks durable writes. A loss is blamed on a damaged segment if there is one, and otherwise on
+ * the segment that ends first. */
 static enum err cut_check_loss(const struct segment_scan *scans, const struct aof_cut_tail *tails,
                                unsigned count, unsigned *segment_out, char *why, size_t why_size) {
     uint64_t settled = cut_settled(scans, count);

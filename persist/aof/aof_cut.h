@@ -6,8 +6,9 @@
  *   1. only the valid frames of each segment;
  *   2. everything up to the last marker common to all segments, plus the unbroken run of frames after it that were
  *      written under appendfsync always, because those were acknowledged individually. A single segment is the
- *      serial order and is kept whole, as are all segments if all are complete (tail_table.h) or if they are a copy.
- *      But a marker which calls a missing one settled ends its segment: it was written after the copy had begun;
+ *      serial order and is kept whole. So are all segments after a process crash (tail_table.h), and in a copy of a
+ *      running server's files. In every case a segment ends before a marker that declares a missing marker durable
+ *      on all shards: it was written after the copy had begun;
  *   3. of these, only the frames before the first part or beginning of a transaction whose parts are not all kept.
  *
  * After a crash the cut drops no durable write. In a copy of the live files it drops none that was acknowledged before
@@ -23,14 +24,14 @@ struct aof_cut_part {
     uint64_t seq; /* of its frame */
     uint64_t txn_id;
     struct shard_set participants;
-    bool is_begin; /* SEGMENT_BEGIN: it needs all parts, but is none itself */
+    bool is_begin; /* a SEGMENT_BEGIN, which needs all parts but is not one itself */
 };
 
 /* One segment's frames after the last common marker. */
 struct aof_cut_tail {
-    uint64_t end; /* end offset of the last frame to keep */
-    uint64_t seq; /* of that frame; 0: none */
-    struct aof_cut_part *parts;
+    uint64_t end;               /* end offset of the last frame to keep */
+    uint64_t seq;               /* the number of the last frame to keep; 0: none */
+    struct aof_cut_part *parts; /* in file order */
     size_t part_count;
     size_t part_cap;
 };
@@ -40,11 +41,13 @@ uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count, uint64_
 
 /* Why the segments of a generation end where they do. */
 enum aof_cut_cause {
-    AOF_CUT_CRASH, /* they hold everything that was written to them */
-    AOF_CUT_COPY, /* they were copied at different times, or something that no crash does has shortened one */
+    AOF_CUT_CRASH, /* a process crash: the segments hold all that was written to them */
+    /* The segments were copied at different times, or something other than a crash has shortened one. */
+    AOF_CUT_COPY,
     AOF_CUT_POWER_LOSS, /* anything else */
 };
 
+/* `scans` must have passed through tail_table_check. */
 enum aof_cut_cause aof_cut_cause(const struct segment_scan *scans, unsigned count);
 
 /* Rule 3: shortens the tails until every remaining transaction is complete. Parts must be in file order. */

@@ -149,7 +149,7 @@ bool aof_dir_is_displaced(const struct manifest_location *location, int lock, ui
 struct dir_move {
     const struct manifest_location *location;
     int dir_fd;
-    char spared[32]; /* what follows the AOF name in the files that stay */
+    char spared[32]; /* ".G.": the files of generation G stay */
     char aside[MANIFEST_PATH_MAX / 2];
     bool has_moved;
     enum err fault;

@@ -10,10 +10,10 @@
 enum err aof_dir_open(const struct manifest_location *location, int lock, int *fd_out, char *why,
                       size_t why_size) ATTR_MUST_USE;
 
-/* Identifies the files that hold the newest generation. Returns 0 if they cannot be read. */
+/* Returns a hash of the ids, devices and inodes of the newest generation's segments, or 0 if they cannot be read. */
 uint64_t aof_dir_fingerprint(const struct manifest_location *location);
 
-/* Computes the same from open files: begin with 0, and add the segments with their ids in shard order. */
+/* Computes the value of aof_dir_fingerprint from open files. Begin with 0, and add the segments in shard order. */
 enum err aof_dir_add_to_fingerprint(uint64_t *fingerprint, uint64_t id, int fd) ATTR_MUST_USE;
 
 /* Checks that `path`, relative to `dir_fd`, names the open file `fd`. ERR_NOTFOUND: it was deleted or replaced. */
@@ -25,8 +25,9 @@ enum err aof_dir_check_name(int dir_fd, const char *path, int fd, char *why, siz
 bool aof_dir_is_displaced(const struct manifest_location *location, int lock, uint64_t fingerprint, char *why,
                           size_t why_size);
 
-/* Keeps all files of this AOF name, except those of generation `number`, in the subdirectory `aside`. That is created
- * only if there are any, which *has_moved_out tells. They are linked, so that a crash before the new manifest is in
- * place still finds them; those that cannot be linked are moved. location->fs starts at `dir_fd`. */
+/* Keeps all files of this AOF name, except those of generation `number`, in the subdirectory `aside`. The subdirectory
+ * is created only if there are such files; *has_moved_out tells whether there were. The files get hard links, so that a
+ * start after a crash still finds them under the old manifest. Where a hard link fails, the file is moved. location->fs
+ * must resolve paths relative to `dir_fd`. */
 enum err aof_dir_set_aside(const struct manifest_location *location, int dir_fd, uint64_t number,
                            const char *aside, bool *has_moved_out) ATTR_MUST_USE;

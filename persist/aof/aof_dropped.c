@@ -1,4 +1,4 @@
-/* aof_dropped.c: copies and counts the end of a segment.
+/* aof_dropped.c: copies the bytes that recovery cuts off a segment to a file of their own, and counts their commands.
  *   I1  A file gets its final name only when it is complete and durable. */
 #include "persist/aof/aof_dropped.h"
 
@@ -68,7 +68,8 @@ static bool dropped_equals(const struct aof_dropped_copy *c, int fd) {
     return is_equal;
 }
 
-/* A start that fails after this step is often repeated at once. Each further copy would take more of a full disk. */
+/* Looks for an earlier copy of the same bytes. A start that fails is often repeated at once, and each further copy
+ * would take more of a full disk. */
 static bool dropped_find(const struct aof_dropped_copy *c, const char *path, const char *suffix,
                          char *kept_out) {
     bool is_found = false;

@@ -41,6 +41,8 @@ static bool files_is_empty_segment(const struct manifest_location *location, con
                   (segment_parse_header(bytes_of(head, got), &header, &line_bytes) && line_bytes == size));
 }
 
+/* Examines one entry of a directory without a manifest. Deletes a leftover that cannot hold data, and reports any other
+ * file of this AOF name in search->found. */
 static void files_on_name(void *ctx, const char *name) {
     struct files_search *search = ctx;
     const struct manifest_location *location = search->location;
@@ -64,10 +66,11 @@ static void files_on_name(void *ctx, const char *name) {
     snprintf(search->found, sizeof search->found, "%s", name);
 }
 
-/* Locks one byte of the directory, chosen by the AOF's name, so that AOFs with other names can share it. Only the part
- * before the first dot counts, because the files of "a.aof.2" look like files of "a.aof". A directory cannot have a
- * write lock, so each server takes a read lock and then looks for another one: of two servers, at least one sees the
- * other. */
+/* Locks one byte of the directory, chosen by the AOF's name, so that AOFs with other names can share the directory.
+ * Only the part of the name before the first dot counts, because the files of "a.aof.2" look like files of "a.aof".
+ *
+ * A directory cannot have a write lock. So each server takes a read lock and then looks for another server's lock. Of
+ * two servers that do this at once, at least one sees the other. */
 static enum err files_lock_name(int dir_fd, const char *name) {
     struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_len = 1};
     lock.l_start = (off_t)(crc64_feed(0, name, strcspn(name, ".")) >> 2);

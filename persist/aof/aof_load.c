@@ -23,7 +23,7 @@ enum {
 struct aof_effect {
     const struct command *command;
     struct aof_command source;
-    uint64_t hash; /* of its first key; 0: unknown */
+    uint64_t hash; /* of the effect's first key; 0: unknown */
 };
 
 struct aof_loader {
@@ -46,7 +46,8 @@ static enum err aof_refuse(struct aof_loader *l, const char *what, uint64_t offs
     return ERR_CORRUPT;
 }
 
-/* Replayed commands do not count in the statistics, but those that the callback serves do. */
+/* Calls on_progress. Replayed commands must not count in the statistics, but the clients' commands that the callback
+ * serves must, so the counters are restored before the call and saved after it. */
 static void aof_report(struct aof_loader *l, const struct aof_effect *effect) {
     l->engine->stats = l->stats;
     if (l->host.on_progress)
@@ -91,7 +92,7 @@ static void aof_prefetch(const struct aof_loader *l) {
     keyspace_prefetch_batch(ks, &plan);
 }
 
-/* True if the command's time follows its length, so that the clock need not be read after each. */
+/* True if the command takes time in proportion to its length, so that on_progress need not check the clock after it. */
 static bool aof_is_quick(const struct command *command) {
     return (command->flags & CMD_FAST) || command->id == COMMAND_SET;
 }

@@ -1,7 +1,8 @@
 /* aof_load.h: replays the effects in an AOF segment into an engine.
  *
- * Effects run through the normal command handlers with engine->is_replaying set: keys do not expire during the
- * replay, and no new effects are produced. Thread: the engine's. */
+ * An effect is the deterministic command that was logged for a change. Effects run through the normal command handlers
+ * with engine->is_replaying set: keys do not expire during the replay, and no new effects are produced. Thread: the
+ * engine's. */
 #pragma once
 
 #include "core/exec/exec.h"

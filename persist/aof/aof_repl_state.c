@@ -1,4 +1,6 @@
-/* aof_repl_state.c: the file holds the state, followed by a CRC64. */
+/* aof_repl_state.c: the file .NAME.replication holds the opaque state, followed by a CRC64.
+ *
+ * It is written in place, without a temporary file. A torn file fails its checksum, which only costs a full sync. */
 #include "persist/aof/aof_repl_state.h"
 
 #include "core/base/digest/crc64.h"

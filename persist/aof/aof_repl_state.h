@@ -6,6 +6,7 @@
 
 #include "persist/aof/manifest.h"
 
+/* Stores `state` durably. Call it after the segments have been closed. */
 enum err aof_repl_state_write(const struct manifest_location *location, struct bytes state) ATTR_MUST_USE;
 
 /* Fills the empty buffer with the state, if it is valid, and removes the file. */

@@ -1,13 +1,20 @@
-/* aof_writer.c: keeps at most one frame write, one fsync and one preallocation in flight.
+/* aof_writer.c: writes and fsyncs the frames of one segment, with at most one write, one fsync and one preallocation in
+ * flight.
  *
- * Double buffering: frames are appended to `fill` while the kernel reads `flight`.
+ * Three counters follow the frames on their way to the disk:
+ *
+ *   frames  1 ........ 40 | 41 ........ 47 | 48 .. 52   53 .. 55
+ *           fsynced       | in page cache  | `flight`   `fill`
+ *                 durable = 40     written = 47         appended = 55
+ *
+ * Frames are appended to `fill` while the kernel reads `flight`.
  *   I1  The file holds complete frames up to `offset`; later bytes are undefined.
  *   I2  `flight` does not change during a write and is kept until the write succeeds.
- *   I3  `durable` covers only frames whose write completed before the fsync was submitted, or is the first half of
- *       the same operation.
+ *   I3  `durable` covers only frames whose write completed before the fsync was submitted, or is the first half of the
+ *       same operation.
  *   I4  durable <= written <= appended.
- *   I5  No operation starts after a failed fsync. The kernel reports the failure once and drops the pages, so a
- *       second fsync would succeed without the data (PostgreSQL's "fsyncgate", 2018).
+ *   I5  No operation starts after a failed fsync. The kernel reports the failure once and drops the pages, so a second
+ *       fsync would succeed without the data (PostgreSQL's "fsyncgate", 2018).
  *   I6  Frames are never written to a range that a preallocation in flight is zeroing.
  *
  * Parallel writes would not help: they may complete out of order, and data after a gap is unusable. The other shards
@@ -20,7 +27,7 @@
 
 enum {
     AOF_KEEP_BYTES = 256 * 1024,
-    PREALLOC_MIN_BYTES = 64 * 1024, /* an eighth of the file, within these bounds */
+    PREALLOC_MIN_BYTES = 64 * 1024, /* each preallocation adds an eighth of the file, within these bounds */
     PREALLOC_MAX_BYTES = 1024 * 1024,
     PREALLOC_WRITES_MIN = 4, /* preallocate only if this many writes fit; larger writes do not benefit */
 };
@@ -143,8 +150,9 @@ static void writer_on_synced(struct io_file_op *op, enum err result, size_t writ
         return;
     if (result != ERR_OK)
         writer_poison(w, result);
+    /* I3. */
     else
-        writer_advance_durable(w, w->syncing); /* I3 */
+        writer_advance_durable(w, w->syncing);
 }
 
 /* ---- preallocation ---- */
@@ -159,8 +167,9 @@ static void writer_on_grown(struct io_file_op *op, enum err result, size_t writt
         w->prealloc_end = op->offset + written;
     else if (op->fsync_failed)
         writer_poison(w, result); /* the error may concern frames and is reported only once */
+    /* Disk full: leave the remaining space for frames. */
     else
-        w->retry_ns = io_now_ns(w->io) + NS_PER_S; /* disk full: leave the remaining space for frames */
+        w->retry_ns = io_now_ns(w->io) + NS_PER_S;
 }
 
 /* Extends the zero-filled range before it runs out. */
@@ -182,7 +191,7 @@ static void writer_preallocate(struct aof_writer *w) {
     io_file_submit(w->io, &w->grow);
 }
 
-/* I6 */
+/* True if the next write would overlap the range that is being zeroed (I6). */
 static bool writer_must_wait_for_prealloc(const struct aof_writer *w) {
     size_t len = w->flight.len ? w->flight.len : w->fill.len;
     return w->is_growing && w->offset + len > w->grow.offset;
@@ -194,7 +203,8 @@ static bool writer_can_write(const struct aof_writer *w) {
     return aof_writer_buffered(w) > 0 && !w->is_writing && !writer_must_wait_for_prealloc(w);
 }
 
-/* The loop repeats only after a retry, when more frames were buffered meanwhile. */
+/* Writes the buffered frames synchronously. The loop repeats only after a retry, when more frames were buffered
+ * meanwhile. */
 static void writer_write_now(struct aof_writer *w) {
     while (writer_can_write(w)) {
         io_file_block_begin(w->io);

@@ -45,17 +45,17 @@ struct aof_writer {
     uint64_t written;  /* number of the last frame written to the file */
     uint64_t durable;  /* number of the last frame covered by an fsync */
     enum err fault;    /* result of the last operation */
-    bool is_poisoned;
+    bool is_poisoned;  /* an fsync or a truncation has failed, so the file is never written again */
 
     /* Private. */
-    uint64_t base_seq;     /* frames in earlier segments: number = base_seq + the frame's seq */
-    uint64_t offset;       /* end of the written frames in the file */
-    uint64_t in_flight;    /* last frame of the write in flight */
-    uint64_t syncing;      /* last frame covered by the fsync in flight */
-    struct buf fill;       /* frames not yet submitted */
-    struct buf flight;     /* frames of the write in flight, or of the one to retry */
-    uint64_t prealloc_end; /* the file is zero-filled up to this offset */
-    struct tail_entry tail;
+    uint64_t base_seq;      /* frames in earlier segments: number = base_seq + the frame's seq */
+    uint64_t offset;        /* end of the written frames in the file */
+    uint64_t in_flight;     /* last frame of the write in flight */
+    uint64_t syncing;       /* last frame covered by the fsync in flight */
+    struct buf fill;        /* frames not yet submitted */
+    struct buf flight;      /* frames of the write in flight, or of the one to retry */
+    uint64_t prealloc_end;  /* the file is zero-filled up to this offset */
+    struct tail_entry tail; /* this segment's entry in the tail table */
     struct io_file_op write;
     struct io_file_op sync;
     struct io_file_op grow; /* preallocation */
@@ -63,8 +63,8 @@ struct aof_writer {
     bool is_syncing;
     bool is_growing;
     int64_t write_begun_ns, sync_begun_ns;
-    int64_t synced_ns;
-    int64_t retry_ns; /* after a failed write, 0 until the next flush sets it */
+    int64_t synced_ns; /* when the last fsync completed */
+    int64_t retry_ns;  /* no write is retried, and no space preallocated, before this time; 0: not set yet */
 };
 
 struct aof_writer_options {
@@ -72,7 +72,7 @@ struct aof_writer_options {
     struct io *io;
     struct io_fs *fs;
     int fd;
-    struct tail_entry tail; /* taken */
+    struct tail_entry tail; /* the entry in the tail table; taken */
     uint64_t id;            /* of the segment */
     uint64_t offset;        /* where the next frame goes */
     uint64_t seq;           /* number of the last frame in the file, which is durable */
@@ -92,7 +92,8 @@ void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *opti
 void aof_writer_close(struct aof_writer *w);
 
 /* Copies a frame into the buffer and returns its number. Sets frame->seq and frame->known, both relative to this file.
- * Under appendfsync always the caller passes such a number in frame->known; otherwise `durable` is used. */
+ * Frame numbers continue across segments. Under appendfsync always the caller passes the number of the last
+ * acknowledged frame in frame->known; otherwise `durable` is used. */
 uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, struct bytes payload);
 
 /* Writes the buffered frames synchronously, unless a background write or a retry is pending. Does not use the event

@@ -157,7 +157,7 @@ static bool manifest_is_same(const struct buf *again, struct bytes line) {
     return again->len == line.len + 1 && memcmp(again->ptr, line.ptr, line.len) == 0;
 }
 
-/* The first line may name a base. */
+/* Parses a line that names a base, which only the first line may do. Returns false for any other line. */
 static bool manifest_read_base(struct bytes line, const char *name, struct manifest_base *base_out) {
     char text[512];
     struct manifest_base base = {0};
@@ -175,7 +175,8 @@ static bool manifest_read_base(struct bytes line, const char *name, struct manif
     return is_same;
 }
 
-/* Anything invalid reads as the default, and the line then fails to print back. Overwrites `text`. */
+/* Parses the optional placement at the end of a line, and overwrites `text`. Anything invalid reads as the default, so
+ * the line then fails the check that it prints back to the same bytes. */
 static struct placement manifest_read_placement(char *text, unsigned shard_count) {
     static const char keyword[] = " prefixes ";
     char *prefixes = strstr(text, keyword);

@@ -1,9 +1,9 @@
 /* manifest.h: the manifest, which lists the files of the AOF (docs/internals/FORMATS.md, "Manifest").
  *
- * A generation is a set of segments, one per shard. Starting with a different placement begins a new generation;
- * older ones are closed and are replayed first. An AOF rewrite also begins a generation, then replaces the older
- * ones with a base: an RDB file of the data set at the start of that generation. Only files listed in the manifest
- * are loaded.
+ * A generation is a set of segments, one per shard. Starting with a different placement (the shard count, and which
+ * keys go to which shard) begins a new generation; older ones are closed and are replayed first. An AOF rewrite also
+ * begins a generation, then replaces the older ones with a base: an RDB file of the data set at the start of that
+ * generation. Only files listed in the manifest are loaded.
  *
  * Owner: one thread. `why` receives one line without a newline. */
 #pragma once
@@ -17,7 +17,7 @@
 enum { MANIFEST_PATH_MAX = 4096 };
 
 struct manifest_segment {
-    uint64_t id;
+    uint64_t id;         /* random; also in the segment's header */
     bool is_closed;      /* no more frames will be appended */
     uint64_t end_bytes;  /* if closed: file size */
     uint64_t end_frames; /* if closed: seq of the last frame */
@@ -76,7 +76,8 @@ enum err manifest_read(const struct manifest_location *location, struct manifest
 /* Replaces the manifest atomically. On ERR_OK the new one is durable; after an error either one may be on disk. */
 enum err manifest_write(const struct manifest_location *location, const struct manifest *m) ATTR_MUST_USE;
 
-/* The same for a tool run by root: keeps the owner and mode. A server's system call filter may forbid that. */
+/* Like manifest_write, for a tool that root runs: keeps the file's owner and mode. A server must not use it, because
+ * its system call filter may forbid that. */
 enum err manifest_write_offline(const struct manifest_location *location,
                                 const struct manifest *m) ATTR_MUST_USE;
 

@@ -66,7 +66,7 @@ static void seek_back(struct redis_aof *aof, uint64_t offset) {
     aof->is_last = false;
 }
 
-/* `line` ends before its newline. */
+/* Records the time of a "#TS:seconds" annotation. `line` includes the CR but not the LF. */
 static void note_timestamp(struct redis_aof *aof, struct bytes line) {
     const size_t prefix = sizeof "#TS:" - 1;
     uint64_t seconds;

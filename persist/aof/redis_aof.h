@@ -36,7 +36,7 @@ struct redis_aof {
     char *window;
     size_t window_cap;
     size_t window_len;
-    uint64_t window_at; /* offset of its first byte */
+    uint64_t window_at; /* file offset of the window's first byte */
     uint64_t next;      /* offset of the next command */
     uint64_t exec_end;  /* inside a transaction: end offset of its EXEC; else 0 */
     bool is_last;       /* the window reaches the end of the file */
@@ -46,4 +46,5 @@ struct redis_aof {
 void redis_aof_open(struct redis_aof *aof, struct io_fs *fs, int fd, uint64_t offset);
 void redis_aof_close(struct redis_aof *aof);
 
+/* Reads the next command into aof->command, or returns why there is none. */
 enum redis_aof_result redis_aof_next(struct redis_aof *aof);

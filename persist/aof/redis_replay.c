@@ -43,7 +43,8 @@ static bool replay_command(struct replay *r, struct aof_command *c) {
     return out.errors == 0 || is_skipped(r);
 }
 
-/* Frees what the last command has deleted, and gives the caller its turns. False: see aof->fault. */
+/* Calls on_chunk, so that the caller can serve clients, and frees in steps what the last command has deleted. Returns
+ * false after setting aof->fault. */
 static bool replay_pause(struct redis_aof *aof, struct engine *engine) {
     do
         aof->fault = aof->on_chunk ? aof->on_chunk(aof->ctx, aof->valid) : ERR_OK;

@@ -40,8 +40,8 @@ struct segment_frame {
     bool is_always; /* written under appendfsync always: acknowledged by its own fsync, not by an epoch */
     uint64_t seq;
     uint64_t payload_bytes;
-    uint64_t known;
-    uint64_t txn_id;               /* SEGMENT_PART, SEGMENT_BEGIN */
+    uint64_t known;  /* an earlier seq that was durable or, if is_always, may have been acknowledged */
+    uint64_t txn_id; /* SEGMENT_PART, SEGMENT_BEGIN */
     struct shard_set participants; /* SEGMENT_PART, SEGMENT_BEGIN */
     uint64_t epoch;                /* SEGMENT_MARKER */
     uint64_t settled;              /* SEGMENT_MARKER: an epoch that was durable on all shards */
@@ -58,7 +58,7 @@ bool segment_parse_header(struct bytes data, struct segment_header *header_out, 
 void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
                        struct bytes payload);
 
-/* The same without the payload, which must follow. */
+/* Like segment_put_frame, but appends only the annotation line. The caller must write `payload` directly after it. */
 void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
                       struct bytes payload);
 

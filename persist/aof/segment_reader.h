@@ -19,7 +19,7 @@ struct segment_reader {
 
     /* The frame read last. */
     struct segment_frame frame;
-    uint64_t at; /* its offset */
+    uint64_t at; /* the frame's offset in the file */
     struct bytes payload;
 
     /* Optional; set it after opening. Called before each read and every few frames; an error counts as a read error. */
@@ -31,7 +31,7 @@ struct segment_reader {
     char *window;
     size_t window_cap;
     size_t window_len;
-    uint64_t window_at; /* offset of its first byte */
+    uint64_t window_at; /* file offset of the window's first byte */
 };
 
 enum segment_read {

@@ -59,7 +59,7 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
     return true;
 }
 
-/* Classifies the invalid frame at s->end by its own bytes. */
+/* Sets s->rest from the bytes of the invalid frame at s->end alone. *is_zero_out: it begins with a zero byte. */
 static enum err scan_classify_frame(struct segment_reader *r, struct segment_scan *s, bool *is_zero_out) {
     char line[SEGMENT_LINE_MAX];
     struct segment_frame frame;

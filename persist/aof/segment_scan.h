@@ -9,14 +9,15 @@
 
 struct segment_marker {
     uint64_t epoch;
-    uint64_t end; /* end offset of the marker */
-    uint64_t seq;
+    uint64_t end;     /* end offset of the marker */
+    uint64_t seq;     /* the marker's frame number */
     uint64_t time_ms; /* Unix time; 0: not recorded */
 };
 
 /* What follows the last valid frame. */
 enum segment_rest {
-    SEGMENT_REST_UNWRITTEN, /* nothing, preallocated zeros or the beginning of a frame: read or cut off early */
+    /* Nothing, preallocated zeros or the start of a frame: the file was read or cut off early. */
+    SEGMENT_REST_UNWRITTEN,
     SEGMENT_REST_OVERTAKEN, /* preallocated zeros, then later frames: a copy that the writer overtook, or lost data */
     SEGMENT_REST_GARBLED, /* anything else, which no copy of an intact file holds */
 };
@@ -31,10 +32,11 @@ struct segment_scan {
     uint64_t txn_count;    /* highest transaction number without its shard part (TXN_ID_SHARD_BITS) */
     bool has_always;       /* some frame was written under appendfsync always, so space may be preallocated */
     enum segment_rest rest;
-    uint64_t
-        garbled_txn_id; /* if the first invalid frame begins like a part of a transaction of all shards; else 0 */
-    bool is_complete; /* it ends where the tail table says; set by tail_table_check */
-    bool is_copy;     /* the server wrote to other files than these; set by tail_table_check */
+    /* If the first invalid frame begins like a part of a transaction of all shards, the ID of that transaction;
+     * otherwise 0. */
+    uint64_t garbled_txn_id;
+    bool is_complete; /* the segment ends where the tail table says; set by tail_table_check */
+    bool is_copy;     /* the tail table is a copy of the one that the server wrote; set by tail_table_check */
     struct segment_marker *markers;
     size_t marker_count;
     size_t marker_cap;

@@ -1,14 +1,20 @@
-/* tail_table.c: one cache line per segment, so that shards never write the same line.
+/* tail_table.c: a small memory-mapped file that tells recovery whether the segments lost their ends.
  *
- *   I1  in the page cache, at every instant: finished <= the segment's last valid frame <= started.
- *   I2  the disk never holds a range from before a restart once frames are appended again: truncation lets frame
+ * A segment that has lost its unsynced frames looks like that of an idle shard. So each shard records the last frame of
+ * a write twice: as `started` before the write, and as `finished` after it. Example: the entry says finished 40,
+ * started 42. After a process crash the segment ends with frame 40, 41 or 42. If it ends with 37 or 45, the page cache
+ * was lost, and the table on disk is newer or older than the segment.
+ *
+ * Each entry is one cache line, so that shards never write the same line.
+ *   I1  In the page cache, at every instant: finished <= the segment's last valid frame <= started.
+ *   I2  The disk never holds a range from before a restart once frames are appended again. Truncation lets frame
  *       numbers be reused, and an old range could match the new frames by accident.
  *
- * After a loss of the page cache the table is older or newer than some segment, and I1 fails there. Entries need no
- * checksum: each field is stored atomically, and damage makes recovery fall back to the last common epoch marker.
+ * Entries need no checksum: each field is stored atomically, and damage only makes recovery fall back to the last
+ * common epoch marker.
  *
- * I1 also fails in a copy of the live files. The bytes cannot tell the two apart, so each entry records which file the
- * table was: a power loss preserves that, and a copy does not (ADR 136). */
+ * I1 also fails in a copy of the live files. The frame numbers cannot tell a copy from a power loss, so each entry also
+ * records the identity of the table's file, which a power loss preserves and a copy does not (ADR 136). */
 #include "persist/aof/tail_table.h"
 
 #include "core/io/io_fs_at.h"
@@ -43,7 +49,8 @@ static enum err open_table(const struct manifest_location *location, const struc
     return io_fs_open(location->fs, path, flags, 0644, fd_out);
 }
 
-/* The birth time, because inode numbers are reused at once; the inode number where there is none. */
+/* Identifies a file by its birth time, because inode numbers are reused at once. Uses the inode number if the file
+ * system records no birth time. Returns 0 if neither is known. */
 static uint64_t file_identity(const struct io_fs *fs, int fd) {
     struct statx st;
     if (!io_fs_is_real(fs) || statx(fd, "", AT_EMPTY_PATH, STATX_BTIME | STATX_INO, &st) != 0)

@@ -44,7 +44,7 @@ enum err tail_table_allow_truncation(const struct manifest_location *location,
                                      const struct manifest_generation *g, unsigned shard,
                                      uint64_t seq) ATTR_MUST_USE;
 
-/* Call before truncating a copy: it then counts as one until the segments are opened, even if the truncation removes
- * the frames that showed it. */
+/* Call before truncating segments that are a copy of live files. They then count as a copy until they are opened for
+ * writing, even if the truncation removes the frames that showed it. */
 enum err tail_table_mark_copy(const struct manifest_location *location,
                               const struct manifest_generation *g) ATTR_MUST_USE;

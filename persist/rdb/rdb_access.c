@@ -20,7 +20,8 @@ struct rdb_access rdb_access_of(const struct evict_rules *rules, const struct en
     return (struct rdb_access){0};
 }
 
-/* An idle time without a frequency is in seconds, which allkeys-auto cannot convert to its ticks. */
+/* allkeys-auto uses the idle time only if the file also has a frequency. Otherwise the time is in seconds, which that
+ * policy cannot convert to its ticks. */
 void rdb_access_apply(const struct engine *engine, struct entry *e, struct rdb_access access) {
     const struct evict_rules *rules = &engine->evict;
     int64_t idle = (int64_t)MIN_OF(access.idle, INT64_MAX);

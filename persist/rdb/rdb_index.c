@@ -1,7 +1,7 @@
 /* rdb_index.c: writes, finds and parses the index of an RDB file.
  *
- * It is text, because tools print AUX values or expect them to be UTF-8. The second field is searched for instead of
- * having a fixed place, because a replica appends fields of its own to the file that it has received. */
+ * The index is text, because tools print AUX values or expect them to be UTF-8. basalt-index-at is searched for instead
+ * of having a fixed place, because a replica appends fields of its own to the file that it has received. */
 #include "persist/rdb/rdb_index.h"
 
 #include "core/base/min_max.h"
@@ -17,7 +17,8 @@ enum {
     INDEXED_BYTES_MIN = 256 << 10,
     SEARCHED_BYTES = 1024,
     WRITERS_MAX = 4096,
-    BLOCK_BYTES_MEAN_MIN = 4096, /* bounds the blocks, beyond the short ones with which each writer ends */
+    /* Bounds the number of blocks, apart from the short ones with which each writer ends. */
+    BLOCK_BYTES_MEAN_MIN = 4096,
     SHORT_BLOCKS_MAX = 2 * WRITERS_MAX,
 };
 

@@ -20,7 +20,7 @@ void rdb_index_begin_section(struct buf *section, unsigned writer);
 void rdb_index_add_keys(struct buf *section, int db, uint64_t keys);
 void rdb_index_add_block(struct buf *section, uint64_t offset);
 
-/* Append the first and the second field; other items may come between them. `end` is where the last block ends. */
+/* Append basalt-index and basalt-index-at; other items may come between them. `end` is where the last block ends. */
 void rdb_index_put(struct buf *out, struct bytes sections, uint64_t end);
 void rdb_index_put_locator(struct buf *out, uint64_t end);
 
@@ -33,19 +33,20 @@ struct rdb_index_block {
 };
 
 struct rdb_index {
-    struct rdb_index_block
-        *blocks;  /* in file order, without gaps, not empty, after the magic and within the file */
+    /* In file order and without gaps; none is empty, overlaps the magic or ends beyond the file. */
+    struct rdb_index_block *blocks;
     size_t count; /* 0: there is no index */
     unsigned writer_count;
-    uint64_t *db_keys; /* per database; NULL without an index */
+    uint64_t *db_keys; /* the number of keys per database, as a hint; NULL without an index */
 };
 
 /* Reads the index of a file of `bytes` bytes. The result is empty if it is absent, malformed or unreadable. */
 void rdb_index_read(struct rdb_source source, uint64_t bytes, int db_count, struct rdb_index *index_out);
 void rdb_index_deinit(struct rdb_index *index);
 
-/* The thread that should read a block. If keys are placed as they were when the file was written, it owns them all;
- * otherwise each writer's blocks are spread over the threads that have taken over its range of slots. */
+/* Returns the thread that should read a block. If keys are placed as they were when the file was written, that thread
+ * owns all keys of the block. Otherwise each writer's blocks are spread over the threads that have taken over its range
+ * of slots. */
 static inline unsigned rdb_index_reader_of(const struct rdb_index *index, const struct rdb_index_block *block,
                                            unsigned thread_count) {
     return (block->writer * thread_count + block->sequence % thread_count) / index->writer_count;

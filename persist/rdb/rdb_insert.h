@@ -6,7 +6,7 @@
 
 enum { RDB_INSERT_GROUP_ENTRIES = 16 };
 
-/* Entries that wait for their turn. Zero it to begin, and call rdb_insert_flush at the end. */
+/* Entries whose buckets are being prefetched. Zero the struct to begin, and call rdb_insert_flush at the end. */
 struct rdb_inserter {
     char why[RDB_FILE_WHY_MAX]; /* after a failure: which key was there already */
 
@@ -19,10 +19,10 @@ struct rdb_inserter {
     } group[RDB_INSERT_GROUP_ENTRIES];
 };
 
-/* Takes `e` for `ks`, a database of `engine`, and gives it the file's eviction state. The entry may be stored only by
- * a later call. Returns false if any that it has stored has replaced another. */
+/* Takes `e` for `ks`, a database of `engine`, and gives it the file's eviction state. The entry may be stored only by a
+ * later call. Returns false, and fills `why`, if a stored key was a duplicate. */
 bool rdb_insert_put(struct rdb_inserter *in, struct engine *engine, struct keyspace *ks, struct entry *e,
                     struct rdb_access access) ATTR_MUST_USE;
 
-/* Stores the entries that wait. Returns false likewise. */
+/* Stores the entries that still wait. Returns false, and fills `why`, if one was a duplicate. */
 bool rdb_insert_flush(struct rdb_inserter *in) ATTR_MUST_USE;

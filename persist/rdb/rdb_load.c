@@ -30,8 +30,8 @@
 enum {
     RECORD_BYTES_MIN = 3,          /* type, key, value */
     INDEXED_RECORD_BYTES_MIN = 16, /* stricter, because a client's value can pass for an index */
-    BATCH_BYTES = 128 << 10,       /* of a single reader */
-    FILLING_BYTES = 256 << 10,     /* otherwise of all batches that one thread is filling */
+    BATCH_BYTES = 128 << 10,       /* of a batch, if only one thread reads */
+    FILLING_BYTES = 256 << 10,     /* if all threads read: of all batches that one thread is filling */
     QUEUED_BYTES_MAX = 16 << 20,
     QUEUED_INPUT_DIVISOR = 32, /* keeps the queues small beside the data */
     QUEUED_THREAD_BYTES = 2 * BATCH_BYTES,
@@ -39,10 +39,11 @@ enum {
     COPIED_STREAM_BYTES_MAX = 2 << 20, /* higher, because the reader of a stream decodes those itself */
 };
 
-/* In a batch it is stored unaligned, and followed by the key and `value_bytes` bytes of encoded value. */
+/* One key on its way to the thread that owns it. In a batch the struct is stored unaligned, followed by the key and
+ * `value_bytes` bytes of encoded value. */
 struct record {
-    uint64_t key_at;   /* offset in the input */
-    uint64_t value_at; /* likewise if the value is too large for a batch, else 0 */
+    uint64_t key_at;   /* the key's offset in the input */
+    uint64_t value_at; /* the value's offset if it is too large for a batch; otherwise 0 */
     int64_t expire_ms;
     struct rdb_access access;
     size_t key_bytes, value_bytes;
@@ -68,28 +69,28 @@ struct mailbox {
     struct link batches;
     enum stage stage;  /* only advances */
     size_t sent_bytes; /* of this thread's batches that have not been taken */
-    size_t wake_bytes; /* it has news when sent_bytes falls to this */
+    size_t wake_bytes; /* the thread is notified when sent_bytes falls to this */
     bool has_news, is_waiting;
 };
 
 struct rdb_loader {
-    struct rdb_load_options options; /* thread_count: those that have work */
+    struct rdb_load_options options; /* a copy, with thread_count lowered to the threads that have work */
 
     /* Written by thread 0 while no other thread reads the input, and before the records that depend on them. */
     struct rdb_index index;
     uint64_t blocks_offset, blocks_end; /* the range of all blocks */
-    uint64_t items_end;                 /* on_item has seen those up to this offset */
+    uint64_t items_end;                 /* on_item has seen the items up to this offset */
     bool has_repl_id;                   /* expired keys are loaded, so that replicas get their deletion */
 
     uint64_t *db_keys; /* per database: expected keys + 1; set once, under the mutex */
 
-    pthread_mutex_t mutex;   /* guards the next six */
-    uint64_t presize_budget; /* keys */
+    pthread_mutex_t mutex;   /* guards the fields from here to `retry` */
+    uint64_t presize_budget; /* keys that tables may still be presized for */
     unsigned reading_count;  /* threads that have not finished their blocks */
-    uint64_t sum;            /* XOR of snapshot_sum_of_block over what has been read by those that have */
-    bool is_read;
+    uint64_t sum;            /* XOR of the sums of the threads that have finished */
+    bool is_read;            /* the whole input has been read (I2) */
     struct rdb_load_result result;
-    struct rdb_loader *retry;
+    struct rdb_loader *retry; /* the second attempt, without the index; usually NULL */
     struct mailbox mailboxes[];
 };
 
@@ -166,7 +167,8 @@ static struct mailbox *lock_mailbox(struct rdb_loader *l, unsigned thread) {
     return &l->mailboxes[thread];
 }
 
-/* I3. Releases the mutex first, so that the woken thread does not block on it. */
+/* Notifies a thread whose mailbox the caller has locked (I3). Releases the mutex first, so that the woken thread does
+ * not block on it. */
 static void unlock_and_notify(struct rdb_loader *l, unsigned thread) {
     struct mailbox *box = &l->mailboxes[thread];
     bool is_waiting = box->is_waiting;
@@ -247,7 +249,7 @@ static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, si
                              : source->read(source->ctx, to, len, offset, read_out);
 }
 
-/* I3. May return early. */
+/* Waits until another thread notifies this one (I3). May return early. */
 static void wait_for_news(struct worker *w) {
     struct mailbox *box = lock_mailbox(w->loader, w->thread);
     box->is_waiting = !box->has_news;
@@ -268,7 +270,8 @@ static bool fail_read(struct worker *w, enum err fault) {
     return fail(w, ERR_CORRUPT, why);
 }
 
-/* Leaves out an unloadable key, or fails. It is only noted, because an attempt with an index may be discarded. */
+/* Skips an unloadable key, or fails. The reason is not logged yet, because an attempt with an index may be
+ * discarded. */
 static bool skip_or_fail(struct worker *w, const char *why) {
     struct rdb_load_result *result = &w->loader->result;
     pthread_mutex_lock(&w->loader->mutex);
@@ -482,8 +485,8 @@ static bool read_value(struct worker *w, struct entry **entry_out) {
     return *entry_out != NULL || skip_empty(w, w->file.key.bytes);
 }
 
-/* A copy of a large value would double its memory. Its owner reads it from the file, while this thread looks for its
- * end. A stream cannot be read twice, so this thread decodes it. */
+/* Passes on a key whose value is too large to copy. The owning thread reads the value from the file itself, while this
+ * thread looks for its end. A stream cannot be read twice, so there this thread decodes the value. */
 static bool forward_large(struct worker *w, struct record *record, unsigned thread) {
     struct entry *e = NULL;
     record->value_at = rdb_window_tell(&w->file.window);
@@ -556,7 +559,7 @@ static bool read_entry(struct worker *w) {
     unsigned thread = record.engine % w->options->thread_count;
     struct entry *e;
     if (thread != w->thread ||
-        w->options->skips_unloadable) /* this finds the value's end before it is decoded */
+        w->options->skips_unloadable) /* forward finds the value's end first, so it can be skipped */
         return forward(w, &record, thread);
     return read_value(w, &e) && (e == NULL || insert(w, &record, e));
 }

@@ -4,7 +4,11 @@
  * reads the rest, which otherwise is everything. A thread decodes the keys of its own engines and passes the others to
  * their threads. Engine k belongs to thread k % thread_count.
  *
- * The blocks of a stream may likewise arrive on all threads, apart from the rest.
+ *     file     | head: AUX fields | block | block | block | block | tail: index, functions, checksum |
+ *     thread     0                  1       0       2       1       0
+ *
+ * In a full sync over one connection per shard, the blocks of the stream arrive on all threads, separately from the
+ * head and the tail (next_block).
  *
  * The result never depends on the index. If the input fails to load with it, the engines are emptied and it is read
  * again without. */
@@ -29,11 +33,11 @@ struct rdb_load_options {
     struct engine *const *engines;
     unsigned engine_count;
     unsigned thread_count;
-    bool keeps_expired; /* later commands assume that these keys exist */
+    bool keeps_expired; /* load expired keys too, because later commands assume that they exist */
     /* A key whose value cannot be decoded, or belongs to an unknown module, is left out and noted in the result. The
      * load still fails if the end of that value cannot be found. Not for a stream. */
     bool skips_unloadable;
-    bool discards_values; /* each is decoded, but the key is stored with the value 0, to save memory */
+    bool discards_values; /* each value is decoded, but the key is stored with the value 0 to save memory */
 
     void *ctx;
     /* Lets a thread do other work; called every few dozen microseconds, also inside a value. With `may_sleep` it may
@@ -41,11 +45,11 @@ struct rdb_load_options {
      * condition variable. */
     bool (*poll)(void *ctx, unsigned thread, bool may_sleep);
     void (*wake)(void *ctx, unsigned thread);
-    /* Optional, for a stream; `source` then skips the blocks, which are of this server's RDB version. Gives the range
-     * of the thread's next block, or, to thread 0 with RDB_ALL_ARRIVED, that of all. Arrivals must end a sleeping
-     * `poll`. */
+    /* Optional, for a stream whose blocks arrive separately; `source` then skips them. They must have this server's RDB
+     * version. With RDB_ARRIVED it writes the range of the thread's next block. With RDB_ALL_ARRIVED it writes, for
+     * thread 0, the range of all blocks. An arrival must end a sleeping `poll`. */
     enum rdb_arrival (*next_block)(void *ctx, unsigned thread, uint64_t *offset_out, uint64_t *end_out);
-    /* Reads that block in order, like `source`. */
+    /* Reads the block that next_block has announced, in order, like `source`. */
     enum err (*read_block)(void *ctx, unsigned thread, void *to, size_t len, uint64_t offset,
                            size_t *read_out);
     /* Optional; called by any thread. The calls add up to the input's size, in step with decoding it. `bytes` is
@@ -63,16 +67,16 @@ struct rdb_load_result {
     char why[RDB_FILE_WHY_MAX];
     bool is_skippable;  /* the error is about one key, which skips_unloadable may be able to leave out */
     uint64_t skipped;   /* unloadable keys */
-    struct buf reasons; /* for the first RDB_LOAD_REASONS_MAX of them: a text like `why`, with its NUL */
+    struct buf reasons; /* for the first RDB_LOAD_REASONS_MAX skipped keys: a text like `why`, with its NUL */
     unsigned version;
     uint64_t keys;
     uint64_t expired; /* not in `keys`; skipped, or left to active expiry if the file has a replication ID */
     uint64_t empty;   /* keys skipped as empty */
     uint64_t end;     /* offset after the checksum */
     uint64_t checksum_stored, checksum_computed;
-    bool is_checksum_valid; /* or absent */
-    size_t block_count;     /* read with the help of the index */
-    bool is_second_attempt; /* the first one, with the index, has failed */
+    bool is_checksum_valid; /* also true if the file has no checksum */
+    size_t block_count;     /* blocks that were read with the help of the index */
+    bool is_second_attempt; /* the first attempt, with the index, has failed */
 };
 
 /* Gives a loader; copies `options`. */
@@ -84,5 +88,5 @@ void rdb_load_free(struct rdb_loader *loader);
 /* Does one thread's share. Every thread calls it once, concurrently. */
 void rdb_load_run(struct rdb_loader *loader, unsigned thread);
 
-/* Valid once all those calls have returned, until rdb_load_free. */
+/* The result is valid once every thread has returned from rdb_load_run, until rdb_load_free. */
 const struct rdb_load_result *rdb_load_result(const struct rdb_loader *loader);

@@ -53,7 +53,8 @@ void snapshot_frame_put_trailer(struct snapshot_frame *frame, struct buf *out) {
     frame->bytes = frame->end + out->len - start;
 }
 
-/* Emptying a large file is a common way to free a disk. Later writes restore its size and leave a hole before them. */
+/* Detects a file that another program emptied while it was being written, which is a common way to free a disk. Later
+ * writes restore the file's size, but leave zeros in place of the earlier blocks. */
 static enum err check_first_block(const struct snapshot_frame *frame, struct io_fs *fs, int fd) {
     uint64_t offset = RDB_FILE_MAGIC_BYTES + frame->info.len;
     uint8_t opcode = 0;

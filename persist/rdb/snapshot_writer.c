@@ -1,23 +1,32 @@
-/* snapshot_writer.c: builds blocks and handles values larger than a block.
+/* snapshot_writer.c: lets all shards write one ordinary RDB file at the same time.
  *
- * Blocks of different writers are interleaved in the file, but a record must be contiguous. It must therefore either
- * be buffered whole in one block or have a known length before it is written. The encoded length is not known in
- * advance, so a large value is serialized twice: once to measure it, and once to write it in chunks to a reserved
- * range.
+ * An RDB file is a single sequence of records with one checksum, and a single writer would be the bottleneck. So each
+ * shard fills blocks of about 256 KiB with whole records. When a block is complete, the shard reserves the next free
+ * range of the file and writes it there. Each block starts with SELECTDB, so their order does not matter. With two
+ * shards:
+ *
+ *   | header | shard 0: SELECTDB 0, keys | shard 1: SELECTDB 0, keys | shard 1: SELECTDB 3, keys | trailer |
+ *
+ * The header and the trailer are written last (snapshot_frame.h).
+ *
+ * Large values. Blocks of different writers are interleaved in the file, but a record must be contiguous. It must
+ * therefore either be buffered whole in one block or have a known length before it is written. The encoded length is
+ * not known in advance, so a large value is serialized twice: once to measure it, and once to write it in chunks to a
+ * reserved range.
  *   I1  Both passes produce the same bytes: the value is frozen, and the access metadata and step size are fixed.
- *   I2  A block being filled holds complete records, except for the stream's current one, which the checksum does
- *       not cover yet.
+ *   I2  A block being filled holds complete records, except for the stream's current one, which the checksum does not
+ *       cover yet.
  *
- * Compression. Images and encrypted data do not compress, and the attempt dominates the cost. After
- * INCOMPRESSIBLE_MAX consecutive failures only one record in TRY_EVERY is tried, until one shrinks.
+ * Compression. Images and encrypted data do not compress, and the attempt dominates the cost. After INCOMPRESSIBLE_MAX
+ * consecutive failures only one record in TRY_EVERY is tried, until one shrinks.
  *
  * I/O. An fsync every SYNC_EVERY_BYTES starts writeback early and keeps the final fsync short. Each also drops the
- * written pages from the page cache: they will not be read soon, and writing to recently used memory is three times
- * as fast (0.1 instead of 0.3 ms per block on a virtual machine).
+ * written pages from the page cache: they will not be read soon, and writing to recently used memory is three times as
+ * fast (0.1 instead of 0.3 ms per block on a virtual machine).
  *
  * Checksums. CRC64 is linear: each block contributes crc * x^(8 * bytes after it) modulo the polynomial. That byte
- * count is known only at the end, so blocks use x^(-8 * end) and the total is finally multiplied by x^(8 * length).
- * The inverse exists because a^(2^64 - 1) = 1 in that field: x^(-8n) is (x^8)^(2^64 - 1 - n), which crc64_combine
+ * count is known only at the end, so blocks use x^(-8 * end) and the total is finally multiplied by x^(8 * length). The
+ * inverse exists because a^(2^64 - 1) = 1 in that field: x^(-8n) is (x^8)^(2^64 - 1 - n), which crc64_combine
  * computes. */
 #include "persist/rdb/snapshot_writer.h"
 
@@ -31,11 +40,11 @@ enum {
     STEP_BYTES = 32 * 1024,     /* serialized per step */
     RECORD_BYTES_MAX = 1 << 20, /* longer records are written in chunks */
     SUM_BYTES = 16 * 1024,      /* minimum bytes per checksum update */
-    UNCOMPRESSED_BYTES_MAX =
-        8 << 20, /* below this backlog, entries that a client waits for are saved uncompressed */
+    /* Below this backlog, entries that a client waits for are saved uncompressed. */
+    UNCOMPRESSED_BYTES_MAX = 8 << 20,
     FREEZE_OBJECT_BYTES = 64 << 10, /* smaller values take at most about 100 microseconds to serialize */
     FREEZE_STRING_BYTES = 256 << 10,
-    FREEZE_CHANGING_BYTES = 4 << 10, /* freezing itself takes about 600 bytes */
+    FREEZE_CHANGING_BYTES = 4 << 10, /* for a value about to change; freezing takes about 600 bytes */
     IN_FLIGHT_MAX = 4,
     SYNC_EVERY_BYTES = 32 << 20,
     SPARE_MAX = 4,
@@ -49,9 +58,9 @@ struct snapshot_block {
     struct snapshot_writer *writer;
     struct buf data;
     uint64_t crc;
-    uint64_t offset;      /* or NO_OFFSET */
-    uint64_t later_bytes; /* of its record, if it is a chunk */
-    bool is_scan_chunk;
+    uint64_t offset;      /* in the file; NO_OFFSET until a range is reserved */
+    uint64_t later_bytes; /* for a chunk of a large record: the bytes that follow it */
+    bool is_scan_chunk;   /* it is a chunk of a large record */
 };
 
 struct snapshot_frozen {
@@ -90,7 +99,7 @@ void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_write
     rdb_index_begin_section(&w->index, options->shard);
 }
 
-/* The range starts with SELECTDB and will hold whole records. */
+/* Reserves a range of the file and lists it in the index. The range must start with SELECTDB and hold whole records. */
 static uint64_t reserve(struct snapshot_writer *w, uint64_t bytes) {
     uint64_t offset = w->options.reserve(w->options.ctx, bytes);
     rdb_index_add_block(&w->index, offset);
@@ -175,7 +184,8 @@ static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill
     rdb_file_put_head(&rdb, &record->saver, record->access);
     w->types |= 1u << entry_type(record->entry);
     unsigned version = rdb_version_of(record->saver.type);
-    if (version > w->version && version != RDB_VERSION_VALKEY) /* the user of that target sets the version */
+    /* For Valkey's format, the caller sets the version. */
+    if (version > w->version && version != RDB_VERSION_VALKEY)
         w->version = version;
 }
 
@@ -188,7 +198,7 @@ static bool step_record(struct snapshot_buffer *fill, struct snapshot_record *re
     return is_complete;
 }
 
-/* Decided once per record (I1). */
+/* Whether to compress is decided once per record, so that both passes agree (I1). */
 static bool should_compress(const struct snapshot_writer *w) {
     return w->options.is_compressing && (w->incompressible < INCOMPRESSIBLE_MAX || w->keys % TRY_EVERY == 0);
 }

@@ -44,7 +44,7 @@ struct snapshot_buffer {
 /* An entry that is being serialized. */
 struct snapshot_record {
     const struct entry *entry;       /* NULL: none */
-    const struct rdb_frozen *frozen; /* that `entry` belongs to, or NULL */
+    const struct rdb_frozen *frozen; /* the frozen value that `entry` belongs to, or NULL */
     int db;
     enum { RECORD_BUFFERING, RECORD_MEASURING, RECORD_WRITING } stage;
     bool is_compressing;
@@ -72,7 +72,7 @@ struct snapshot_writer {
     struct link ready;            /* complete blocks not yet submitted */
     struct link spare;            /* empty blocks for reuse */
     size_t buffered_bytes;        /* of complete blocks in memory */
-    uint64_t written_bytes;       /* so far */
+    uint64_t written_bytes;       /* of blocks whose write has completed */
     unsigned in_flight;           /* writes and fsyncs in flight */
     size_t unsynced_bytes;        /* submitted since the last fsync */
     struct io_file_op sync;
@@ -82,7 +82,7 @@ struct snapshot_writer {
 
     uint64_t keys;           /* saved so far */
     uint64_t sum;            /* XOR of snapshot_sum_of_block over the submitted blocks */
-    struct buf index;        /* its section of the index (rdb_index.h) */
+    struct buf index;        /* this writer's section of the index (rdb_index.h) */
     unsigned incompressible; /* consecutive strings that compression did not shrink */
     unsigned version;        /* lowest RDB version that supports the saved values */
     unsigned types;          /* of the saved values, as bits 1 << enum value_type */
@@ -127,7 +127,8 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd);
 /* Discards all data that is not in flight, to abort the snapshot. */
 void snapshot_writer_drop(struct snapshot_writer *w);
 
-/* True if the scan must go on whatever is buffered, because those blocks may be waiting for its reserved range. */
+/* True if the scan must go on however much is buffered. It is in the middle of a large record, and the reader of a
+ * stream cannot take the buffered blocks before that record's reserved range is filled. */
 static inline bool snapshot_writer_must_continue(const struct snapshot_writer *w) {
     return w->scan.record.entry != NULL && w->scan.record.stage == RECORD_WRITING && w->scan_chunks == 0;
 }

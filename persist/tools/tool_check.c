@@ -1,7 +1,7 @@
 /* tool_check.c: checks the files for --check-rdb and --check-aof. No file is modified.
  *
- * This is their first pass, which finds damage: it verifies the framing and the checksums, and computes the consistent
- * cut as at startup (persist/aof/aof_cut.h). Whether the contents load is left to the start's own code. */
+ * This is the first pass of both tools, which finds damage: it verifies the framing and the checksums, and computes the
+ * consistent cut as at startup (persist/aof/aof_cut.h). Whether the contents load is left to the start's own code. */
 #include "persist/tools/tool_check.h"
 
 #include "core/base/mem.h"

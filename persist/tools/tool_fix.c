@@ -1,12 +1,18 @@
-/* tool_fix.c: --fix-aof makes a damaged AOF loadable with minimal loss; --cut-aof truncates a valid AOF to a point
- * in time.
+/* tool_fix.c: --fix-aof makes a damaged AOF loadable with minimal loss; --cut-aof truncates a valid AOF to a point in
+ * time.
  *
- * A Redis AOF is truncated at the first invalid command. The segments of a Basalt AOF must end at a consistent cut,
- * which is computed as at startup (persist/aof/aof_cut.h) except that it may drop acknowledged writes. Everything
- * later is dropped, including whole generations. --cut-aof ends at the last common marker that no later write can
- * precede.
- *   I1  No file is modified in place. The prefix to keep is copied, fsynced and renamed; the original is kept under
- *       an unused name.
+ * A Redis AOF is truncated at the first invalid command. The segments of a Basalt AOF cannot be truncated one by one:
+ * they must end at a consistent cut, which is computed as at startup (persist/aof/aof_cut.h) except that it may drop
+ * acknowledged writes. Everything later is dropped, including whole generations. For example, with epoch markers M7 and
+ * M8 and appendfsync everysec:
+ *
+ *   segment 0   ... M7 | SET a   (damage)   M8   SET c
+ *   segment 1   ... M7 | SET x   SET y      M8   SET z
+ *
+ * --fix-aof cuts both segments after M7, and keeps each original as NAME.damaged. --cut-aof ends at the last common
+ * marker before which every write is known to be old enough, and keeps the originals as NAME.whole.
+ *   I1  No segment is modified in place. The prefix to keep is copied to a new file (core/io/atomic_file.h), and the
+ *       original is kept under an unused name.
  *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut. */
 #include "persist/tools/tool_fix.h"
 #include "core/base/mem.h"
@@ -57,7 +63,7 @@ static enum err rename_to_backup(const char *path, const char *suffix) {
     return e;
 }
 
-/* I1 */
+/* Replaces the file by its first `bytes`, and keeps the original under a backup name (I1). Prints the outcome. */
 static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
     char fixed[MANIFEST_PATH_MAX];
     struct atomic_file file = {
@@ -78,7 +84,7 @@ static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
     return e == ERR_OK;
 }
 
-/* `answers` is NULL if there is nobody to ask. */
+/* Asks the operator before the first change. Returns true without asking if `answers` is NULL. */
 static bool is_confirmed(FILE *answers) {
     if (!answers)
         return true;
@@ -251,6 +257,7 @@ static bool fix_keep_tails(const struct fix *fix) {
     return e == ERR_OK;
 }
 
+/* Applies the cut in fix->tails: sets the later generations aside, truncates this one and replaces the manifest. */
 static bool fix_write(struct fix *fix, const char *suffix) {
     char path[MANIFEST_PATH_MAX];
     struct manifest_generation *g = fix_generation(fix);
@@ -292,13 +299,14 @@ static bool fix_segments(struct fix *fix, FILE *answers) {
 
 /* Where a generation must end so that it has no write after a given time. */
 struct time_cut {
-    bool is_later;   /* it may have such a write */
-    uint64_t epoch;  /* if so, the last one to keep; 0: none */
+    bool is_later;   /* the generation may have a write after that time */
+    uint64_t epoch;  /* if is_later: the last epoch to keep; 0: none */
     bool has_time;   /* some marker has a timestamp */
-    bool is_untimed; /* the last marker that is kept has none */
+    bool is_untimed; /* the last marker that is kept has no timestamp */
 };
 
-/* A marker dates the writes before it. After a crash and in a copy, the last ones have only the file's time. */
+/* True if segment k may have writes after `until_ms` that follow its last marker. A marker dates the writes before it.
+ * After a crash and in a copy, the last writes have no marker, and only the file's modification time dates them. */
 static bool has_later_tail(const struct fix *fix, unsigned k, uint64_t until_ms) {
     const struct segment_scan *scan = &fix->scans[k];
     struct stat status;
@@ -307,7 +315,8 @@ static bool has_later_tail(const struct fix *fix, unsigned k, uint64_t until_ms)
            (fstat(fix->readers[k].fd, &status) != 0 || (uint64_t)status.st_mtime > until_ms / MS_PER_S);
 }
 
-/* `previous` is the result for the generation before, where the AOF ends if nothing of this one is kept. */
+/* Finds where the current generation must end. `previous` is the result for the generation before it, where the AOF
+ * ends if nothing of this one is kept. */
 static struct time_cut find_time_cut(const struct fix *fix, uint64_t until_ms, struct time_cut previous) {
     struct time_cut cut = {.epoch = UINT64_MAX};
     for (unsigned k = 0; k < fix_generation(fix)->shard_count; k++) {

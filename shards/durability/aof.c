@@ -1,16 +1,22 @@
-/* aof.c: builds frames from effects.
+/* aof.c: turns a shard's effects into the frames of its AOF segment, in the order in which the requests arrived.
  *
- * The AOF is in arrival order, not execution order. A request that waits for a locked key runs after later arrivals,
- * and a transaction's effects return later still. But only the arrival order is consistent across shards
- * (delivery.h), so using it ensures that a marker never splits a transaction and that commit groups (commit_group.h)
- * have no cycles. Replay gives the same data, because requests that conflict with a waiting one queue after it
- * (key_locks.h) and all others commute with it.
- *   I1  `queue` holds the frames from the first unfilled reservation on. If it is empty, they go directly to the
+ * Requests do not always run in that order. One that waits for a locked key runs after later arrivals, and the effects
+ * of a transaction return later still. Such a request reserves its frame on arrival, and later frames queue behind it.
+ * Here `a` is locked when SET a arrives:
+ *
+ *   arrival   SET x    SET a       SET y
+ *   frames    7        8           9
+ *             writer   reserved    complete, but waits in `queue` until SET a has run and filled frame 8
+ *
+ * Arrival order is used because only it is consistent across shards (delivery.h). It ensures that an epoch marker never
+ * splits a transaction, and that commit groups (commit_group.h) have no cycles. Replay still gives the same data:
+ * requests that conflict with a waiting one queue after it (key_locks.h), and all others commute with it.
+ *   I1  `queue` holds the frames from the first unfilled reservation on. While it is empty, frames go directly to the
  *       writer.
  *   I2  A frame ends at a commit_cut. Every effect up to that LSN is in this frame or an earlier one.
- *   I3  Pending effects become a frame before a request gets its own, so each payload starts with no database
- *       selected and the frames for one key are in execution order.
- *   I4  All later reads wait for effects that no command has produced (eviction, expiration). */
+ *   I3  Pending effects become a frame before a request gets its own, so each payload starts with no database selected
+ *       and the frames for one key are in execution order.
+ *   I4  An effect that no command has produced (an eviction or expiration) makes all later reads wait for it. */
 #include "shards/durability/aof.h"
 
 #include "core/base/mem.h"
@@ -44,6 +50,8 @@ bool aof_must_wait(const struct shard *shard, bool is_write) {
 
 /* ---- frames ---- */
 
+/* Passes a complete frame to the writer. Under appendfsync always, frame->known records how far writes may have been
+ * acknowledged, so that recovery notices if it cannot keep them. */
 static void write_frame(struct aof *aof, struct segment_frame *frame, uint64_t seq, struct bytes payload) {
     uint64_t acked = aof__count_acked(aof);
     frame->known = acked >= aof->always_seq ? acked : 0;
@@ -67,7 +75,7 @@ static struct aof_reservation *queue_frame(struct aof *aof, const struct segment
     return reservation;
 }
 
-/* Maintains I1. */
+/* Stops at the first unfilled reservation (I1). */
 void aof__drain(struct aof *aof) {
     LINK_FOR_EACH_SAFE (struct aof_reservation, reservation, &aof->queue, link) {
         if (!reservation->is_filled)
@@ -80,7 +88,7 @@ void aof__drain(struct aof *aof) {
     }
 }
 
-/* For every frame other than a marker. */
+/* Asks shard 0 for another epoch marker (aof_epoch.c). Call it for every frame other than a marker. */
 static void mark_dirty(struct aof *aof) {
     if (aof->is_dirty)
         return;
@@ -113,7 +121,7 @@ static void mark_effects_seen(struct aof *aof) {
     aof->seen_db = aof->shard->engine.effects_db;
 }
 
-/* Accounts for effects that no command produced. */
+/* Gives an LSN to the effects that were produced outside any command. */
 static void update_floor(struct aof *aof) {
     if (aof->shard->engine.effects.len != aof->seen) {
         commit_note_unkeyed(aof->shard, COMMIT_EFFECT_INCIDENTAL); /* I4 */
@@ -121,7 +129,7 @@ static void update_floor(struct aof *aof) {
     }
 }
 
-/* See I3. */
+/* I3 */
 void aof__end_frame(struct aof *aof) {
     struct engine *engine = &aof->shard->engine;
     if (engine->effects.len == 0)
@@ -204,7 +212,7 @@ bool aof_has_new_effects(const struct shard *shard) {
     return shard->engine.effects.len != shard->aof->seen;
 }
 
-/* Completes the separate frame of an executed write. */
+/* Moves the effects of a write that has just run to its reservation or, for a transaction part, to a new frame. */
 static void end_own_frame(struct aof *aof, const struct request *r) {
     struct shard *shard = aof->shard;
     aof->is_own_frame = false;

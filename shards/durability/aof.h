@@ -1,14 +1,14 @@
 /* aof.h: appends a shard's writes to its AOF segment.
  *
- * The engine collects the effects of one event loop iteration, and they become one frame. A part of a cross-shard
- * transaction gets its own frame, with the transaction id and participants. Frames are in the order in which
- * commands arrived: a request that waits for a locked key reserves its frame, and later frames stay in memory until
- * that is filled.
+ * The engine collects the effects (the commands that reproduce its changes) of one event loop iteration, and they
+ * become one frame. A part of a cross-shard transaction gets its own frame, with the transaction id and participants.
+ * Frames are in the order in which commands arrived: a request that waits for a locked key reserves its frame, and
+ * later frames stay in memory until that is filled.
  *
  * The AOF is one condition of the commit rule (commit.h): it reports up to which LSN the effects are stored.
  *
- * Functions require shard->aof (appendonly yes) unless stated otherwise. Thread: the holder of the shard's baton;
- * open, flush and close only on the shard's own thread. */
+ * Functions require shard->aof (appendonly yes) unless stated otherwise. Thread: the holder of the shard's baton; open,
+ * flush and close only on the shard's own thread. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -33,12 +33,12 @@ bool aof_holds_replies(const struct shard *shard);
 /* True while the AOF cannot be written. */
 bool aof_is_failing(const struct shard *shard);
 
-/* True if the reply to a write, or else to a read, waits for the AOF. None does while it is being disabled, and under
- * everysec and no a read does not while it is failing. */
+/* True if the reply to a write (`is_write`) or to a read must wait for the AOF. No reply waits while the AOF is being
+ * disabled. Under everysec and no, reads do not wait while the AOF is failing. */
 bool aof_must_wait(const struct shard *shard, bool is_write);
 
-/* Around a command, for commit.c. A write that `is_part` of a transaction, or has a reservation, gets its own frame.
- * aof_end follows the assignment of the command's LSN. */
+/* commit.c calls these before and after a command. A write that `is_part` of a transaction, or has a reservation, gets
+ * its own frame. aof_end follows the assignment of the command's LSN. */
 void aof_begin(struct shard *shard, bool is_part);
 void aof_end(struct shard *shard, const struct request *request);
 
@@ -47,10 +47,11 @@ bool aof_has_new_effects(const struct shard *shard);
 
 /* ---- reservations; use them through effect_reservation.h ---- */
 
-/* Gives the place of a write that cannot run yet. Returns NULL without an AOF or if the request cannot write. */
+/* Gives a reserved frame for a write that cannot run yet. Returns NULL without an AOF or if the request cannot
+ * write. */
 struct aof_reservation *aof_reserve(struct shard *shard, const struct request *request);
 
-/* Gives the place of this shard's part of a transaction. Returns NULL without an AOF. */
+/* Gives a reserved frame for this shard's part of a transaction. Returns NULL without an AOF. */
 struct aof_reservation *aof_reserve_part(struct shard *shard, uint64_t txn_id,
                                          const struct shard_set *participants);
 
@@ -95,8 +96,8 @@ bool aof_append_marker_while_busy(struct shard *shard, uint64_t epoch, uint64_t 
 void aof_flush_while_busy(struct shard *shard);
 
 /* Call at each tick with the last epoch that all shards have appended. While it does not advance, a power loss would
- * drop ever more of the later frames, so after 0.8 seconds the AOF counts as full. `is_awaited` is false while no
- * markers are sent. */
+ * drop ever more of the later frames, so after 0.8 seconds the AOF counts as full and writes wait. `is_awaited` is
+ * false while no markers are sent. */
 void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_awaited);
 
 /* The current appendfsync policy. */
@@ -108,9 +109,9 @@ struct aof_options {
     int fd;                 /* taken */
     struct tail_entry tail; /* taken */
     struct io_fs *fs;
-    uint64_t id;     /* of the segment */
+    uint64_t id;     /* of the segment, as in the manifest */
     uint64_t offset; /* where the next frame goes */
-    uint64_t seq;    /* of its last frame */
+    uint64_t seq;    /* of the segment's last frame */
     uint64_t epoch;  /* the last epoch that is durable in all segments */
     enum aof_sync sync;
 };
@@ -141,9 +142,9 @@ void aof_flush(struct shard *shard);
 /* on_complete runs once, on the shard's own thread, when the old segment is durable or has failed. */
 struct aof_rotation {
     void (*on_complete)(struct shard *shard, struct aof_rotation *rotation);
-    bool is_lost;       /* the old segment could not be completed */
-    uint64_t end_bytes; /* of the old segment */
-    uint64_t end_frames;
+    bool is_lost;        /* the old segment could not be completed */
+    uint64_t end_bytes;  /* of the old segment */
+    uint64_t end_frames; /* in the old segment */
 };
 
 /* Assigns all later frames to the next segment. Borrows `rotation` until it is committed or aborted. */

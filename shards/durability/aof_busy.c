@@ -1,4 +1,4 @@
-/* aof_busy.c: keeps a shard's AOF advancing during a busy script (busy_loop.h).
+/* aof_busy.c: keeps a shard's AOF advancing while a script runs for longer than busy-reply-threshold (busy_loop.h).
  *
  * The script's effects are incomplete and must not be written. But the other shards continue, and a power loss
  * truncates all segments to the last common marker. Markers are therefore appended during the script, ahead of its

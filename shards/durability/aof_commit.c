@@ -1,6 +1,8 @@
 /* aof_commit.c: the AOF as a condition of the commit rule (commit.h, ADR 40).
  *
- *   I1  frame_cuts holds the LSN at which each frame after `acked` ends. */
+ * The writer counts frames, but replies wait for LSNs. This file translates: if frames 7 and 8 end at the LSNs 21 and
+ * 25, and frame 7 has been written, the limit of COMMIT_AOF becomes 21.
+ *   I1  frame_cuts holds the LSN at which each frame after `acked` ends, reserved frames included. */
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
@@ -9,6 +11,7 @@
 #include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
 
+/* The last frame that is written or, under appendfsync always, fsynced. */
 static uint64_t last_stored(const struct aof *aof) {
     return aof__write_policy(aof) == AOF_SYNC_ALWAYS ? aof->writer.durable : aof->writer.written;
 }
@@ -19,6 +22,7 @@ static uint64_t end_of_frame(const struct aof *aof, uint64_t seq) {
 
 uint64_t aof__count_acked(struct aof *aof) {
     uint64_t stored = last_stored(aof), acked = aof->acked;
+    dcheck(aof->frame_cuts.count == aof->last_seq - acked); /* I1 */
     while (acked < stored && end_of_frame(aof, acked + 1) <= commit_stored_lsn(aof->shard->commit))
         acked++;
     DYNARRAY_DROP_FRONT(&aof->frame_cuts, acked - aof->acked);

@@ -56,7 +56,8 @@ static void on_marker(struct shard *shard, struct message *message) {
     mem_free(marker);
 }
 
-/* A marker must keep its place among the effects, so it overtakes no message from a shard. */
+/* Handles a marker during a busy script. The marker must keep its place among the effects, so it does not overtake a
+ * message from another shard. */
 static bool on_marker_while_busy(struct shard *shard, struct message *message,
                                  const struct message_busy *busy) {
     const struct aof_epoch_marker *marker = CONTAINER_OF(message, struct aof_epoch_marker, message);
@@ -134,6 +135,7 @@ bool aof_epoch_is_durable(const struct server *server, uint64_t epoch) {
            (epoch != 0 && atomic_load(&server->aof->durable_epoch) >= epoch);
 }
 
+/* Updates the two values that aof_epoch_is_durable reads. */
 static void aof_epoch_publish(struct server *server) {
     uint64_t durable = aof_epoch_durable(server);
     bool is_loadable = aof_rewrite_is_aof_loadable(server) && atomic_load(&server->aof->closing_count) == 0;
@@ -149,9 +151,9 @@ static bool aof_epoch_is_on(const struct shard *shard) {
            !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
-/* The last epoch that all shards have appended. The shared value is a minimum that some shard has computed, so it is at
- * most the true one, which is at most the caller's own epoch. If the two bounds are equal, no scan is needed: once a
- * marker has reached all shards, only the first to tick reads their epochs. */
+/* Returns the last epoch that all shards have appended. The cached server->aof->common_epoch is a lower bound, and the
+ * caller's own epoch an upper bound. If the two are equal, no scan is needed. So after each marker, usually only the
+ * first shard to tick reads the epochs of all others. */
 static uint64_t aof_epoch_common(const struct shard *shard) {
     const struct server *server = shard->server;
     uint64_t common = atomic_load(&shard->aof_status->appended_epoch);

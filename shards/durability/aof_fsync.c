@@ -17,12 +17,13 @@
 
 #include <unistd.h>
 
-/* A power loss drops the writes after the last marker that is durable on all shards. That window is 1 s between
- * fsyncs, 0.1 s between markers, plus MARKER_LAG_MAX_NS if a shard stalls. The total must stay below 2 s. */
+/* A power loss drops the writes after the last marker that is durable on all shards. Under everysec that window is 1 s
+ * between fsyncs, 0.1 s between markers, plus MARKER_LAG_MAX_NS if a shard stalls. The total must stay below 2 s. */
 enum { MARKER_LAG_MAX_NS = 800 * NS_PER_MS };
 
 /* ---- durability ---- */
 
+/* Publishes the oldest tracked marker if an fsync has covered it, and then tracks the newest one in its place. */
 static void advance_durable_epoch(struct aof *aof) {
     if (aof->marker_seq && aof->marker_seq <= aof->writer.durable) {
         atomic_store_explicit(&aof->shard->aof_status->durable_epoch, aof->marker_epoch,
@@ -289,7 +290,8 @@ enum err aof_close(struct shard *shard, uint64_t last_epoch) {
     must(link_is_empty(&aof->queue));
     commit_set_quiet(shard, true);
     aof__end_frame(aof);
-    wait_until_durable(aof); /* the marker then records that, so later damage cannot pass for a torn tail */
+    /* The last marker then records that all writes were durable, so that later damage cannot pass for a torn tail. */
+    wait_until_durable(aof);
     aof_append_marker(shard, last_epoch, 0, aof->sync);
     wait_until_durable(aof);
     struct aof_writer *w = &aof->writer;

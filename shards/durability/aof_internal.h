@@ -10,47 +10,50 @@
 
 #include <stdatomic.h>
 
+/* A frame in aof->queue: either a place that a waiting request has reserved, or a complete frame behind such a
+ * place. */
 struct aof_reservation {
     struct link link;
     struct segment_frame frame;
-    uint64_t seq;
+    uint64_t seq; /* the frame's number */
     struct buf payload;
-    bool is_filled;
+    bool is_filled; /* the payload is complete */
     size_t counted; /* bytes charged to queued_bytes */
 };
 
 struct aof {
     struct shard *shard;
     struct aof_writer writer;
-    enum aof_sync sync;
-    struct link queue; /* struct aof_reservation (I1) */
-    size_t queued_bytes;
-    uint64_t last_seq; /* number of the last frame or reservation */
-    size_t seen;       /* bytes of pending effects that have an LSN */
-    int seen_db;       /* the database selected after those bytes */
-    bool is_own_frame; /* the running command gets its own frame */
-    bool is_dirty;     /* a frame was appended since the last marker */
-    bool is_full;      /* it has closed GATE_BACKPRESSURE */
-    /* Frames after the last marker common to all shards. */
-    bool is_marker_overdue; /* they have waited too long for a marker */
-    uint64_t common_epoch;
-    int64_t covered_ns; /* when common_epoch last advanced, or there were no such frames */
-    /* The oldest and the newest marker that are not durable yet. */
+    enum aof_sync sync;  /* the appendfsync policy as of the last marker */
+    struct link queue;   /* struct aof_reservation (I1) */
+    size_t queued_bytes; /* memory of the queued frames that were not reserved */
+    uint64_t last_seq;   /* number of the last frame or reservation */
+    size_t seen;         /* bytes of pending effects that have an LSN */
+    int seen_db;         /* the database selected after those bytes */
+    bool is_own_frame;   /* the running command gets its own frame */
+    bool is_dirty;       /* a frame was appended since the last marker */
+    bool is_full;        /* this AOF has closed GATE_BACKPRESSURE, so writes wait */
+    /* The age of the frames after the last marker that all shards have appended (aof_check_marker_lag). */
+    bool is_marker_overdue; /* such frames have waited too long for the next marker */
+    uint64_t common_epoch;  /* of that marker */
+    int64_t covered_ns;     /* when common_epoch last advanced, or there were no such frames */
+    /* The oldest and the newest marker that are not durable yet; a seq of 0 means none. */
     uint64_t marker_seq, marker_epoch;
     uint64_t next_marker_seq, next_marker_epoch;
     /* Segment rotation. */
     struct aof_rotation *rotation;             /* NULL: no rotation in progress */
     struct aof_reservation *rotation_boundary; /* the boundary in `queue`; never filled */
-    bool is_rotation_reported;
-    bool is_disabling; /* the AOF is being disabled: new replies do not wait for it */
+    bool is_rotation_reported;                 /* rotation->on_complete has been called */
+    bool is_disabling;                         /* the AOF is being disabled: new replies do not wait for it */
     /* Pending replies. */
     struct fsync_delay fsync_delay;
-    uint64_t acked;                       /* frames up to here are stored, with all they depend on */
-    struct DYNARRAY(uint64_t) frame_cuts; /* see aof_commit.c */
+    uint64_t acked;                       /* the last frame that is stored, with all that it depends on */
+    struct DYNARRAY(uint64_t) frame_cuts; /* the LSN at which each frame after `acked` ends */
     /* The marker that began appendfsync always. Earlier frames are not recorded as acknowledged until it is
      * durable on all shards. */
     uint64_t always_seq;
-    uint64_t always_end_seq; /* the marker that ended it: frames up to here still need an fsync */
+    /* The marker that ended appendfsync always; frames up to it still need an fsync. */
+    uint64_t always_end_seq;
 };
 
 /* Turns the engine's pending effects into a frame. */
@@ -77,7 +80,7 @@ void aof__drain(struct aof *aof);
 /* Updates and returns aof->acked. */
 uint64_t aof__count_acked(struct aof *aof);
 
-/* Reports what the writer has stored, which may release replies. */
+/* Reports to commit.h what the writer has stored, which may release replies. */
 void aof__commit(struct aof *aof);
 
 /* Clears this shard's error state after the failed segment has been closed. */

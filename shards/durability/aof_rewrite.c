@@ -1,4 +1,13 @@
-/* aof_rewrite.c: the rewrite state machine. Shard 0 starts each step when the previous one completes.
+/* aof_rewrite.c: the AOF rewrite, which replaces a long log of commands by a snapshot (the base) and new segments.
+ *
+ * Commands keep running meanwhile, and a crash at any step must leave a complete AOF. So the manifest is replaced
+ * twice. Example, with generation 1 in use:
+ *
+ *   manifest at the start   base 1, segments 1 (open)
+ *   after `close`           base 1, segments 1 (closed), segments 2 (open)      base 2 is still being written
+ *   after `finish`                               base 2, segments 2 (open)
+ *
+ * Shard 0 starts each step when the previous one completes:
  *   prepare   Background I/O creates the new generation's empty segments and its base file.
  *   snapshot  At one point of the serial order, every shard starts the snapshot and a segment rotation
  *             (aof_rotate_begin). Later frames are buffered.
@@ -12,21 +21,21 @@
  * base and the new generation. Each holds all data. If the snapshot fails, the AOF stays complete, with one more
  * generation.
  *
- * An initial rewrite, which enables the AOF at run time, has no old files to fall back on. It skips `close`, keeps
+ * An *initial* rewrite, which enables the AOF at run time, has no old files to fall back on. It skips `close`, keeps
  * temporary file names until `finish`, and adds a step before `snapshot`:
  *   fence     Every shard waits twice for all earlier requests. The first fence opens a detached AOF. After the
  *             second, every waiting request has a reservation and is thus clearly before or after the snapshot
  *             point.
  *
- * A rewrite is also initial if the AOF is displaced, that is, not what its path names any more. `prepare` opens the
- * directory once, and all later steps use that descriptor.
+ * A rewrite is also initial if the AOF is *displaced*: its files were deleted or replaced, so that a restart would not
+ * find what the server appends. `prepare` opens the directory once, and all later steps use that descriptor.
  *
  * The base is renamed after the manifest that lists it is written; recovery completes an interrupted rename.
  *   I1  A new segment is not written until a durable manifest lists it, unless it has a temporary name.
- *   I2  A generation is marked closed only when all its segments are durable. Once such a manifest may be on disk,
- *       the old segments are never appended to again.
- *   I3  A directory is locked while the server changes files in it. After a move, the old one is unlocked only when
- *       all shards have rotated. */
+ *   I2  A generation is marked closed only when all its segments are durable. Once such a manifest may be on disk, the
+ *       old segments are never appended to again.
+ *   I3  A directory is locked while the server changes files in it. After a move, the old one is unlocked only when all
+ *       shards have rotated. */
 #include "shards/durability/aof_rewrite.h"
 
 #include "core/base/mem.h"
@@ -69,38 +78,38 @@ struct aof_rewrite_part {
     struct aof_rewrite_run *run;
     struct aof_rotation rotation;
     int fd;                 /* the new segment; aof_rotate_commit takes it */
-    struct tail_entry tail; /* likewise */
-    uint64_t id;
-    uint64_t offset;
+    struct tail_entry tail; /* aof_rotate_commit takes it too */
+    uint64_t id;            /* of the new segment */
+    uint64_t offset;        /* where the first frame goes */
 };
 
 struct aof_rewrite_run {
     struct server *server;
     struct snapshot snapshot;
     struct background_io bg_io;
-    char dir[PATH_MAX];           /* the directive */
+    char dir[PATH_MAX];           /* the `dir` directive when the rewrite began */
     char path[MANIFEST_PATH_MAX]; /* of the AOF directory */
-    int dir_fd;                   /* that directory; -1: not open, or a simulated disk */
+    int dir_fd;                   /* the AOF directory; -1: not open, or a simulated disk */
     bool has_new_lock;            /* dir_fd locks it, and is to replace server->aof->lock */
-    struct io_fs *dir_fs;         /* starts at dir_fd */
+    struct io_fs *dir_fs;         /* resolves paths relative to dir_fd */
     struct manifest_location location;
     struct manifest manifest;
     uint64_t number;    /* of the new generation */
     uint64_t epoch;     /* of its first marker */
     enum aof_sync sync; /* if is_initial: the policy of the new AOF */
     struct aof_rewrite_part *parts;
-    bool is_initial;     /* there is no complete AOF to fall back on */
-    bool is_aof_enabled; /* false with appendonly no: the new segments stay empty */
-    bool is_displaced;   /* it replaces a displaced AOF */
-    bool has_set_aside;  /* it has moved files to `aside` */
-    char aside[32];
-    struct aof_rewrite_rivalry rivalry; /* a copy of the server's, which it replaces at the end */
+    bool is_initial;                    /* there is no complete AOF to fall back on */
+    bool is_aof_enabled;                /* false with appendonly no: the new segments stay empty */
+    bool is_displaced;                  /* this rewrite replaces a displaced AOF */
+    bool has_set_aside;                 /* files that were in the way are now in `aside` */
+    char aside[32];                     /* a subdirectory, replaced-TIME */
+    struct aof_rewrite_rivalry rivalry; /* a copy, written back to the server at the end */
     unsigned fences;                    /* completed fences */
     unsigned waiting;                   /* shards that have not responded */
-    bool is_rotated;
-    bool is_manifest_replaced;  /* writing the closing manifest failed, but it is in place */
+    bool is_rotated;                    /* no shard is still switching segments */
+    bool is_manifest_replaced;          /* writing the closing manifest failed, but it is in place */
     bool is_manifest_uncertain; /* either manifest may be on disk, so recovery may miss later frames */
-    bool has_found_displaced;   /* the AOF that it was to continue is displaced: an initial rewrite follows */
+    bool has_found_displaced;   /* the old AOF turned out to be displaced, so an initial rewrite follows */
     bool is_snapshot_done;
     int64_t begun_s;
     enum err fault;
@@ -120,7 +129,8 @@ static void run_log_failure(const struct aof_rewrite_run *run) {
                run->why[0] ? run->why : err_explain(run->fault), run->path);
 }
 
-/* Writes are refused while the only AOF is one that no restart would find. */
+/* Ends a rewrite that was to replace a displaced AOF. If it has failed, writes are refused, because the only AOF is one
+ * that no restart would find. */
 static void run_settle_displaced(const struct aof_rewrite_run *run) {
     struct server *server = run->server;
     if (run->has_set_aside)
@@ -137,7 +147,8 @@ static void run_settle_displaced(const struct aof_rewrite_run *run) {
                    "The data is only in memory: writes are refused until the AOF has been written to %s or, "
                    "after CONFIG SET dir, elsewhere",
                    run->path);
-    gate_set_aof_fault(server, run->fault == ERR_AGAIN ? ERR_BUSY : run->fault); /* locked */
+    /* ERR_AGAIN means that another server has the directory. */
+    gate_set_aof_fault(server, run->fault == ERR_AGAIN ? ERR_BUSY : run->fault);
 }
 
 static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
@@ -189,8 +200,8 @@ static void run_remove_unlisted_segments(struct aof_rewrite_run *run) {
         aof_files_remove_segments(&run->location, &run->manifest.generations[0]);
 }
 
-/* Call when the manifest may list the new segments. It goes by their descriptors, which no shard closes during a
- * rewrite, because the paths may already name copies. */
+/* Records the identity of the new segments for dir_watch.c. Call it when the manifest may list them. It uses their
+ * descriptors, which no shard closes during a rewrite, because the paths may already name copies. */
 static void run_update_fingerprint(const struct aof_rewrite_run *run) {
     uint64_t fingerprint = 0;
     bool is_known = run->dir_fd >= 0 && run->is_aof_enabled;
@@ -199,7 +210,7 @@ static void run_update_fingerprint(const struct aof_rewrite_run *run) {
     run->server->aof->fingerprint = is_known ? fingerprint : 0;
 }
 
-/* Fails the rewrite if `path` no longer names the file that it has opened. Call before a manifest lists that file. */
+/* Fails the rewrite if `path` no longer names the open file `fd`. Call it before a manifest lists that file. */
 static void run_check_name(struct aof_rewrite_run *run, const char *path, int fd) {
     if (run->fault == ERR_OK && run->dir_fd >= 0)
         run->fault = aof_dir_check_name(run->dir_fd, path, fd, run->why, sizeof run->why);
@@ -224,6 +235,8 @@ static void run_close_segments(struct aof_rewrite_run *run) {
     }
 }
 
+/* Completes the base and writes the manifest that lists it. That manifest is the commit point, so the name of the
+ * temporary base must be durable first. The renames that follow can be repeated by recovery. */
 static void run_publish(struct aof_rewrite_run *run) {
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->location.fs, run->snapshot.fd);
@@ -342,7 +355,8 @@ static void run_write_closing_manifest(struct aof_rewrite_run *run) {
         run_update_fingerprint(run);
 }
 
-/* If listed files have been deleted, no manifest is of any use, and the server must stay up to write the AOF again. */
+/* The step `close`. If it fails because listed files were deleted, it does not matter which manifest is on disk. The
+ * failure is then not permanent: the server must stay up to write the AOF again. */
 static void run_close(struct background_io *bg_io) {
     struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
     run_check_segment_names(run);
@@ -446,7 +460,7 @@ static struct io_fs *server_fs(const struct server *server) {
     return server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
 }
 
-/* The two names never change, so any thread may read them. */
+/* appenddirname and appendfilename never change, so any thread may read them. */
 enum err aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out,
                              struct manifest_location *location_out) {
     size_t len = 0;
@@ -460,8 +474,8 @@ enum err aof_rewrite_resolve(const struct server *server, const char *dir, char 
     return e;
 }
 
-/* Sets run->location. An initial rewrite creates and locks the directory if it is not the locked one (I3). Any other
- * stops with ERR_STALE and sets has_found_displaced if the AOF is not there. */
+/* Opens the AOF directory and sets run->location. An initial rewrite creates and locks the directory unless it is the
+ * one already locked (I3). Any other rewrite returns ERR_STALE and sets has_found_displaced if the AOF is not there. */
 static enum err run_open_dir(struct aof_rewrite_run *run) {
     const struct server *server = run->server;
     int lock = server->aof->lock;
@@ -498,7 +512,8 @@ static void run_write_back(const struct aof_rewrite_run *run) {
     }
 }
 
-/* Numbers an initial rewrite. Two servers would replace each other's AOF for ever, and keep every copy. */
+/* Chooses the generation number of an initial rewrite. It gives up if another server keeps creating later generations:
+ * the two would replace each other's AOF for ever, and keep every copy. */
 static enum err run_number_base(struct aof_rewrite_run *run) {
     struct aof_rewrite_rivalry *rivalry = &run->rivalry;
     uint64_t highest = aof_files_highest(&run->location);
@@ -656,6 +671,7 @@ uint64_t aof_rewrite_aof_bytes(const struct server *server) {
     return bytes;
 }
 
+/* True if the AOF has reached auto-aof-rewrite-min-size and has grown by auto-aof-rewrite-percentage. */
 static bool has_grown(const struct shard *shard) {
     const struct server *server = shard->server;
     const struct config *config = server->config;

@@ -18,7 +18,7 @@ struct shard;
 /* Detects a server on another host that writes the same AOF, which the lock does not reach (ADR 157). */
 struct aof_rewrite_rivalry {
     uint64_t own_number; /* of the last generation that a rewrite has created; 0: none */
-    unsigned count;      /* of consecutive rewrites that have found a later one */
+    unsigned count;      /* consecutive rewrites that have found a later generation */
 };
 
 struct aof_rewrite {
@@ -26,23 +26,23 @@ struct aof_rewrite {
     bool is_scheduled;           /* start one after the current operation */
     /* Like is_scheduled, but reported to the client as started: it only waits for a canceled operation to end. */
     bool is_starting;
-    bool is_last_ok;
+    bool is_last_ok;   /* aof_last_bgrewrite_status */
     bool is_suspended; /* see aof_toggle_suspend */
-    bool is_replacing; /* from then until the new AOF is complete */
+    bool is_replacing; /* from a suspension or displacement until the new AOF is complete */
     /* No manifest lists the segments: the AOF was enabled at run time and has no base yet, or it is displaced. */
     bool is_unlisted;
     bool is_displaced; /* from aof_rewrite_note_displaced until a new AOF is complete or appendonly is no */
-    unsigned restarts; /* of its replacement, because files vanished meanwhile */
+    unsigned restarts; /* how often the replacement of a displaced AOF began again because files vanished */
     struct aof_rewrite_rivalry rivalry;
     /* The last rewrite ran with appendonly no. Nothing was appended since, and DEBUG LOADAOF may load it. */
     bool is_standalone;
-    int64_t last_duration_s; /* -1 before the first one */
-    int64_t last_try_ns;     /* monotonic clock */
-    uint64_t last_peak_bytes;
-    uint64_t count;
-    uint64_t failures;     /* since the last success */
-    uint64_t closed_bytes; /* size of the base and the closed segments */
-    uint64_t base_bytes;   /* total AOF size after the last rewrite or at startup */
+    int64_t last_duration_s;  /* -1 before the first one */
+    int64_t last_try_ns;      /* when the last rewrite started; monotonic clock */
+    uint64_t last_peak_bytes; /* memory that the last rewrite's snapshot held */
+    uint64_t count;           /* successful rewrites */
+    uint64_t failures;        /* since the last success */
+    uint64_t closed_bytes;    /* size of the base and the closed segments */
+    uint64_t base_bytes;      /* total AOF size after the last rewrite or at startup */
 };
 
 void aof_rewrite_init(struct aof_rewrite *rewrite);
@@ -54,8 +54,8 @@ void aof_rewrite_start(struct shard *shard);
  * one is already in progress, unless that replaces a displaced AOF. */
 bool aof_rewrite_request(struct shard *shard);
 
-/* Where the AOF belongs if the `dir` directive is `dir` (workdir.h). The location borrows `path_out`, which has
- * MANIFEST_PATH_MAX bytes. After an error, nothing may be written there. Blocks; any thread. */
+/* Computes where the AOF belongs if the `dir` directive is `dir` (workdir.h). The location borrows `path_out`, which
+ * has MANIFEST_PATH_MAX bytes. After an error, nothing may be written there. Blocks; any thread. */
 enum err aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out,
                              struct manifest_location *location_out) ATTR_MUST_USE;
 
@@ -69,7 +69,7 @@ void aof_rewrite_retry_displaced(struct server *server);
 /* True if an AOF is open and holds the whole data set. */
 bool aof_rewrite_has_aof(const struct shard *shard);
 
-/* True if, in addition, a restart would find it and only its tail could be missing. */
+/* True if aof_rewrite_has_aof holds and a restart would find that AOF, with at most its last writes missing. */
 bool aof_rewrite_is_aof_loadable(const struct server *server);
 
 /* Starts a rewrite if one is scheduled or auto-aof-rewrite-percentage is reached. Call at each tick. */

@@ -101,7 +101,7 @@ bool aof_is_detached(const struct shard *shard) {
 void aof_try_close_detached(struct shard *shard) {
     struct aof *aof = shard->aof;
     aof_flush(shard); /* also discards this iteration's effects */
-    /* The waiters that it passes have no reservation. */
+    /* key_locks_may_pass ignores some waiting requests, but those have no reservation. */
     if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST) || !link_is_empty(&aof->queue))
         return;
     aof__free(aof);

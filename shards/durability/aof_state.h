@@ -10,7 +10,7 @@ struct aof_status {
     atomic_bool is_lost;                 /* the error is permanent: an fsync failed */
     atomic_uint_fast64_t appended_epoch; /* the last marker passed to the writer */
     atomic_uint_fast64_t durable_epoch;  /* the last marker that is durable */
-    atomic_bool is_held_up; /* frames wait for a file operation, although the policy is not `always` */
+    atomic_bool is_held_up; /* unwritten frames wait for a file operation, and the policy is not `always` */
     atomic_uint_fast64_t file_bytes; /* published copy of aof_sizes.file_bytes */
 };
 
@@ -26,7 +26,7 @@ struct aof_shared {
     uint64_t always_epoch;
     /* The first epoch of the current segments; 0 if they were opened by recovery. */
     uint64_t first_epoch;
-    /* Recovery sets these two; afterwards only background I/O changes them. */
+    /* Recovery sets `lock` and `fingerprint`. Afterwards only background I/O changes them. */
     atomic_int lock;                  /* descriptor that locks the AOF directory; -1: none */
     atomic_uint_fast64_t fingerprint; /* of the segments in use (aof_dir.h) */
     atomic_uint closing_count;        /* shards that have yet to close an AOF being disabled */

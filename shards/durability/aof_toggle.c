@@ -70,7 +70,8 @@ void aof_toggle_apply(struct shard *shard) {
         atomic_load(&server->is_stopping))
         return;
     bool can_retry = aof_rewrite_backoff_elapsed(shard, ENABLE_RETRY_S);
-    /* Its replacement has failed, perhaps for want of the space that deleted segments hold while they are open. */
+    /* The rewrite that was to replace a displaced AOF has failed, perhaps because the deleted segments still occupy the
+     * disk while they are open. Closing them frees that space. */
     bool is_useless = server->rewrite->is_displaced && atomic_load(&server->aof->is_lost);
     if (shard->aof != NULL && (!is_wanted || is_useless || (can_retry && aof_toggle_has_lost(server)))) {
         aof_toggle_off(shard); /* a new AOF can start once this one has closed */

@@ -23,10 +23,12 @@ void aof_toggle_try_close(struct shard *shard);
 /* Once a tick, on each shard's thread. */
 void aof_toggle_tick(struct shard *shard);
 
-/* For replacing the data set, on shard 0. Call the first until it returns true: the AOF is then closed, and its files
- * are kept. The second starts a new AOF if appendonly is yes. */
+/* Close and restart the AOF around a replacement of the data set, such as a full sync. On shard 0. Call
+ * aof_toggle_suspend until it returns true: the AOF is then closed, and its files are kept. aof_toggle_resume starts a
+ * new AOF if appendonly is yes. */
 bool aof_toggle_suspend(struct shard *shard);
 void aof_toggle_resume(struct shard *shard);
 
-/* True while that new AOF is being written and has not failed. */
+/* True while the AOF that follows aof_toggle_resume, or replaces a displaced one, is being written and has not
+ * failed. */
 bool aof_toggle_is_replacing(const struct server *server);

@@ -27,7 +27,8 @@ void cmd_save(struct exec *x) {
         rdb_save_request(shard, RDB_SAVE_FOREGROUND, deferred_begin(x), false);
 }
 
-/* A shard port joins the work that the same command has started on another one. */
+/* Replies that the work is already in progress. A cluster client may send one command to every shard port
+ * (port_request.h); such a repetition gets the success reply `started` instead. */
 static void reply_in_progress(struct exec *x, const char *started, const char *what) {
     if (port_request_take_repeat(x))
         resp_simple(x->out, bytes_cstr(started));

@@ -1,16 +1,47 @@
-/* commit.c: assigns LSNs, combines the conditions, and notifies the shards that hold replies.
+/* commit.c: holds back each reply until the writes that it reveals are safe.
  *
- * There are two levels, told apart by the low bit of a reply's LSN (pending_replies.h): stored, and also replicated. A
- * reply gets the lowest level that it needs, so that replicas which do not answer hold up neither messages nor reads of
- * other keys.
+ * The problem. A command changes memory at once, but its effect reaches the AOF and the replicas later. If the reply
+ * left first, a crash could undo a write that a client has seen. That also holds for a read which returns another
+ * client's new value. Stopping the shard for each write would be too slow, so commands keep running and only their
+ * replies wait.
  *
- *   I1  `lsn` is even and goes to the next effect. Cuts, and so all limits, are odd and cover both levels below them.
- *   I2  `committed` only rises and stays below `lsn`. A coordinator in to_notify hears of every rise until its LSN is
- *       reached.
+ * Each effect gets a log sequence number (LSN) of its shard. Each condition (the AOF, the replicas; see commit.h)
+ * reports the LSN up to which it is met, its limit. A reply carries the LSN that it depends on. The coordinator, which
+ * is the shard that has the client's connection, holds the reply until all limits have reached that LSN.
+ *
+ * Example: appendfsync everysec, no replicas. `lsn` is 10, and everything up to 9 is committed.
+ *
+ *   client A   SET a 1      the effect gets LSN 10, noted in last_write; the reply waits for 10
+ *   client B   GET a        finds 10 in last_write; the reply waits for 10
+ *   client C   GET b        finds no recent write; the reply leaves at once
+ *   then       commit_cut   ends the AOF frame with both levels of LSN 10: returns 11, and `lsn` becomes 12
+ *              write()      returns; the AOF sets its limit to 11, and A and B get their replies
+ *
+ *   the key's shard                                                       the coordinator
+ *   commit_end ------------------------ reply, LSN 10 ------------------> holds it (pending_replies.h)
+ *   AOF, replicas: commit_set_limit(11)
+ *     `-> committed = 11 -------------- commit_notice ------------------> releases the replies up to 11
+ *
+ * Levels. The low bit of a reply's LSN says how far the effect must get. So effects use only even numbers, and under
+ * min-replicas-to-ack the SET above would wait for 11 instead of 10.
+ *
+ *   level 0, stored       committed[0] follows the lower of COMMIT_AOF and COMMIT_STREAMS
+ *   level 1, replicated   committed[1] follows the lowest of committed[0], COMMIT_MERGED and COMMIT_REPLICAS
+ *
+ * A reply gets the lowest level that it needs. Replicas that do not answer therefore delay neither a PUBLISH nor the
+ * reads of other keys.
+ *
+ * Transactions. Recovery drops a cross-shard MSET that lacks a part, and every later frame of the other participants.
+ * So committed[0] stops before a part until all parts are stored (commit_group.h).
+ *
+ *   I1  `lsn` is even and goes to the next effect. A cut is odd, so it covers both levels of every earlier LSN.
+ *   I2  `committed` only rises and stays below `lsn`. A coordinator in to_notify gets a notice of every rise until its
+ *       LSN is reached.
  *   I3  A write whose keys are not known raises `floor`, which all later reads wait for. A hash collision in last_write
  *       can make a read wait unnecessarily, but never makes it skip a required wait.
  *   I4  `abandoned` is stored before `committed` passes it, and loaded after. Otherwise a coordinator could see an
- *       abandoned LSN as committed and acknowledge it. */
+ *       abandoned LSN as committed and acknowledge it.
+ *   I5  committed[1] <= committed[0]: an effect counts as replicated only once it is stored. */
 #include "shards/durability/commit.h"
 
 #include "core/base/mem.h"
@@ -21,7 +52,10 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
-enum { LAST_WRITES = 32768, ANY_KEY = COMMIT_HASHES_MAX + 1 };
+enum {
+    LAST_WRITES = 32768,             /* entries of last_write; a power of two */
+    ANY_KEY = COMMIT_HASHES_MAX + 1, /* a hash_count that means: the command may access any key */
+};
 
 static inline void raise_to(uint64_t *value, uint64_t at_least) {
     if (at_least > *value)
@@ -50,10 +84,11 @@ uint64_t commit_cut(struct shard *shard) {
     struct commit *commit = shard->commit;
     commit->lsn += commit->is_lsn_used ? 2 : 0;
     commit->is_lsn_used = false;
-    return commit->lsn - 1; /* I1 */
+    dcheck(commit->lsn % 2 == 0); /* I1 */
+    return commit->lsn - 1;
 }
 
-/* Records an effect at `lsn`, and returns that with the level that it needs. */
+/* Records an effect at the even `lsn`. Returns `lsn` with the level bit set if the effect changes data. */
 static inline uint64_t note_newest(struct commit *commit, uint64_t lsn, bool is_data) {
     raise_to(&commit->newest[0], lsn);
     if (is_data)
@@ -79,7 +114,8 @@ uint64_t commit_reserve(struct shard *shard, bool is_part) {
 
 /* ---- committing ---- */
 
-/* "This is what shard `from` has committed, and one of your commit groups may have committed." */
+/* Tells a shard how far shard `from` has committed. The receiver releases the replies that it holds for `from`, and
+ * checks whether one of its own commit groups has committed meanwhile. */
 struct commit_notice {
     struct message message;
     unsigned from;
@@ -101,7 +137,7 @@ static bool is_aof_lost(const struct shard *shard) {
 
 void commit_poll(struct shard *shard, unsigned from) {
     struct pending_progress progress = load_progress(shard->server->shards[from]->commit);
-    if (LIKELY(!is_aof_lost(shard))) /* replies that are on their way must meet the notice */
+    if (LIKELY(!is_aof_lost(shard))) /* after a loss, only the notice may settle the replies in transit */
         pending_replies_commit(shard, from, &progress, false);
 }
 
@@ -128,12 +164,14 @@ static void send_notices(struct shard *shard, const struct shard_set *targets,
     }
 }
 
-/* Maintains I2. */
+/* Raises committed[level] to `limit`, and adds the coordinators that wait at this level to `notify` (I2). */
 static void advance(struct shard *shard, unsigned level, uint64_t limit, struct shard_set *notify) {
     struct commit *commit = shard->commit;
     uint64_t lsn = limit >= commit->lsn ? commit_cut(shard) : limit;
     if (lsn <= atomic_load_explicit(&commit->committed[level], memory_order_relaxed))
         return;
+    dcheck(lsn < commit->lsn);                                                                      /* I2 */
+    dcheck(level == 0 || lsn <= atomic_load_explicit(&commit->committed[0], memory_order_relaxed)); /* I5 */
     atomic_store_explicit(&commit->committed[level], lsn, memory_order_release);
     struct shard_set *waiting = &commit->to_notify[level];
     for (unsigned c = shard_set_next(waiting, 0); c < SHARDS_MAX; c = shard_set_next(waiting, c + 1)) {
@@ -143,6 +181,8 @@ static void advance(struct shard *shard, unsigned level, uint64_t limit, struct 
     }
 }
 
+/* Recomputes both levels from the limits and the commit groups. Then sends a notice to the shards in `notify` and to
+ * the coordinators that wait, and releases the replies that this shard holds itself. */
 static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     struct commit *commit = shard->commit;
     const uint64_t *limits = commit->limits;
@@ -160,6 +200,7 @@ static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     pending_replies_commit(shard, shard->index, &progress, is_aof_lost(shard));
 }
 
+/* Turns LSNs on or off. Without an AOF and replicas no reply can wait, so commands skip commit_begin and commit_end. */
 static void switch_lsns(struct shard *shard) {
     struct commit *commit = shard->commit;
     shard->has_lsns = commit->is_replicated || commit->limits[COMMIT_AOF] != UINT64_MAX ||
@@ -226,13 +267,14 @@ void commit_end_group(struct shard *shard) {
 
 /* ---- what a reply waits for ---- */
 
-/* False while the state of the AOF exempts such a reply from waiting until it is stored. */
+/* True if a reply must wait until its effect is stored. `is_in_aof`: the command has written to the AOF. The exceptions
+ * are those of aof_must_wait. */
 static inline bool needs_store(const struct shard *shard, bool is_in_aof) {
     return shard->aof == NULL || aof_must_wait(shard, is_in_aof) ||
            (shard->commit->limits[COMMIT_STREAMS] != UINT64_MAX && !aof_is_failing(shard));
 }
 
-/* Returns `lsn` at the level that a read which has seen it must wait for, or 0. */
+/* Returns the LSN that a read must wait for if it has seen the effect at `lsn`, or 0 if it need not wait. */
 static inline uint64_t wait_for_seen(const struct shard *shard, uint64_t lsn) {
     const struct commit *commit = shard->commit;
     if ((lsn & LSN_IS_REPLICATED) && lsn > commit->limits[COMMIT_REPLICAS] && !INJECTED(NO_READ_ACK_WAIT))
@@ -241,7 +283,8 @@ static inline uint64_t wait_for_seen(const struct shard *shard, uint64_t lsn) {
     return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;
 }
 
-/* The same for the command that has produced it. */
+/* Returns the LSN that the command which produced the effect at `lsn` must wait for, or 0. Unlike a read, it also waits
+ * for COMMIT_MERGED. */
 static inline uint64_t wait_for_own(const struct shard *shard, uint64_t lsn, bool is_in_aof) {
     const struct commit *commit = shard->commit;
     if ((lsn & LSN_IS_REPLICATED) &&
@@ -271,6 +314,7 @@ void commit_track_write_all(struct shard *shard, uint64_t lsn) {
     raise_to(&shard->commit->floor[lsn & LSN_IS_REPLICATED], lsn);
 }
 
+/* Applies wait_for_seen to one LSN of each level, and combines the results. */
 static inline uint64_t wait_for_both(const struct shard *shard, const uint64_t lsns[2]) {
     return lsn_later(wait_for_seen(shard, lsns[0]), wait_for_seen(shard, lsns[LSN_IS_REPLICATED]));
 }
@@ -288,7 +332,8 @@ uint64_t commit_read_all_lsn(const struct shard *shard) {
 }
 
 uint64_t commit_await(struct shard *shard, const struct request *r, uint64_t lsn) {
-    /* A promotion waits for these replies. Those of a slot import are held: its slots move once replicas have them. */
+    /* On a replica, the primary's commands wait only until they are stored, because a promotion waits for their
+     * replies. The commands of a slot import keep their level: the slots move only once the replicas have the keys. */
     if (UNLIKELY(r->flags & REQUEST_FROM_PRIMARY) && shard->engine.is_replica)
         lsn = wait_for_own(shard, lsn & ~(uint64_t)LSN_IS_REPLICATED, request_may_write(r));
     if (lsn != 0 && r->to.coordinator != shard->index) {
@@ -302,7 +347,7 @@ static inline bool has_reserved_lsn(const struct shard *shard) {
     return shard->reservation != NULL && shard->reservation->lsn != 0;
 }
 
-/* The effects of a running write will get this LSN in end_effects. */
+/* A write that is still running has no LSN yet. `own` is the one that end_effects will give to its effects. */
 uint64_t commit_await_all(struct shard *shard, const struct request *r) {
     struct commit *commit = shard->commit;
     uint64_t lsn = commit_read_all_lsn(shard);
@@ -342,6 +387,7 @@ uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is
 
 /* ---- commands ---- */
 
+/* Sets commit->hashes to the keys that the request may access. */
 static void collect_hashes(struct shard *shard, const struct request *r) {
     struct commit *commit = shard->commit;
     if (r->multi == NULL && r->command->scope != SCOPE_ALL && r->command->keyspec_count == 0 &&
@@ -373,7 +419,8 @@ static uint64_t lsn_for_read(const struct shard *shard) {
     return lsn;
 }
 
-/* A write without keys, such as FUNCTION LOAD, may show in any reply. */
+/* Makes later reads of the command's keys wait for `lsn`. A write without keys, such as FUNCTION LOAD, may show in any
+ * reply, so all reads wait for it. */
 static void track_command(struct shard *shard, const struct request *r, uint64_t lsn) {
     const struct commit *commit = shard->commit;
     if (commit->hash_count > COMMIT_HASHES_MAX ||
@@ -394,7 +441,7 @@ static inline uint64_t end_effects(struct shard *shard, const struct request *r,
     uint8_t effects = commit->effects;
     commit->is_running = commit->is_part = false;
     commit->effects = 0;
-    /* Of the parts of FLUSHALL, only one has an effect for replicas. */
+    /* A transaction part always counts as data, because only one part of a FLUSHALL has an effect for replicas. */
     *is_data_out = (effects & COMMIT_EFFECT_DATA) || is_part || (is_in_aof && !commit->is_replicated);
     uint64_t lsn = 0;
     if (UNLIKELY(is_reserved))

@@ -1,10 +1,12 @@
-/* commit.h: decides which replies must wait, and releases them (ADR 40, ADR 150).
+/* commit.h: decides which replies must wait, and releases them (ADR 40, ADR 150). commit.c opens with an example.
  *
- * While the shard has an AOF or is replicated, each effect gets a log sequence number (LSN). A reply carries the LSN it
- * depends on: a write's own or, for a read, that of the last write to the same key, found in a small hash table. Its
- * coordinator holds it (pending_replies.h) until every condition has reached that LSN.
+ * While the shard has an AOF or is replicated, each effect (the command that is logged for a change) gets a log
+ * sequence number (LSN). A reply carries the LSN it depends on. For a write that is its own LSN. For a read it is the
+ * LSN of the last write to the same key, found in a small hash table. The shard that has the client's connection, the
+ * coordinator, holds the reply (pending_replies.h) until every condition has reached that LSN.
  *
- * LSNs never restart. They rise in arrival order, and commands between two cuts share one.
+ * LSNs never restart, and rise in the order in which requests arrived. A cut (commit_cut) ends the current LSN, for
+ * example at the end of an AOF frame. All commands between two cuts share one LSN.
  *
  * Thread: the holder of the shard's baton. Functions work without shard->has_lsns unless stated otherwise. */
 #pragma once
@@ -17,9 +19,11 @@
 
 struct shard;
 
-/* The first two define when an effect is *stored*. A part of a cross-shard transaction, and all that follows it, also
- * waits until the other parts are stored (commit_group.h). The others concern only changes to the data, not messages or
- * expiry, and their owners must never split a transaction. */
+/* What a reply can wait for. An effect is *stored* once COMMIT_AOF and COMMIT_STREAMS are met. A part of a cross-shard
+ * transaction, and every later effect, also waits until the other parts are stored (commit_group.h).
+ *
+ * COMMIT_MERGED and COMMIT_REPLICAS concern only changes to the data, not messages or expiry. Commit groups do not
+ * apply to these two, so their limits must never split a transaction. */
 enum commit_condition {
     COMMIT_AOF,      /* written to the AOF, or synced under appendfsync always */
     COMMIT_STREAMS,  /* handed to the kernel for every replica that gets one stream per shard */
@@ -30,36 +34,36 @@ enum commit_condition {
 
 /* Flags that say what a command or a reservation has given to replicas. */
 enum commit_effect {
-    COMMIT_EFFECT_INCIDENTAL = 1, /* see struct effect */
-    COMMIT_EFFECT_DATA = 2,
+    COMMIT_EFFECT_INCIDENTAL = 1, /* a message, an expiry or an eviction */
+    COMMIT_EFFECT_DATA = 2,       /* a change that a client has asked for */
 };
 
 enum { COMMIT_HASHES_MAX = 64 };
 
 /* Fields are private. Arrays of two are indexed by LSN_IS_REPLICATED. The invariants are in commit.c. */
 struct commit {
-    /* Read by coordinators (I4). */
+    /* Coordinators read these fields from their own threads (I4). */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t committed[2];
-    atomic_uint_fast64_t abandoned;
+    atomic_uint_fast64_t abandoned; /* up to this LSN, replies that wait for replicas become errors */
 
-    _Alignas(CACHE_LINE_BYTES) uint64_t lsn; /* I1 */
-    bool is_lsn_used;
-    bool is_replicated;
-    bool is_quiet;
-    bool is_running;      /* between commit_begin and commit_end */
-    bool is_part;         /* the running command is one of a cross-shard transaction */
-    uint8_t effects;      /* of the running command: enum commit_effect */
-    uint64_t newest[2];   /* the highest LSN of any effect */
-    uint64_t floor[2];    /* I3 */
-    uint64_t *last_write; /* by key hash; NULL until a write has to wait */
-    uint64_t stored_limit;
-    uint64_t limits[COMMIT_CONDITION_COUNT];
-    int64_t alarm_ns;
+    _Alignas(CACHE_LINE_BYTES) uint64_t lsn; /* for the next effect (I1) */
+    bool is_lsn_used;                        /* an effect has `lsn`, so the next cut advances it */
+    bool is_replicated;                      /* see commit_set_replicated */
+    bool is_quiet;                           /* see commit_set_quiet */
+    bool is_running;                         /* between commit_begin and commit_end */
+    bool is_part;                            /* the running command is part of a cross-shard write */
+    uint8_t effects;                         /* of the running command: enum commit_effect */
+    uint64_t newest[2];                      /* the highest LSN of any effect */
+    uint64_t floor[2];                       /* the last write with unknown keys (I3) */
+    uint64_t *last_write;  /* the LSN of the last write, by key hash; NULL until a write has to wait */
+    uint64_t stored_limit; /* see commit_stored_lsn */
+    uint64_t limits[COMMIT_CONDITION_COUNT]; /* see commit_set_limit */
+    int64_t alarm_ns;                        /* see commit_set_alarm */
     void (*on_alarm)(struct shard *shard, int64_t now_ns);
-    struct commit_queue groups;
-    struct shard_set to_notify[2];
-    uint64_t (*notify_lsn)[2]; /* per coordinator: the highest LSN of its held replies */
-    /* The keys of the running command; above COMMIT_HASHES_MAX: it may access any. */
+    struct commit_queue groups;    /* cross-shard transactions that have not committed */
+    struct shard_set to_notify[2]; /* coordinators that hold replies of this shard */
+    uint64_t (*notify_lsn)[2];     /* per coordinator: the highest LSN of its held replies */
+    /* The key hashes of the running command. A count above COMMIT_HASHES_MAX means that it may access any key. */
     unsigned hash_count;
     uint64_t hashes[COMMIT_HASHES_MAX];
 };
@@ -69,18 +73,19 @@ void commit_deinit(struct commit *commit);
 
 /* ---- conditions ---- */
 
-/* Makes effects get LSNs, and cross-shard writes commit groups, even without an AOF. Call on all shards at one point
- * of the serial order. Writes that a coordinator has sent before it got there may lack their group. Turning it off
- * lifts COMMIT_STREAMS and COMMIT_MERGED. */
+/* Makes effects get LSNs, and cross-shard writes get commit groups, even without an AOF. Call it on all shards at one
+ * point of the serial order. A write that its coordinator sent before reaching that point may lack a group. Turning it
+ * off lifts COMMIT_STREAMS and COMMIT_MERGED. */
 void commit_set_replicated(struct shard *shard, bool is_on);
 
-/* Returns an LSN such that every effect produced or reserved so far has one that is no higher, and every later effect a
- * higher one. A running command, and one that has yet to reserve its place, count as later. The result changes only if
- * an LSN has been used since the last call. */
+/* Ends the current LSN and returns the boundary, an odd number. Every effect produced or reserved so far is at or below
+ * it, and every later effect above. A running command counts as later, and so does one that has yet to reserve its
+ * place. The result changes only if an LSN has been used since the last call. */
 uint64_t commit_cut(struct shard *shard);
 
-/* The condition is met up to `lsn`, a result of commit_cut; UINT64_MAX: it does not apply. Releases replies and
- * sends notices, so the outbox must be notified afterwards. Lowering a limit does not affect what is committed.
+/* Reports that the condition is met up to `lsn`, a result of commit_cut. UINT64_MAX means that it does not apply.
+ * Releases replies and sends notices, so the outbox must be notified afterwards. Lowering a limit does not affect what
+ * is committed.
  *
  * An LSN may be used without leaving anything in a log, for example by a transaction that changes nothing. The owner of
  * a condition must therefore compare commit_cut with its limit after each iteration and visit, even when idle. */
@@ -101,10 +106,12 @@ static inline void commit_set_alarm(struct commit *commit, int64_t at_ns,
 /* Call before each iteration and batch of a replicated shard. `now_ns` is a recent time, or 0. */
 void commit_check_alarm(struct shard *shard, int64_t now_ns);
 
-/* Lifts COMMIT_REPLICAS. The replies that it holds become errors. */
+/* Stops waiting for COMMIT_REPLICAS. The replies that still wait for it become errors, because their outcome is
+ * unknown. */
 void commit_abandon(struct shard *shard);
 
-/* While quiet, limits are recorded but nobody is told: no reply is held, and other shards may have stopped. */
+/* While quiet, the shard records limits but sends no notices and releases no replies. Use it only when no reply is
+ * held, such as at shutdown, when other shards may have stopped. */
 void commit_set_quiet(struct shard *shard, bool is_quiet);
 
 /* The highest LSN that is stored, with all it depends on; may be UINT64_MAX. */
@@ -114,13 +121,13 @@ static inline uint64_t commit_stored_lsn(const struct commit *commit) {
 
 /* ---- commands ---- */
 
-/* Around a batch that holds parts of cross-shard write transactions. Takes `member`. A replica keeps or drops such a
- * batch whole (repl_cut.h), so with shard streams all its commands wait for the group. */
+/* Call before and after a batch that holds parts of cross-shard write transactions. Takes `member`. A replica keeps or
+ * drops such a batch whole (repl_cut.h), so with shard streams all its commands wait for the group. */
 void commit_begin_group(struct shard *shard, struct commit_member *member);
 void commit_end_group(struct shard *shard);
 
-/* Around any command, if shard->has_lsns; the command itself may change that. commit_end returns the LSN that the reply
- * must wait for, or 0, and has requested a notice for it. */
+/* Call before and after each command if shard->has_lsns; the command itself may change that. commit_end returns the LSN
+ * that the reply must wait for, or 0, and has requested a notice for it. */
 void commit_begin(struct shard *shard, const struct request *request);
 uint64_t commit_end(struct shard *shard, const struct request *request);
 
@@ -130,33 +137,35 @@ void commit_note_effect(struct shard *shard, enum commit_effect effect);
 /* Makes all later reads wait as if every key had just been written. */
 void commit_note_unkeyed(struct shard *shard, enum commit_effect effect);
 
-/* The key with this hash has been evicted. */
+/* Reports the eviction of the key with this hash. Under min-replicas-to-ack, later reads of it wait for the
+ * replicas. */
 void commit_note_eviction(struct shard *shard, uint64_t hash);
 
-/* Gives an LSN of its own to effects that come later. `is_part`: of a transaction in the open group. */
+/* Returns an LSN that is shared with no other command, for effects that will be produced later. `is_part`: they are
+ * this shard's part of a transaction in the open commit group. */
 uint64_t commit_reserve(struct shard *shard, bool is_part);
 
-/* The effects of reserved `lsn` are complete. Returns the LSN that a reply to them must wait for, or 0. `effects` are
- * flags of enum commit_effect; `is_in_aof`: this shard's AOF has got some. */
+/* Reports that the effects of the reserved `lsn` are complete. Returns the LSN that their reply must wait for, or 0.
+ * `effects` holds flags of enum commit_effect. `is_in_aof`: some of the effects went to this shard's AOF. */
 uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is_in_aof);
 
 /* ---- what a reply waits for ---- */
 
-/* Records that `lsn`, which may be 0, writes the key with this hash. */
+/* Makes later reads of the key with this hash wait for `lsn`. Does nothing if `lsn` is 0. */
 void commit_track_write(struct shard *shard, uint64_t hash, uint64_t lsn);
 
 /* Returns the LSN that a read of this key must wait for, or 0. */
 uint64_t commit_read_lsn(const struct shard *shard, uint64_t hash);
 
-/* The same two operations for a write and a read that may touch any key. */
+/* Like commit_track_write and commit_read_lsn, for a write or a read that may touch any key. */
 void commit_track_write_all(struct shard *shard, uint64_t lsn);
 uint64_t commit_read_all_lsn(const struct shard *shard);
 
-/* The reply to `request` depends on `lsn`, which may be 0. Has its coordinator notified, and returns the LSN to send
- * with the reply. Call before any limit changes. */
+/* Arranges that the coordinator of `request` gets a notice when `lsn`, which may be 0, is committed. Returns the LSN to
+ * send with the reply. Call it before any limit changes. */
 uint64_t commit_await(struct shard *shard, const struct request *request, uint64_t lsn) ATTR_MUST_USE;
 
-/* The same for a reply that may depend on any write so far, and on the effects of its running command. */
+/* Like commit_await, for a reply that may depend on any write so far, including the effects of the running command. */
 uint64_t commit_await_all(struct shard *shard, const struct request *request) ATTR_MUST_USE;
 
 /* On a coordinator: learns what shard `from` has committed, ahead of its notice, and releases those replies. */

@@ -19,11 +19,12 @@ struct dir_watch {
     unsigned pending; /* checks in progress */
     int64_t next_ns;  /* of the next periodic check, on the io_now_ns clock */
     bool is_suspect;  /* the last check found the AOF displaced */
-    bool is_foreign;  /* the last check found WORKDIR_FOREIGN */
-    bool has_entered; /* a new working directory, since the last tick */
-    /* Any thread. Set before the first such change, so whoever sees its effect sees this too. */
+    bool is_foreign;  /* the last check found another user's directory at `dir` */
+    bool has_entered; /* the working directory has changed since the last tick */
+    /* Set before the working directory first changes, so a thread that sees the new directory sees this flag too. */
     atomic_bool has_ever_entered;
-    /* These belong to the background thread (snapshot_path.h). */
+    /* The snapshot file that this server last found or wrote, and how many foreign ones it has kept. Both belong to the
+     * background thread (snapshot_path.h). */
     struct stat last_snapshot;
     unsigned kept_snapshots;
 };

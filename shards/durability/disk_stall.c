@@ -19,7 +19,8 @@ enum { SLOW_MS = 2000 }; /* the age at which Redis logs a slow AOF fsync */
 enum { SAMPLE_NS = DISK_STALL_SAMPLE_MS * NS_PER_MS };
 enum { JITTER_MS = 10 }; /* between two computations of the same start time */
 
-/* The caller holds start_mutex, which keeps the io of an open shard alive. */
+/* The age of the oldest running operation of this queue on any shard. The caller holds start_mutex, which keeps the io
+ * of an open shard alive. */
 static int64_t oldest_ns(const struct server *server, enum io_file_queue queue) {
     int64_t ns = 0;
     for (unsigned i = 0; i < server->shard_count; i++)
@@ -28,8 +29,8 @@ static int64_t oldest_ns(const struct server *server, enum io_file_queue queue) 
     return ns;
 }
 
-/* The age of the oldest operation that writes wait for. Under everysec and no, an fsync or a rewrite is one only while
- * it holds up frames, and a snapshot while it is over its budget. The caller holds start_mutex. */
+/* The age of the oldest operation that writes wait for. Under everysec and no, an fsync or a rewrite counts only while
+ * it holds up frames. A snapshot counts only while it is over its memory budget. The caller holds start_mutex. */
 static int64_t awaited_ns(const struct server *server, int64_t aof_ns, int64_t rewrite_ns) {
     int64_t ns = atomic_load(&server->aof->is_always) ? aof_ns : 0;
     if (atomic_load(&server->rdb_stall->throttle_count) != 0)
@@ -49,8 +50,9 @@ int64_t disk_stall_now_ms(void) {
     return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
 }
 
-/* A start time stays true if this thread then blocks on a log file on the same disk. An operation that is younger
- * than half a period is left out, because it has probably ended before the next sample. */
+/* Publishes when the awaited operation began. Unlike an age, a start time stays true if this thread then blocks on a
+ * log file on the same disk. An operation that is younger than half a sampling period is left out, because it has
+ * probably ended before the next sample. */
 static void publish_awaited(struct disk_stall *stall, int64_t age_ns) {
     int64_t since_ms = age_ns < SAMPLE_NS / 2 ? 0 : disk_stall_now_ms() - age_ns / NS_PER_MS;
     if (llabs(since_ms - stall->awaited_since_ms) > JITTER_MS)

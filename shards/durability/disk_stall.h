@@ -15,13 +15,14 @@ struct server;
 /* The state of one kind of persistence. All zeros is the initial state. */
 struct disk_stall {
     /* Written by the main thread. */
-    _Atomic int64_t pending_ms;       /* age of the oldest running operation at the last sample; 0: none */
-    _Atomic int64_t awaited_since_ms; /* aof_stall only: start of the oldest that writes wait for; 0: none */
+    _Atomic int64_t pending_ms; /* age of the oldest running operation at the last sample; 0: none */
+    /* aof_stall only: when the oldest operation that writes wait for began; 0: none. */
+    _Atomic int64_t awaited_since_ms;
     /* Written by any shard. */
     atomic_int throttle_count; /* rdb_stall only: shards whose snapshot part makes writes wait */
     /* Written by shard 0. */
-    _Atomic int64_t timeout_ms;
-    atomic_bool owns_snapshot_io; /* snapshot workers currently work for this kind */
+    _Atomic int64_t timeout_ms;   /* a copy of disk-stall-timeout */
+    atomic_bool owns_snapshot_io; /* a stall of snapshot I/O is now blamed on this kind of persistence */
 };
 
 /* Publishes what disk_stall_monitor needs from shard 0. Before the shards start, then on shard 0 once per tick.

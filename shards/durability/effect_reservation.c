@@ -1,11 +1,12 @@
-/* effect_reservation.c: applies each step to both logs. */
+/* effect_reservation.c: applies each step of a reservation to the AOF and the replication log, and gives it an LSN. */
 #include "shards/durability/effect_reservation.h"
 
 #include "shards/durability/aof.h"
 #include "shards/durability/commit.h"
 #include "shards/runtime/injected_bugs.h"
 
-/* The LSN lies between those of the frames before and the reserved frame's own. */
+/* Ends the current AOF frame first, so that the reserved LSN is above the LSNs of all earlier frames and is covered by
+ * the reserved frame. */
 static uint64_t reserve_lsn(struct shard *shard, bool may_write, bool is_part) {
     if (!shard->has_lsns || !may_write)
         return 0;
@@ -14,7 +15,7 @@ static uint64_t reserve_lsn(struct shard *shard, bool may_write, bool is_part) {
     return commit_reserve(shard, is_part);
 }
 
-/* Before the reservation's own LSN. */
+/* Reserves the place in the replication log. Call it before reserve_lsn: the chunk records the last LSN before it. */
 static struct repl_chunk *reserve_chunk(struct shard *shard, bool is_fence) {
     return shard->repl_log->is_on ? repl_log_reserve(shard->repl_log, is_fence, commit_cut(shard)) : NULL;
 }

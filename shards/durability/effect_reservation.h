@@ -15,15 +15,16 @@
 #include "cluster/replication/repl_log.h"
 #include "shards/runtime/shard.h"
 
-/* For a request that waits on this shard. */
+/* Reserves the place of a request that has to wait for key locks on this shard. */
 void effect_reservation_reserve(struct shard *shard, struct effect_reservation *reservation,
                                 const struct request *request);
 
-/* For this shard's part of a transaction. `writers` are the shards that write a part to their AOF; NULL if it only
- * reads. */
+/* Reserves the place of this shard's part of a transaction. `writers` are the shards that write a part to their AOF;
+ * NULL if it only reads. */
 void effect_reservation_reserve_part(struct shard *shard, struct effect_reservation *reservation,
                                      uint64_t txn_id, const struct shard_set *writers);
 
+/* Directs the shard's effects to `reservation` until effect_reservation_leave. Calls may nest. */
 void effect_reservation_enter(struct shard *shard, struct effect_reservation *reservation,
                               enum repl_phase phase);
 
@@ -36,10 +37,11 @@ void effect_reservation_enter_txn(struct shard *shard, struct effect_reservation
 /* Leaves the reservation that was entered last. */
 void effect_reservation_leave(struct shard *shard);
 
-/* Copies the RESP-encoded effects that another shard has produced on this one's keys. Replicas have them already. */
+/* Copies to the AOF reservation the RESP-encoded effects that another shard has produced on this shard's keys. The
+ * replication log already has them. */
 void effect_reservation_append(struct effect_reservation *reservation, struct bytes effects);
 
-/* Returns the LSN that a reply to its effects must wait for, or 0. */
+/* Completes the reservation. Returns the LSN that a reply to its effects must wait for, or 0. */
 uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation);
 
 /* True if effects now go to a place before those of requests that have already run. */

@@ -1,4 +1,9 @@
-/* fsync_delay.c: the fsync delay heuristic described in fsync_delay.h. */
+/* fsync_delay.c: the heuristic described in fsync_delay.h.
+ *
+ * Example: ten clients each wait for their reply before they write again, and an fsync takes 4 ms. It covers six
+ * writes, and four more arrive while it runs. Starting the next fsync at once would cover only those four. So
+ * `expected` becomes 10, and the next fsync waits until nine writes are there, no write has arrived for 1 ms, or 4 ms
+ * have passed. */
 #include "shards/durability/fsync_delay.h"
 
 #include "core/base/min_max.h"

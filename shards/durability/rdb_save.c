@@ -1,7 +1,7 @@
 /* rdb_save.c: queues save requests and records their results.
  *
- * One save runs at a time; further requests are queued or rejected. The final save at shutdown cancels a running
- * one, whose result would be outdated. */
+ * One save runs at a time (rdb_save_run.c); further requests are queued or rejected. The final save at shutdown cancels
+ * a running one, whose result would be outdated. */
 #include "shards/durability/rdb_save.h"
 
 #include "core/base/num.h"

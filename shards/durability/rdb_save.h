@@ -28,9 +28,9 @@ enum rdb_save_kind {
 
 /* Which saves may start. Memory that was emptied for a full sync must not replace the files. */
 enum rdb_save_hold {
-    RDB_SAVE_HOLD_NONE,
-    RDB_SAVE_HOLD_EMPTIED, /* none; requests are canceled */
-    RDB_SAVE_HOLD_ALL,     /* requests are queued */
+    RDB_SAVE_HOLD_NONE,    /* any save may start */
+    RDB_SAVE_HOLD_EMPTIED, /* no save may start; requests are canceled */
+    RDB_SAVE_HOLD_ALL,     /* no save may start; requests are queued */
 };
 
 struct rdb_save_request {
@@ -38,7 +38,7 @@ struct rdb_save_request {
     struct deferred *caller; /* NULL: no client is waiting */
     bool is_forced;          /* RDB_SAVE_FINAL: stop even if the save fails */
     bool is_for_flush;       /* triggered by FLUSHALL, and therefore short */
-    bool follows_flush;      /* it must replace a file that has the flushed keys */
+    bool follows_flush;      /* the old file has keys that FLUSHALL deleted, so this save is never canceled */
 };
 
 struct rdb_save {
@@ -50,15 +50,16 @@ struct rdb_save {
     int64_t last_duration_s;         /* -1 before the first one */
     int64_t counted_from_ns;         /* monotonic time from which save points count; 0: not set yet */
     int64_t last_try_ns;             /* when a save point last triggered a save */
-    uint64_t last_peak_bytes;
-    uint64_t saves;
-    uint64_t saved_dirty;         /* the dirty counter as of the last snapshot */
-    struct link flushall_waiters; /* struct deferred: FLUSHALLs waiting for the next save */
-    atomic_bool has_final;        /* a final save is queued, is running or has succeeded */
+    uint64_t last_peak_bytes;        /* memory that the last successful snapshot held */
+    uint64_t saves;                  /* successful saves */
+    uint64_t saved_dirty;            /* the dirty counter as of the last snapshot */
+    struct link flushall_waiters;    /* struct deferred: FLUSHALLs waiting for the next save */
+    atomic_bool has_final;           /* a final save is queued, is running or has succeeded */
     /* The snapshot of a full sync, or NULL. Saves and AOF rewrites wait for it. */
     struct snapshot *sync_snapshot;
     enum rdb_save_hold hold;
-    bool awaits_tail; /* a final save waits until a replica's link has closed, and left its tail */
+    /* On a replica, the final save waits until the replication link has closed and its unapplied writes are known. */
+    bool awaits_tail;
 };
 
 void rdb_save_init(struct rdb_save *save, int64_t now_s);
@@ -99,7 +100,7 @@ void rdb_save_tick(struct shard *shard);
  * canceled. If save points are configured, a new save follows, and FLUSHALL waits for it when possible. */
 void rdb_save_on_flushed(void *ctx, struct exec *x);
 
-/* Replies to the deferred FLUSHALLs in `flushed`. For rdb_save_run.c. */
+/* Replies to the deferred FLUSHALLs in `flushall_waiters`. For rdb_save_run.c. */
 void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waiters);
 
 /* Cancels any save or rewrite, saves, and stops the server on success or if `is_forced`. Takes `caller` (may be

@@ -27,8 +27,9 @@ static void run_open(struct background_io *bg_io) {
     run->snapshot.fd = run->file.fd;
 }
 
-/* A server that a package has just started has nothing to lose, and the operator who copies a snapshot into its
- * directory and restarts it wants that one loaded (ADR 138). */
+/* True if the final save must leave the existing snapshot alone. An operator may copy a snapshot into the directory of
+ * a server that a package has just started, and restart it. That server is empty, so it must not overwrite the file
+ * (ADR 138). */
 static bool must_leave_file(const struct rdb_save_run *run) {
     return run->fault == ERR_OK && run->snapshot.is_final && run->dirty == 0 &&
            atomic_load(&run->snapshot.keys) == 0 && snapshot_path_is_foreign(&run->names);

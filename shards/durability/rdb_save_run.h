@@ -7,7 +7,7 @@
 #include "shards/durability/snapshot_path.h"
 #include "shards/runtime/background_io.h"
 
-/* A round trip to one shard. */
+/* A round trip to one shard, which proves that the shard has seen the pause of writes before the final save. */
 struct rdb_save_fence {
     struct message message;
     struct rdb_save_run *run;
@@ -21,7 +21,7 @@ struct rdb_save_run {
     int64_t begun_s;
     uint64_t dirty;               /* the dirty counter at the snapshot point, summed over all shards */
     struct link flushall_waiters; /* FLUSHALLs waiting for this save */
-    unsigned fences;              /* in flight */
+    unsigned fences;              /* round trips that have not returned */
     enum err fault;
     bool is_closing;    /* the last step has begun, which cannot be canceled */
     bool has_left_file; /* succeeded without replacing the snapshot */

@@ -1,7 +1,13 @@
 /* snapshot.c: establishes the snapshot point and runs each shard's scan.
- *   I1  The snapshot point is a barrier (barrier.h): it waits until all earlier writes have run and no key is
- *       lent, and later requests wait for it. The keyspace then reflects exactly the arrival order, with every entry
- *       in its table.
+ *
+ * Without fork, the old value of a key must be saved before a command changes it. For example, the scan of a shard has
+ * written the keys a and b when SET d 2 arrives. The command first saves the old d (part_save), and the scan later
+ * skips d. A SET a 2 saves nothing, and neither does the creation of a key.
+ *
+ * Each shard's share of the work is a *part*, which runs as a background task in time slices.
+ *   I1  The snapshot point is a barrier (barrier.h): it waits until all earlier writes have run and no key is lent to
+ *       another shard's transaction, and later requests wait for it. The keyspace then reflects exactly the arrival
+ *       order, with every entry in its table.
  *   I2  A part's task is runnable or delayed. If it `is_asleep`, a write is in flight whose completion ends the delay.
  *   I3  An aborted part finishes its scan without output, so that the tables are ready for the next snapshot.
  *
@@ -31,7 +37,7 @@ enum {
     BUSY_PAUSE_SLICES = 9,             /* the scan gets a tenth of a busy shard's time */
     COMMAND_PAUSE_NS = 30 * NS_PER_US, /* a few times the cost of a command that is not pipelined */
     CLOCK_CHECK_ENTRIES = 16,          /* entries between clock reads */
-    CLOCK_CHECK_BYTES = 2048,          /* of a value count as one more entry */
+    CLOCK_CHECK_BYTES = 2048,          /* each this many bytes of a value count as one more entry */
     SCAN_BACKLOG_BYTES_MAX = 2 << 20,  /* the scan waits for the disk at this backlog */
     POLL_NS = 10 * NS_PER_MS,          /* how often a waiting scan checks its memory, and for cancellation */
 };
@@ -127,8 +133,9 @@ static void part_wake(struct snapshot_part *part) {
     task_add(part->shard, &part->task);
 }
 
-/* The scan runs no further ahead than the disk has come. Otherwise all shards would fill their backlogs at the start,
- * which takes CPU time from commands and gains nothing on a slow disk. An aborted scan only frees memory (I3). */
+/* True if the scan may go on. It buffers no more than it has already written, and at most SCAN_BACKLOG_BYTES_MAX.
+ * Otherwise all shards would fill their backlogs at the start, which takes CPU time from commands and gains nothing on
+ * a slow disk. An aborted scan only frees memory (I3). */
 static bool may_scan(const struct snapshot_part *part) {
     const struct snapshot_writer *w = &part->writer;
     return (w->buffered_bytes <= w->written_bytes && snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX) ||
@@ -299,8 +306,8 @@ static void part_put_functions(struct snapshot_part *part) {
     function_store_save(part->shard->server->functions, &w);
 }
 
-/* Redis indexes only the keys that follow the definitions, so these are in the header. Its size is fixed before the
- * snapshot point. If they have changed since, the trailer corrects them. */
+/* Redis indexes only the keys that follow the definitions of search indexes, so the definitions are in the header. The
+ * header is fixed before the snapshot point. If they have changed in between, the trailer corrects them. */
 static void part_check_indexes(struct snapshot_part *part) {
     struct snapshot *s = part->snapshot;
     const struct engine *engine = &part->shard->engine;

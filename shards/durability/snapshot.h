@@ -1,9 +1,9 @@
 /* snapshot.h: point-in-time snapshots without fork, while the server keeps running.
  *
- * The snapshot point is a barrier on all shards (barrier.h), which shard 0 starts. Once all earlier
- * requests have run and no key is lent, each shard scans its keyspace (engine_snapshot.h) in time slices and writes
- * the entries to the file (persist/rdb/snapshot_writer.h). An entry that is about to change is saved first. The file
- * therefore holds what a single-threaded server would have held at that point.
+ * The snapshot point is a barrier on all shards (barrier.h), which shard 0 starts. Once all earlier requests have run
+ * and no key is lent to another shard's transaction, each shard scans its keyspace (engine_snapshot.h) in time slices
+ * and writes the entries to the file (persist/rdb/snapshot_writer.h). An entry that is about to change is saved first.
+ * The file therefore holds what a single-threaded server would have held at that point.
  *
  * A large value is frozen instead and saved in slices, while commands keep changing it (ADR 75). The parts that they
  * change are kept until then.
@@ -27,7 +27,7 @@ struct server;
 struct shard;
 struct snapshot;
 
-/* A shard's part. */
+/* One shard's share of a snapshot. */
 struct snapshot_part {
     struct message message; /* carries the completion to shard 0 */
     struct snapshot *snapshot;
@@ -47,7 +47,7 @@ struct snapshot_part {
     unsigned entries_since_clock; /* entries since the clock was last read */
     bool is_scan_done;            /* all entries have been serialized */
     bool is_asleep;               /* the task is delayed until a write completes or the next poll */
-    bool is_throttling;           /* it has closed GATE_BACKPRESSURE */
+    bool is_throttling;           /* this part has closed GATE_BACKPRESSURE, so writes wait */
 };
 
 /* Where the file's reader accepts the definitions of search indexes. */
@@ -63,17 +63,17 @@ struct snapshot {
     int fd;                 /* an empty file; borrowed */
     enum rdb_target target; /* RDB_TARGET_BASALT: the base file of an AOF */
     unsigned version_max;   /* a value that needs a newer RDB version fails with ERR_UNSUPPORTED; 0: any */
-    unsigned refused_types; /* likewise a value of these types, as bits 1 << enum value_type */
-    const struct slot_set *slots;  /* whose keys are saved; borrowed. NULL: all */
-    enum snapshot_indexes indexes; /* none are saved with `slots` */
+    unsigned refused_types; /* bits 1 << enum value_type; a value of such a type fails with ERR_UNSUPPORTED */
+    const struct slot_set *slots;  /* only these slots are saved; borrowed. NULL: all */
+    enum snapshot_indexes indexes; /* no definitions are saved if `slots` is set */
     bool has_checksum;
     bool is_uncompressed; /* overrides rdbcompression */
     bool is_final;        /* writes are paused, and the server stops afterwards */
     int stream_db;        /* see struct rdb_file_info */
-    const char *repl_id;  /* likewise; read by snapshot_begin */
+    const char *repl_id;  /* see struct rdb_file_info; read only by snapshot_begin */
     /* Optional; called on each shard at the snapshot point, in arrival order. */
     void (*on_snapshot_point)(struct shard *shard, struct snapshot *snapshot);
-    /* Optional; called on shard 0 when it has run exactly the requests that precede that point. */
+    /* Optional; called on shard 0 when it has run exactly the requests that precede the snapshot point. */
     void (*on_begin)(struct shard *shard, struct snapshot *snapshot);
     /* Called on shard 0 when all blocks are written or the snapshot has failed (`fault`). The user then calls
      * snapshot_frame_write, on success, and snapshot_frame_deinit. */
@@ -89,14 +89,14 @@ struct snapshot {
     unsigned left;               /* shards that have not finished; owned by shard 0 */
     uint64_t dirty;              /* the dirty counter at the snapshot point, summed over all shards */
     struct snapshot_frame frame;
-    atomic_uint_fast64_t end; /* file offset of the next block */
-    atomic_int fault;         /* enum err: the first error */
-    atomic_uint refused_types_found;
-    bool has_refused_indexes; /* this and the next: owned by shard 0 */
-    uint64_t indexes_version; /* of those in the header */
-    atomic_uint_fast64_t keys, keys_done;
-    atomic_bool has_throttled;       /* and has logged it */
-    atomic_uint_fast64_t peak_bytes; /* sum of the shards' peak memory; valid in on_end */
+    atomic_uint_fast64_t end;        /* file offset of the next block */
+    atomic_int fault;                /* enum err: the first error */
+    atomic_uint refused_types_found; /* the bits of refused_types that occurred */
+    bool has_refused_indexes;        /* it failed because of SNAPSHOT_INDEXES_REFUSED; owned by shard 0 */
+    uint64_t indexes_version;        /* of the index definitions in the header; owned by shard 0 */
+    atomic_uint_fast64_t keys, keys_done; /* at the snapshot point, and saved so far */
+    atomic_bool has_throttled;            /* writes have had to wait, and that has been logged */
+    atomic_uint_fast64_t peak_bytes;      /* sum of the shards' peak memory; valid in on_end */
 };
 
 /* Starts a snapshot at the current point. Borrows `snapshot` until on_end. On shard 0. */

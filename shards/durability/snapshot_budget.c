@@ -1,10 +1,12 @@
-/* snapshot_budget.c: compares the growth of accounted memory with the room that the system has.
+/* snapshot_budget.c: decides whether a snapshot may hold more memory, by comparing the server's growth with its room.
  *
- * Free memory alone is no measure: the allocator keeps freed blocks for a while, so writes would go on waiting after
- * the buffer had drained. The resident size plus the free memory does not depend on this process, and neither does
- * the room, which is that sum less the resident size at the start. Half of it stays in reserve for fragmentation, the
- * page cache, replicas' buffers and other processes. Growth that no share accounts for, such as that of shards whose
- * part has ended, may use up only half of this reserve before it reduces the budget. */
+ * The *room* is the memory that is free now, plus what this process has added to its resident size since the snapshot
+ * began. Free memory alone would be a poor measure: the allocator keeps freed blocks for a while, so writes would go on
+ * waiting after the buffer had drained. The room changes only when other processes take or return memory.
+ *
+ * The server may grow by half of the room: by 2 GiB if 4 GiB were free at the start. The other half stays in reserve
+ * for fragmentation, the page cache, replicas' buffers and other processes. Some growth is in no shard's share, such as
+ * that of shards whose scan has ended. It may use half of the reserve, here 1 GiB, before it reduces the budget. */
 #include "shards/durability/snapshot_budget.h"
 
 #include "core/base/heap.h"
@@ -84,7 +86,9 @@ static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, i
     store(&budget->grown_bytes_max, MIN_OF(at_last_quarter, room / 2));
 }
 
-/* The shares would miss the growth of shards whose part has ended, for which the others evict into the snapshot. */
+/* True unless data and snapshot together are too far above maxmemory. It reads the usage of all shards instead of the
+ * shares, which miss the shards whose scan has ended. When those grow, the others evict keys, which the snapshot
+ * keeps. */
 static bool is_within_maxmemory(const struct server *server, int64_t held_bytes, int64_t maxmemory) {
     int64_t margin = MAX_OF(maxmemory / 2, ABOVE_MAXMEMORY_BYTES_MIN);
     int64_t at_start = server->snapshot_budget->used_bytes;

@@ -38,11 +38,11 @@ struct snapshot_budget_share {
 /* Call on a zeroed budget before the shards start. Blocks. A simulated server needs no call. */
 void snapshot_budget_init(struct snapshot_budget *budget);
 
-/* Bracket the snapshot, on shard 0. */
+/* Call at the start and the end of the snapshot, on shard 0. */
 void snapshot_budget_begin(struct shard *shard);
 void snapshot_budget_end(struct shard *shard);
 
-/* Bracket a shard's part of the snapshot. */
+/* Call at the start and the end of a shard's part of the snapshot. */
 void snapshot_budget_begin_share(struct shard *shard, struct snapshot_budget_share *share);
 void snapshot_budget_end_share(struct shard *shard, struct snapshot_budget_share *share);
 

@@ -1,4 +1,7 @@
-/* snapshot_path.c: names the temporary file by a random ID, because containers can share a process ID. */
+/* snapshot_path.c: names the temporary file of a snapshot, and protects a snapshot that another server wrote.
+ *
+ * The temporary name has a random ID instead of the process ID, because containers that share a directory can have the
+ * same process ID. */
 #include "shards/durability/snapshot_path.h"
 
 #include "core/base/time_units.h"

@@ -15,11 +15,11 @@ struct server;
 
 struct snapshot_path {
     const struct server *server;
-    bool is_in_new_dir; /* one that has taken the place of the directory that the operator chose */
-    char dir[PATH_MAX]; /* the directive, until snapshot_path_open has resolved it */
-    char name[PATH_MAX / 2];
-    char path[PATH_MAX * 2]; /* this and the next are set by snapshot_path_open */
-    char temporary[PATH_MAX * 2];
+    bool is_in_new_dir;           /* `dir` names a directory that has replaced the one the operator chose */
+    char dir[PATH_MAX];           /* the directive, until snapshot_path_open has resolved it */
+    char name[PATH_MAX / 2];      /* dbfilename */
+    char path[PATH_MAX * 2];      /* DIR/NAME; set by snapshot_path_open */
+    char temporary[PATH_MAX * 2]; /* DIR/NAME.ID.tmp; set by snapshot_path_open */
 };
 
 /* Copies the directives. A simulated disk has only the directory ".". */

@@ -1,8 +1,10 @@
-/* snapshot_pipe.c: lends the shards' blocks to shard 0, which puts them in order.
+/* snapshot_pipe.c: passes the blocks of all shards to shard 0, which puts them in file order.
  *
- *   I1  a block's bytes are constant from its submission until it is back on its shard. For the writer it is a write
- *       in flight, so the snapshot cannot end before all blocks are back.
- *   I2  the block at `position` always arrives: a writer fills a range that it has reserved even if its later blocks
+ * A block travels to shard 0 by pointer, waits there until all earlier offsets have been read, and returns to its
+ * shard.
+ *   I1  A block's bytes are constant from its submission until it is back on its shard. For the writer it is a write in
+ *       flight, so the snapshot cannot end before all blocks are back.
+ *   I2  The block at `position` always arrives: a writer fills a range that it has reserved even if its later blocks
  *       are waiting (snapshot_writer_must_continue). */
 #include "shards/durability/snapshot_pipe.h"
 
@@ -14,7 +16,7 @@ struct pipe_block {
     struct link link;
     struct snapshot_pipe *pipe;
     struct io_file_op *op;
-    unsigned origin;
+    unsigned origin; /* the shard that wrote the block */
 };
 
 static struct pipe_block *block_of(struct link *node) {

@@ -11,8 +11,8 @@ struct snapshot_pipe {
     bool is_complete;         /* the last byte has been read, which happens after on_end */
 
     /* Private. */
-    struct link blocks; /* by offset */
-    uint64_t position;
+    struct link blocks; /* the blocks that have arrived, sorted by offset */
+    uint64_t position;  /* the offset of the next byte to read */
 };
 
 /* Like snapshot_begin. The header names RDB `version`. */

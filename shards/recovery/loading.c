@@ -1,10 +1,11 @@
 /* loading.c: runs the event loop during loading.
  *
- * A thread keeps its baton while it fills its engine, and may sleep and be visited only inside its event loop. The last
- * thread to arrive at the barrier wakes the others.
+ * A loading thread keeps its baton, the exclusive right to its shard's data, while it fills its engine. Only inside the
+ * event loop may it sleep, and let another thread take the baton.
  *
- * The barrier is reusable: `arrived` is reset before `round` advances, and no thread enters the next round before it
- * sees that. */
+ * loading_barrier is a thread barrier whose waiting threads keep serving clients. The last thread to arrive wakes the
+ * others. It is reusable: `arrived` is reset before `cycle` advances, and no thread arrives again before it sees
+ * that. */
 #include "shards/recovery/loading.h"
 
 #include "core/base/min_max.h"
@@ -15,7 +16,8 @@
 
 #include <time.h>
 
-/* A slice lasts at least as long as the iteration before it, up to SLICE_MAX_NS, so clients cannot starve the load. */
+/* A time slice of loading lasts at least as long as the event loop iteration before it, up to SLICE_MAX_NS, so clients
+ * cannot starve the load. */
 enum { SLICE_NS = 250000, SLICE_MAX_NS = 2000000 };
 
 void loading_add_progress(struct loading *loading, int64_t bytes) {
@@ -33,7 +35,7 @@ bool loading_is_due(const struct shard *shard) {
            (now_ns >= own->earliest_end_ns && sequencer_has_work(&shard->sequencer));
 }
 
-/* Unlike the monotonic clock, it stands still while the thread is preempted. */
+/* This thread's CPU time. Unlike the monotonic clock, it stands still while the thread is preempted. */
 static int64_t thread_cpu_ns(void) {
     struct timespec t = {0};
     (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
@@ -44,7 +46,8 @@ static uint64_t count_work(const struct shard *shard) {
     return shard->host.reads + shard->counters.messages;
 }
 
-/* An iteration that has had work is soon followed by another, which submits its sends or takes its results. */
+/* Runs one event loop iteration and sets the length of the next slice. An iteration that had work is soon followed by
+ * another, which submits its sends or takes its results. */
 static void serve_between_slices(struct shard *shard) {
     struct loading_thread *own = &shard->server->loading->threads[shard->index];
     uint64_t work = count_work(shard);
@@ -66,13 +69,13 @@ bool loading_process_events(struct shard *shard, bool may_sleep) {
 void loading_barrier(struct shard *shard) {
     struct server *server = shard->server;
     struct loading *loading = server->loading;
-    unsigned round = atomic_load_explicit(&loading->round, memory_order_acquire);
+    unsigned cycle = atomic_load_explicit(&loading->cycle, memory_order_acquire);
     if (atomic_fetch_add_explicit(&loading->arrived, 1, memory_order_acq_rel) + 1 < server->shard_count) {
-        SHARD_WAIT_UNTIL(shard, atomic_load_explicit(&loading->round, memory_order_acquire) != round);
+        SHARD_WAIT_UNTIL(shard, atomic_load_explicit(&loading->cycle, memory_order_acquire) != cycle);
         return;
     }
     atomic_store_explicit(&loading->arrived, 0, memory_order_relaxed);
-    atomic_fetch_add_explicit(&loading->round, 1, memory_order_release);
+    atomic_fetch_add_explicit(&loading->cycle, 1, memory_order_release);
     for (unsigned i = 0; i < server->shard_count; i++)
         if (i != shard->index)
             io_wake(server->shards[i]->io);

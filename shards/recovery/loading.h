@@ -15,27 +15,27 @@
 struct rdb_load_result;
 struct shard;
 
-/* Only the shard's own thread uses the times. */
+/* The current time slice of one loading thread. Only that thread uses it. */
 struct loading_thread {
     _Alignas(CACHE_LINE_BYTES) int64_t slice_end_ns;
-    int64_t earliest_end_ns; /* from then on, a message ends the slice */
+    int64_t earliest_end_ns; /* from this time on, a waiting message ends the slice early */
 };
 
 struct loading {
     atomic_uint_fast64_t total_bytes; /* size of the files found so far */
     atomic_uint_fast64_t loaded_bytes;
-    int64_t started_ms;  /* shard 0 */
-    atomic_uint arrived; /* threads waiting at the barrier in this round */
-    atomic_uint round;
-    uint64_t rdb_keys_loaded; /* this and the next refer to the last RDB file loaded */
-    uint64_t rdb_keys_expired;
+    int64_t started_ms;                   /* Unix time; owned by shard 0 */
+    atomic_uint arrived;                  /* threads that wait in loading_barrier */
+    atomic_uint cycle;                    /* how often all threads have passed loading_barrier */
+    uint64_t rdb_keys_loaded;             /* from the last RDB file */
+    uint64_t rdb_keys_expired;            /* in the last RDB file */
     atomic_uint_fast64_t skipped;         /* keys, libraries and commands that the last load has left out */
-    atomic_uint_fast64_t skipped_indexes; /* since the start */
+    atomic_uint_fast64_t skipped_indexes; /* search indexes left out since the server started */
     /* The position in a replication stream that was found in dbfilename. Shard 0. */
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;
-    struct buf repl_tail; /* a replica's (ADR 149); freed when the load ends */
+    struct buf repl_tail; /* a replica's unapplied writes (ADR 149); freed when the load ends */
     struct loading_thread threads[SHARDS_MAX];
 };
 
@@ -49,7 +49,8 @@ bool loading_is_due(const struct shard *shard);
  * Returns false if the server is stopping and the load must abort. */
 bool loading_process_events(struct shard *shard, bool may_sleep);
 
-/* Serves clients until all shard threads have called it. Writes before the barrier are visible to all after it. */
+/* Serves clients until all shard threads have called it. What a thread wrote before its call is visible to all threads
+ * after theirs. */
 void loading_barrier(struct shard *shard);
 
 /* Logs whether the index of an RDB file that has been loaded was used. */

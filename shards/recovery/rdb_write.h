@@ -22,10 +22,10 @@ struct rdb_write_file {
     atomic_uint_fast64_t end;     /* file offset of the next block */
     atomic_uint_fast64_t sum;     /* snapshot_sum_of_block of all blocks */
     atomic_uint_fast64_t version; /* lowest RDB version that supports the saved values */
-    atomic_uint_fast64_t keys;
-    pthread_mutex_t mutex; /* guards `index` */
-    struct buf index;      /* the sections of all engines (rdb_index.h) */
-    uint64_t bytes;        /* file size; rdb_write_end sets it and `crc` */
+    atomic_uint_fast64_t keys;    /* written so far */
+    pthread_mutex_t mutex;        /* guards `index` */
+    struct buf index;             /* the sections of all engines (rdb_index.h) */
+    uint64_t bytes;               /* file size; rdb_write_end sets it and `crc` */
     uint64_t crc;
 };
 

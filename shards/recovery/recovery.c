@@ -1,10 +1,18 @@
-/* recovery.c: the recovery state machine, which all shard threads run in lockstep.
+/* recovery.c: loads the data at startup, as a sequence of steps that all shard threads run in lockstep.
  *
- * In each step a thread touches only the segments and engines whose index is its own modulo the thread count; thread
- * 0 does the global work. Steps are separated by barriers, at which thread 0 chooses the next one.
+ * The files need not match the server. They may end in the middle of a write, be those of Redis, or have been written
+ * by another number of shards. Example: an AOF with a base and the two segments of generation 3 is loaded by a server
+ * with four shards.
  *
- * First, thread 0 reads the manifest or creates a new AOF. An RDB file is then loaded (recovery_rdb.c), or Redis
- * files are imported (recovery_redis.c). For each generation:
+ *   base 3 ---------> 2 temporary engines ---reshard---> the 4 shards ---> open generation 4, with 4 segments
+ *                       ^
+ *   segments 3 ---------' scan, cut, replay
+ *
+ * In each step a thread touches only the segments and engines whose index is its own modulo the thread count; thread 0
+ * does the global work. All threads wait for each other after each step, and thread 0 then chooses the next one.
+ *
+ * First, thread 0 reads the manifest or creates a new AOF. An RDB file is then loaded (recovery_rdb.c), or Redis files
+ * are imported (recovery_redis.c). For each generation:
  *   scan      All threads read and verify the segments.
  *   cut       Thread 0 decides how much of each to keep (persist/aof/aof_cut.h).
  *   reshard   All move the keys loaded so far to engines for the generation's placement (4 steps).
@@ -13,14 +21,14 @@
  *   truncate  All truncate and fsync the files. This is last, so that a failed replay leaves them unchanged.
  *
  * Finally the keys are moved to the server's shards, the files are copied if something in them was skipped
- * (recovery_skip.c), a new generation is added if the placement has changed, and
- * every shard opens its segment and appends a marker.
- *   I1  has_failed affects the sequence of steps only at barriers, so all threads agree on it.
+ * (recovery_skip.c), a new generation is added if the placement has changed, and every shard opens its segment and
+ * appends a marker.
+ *   I1  has_failed affects the sequence only between two steps, so all threads agree on it.
  *   I2  Truncation is durable before data commands are served, so a dropped frame cannot reappear among newer ones.
- *   I3  A generation is replayed with its original placement, because FLUSHALL or SWAPDB in a segment applies only
- *       to that shard's keys.
+ *   I3  A generation is replayed with its original placement, because FLUSHALL or SWAPDB in a segment applies only to
+ *       that shard's keys.
  *
- * Explicit steps, rather than one function with barriers, let the simulator run all shards on one thread. */
+ * Explicit steps, rather than one function that blocks, let the simulator run all shards on one thread. */
 #include "shards/recovery/recovery.h"
 
 #include "core/base/mem.h"
@@ -237,6 +245,8 @@ static void recovery_prepare_generations(struct recovery *r) {
     recovery__rdb_expect(r, base->bytes, base->crc);
 }
 
+/* Locks the AOF directory and reads the manifest. Without one, it looks for files of Redis to import, and otherwise
+ * creates an empty AOF. */
 static void recovery_prepare_aof(struct recovery *r) {
     char why[RECOVERY_WHY_MAX] = "";
     enum err e = ERR_OK;
@@ -289,6 +299,8 @@ static void recovery_prepare(struct recovery *r) {
 
 /* ---- engines ---- */
 
+/* Returns engine k for `placement`: the shard's own if that is the server's placement, and otherwise a temporary
+ * one. */
 static struct engine *recovery_engine(struct recovery *r, unsigned k, struct placement placement) {
     struct server *server = r->server;
     if (placement_equal(placement, server->placement))
@@ -320,7 +332,7 @@ static void recovery_begin_reshard(struct recovery *r, struct placement placemen
 static void recovery_drop_engines(struct recovery *r, struct engine **engines, unsigned count) {
     for (unsigned k = 0; engines && k < count; k++) {
         if (placement_equal(engines[k]->placement, r->server->placement))
-            continue; /* the shards' own */
+            continue; /* not temporary */
         engine_deinit(engines[k]);
         mem_free(engines[k]);
     }
@@ -352,7 +364,7 @@ void recovery__report(struct recovery_segment *s, uint64_t scanned, uint64_t rep
     s->reported_bytes = bytes;
 }
 
-/* A request to stop takes effect at the reader's next chunk. */
+/* Reports progress and serves clients during a replay. A request to stop takes effect at the reader's next chunk. */
 static void recovery_on_progress(void *ctx, uint64_t offset) {
     struct recovery_segment *s = ctx;
     struct server *server = s->recovery->server;
@@ -377,6 +389,7 @@ static void recovery_replay(struct recovery *r, unsigned k) {
     char path[MANIFEST_PATH_MAX];
     struct recovery_file file = {r, path};
     struct aof_load_host host = {recovery_on_progress, s, recovery__skipper(&file)};
+    dcheck(placement_equal(r->engines[k]->placement, r->generation->placement)); /* I3 */
     recovery__path(r, k, path);
     enum err e = aof_load(&s->reader, s->tail.end, r->engines[k], host, &s->loaded, why, sizeof why);
     recovery__report(s, s->reader.size, s->reader.size);
@@ -477,7 +490,8 @@ static void recovery_finish(struct recovery *r) {
             if (server->shards[i]->engine.dbs[db])
                 keys += keyspace_count(server->shards[i]->engine.dbs[db]);
     double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / NS_PER_S;
-    if (atomic_load(&server->loading->skipped) != 0) /* the data is no longer that of the saved position */
+    /* The data no longer matches the saved replication offset. */
+    if (atomic_load(&server->loading->skipped) != 0)
         recovery__finish_skipped(r);
     else if (r->is_startup)
         server->hooks->restore_replication(server->shards[0], buf_bytes(&r->repl_state));
@@ -669,8 +683,8 @@ static void recovery_barrier(struct recovery *r, struct shard *shard) {
         pthread_barrier_wait(&r->barrier);
 }
 
-/* On shard 0. CONFIG SET works during loading, so the policy is read once for all shards; the next marker applies
- * any later change. */
+/* Chooses and prepares the next step, on shard 0. CONFIG SET works during loading, so the appendfsync policy is read
+ * once for all shards; the next marker applies any later change. */
 static void recovery_advance(struct recovery *r) {
     if (r->is_startup && r->step == STEP_TRUNCATE && r->generations_done + 1 == r->manifest.count)
         aof_repl_state_take(&r->location, &r->repl_state);

@@ -1,9 +1,9 @@
 /* recovery.h: loads the AOF or an RDB file at startup and, with appendonly yes, opens the AOF for writing.
  *
- * All shard threads take part. They scan the segments in parallel, one computes the consistent cut, and each replays
- * its segments, directly into its own engine if the shard count is unchanged. Damage that a crash cannot explain
- * stops startup with a log line that gives file, offset and remedy. No segment is modified until its whole
- * generation has been validated. */
+ * All shard threads take part. They scan the segments in parallel, one computes how much of each to keep (the
+ * consistent cut), and each replays its segments, directly into its own engine if the shard count is unchanged. Damage
+ * that a crash cannot explain stops startup with a log line that gives file, offset and remedy. No segment is modified
+ * until its whole generation has been validated. */
 #pragma once
 
 #include "persist/aof/manifest.h"

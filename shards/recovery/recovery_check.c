@@ -94,6 +94,7 @@ void recovery__scan(struct recovery *r, unsigned k) {
 
 /* ---- cut ---- */
 
+/* A closed generation is kept whole, so each segment must end exactly where the manifest says. */
 static bool recovery_check_closed(struct recovery *r) {
     for (unsigned k = 0; k < r->generation->shard_count; k++) {
         const struct manifest_segment *m = &r->generation->segments[k];
@@ -127,6 +128,7 @@ static bool recovery_accept_cut(struct recovery *r, enum err e, unsigned k, cons
     return e == ERR_OK || r->is_short;
 }
 
+/* Computes the cut of the generation that was open when the server stopped. Returns false if the load must stop. */
 static bool recovery_cut_open(struct recovery *r) {
     unsigned count = r->generation->shard_count;
     struct segment_reader *readers = mem_alloc(count * sizeof *readers);
@@ -144,7 +146,7 @@ static bool recovery_cut_open(struct recovery *r) {
     r->cause = aof_cut_cause(scans, count);
     r->settled = aof_cut_epoch(scans, count, UINT64_MAX);
     for (unsigned k = 0; k < count; k++) {
-        r->segments[k].reader = readers[k]; /* its window may have moved */
+        r->segments[k].reader = readers[k]; /* aof_cut may have reallocated the reader's buffer */
         r->segments[k].tail = tails[k];
     }
     mem_free(readers);
@@ -191,7 +193,8 @@ void recovery__cut(struct recovery *r) {
 
 /* ---- truncate ---- */
 
-/* Returns false if the load has failed. */
+/* Copies the bytes after the cut of segment k to a .dropped file, and describes the outcome in `where` for the log.
+ * Returns false if the load has failed. */
 static bool recovery_save_dropped(struct recovery *r, unsigned k, const char *path, char *where,
                                   size_t where_size) {
     const struct recovery_segment *s = &r->segments[k];

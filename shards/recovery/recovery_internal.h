@@ -22,38 +22,39 @@ enum {
 
 /* One segment of the current generation. */
 struct recovery_segment {
-    bool is_open;
+    bool is_open; /* `reader` is open */
     struct recovery *recovery;
     unsigned index;
     struct segment_reader reader;
     struct segment_scan scan;
-    struct aof_cut_tail tail;
+    struct aof_cut_tail tail; /* where the cut ends this segment */
     struct aof_load_stats loaded;
     int64_t next_report_ns;  /* earliest time of the next progress log line */
     uint64_t reported_bytes; /* already added to loading.loaded_bytes */
 };
 
+/* recovery_next in recovery.c has the order of the steps. */
 enum recovery_step {
-    STEP_PREPARE,
-    STEP_RDB_LOAD,
+    STEP_PREPARE,  /* find the files */
+    STEP_RDB_LOAD, /* load a snapshot, a base or an RDB preamble */
     STEP_RDB_VERIFY,
-    STEP_REDIS_REPLAY,
+    STEP_REDIS_REPLAY, /* the four steps of an import (recovery_redis.c) */
     STEP_REDIS_BEGIN,
     STEP_REDIS_WRITE,
     STEP_REDIS_COMMIT,
-    STEP_SCAN,
-    STEP_CUT,
-    STEP_KEEP_DROPPED,
+    STEP_SCAN,         /* read and verify the segments */
+    STEP_CUT,          /* decide how much of each segment is kept */
+    STEP_KEEP_DROPPED, /* copy the rest to other files */
     STEP_TRUNCATE,
-    STEP_RESHARD_BEGIN,
+    STEP_RESHARD_BEGIN, /* the four steps that move the keys to other engines (reshard.h) */
     STEP_RESHARD_TAKE,
     STEP_RESHARD_PUT,
     STEP_RESHARD_END,
-    STEP_REPLAY,
+    STEP_REPLAY, /* execute the kept frames */
     STEP_NEXT_GENERATION,
-    STEP_KEEP_ORIGINALS,
-    STEP_ADD_GENERATION,
-    STEP_OPEN,
+    STEP_KEEP_ORIGINALS, /* copy the files in which something was skipped */
+    STEP_ADD_GENERATION, /* the placement has changed: create new segments */
+    STEP_OPEN,           /* open the segments for appending */
     STEP_FINISH,
     STEP_ABORT,
     STEP_DONE,
@@ -64,22 +65,22 @@ struct recovery {
     enum recovery_step step;
     struct manifest_location location;
     struct manifest manifest;
-    pthread_barrier_t barrier;
-    atomic_bool has_failed; /* I1 */
-    bool is_serving;
-    bool is_startup;          /* neither a reload nor a tool */
-    struct buf repl_state;    /* from aof_repl_state.h */
-    struct buf indexes;       /* definitions on their way to `engines` (search_persist.h) */
-    bool is_single_thread;    /* one thread runs every shard's steps in turn */
-    bool is_read_only;        /* no file may change */
-    bool is_check;            /* is_read_only, and the data is not used afterwards */
-    const char *checked_file; /* with is_check: the one file to load, or NULL for the AOF at `location` */
-    bool has_snapshot;        /* the data comes from dbfilename, also if that seeds a new AOF */
-    bool has_kept_originals;
-    atomic_bool
-        has_unloadable; /* it has failed because of something that load-error-behavior skip leaves out */
-    bool is_aof;        /* loading the AOF rather than dbfilename */
-    const char *what;   /* subject of error messages */
+    pthread_barrier_t barrier; /* separates the steps unless is_serving */
+    atomic_bool has_failed;    /* I1 of recovery.c */
+    bool is_serving;           /* clients are served during the load */
+    bool is_startup;           /* neither a reload nor a tool */
+    struct buf repl_state;     /* from aof_repl_state.h */
+    struct buf indexes;        /* search index definitions for `engines` (search_persist.h) */
+    bool is_single_thread;     /* one thread runs every shard's steps in turn */
+    bool is_read_only;         /* no file may change */
+    bool is_check;             /* is_read_only, and the data is not used afterwards */
+    const char *checked_file;  /* with is_check: the one file to load, or NULL for the AOF at `location` */
+    bool has_snapshot;         /* the data comes from dbfilename, also if that seeds a new AOF */
+    bool has_kept_originals;   /* STEP_KEEP_ORIGINALS has run */
+    /* The load has failed on an item that load-error-behavior skip would leave out. */
+    atomic_bool has_unloadable;
+    bool is_aof;                   /* loading the AOF rather than dbfilename */
+    const char *what;              /* subject of error messages */
     struct recovery_rdb *rdb;      /* NULL: there is none, or it has been loaded */
     uint64_t rdb_end;              /* end offset of the RDB data; AOF commands may follow */
     struct recovery_redis *redis;  /* NULL: no Redis files to import */
@@ -92,7 +93,7 @@ struct recovery {
     struct manifest_generation *generation;
     struct recovery_segment *segments;
     unsigned segment_count;
-    struct engine **engines; /* hold its keys; NULL before the first generation */
+    struct engine **engines; /* hold the keys loaded so far; NULL at first */
     unsigned engine_count;
     struct engine **previous; /* hold the keys of earlier generations during resharding */
     unsigned previous_count;
@@ -100,10 +101,10 @@ struct recovery {
 
     /* Totals over all generations. */
     uint64_t epoch;           /* highest epoch in the last generation; new markers continue above it */
-    enum aof_cut_cause cause; /* of the open generation's ends */
-    bool is_short;            /* its cut lacks durable writes */
-    uint64_t settled;         /* the last epoch common to all its segments */
-    uint64_t txn_count;
+    enum aof_cut_cause cause; /* why the segments of the open generation end where they do */
+    bool is_short;            /* the open generation's cut lacks writes that were durable */
+    uint64_t settled;         /* the last epoch common to all segments of the open generation */
+    uint64_t txn_count;       /* the highest transaction number; new ones continue above it */
     uint64_t effects;
     uint64_t bytes;
     int64_t begun_ns;
@@ -113,10 +114,11 @@ struct recovery {
 /* Marks recovery as failed and logs the reason. Returns false, without logging, if the server is stopping anyway. */
 bool recovery__fail(struct recovery *r, const char *file, const char *why);
 
-/* Raises the segment's share of loading.loaded_bytes to what these offsets of its scan and its replay amount to. */
+/* Updates loading.loaded_bytes, given the offsets that the segment's scan and replay have reached. */
 void recovery__report(struct recovery_segment *s, uint64_t scanned, uint64_t replayed);
 
-/* Serves clients if the thread of segment k has used up its slice. Returns ERR_CANCELED if the server is stopping. */
+/* Serves clients if the thread of segment k has used up its time slice. Returns ERR_CANCELED if the server is
+ * stopping. */
 enum err recovery__yield(struct recovery *r, unsigned k);
 
 /* Writes the path of segment k of the current generation (MANIFEST_PATH_MAX bytes). */
@@ -127,7 +129,7 @@ void recovery__path(const struct recovery *r, unsigned k, char *path);
 /* Opens the file for loading; copies `path`. `is_base`: AOF commands follow it. */
 void recovery__rdb_open(struct recovery *r, const char *path, bool is_base);
 
-/* The file must have this size and checksum. */
+/* Makes recovery__rdb_verify require this size and checksum, which the manifest records for a base. */
 void recovery__rdb_expect(struct recovery *r, uint64_t bytes, uint64_t crc);
 void recovery__rdb_close(struct recovery *r);
 
@@ -157,8 +159,8 @@ void recovery__redis_commit(struct recovery *r);
 /* True under load-error-behavior skip. */
 bool recovery__skips(const struct recovery *r);
 
-/* For something unloadable in the file at `path`. Logs and counts it and returns true if it is to be skipped.
- * Otherwise the caller must fail. Any thread. */
+/* Decides about an item in the file at `path` that cannot be loaded. If it is to be skipped, logs and counts it and
+ * returns true. Otherwise the caller must fail. Any thread. */
 bool recovery__try_skip(struct recovery *r, const char *path, const char *why);
 
 /* The context of an aof_skipper, which borrows it. */
@@ -167,7 +169,7 @@ struct recovery_file {
     const char *path;
 };
 
-/* Decides by recovery__try_skip. */
+/* Returns an aof_skipper that asks recovery__try_skip. */
 struct aof_skipper recovery__skipper(struct recovery_file *file);
 
 /* Logs and counts what the loader of an RDB file has skipped, or notes that it could have. */

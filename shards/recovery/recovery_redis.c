@@ -25,13 +25,13 @@
 #include <stdio.h>
 
 struct recovery_redis {
-    uint64_t reported_offset; /* in the file that is being replayed */
+    uint64_t reported_offset; /* progress already reported for the file that is being replayed */
     struct redis_files files;
-    uint64_t number; /* I2 */
+    uint64_t number; /* of the new generation (I2) */
     char base[MANIFEST_PATH_MAX];
     char temporary[MANIFEST_PATH_MAX];
     struct rdb_write_file file;
-    bool is_writing;
+    bool is_writing; /* the temporary base exists, and no manifest lists it yet */
     bool has_commands;
 };
 

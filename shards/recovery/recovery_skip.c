@@ -1,14 +1,14 @@
-/* recovery_skip.c: load-error-behavior. What a start does about one key, function library or command that it cannot
- * load from a file that is otherwise intact.
+/* recovery_skip.c: load-error-behavior, which decides about a key, function library or command that cannot be loaded
+ * from a file that is otherwise intact.
  *
  * By default it stops and names the item and the option. With `skip` it goes on, and the data then differs from what
  * the files and the replicas hold. Hence:
  *   I1  Nothing is skipped silently: each item is counted, and the first LOGGED_MAX are named in the log.
- *   I2  Nothing is lost for good: the files are copied, durably, before the server can replace them. If that fails,
- *       the start fails.
+ *   I2  Nothing is lost for good: the files are copied, durably, before the server can replace them. If that fails, the
+ *       start fails.
  *   I3  The position in the replication stream is not restored (recovery_finish), so a full sync follows, whether this
  *       server is the primary or a replica.
- *   I4  The files are written anew, so that a later start needs no option. Until then each start skips the same. */
+ *   I4  The files are written anew, so that a later start needs no option. Until then each start skips these items. */
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"
 #include "shards/durability/aof_rewrite.h"

@@ -1,12 +1,12 @@
 /* reload.c: quiesces all shards, closes the AOF and runs recovery again.
- *   I1  GATE_LOADING closes first, so no command that touches keys is admitted afterwards. The barriers and event loop
- *       iterations below serve the other commands.
+ *   I1  GATE_LOADING closes first, so no command that touches keys is admitted afterwards. The threads serve the other
+ *       commands while they wait for each other.
  *   I2  A thread that has seen the server stop never joins. Either all join in state REQUESTED and the last sets
  *       RUNNING, or a waiting thread sees the stop and sets CANCELED. The first transition wins.
- *   I3  When the AOF is closed, no request or batch is in flight and no key is lent, so nothing can touch keys or
- *       append.
- *   I4  Between closing and reopening the AOF, each shard runs a full iteration after a barrier, so that queued
- *       messages about the old AOF never reach the new one. */
+ *   I3  When the AOF is closed, no request or batch is in flight and no key is lent to a transaction, so nothing
+ *       can touch keys or append.
+ *   I4  Between closing and reopening the AOF, each shard runs a full iteration after loading_barrier, so that
+ *       queued messages about the old AOF never reach the new one. */
 #include "shards/recovery/reload.h"
 
 #include "core/base/time_units.h"
@@ -118,7 +118,7 @@ static void reload_update_status(struct shard *shard) {
     reload->is_aborted = io_fresh_ns(shard->io) > reload->deadline_ns || atomic_load(&server->is_stopping);
 }
 
-/* I3. Returns false on timeout or shutdown. */
+/* Runs the event loop until no shard has a request in flight (I3). Returns false on timeout or shutdown. */
 static bool reload_wait_until_idle(struct shard *shard) {
     struct reload *reload = shard->server->reload;
     for (;;) {
@@ -174,7 +174,7 @@ static void reload_reply(struct shard *shard, bool is_done) {
     deferred_reply(shard, deferred);
 }
 
-/* I2. Returns true once all threads have joined, false if canceled. */
+/* Waits until all threads have joined the reload (I2). Returns false if it was canceled. */
 static bool reload_join(struct shard *shard) {
     struct server *server = shard->server;
     struct reload *reload = server->reload;
