@@ -1,4 +1,5 @@
-/* bus.c: integers are big-endian, text is padded with NULs, and slot s is bit s % 8 of byte s / 8.
+/* bus.c: encodes and decodes the packets of the cluster bus. Below, each field is followed by its width in bytes.
+ * Integers are big-endian, text is padded with NULs, and slot s is bit s % 8 of byte s / 8.
  *
  *   header     "RCmb", length 4, version 2, port 2, type 2, entry count 2, current epoch 8, config epoch 8, offset 8,
  *              sender 40, slots 2048, primary 40, IP 46, extension count 2, unused 30, TLS port 2, bus port 2, flags 2,
@@ -47,7 +48,7 @@ static bool has_free_text(unsigned type) {
 
 /* ---- decoding ---- */
 
-/* Keeps the first error. Reading past the end returns empty values. */
+/* A cursor over a packet. It keeps the first error, and reading past the end returns empty values. */
 struct reader {
     struct bytes rest;
     const char *error;
@@ -82,7 +83,7 @@ static struct bytes read_text(struct reader *r, size_t width) {
     return bytes_of(field.ptr, strnlen(field.ptr, field.len));
 }
 
-/* This and the next write to zeroed memory. */
+/* read_id and read_ip write no NUL, so their destination must be zeroed. */
 static void read_id(struct reader *r, bool is_optional, char *id) {
     struct bytes text = read_text(r, BUS_ID_CHARS);
     if (expect(r, bus_is_id(text) || (is_optional && text.len == 0), "invalid node ID"))

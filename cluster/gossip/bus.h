@@ -35,10 +35,10 @@ enum bus_type {
 enum bus_node_flag {
     NODE_PRIMARY = 1,
     NODE_REPLICA = 2,
-    NODE_PFAIL = 4, /* one node gets no answer from it */
-    NODE_FAIL = 8,  /* a majority of the primaries gets none */
+    NODE_PFAIL = 4, /* possibly failed: one node gets no answer from it */
+    NODE_FAIL = 8,  /* failed: a majority of the primaries gets no answer from it */
     NODE_MYSELF = 16,
-    NODE_HANDSHAKE = 32, /* its ID is a placeholder until it answers */
+    NODE_HANDSHAKE = 32, /* the node has a placeholder ID until it answers */
     NODE_NO_ADDRESS = 64,
     NODE_MEET = 128,           /* greet it with MEET instead of PING */
     NODE_WANTS_REPLICAS = 256, /* a target for replica migration */
@@ -50,7 +50,7 @@ enum bus_node_flag {
 enum bus_option {
     BUS_PAUSED = 1,         /* the sender accepts no writes, and its offset is final */
     BUS_FORCE_VOTE = 2,     /* vote although the primary is up */
-    BUS_HAS_EXTENSIONS = 4, /* the sender understands them; there may be none */
+    BUS_HAS_EXTENSIONS = 4, /* the sender understands extensions; the packet may have none */
 };
 
 enum bus_extension_type {
@@ -98,8 +98,8 @@ struct bus_packet {
     char primary[BUS_ID_SIZE]; /* empty: the sender is a primary */
     struct bus_address address;
     uint64_t current_epoch;
-    int64_t offset;
-    struct bus_claim claim; /* a replica sends its primary's */
+    int64_t offset;         /* the sender's replication offset */
+    struct bus_claim claim; /* the sender's claim or, from a replica, its primary's */
 
     uint16_t entry_count, extension_count; /* heartbeats */
     struct bytes entries, extensions;      /* encoded */
@@ -120,10 +120,12 @@ bool bus_is_name(struct bytes text);
 /* Reads a packet's length from its first BUS_PREFIX_BYTES. Returns NULL, or a static text that says what is wrong. */
 const char *bus_check_prefix(const char *prefix, size_t *packet_bytes_out);
 
-/* Validates and decodes a whole packet with a valid prefix. The result borrows `data`. Returns as above. */
+/* Validates and decodes a whole packet with a valid prefix. The result borrows `data`. Returns NULL, or a static text
+ * that says what is wrong. */
 const char *bus_decode(struct bytes data, struct bus_packet *packet_out);
 
-/* Remove one item from the front. False at the end or, which bus_decode rules out, if it is malformed. */
+/* Decode the first item and remove it from the view. Return false at the end, or for a malformed item, which bus_decode
+ * has ruled out. */
 bool bus_next_entry(struct bytes *entries, struct bus_entry *entry_out);
 bool bus_next_extension(struct bytes *extensions, struct bus_extension *extension_out);
 

@@ -13,7 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-/* The arguments of "%.*s". */
+/* Expands to the two arguments of "%.*s", for at most 128 bytes of a client's text. */
 #define SHOWN(text) (int)MIN_OF((text).len, 128), (text).len ? (text).ptr : ""
 
 /* Replies with an error if the condition holds, and returns the condition. */

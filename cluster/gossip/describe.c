@@ -1,4 +1,5 @@
-/* describe.c: presents the state to clients, in the shapes of Redis 8.8, and to the shards. */
+/* describe.c: presents the state to clients, in the reply formats of Redis 8.8, and builds the cluster_view from which
+ * the server's threads redirect commands. */
 #include "cluster/gossip/describe.h"
 
 #include "cluster/gossip/failover.h"

@@ -1,4 +1,5 @@
-/* entry.c: the life cycle, the order of work in a tick and a flush, and the exchange with the data plane. */
+/* entry.c: the life cycle, the order of work in a tick and a flush, and the exchange with the server that holds the
+ * data. */
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/health.h"
@@ -117,6 +118,7 @@ int gossip_tick_ms(const struct gossip *g) {
     return g->manual.deadline_ms != 0 ? MANUAL_FAILOVER_TICK_MS : TICK_MS;
 }
 
+/* Derives the replication role that the host must take, and gives it a new serial if it has changed. */
 static void update_role(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
     struct gossip_role role = {.serial = g->role.serial + 1,

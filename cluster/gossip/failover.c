@@ -1,10 +1,11 @@
 /* failover.c: a replica replaces its primary with the votes of a majority of the primaries that have slots.
  *
- *   I1  a voter votes once per epoch, and last_vote_epoch is durable before the vote leaves (gossip.h). Two majorities
+ *   I1  A voter votes once per epoch, and last_vote_epoch is durable before the vote leaves (gossip.h). Two majorities
  *       intersect, so an epoch has at most one winner.
- *   I2  a vote is refused to a replica whose claim is outdated, so the winner takes no slots from a newer owner.
+ *   I2  A vote is refused to a replica whose claim is outdated, so the winner takes no slots from a newer owner.
  *
- * The delays only make it likely that the replica with the most data asks first, and alone. */
+ * A replica waits 0.5 to 1 s before it asks, and another second for each sibling with more data. Safety does not
+ * depend on these delays. They only make it likely that the replica with the most data asks first, and alone. */
 #include "cluster/gossip/failover.h"
 
 #include "cluster/gossip/fencing.h"
@@ -17,7 +18,7 @@
 #include <inttypes.h>
 
 enum {
-    ELECTION_DELAY_MS = 500, /* for FAIL to reach the voters; as much again is random */
+    ELECTION_DELAY_MS = 500, /* lets FAIL reach the voters; a random delay up to this is added */
     RANK_DELAY_MS = 1000,
     ELECTION_MS_MIN = 2000,
     ORPHAN_MS = 5000,
@@ -26,6 +27,7 @@ enum {
 
 /* ---- the voter ---- */
 
+/* Returns why this voter refuses the candidate its vote, or NULL. */
 static const char *find_refusal(struct gossip *g, const struct gossip_node *candidate,
                                 const struct bus_packet *p) {
     const struct gossip_node *primary = candidate->primary;
@@ -72,7 +74,8 @@ static void promote(struct gossip *g, uint64_t epoch) {
     gossip_heartbeat_broadcast(g);
 }
 
-/* Delays the election for each sibling that has turned out to have more data, or for all if this node is unfit. */
+/* Delays the election by RANK_DELAY_MS for each sibling replica that turns out to have more data. A replica that cannot
+ * serve lets all siblings go first. */
 static void update_rank(struct gossip *g) {
     unsigned rank = 0;
     GOSSIP_EACH_REPLICA(node, g->myself->primary) {
@@ -105,8 +108,9 @@ static void request_votes(struct gossip *g) {
     gossip_link_broadcast(g, &packet);
 }
 
-/* True if another replica of this shard can be elected, and has announced at least this offset or can prove that it has
- * every acknowledged write: a superseded primary has writes that no replica will accept. An unfit one announces 0. */
+/* True if another replica of this shard can be elected and has enough data. It must have announced at least
+ * `offset_min`, or be able to prove that it has every acknowledged write. The proof is needed for a superseded primary,
+ * whose offset includes writes that no replica will accept. A replica that cannot serve announces offset 0. */
 static bool has_successor(const struct gossip *g, int64_t offset_min) {
     GOSSIP_EACH_REPLICA(node, gossip_primary_of(g->myself)) {
         if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) &&
@@ -116,8 +120,8 @@ static bool has_successor(const struct gossip *g, int64_t offset_min) {
     return false;
 }
 
-/* One that is unfit but has the data only ranks last, because it cannot know whether its siblings are too stale to
- * stand. */
+/* A replica that cannot serve but has the data is not refused. It only ranks last, because it cannot know whether its
+ * siblings are too stale to stand. */
 bool gossip_failover_is_refused(const struct gossip *g, struct buf *why) {
     const struct gossip_node *primary = g->myself->primary;
     int64_t age_max_ms = g->settings.data_age_max_ms;
@@ -235,8 +239,9 @@ bool gossip_resign(struct gossip *g) {
     return true;
 }
 
-/* FAIL takes the cluster down until the election, so this node must not announce it in vain. The successor needs the
- * data of a moment well before the fault, because a stuck shard may hold back the end of the stream. */
+/* True if a replica would probably win an election now. FAIL takes the cluster down until the election, so this node
+ * must not announce it in vain. The successor needs only the data of a moment well before the fault, because a stuck
+ * thread may hold back the end of the replication stream. */
 static bool is_election_likely(const struct gossip *g) {
     unsigned voters = 0;
     GOSSIP_EACH_NODE(node, g) {
@@ -246,8 +251,8 @@ static bool is_election_likely(const struct gossip *g) {
     return voters >= gossip_quorum(g) && has_successor(g, MIN_OF(offset_min, g->myself->offset));
 }
 
-/* This node still answers heartbeats, which clears FAIL after two node timeouts. An attempt therefore repeats the
- * message for as long as an election may take to start. */
+/* A resigning primary still answers heartbeats, so the other nodes clear its FAIL flag after two node timeouts. Each
+ * attempt therefore repeats the FAIL message for as long as an election may take to start. */
 void gossip_failover_make_way(struct gossip *g) {
     struct gossip_resignation *r = &g->resignation;
     int64_t timeout_ms = g->settings.timeout_ms;
@@ -290,7 +295,8 @@ static unsigned count_working_replicas(const struct gossip_node *primary) {
     return count;
 }
 
-/* Every replica computes the same spare: the smallest ID among the replicas of the best-covered primaries. */
+/* True if this replica is the one that should move. Every replica computes the same answer: the smallest ID among the
+ * replicas of the primaries that have the most working replicas. */
 static bool is_spare(const struct gossip *g, unsigned our_count) {
     GOSSIP_EACH_NODE(node, g) {
         if (!node->primary || ((node->flags | node->primary->flags) & NODE_FAILING))

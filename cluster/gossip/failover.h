@@ -24,5 +24,6 @@ bool gossip_failover_is_refused(const struct gossip *g, struct buf *why);
 /* Moves this replica to a primary that has no working one, if it is the designated spare. O(nodes). */
 void gossip_failover_migrate(struct gossip *g);
 
-/* Once per tick: an unfit primary resigns if a replica is likely to be elected. */
+/* Call once per tick. A primary that has been unable to serve for a node timeout declares itself failed, if a replica
+ * is likely to be elected. */
 void gossip_failover_make_way(struct gossip *g);

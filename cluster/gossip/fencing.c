@@ -1,6 +1,13 @@
-/* fencing.c: the nodes of a shard put their witness records in the heartbeats that they send each other. A candidate
- * promises a new term itself, and marks its record as a request to do the same. The voters take no part, so they may be
- * of any make. Safety rests on the proof alone; the other rules here keep candidates from disturbing each other. */
+/* fencing.c: under min-replicas-to-ack, keeps a replica that lacks acknowledged writes from being elected.
+ *
+ * Before it asks for votes, a candidate picks a new term and gets the other nodes of its shard to promise it. A node
+ * that has promised no longer acknowledges the writes of an earlier term, which *fences* the old primary. The witness
+ * records of those nodes (cluster/witness) then show whether the candidate has every acknowledged write: that is the
+ * *proof*.
+ *
+ * The records travel in the heartbeats within the shard. A candidate promises the term itself, and marks its record as
+ * a request to do the same. The voters take no part, so they may be Redis or Valkey nodes. Safety rests on the proof
+ * alone; the other rules here only keep candidates from disturbing each other. */
 #include "cluster/gossip/fencing.h"
 
 #include "cluster/gossip/heartbeat.h"
@@ -9,10 +16,10 @@
 
 #include <inttypes.h>
 
-/* The first character of the extension. */
+/* The first character of BUS_EXT_WITNESS: no request, or a request to promise for an automatic or manual failover. */
 enum { MARK_PLAIN = 'w', MARK_AUTOMATIC = 'a', MARK_MANUAL = 'm' };
 
-/* Iterates over the primary and its replicas, if this node is one of those. */
+/* Iterates over this node's shard: the primary, then its replicas. Pass NULL to begin; returns NULL at the end. */
 static const struct gossip_node *next_in_shard(const struct gossip *g, const struct gossip_node *node) {
     const struct gossip_node *primary = gossip_primary_of(g->myself);
     if (!node)
@@ -22,7 +29,7 @@ static const struct gossip_node *next_in_shard(const struct gossip *g, const str
     return LINK_NEXT(struct gossip_node, node, &primary->replicas, sibling);
 }
 
-/* The primary is fenced only when it has paused for a manual failover. */
+/* True if a candidate asks this node for a promise. It asks the primary only in a manual failover. */
 static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
     return !(node->flags & NODE_FAILING) && (node->primary || g->manual.is_ready);
 }
@@ -36,6 +43,7 @@ bool gossip_fencing_is_needed(const struct gossip *g) {
     return false;
 }
 
+/* Collects the shard's records as evidence for `candidate`. With term 0 the result predicts what fencing would give. */
 static struct witness_proof prove(const struct gossip *g, const struct gossip_node *candidate,
                                   uint64_t term) {
     struct witness_proof proof = witness_proof_begin(&candidate->witness, term);

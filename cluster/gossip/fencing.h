@@ -1,4 +1,5 @@
-/* fencing.h: the step before a replica asks for votes, under min-replicas-to-ack (ADR 151). */
+/* fencing.h: the step before a replica asks for votes under min-replicas-to-ack (ADR 151). fencing.c explains the
+ * terms. */
 #pragma once
 
 #include "cluster/gossip/state.h"
@@ -6,7 +7,7 @@
 /* True if the nodes of this shard report min-replicas-to-ack, and the election is not forced. */
 bool gossip_fencing_is_needed(const struct gossip *g);
 
-/* True if the last records of this shard's replicas would give that one a proof. */
+/* True if the last records of this shard's replicas would give `replica` a proof. */
 bool gossip_fencing_is_provable(const struct gossip *g, const struct gossip_node *replica);
 
 /* False if an election needs a proof and fencing would not give this replica one. Appends why, unless `why` is NULL. */

@@ -2,7 +2,7 @@
  * machine. It interoperates with nodes of Redis and Valkey.
  *
  * The host repeats these steps:
- *   1. gossip_set_clock, then any inputs: bytes from links, commands, gossip_tick.
+ *   1. gossip_set_clock, then any inputs: bytes from bus links, commands, gossip_tick.
  *   2. gossip_flush, which passes the output to gossip_env.
  *   3. If gossip_version has changed, it makes gossip_export durable. Only then may that output reach the network, and
  *      gossip_role and gossip_view take effect.
@@ -34,7 +34,7 @@ struct gossip_env {
     void *(*connect)(void *ctx, struct gossip_link *link, const struct bus_address *to);
     /* Copies the data, which may be empty, and returns how many bytes the socket has still to send. */
     size_t (*send)(void *ctx, void *socket, struct bytes data);
-    /* Takes the handle. */
+    /* Closes the socket, and takes the handle. */
     void (*close)(void *ctx, void *socket);
 
     /* Passes another node's message to the local subscribers. Only gossip_link_receive calls it. */
@@ -57,7 +57,7 @@ struct gossip_options {
 struct gossip *gossip_new(const struct gossip_options *options);
 void gossip_free(struct gossip *g);
 
-/* Closes all links at once, as gossip_free does. */
+/* Closes all bus links at once, as gossip_free does. */
 void gossip_disconnect(struct gossip *g);
 
 /* Announces that this primary has failed, just before it stops. Returns false, and sends nothing, if it has no slots or
@@ -79,14 +79,14 @@ void gossip_set_clock(struct gossip *g, int64_t now_ms, int64_t wall_ms);
 void gossip_tick(struct gossip *g);
 int gossip_tick_ms(const struct gossip *g);
 
-/* Takes an accepted socket and returns its link. */
+/* Takes an accepted socket and returns its bus link. */
 struct gossip_link *gossip_link_accept(struct gossip *g, void *socket, const char *peer_ip,
                                        const char *local_ip);
 
-/* Handles bytes from a link, split anywhere. A malformed packet is logged and closes the link. */
+/* Handles bytes from a bus link, split anywhere. A malformed packet is logged and closes the bus link. */
 void gossip_link_receive(struct gossip_link *link, struct bytes data);
 
-/* Ignores further input; gossip_flush closes the socket and frees the link. Accepts NULL and closed links. */
+/* Ignores further input; gossip_flush closes the socket and frees the bus link. Accepts NULL and closed bus links. */
 void gossip_link_close(struct gossip_link *link);
 
 /* Sends a message to all other nodes, or to those of this node's shard. */
@@ -94,18 +94,19 @@ void gossip_publish(struct gossip *g, const struct gossip_message *message);
 
 /* The state of the data, which the host reports about once per tick. */
 struct gossip_progress {
-    uint64_t role_serial; /* of the role that the host has reached; a report for an earlier role is ignored */
-    int64_t offset;       /* in the replication stream */
+    /* The gossip_role.serial that the host has reached; a report for an earlier role is ignored. */
+    uint64_t role_serial;
+    int64_t offset;   /* in the replication stream */
     bool is_complete; /* a replica's data is that of `offset`: it has neither diverged nor begun to load */
-    int64_t link_idle_ms; /* since a replica last received data; -1: the link is down */
+    int64_t link_idle_ms; /* since a replica last received data; -1: the replication link is down */
     struct witness_record witness;
 };
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);
 
-/* Whether this node is able to serve (ADR 141). All zeros: it is. */
+/* Why this node cannot serve (ADR 141). All zeros means that it is *fit*, and anything else that it is *unfit*. */
 struct gossip_fitness {
-    bool is_failing;  /* it refuses writes */
+    bool is_failing;  /* the node refuses writes */
     int64_t stuck_ms; /* for how long one operation has kept it from serving */
     bool has_stopped; /* as a replica, it does not apply its primary's writes */
 };
@@ -114,11 +115,11 @@ struct gossip_fitness {
  * reports this before each tick, from a thread that no shard can delay. */
 void gossip_report_fitness(struct gossip *g, struct gossip_fitness fitness);
 
-/* Ends an atomic import: takes the slots under a new epoch and tells all nodes. False on a replica. */
+/* Ends an atomic slot import: takes the slots under a new epoch and tells all nodes. Returns false on a replica. */
 bool gossip_claim_slots(struct gossip *g, const struct slot_set *slots);
 
-/* At start-up: a primary takes the unassigned slots that it has keys in. Those of other nodes count as lost,
- * unless they are being imported. */
+/* Call at start-up with the slots that have keys. A primary takes the unassigned ones. Slots of other nodes count as
+ * lost (gossip_take_lost_slots), unless they are being imported. */
 void gossip_adopt_keys(struct gossip *g, const struct slot_set *with_keys);
 
 /* A subcommand of CLUSTER with valid arity. */
@@ -140,7 +141,7 @@ void gossip_debug(struct gossip *g, const struct gossip_request *request);
 
 /* ---- outputs ---- */
 
-/* Acts on the inputs so far, passes queued packets to the sockets and closes the links that have ended. */
+/* Acts on the inputs so far, passes queued packets to the sockets and closes the bus links that have ended. */
 void gossip_flush(struct gossip *g);
 
 /* Increases whenever the file, the role or the view may have changed. */
@@ -157,8 +158,8 @@ struct gossip_role {
     uint64_t serial; /* increases with every change */
     bool is_replica;
     bool is_paused;               /* a primary must hold writes and stop its stream, for a manual failover */
-    struct bus_address primary;   /* a replica's; the IP address may be unknown */
-    uint16_t port;                /* the one of `primary` that tls-replication selects */
+    struct bus_address primary;   /* of a replica's primary; the IP address may be unknown */
+    uint16_t port;                /* the port of `primary` that tls-replication selects */
     struct witness_orders orders; /* may change under the same serial */
 };
 
@@ -171,8 +172,8 @@ struct cluster_view *gossip_view(const struct gossip *g);
 void gossip_take_lost_slots(struct gossip *g, struct slot_set *slots_out);
 
 struct gossip_link_stats {
-    size_t count; /* open links */
-    size_t bytes; /* memory of those with known nodes, including unsent output */
+    size_t count; /* open bus links */
+    size_t bytes; /* memory of the bus links, including unsent output */
 };
 
 struct gossip_link_stats gossip_link_stats(const struct gossip *g);

@@ -1,5 +1,8 @@
-/* health.c: a node is suspected (PFAIL) after a node timeout without an answer, and has failed (FAIL) once a majority
- * of the voters has said so within two timeouts. Only FAIL allows an election. */
+/* health.c: detects failed nodes.
+ *
+ * A node is suspected (PFAIL) after a node timeout without an answer. Heartbeats spread these suspicions as failure
+ * reports. The node has failed (FAIL) once a majority of the voters, the primaries with slots, has reported it within
+ * two node timeouts. Only FAIL allows an automatic election. */
 #include "cluster/gossip/health.h"
 
 #include "cluster/gossip/heartbeat.h"
@@ -39,6 +42,7 @@ void gossip_health_mark_failed(struct gossip *g, struct gossip_node *node,
     node->failed_ms = g->now_ms;
 }
 
+/* If we suspect the node and a majority of the voters agrees, marks it as failed and tells all nodes. */
 static void check_quorum(struct gossip *g, struct gossip_node *node) {
     if (!(node->flags & NODE_PFAIL) ||
         gossip_health_count_reports(g, node) + (g->myself->slot_count != 0) < gossip_quorum(g))
@@ -71,7 +75,8 @@ void gossip_health_on_entry(struct gossip *g, const struct gossip_node *sender, 
         if (!(entry->flags & NODE_NO_ADDRESS) && entry->address.ip[0])
             gossip_node_set_address(g, node, &entry->address);
     } else if (node->ping_ms == 0 && gossip_health_count_reports(g, node) == 0) {
-        /* Another node's recent PONG saves us a PING. Without this, traffic grows with the square of the size. */
+        /* A recent PONG that another node has received saves us a PING. Without this, traffic would grow with the
+         * square of the number of nodes. */
         int64_t pong_ms = (int64_t)entry->pong_s * MS_PER_S - g->wall_offset_ms;
         if (pong_ms > node->pong_ms && pong_ms <= g->now_ms + CLOCK_SKEW_MS_MAX)
             node->pong_ms = pong_ms;
@@ -101,7 +106,7 @@ static void monitor(struct gossip *g, struct gossip_node *node) {
     }
     if (node->ping_ms == 0 || (node->flags & NODE_HANDSHAKE))
         return;
-    /* The link may be broken although the node is not. If the node is sending, the PING may just be queued behind
+    /* The bus link may be broken although the node is not. If the node is sending, the PING may just be queued behind
      * messages, so it gets longer. */
     int64_t waited_ms = g->now_ms - node->ping_ms;
     int64_t silent_ms = CLAMP(g->now_ms - node->input_ms, 0, waited_ms);

@@ -6,7 +6,7 @@
 /* Connects, pings, and suspects the nodes that do not answer. */
 void gossip_health_tick(struct gossip *g);
 
-/* The node has answered on our link. */
+/* The node has answered on our bus link. */
 void gossip_health_on_pong(struct gossip *g, struct gossip_node *node);
 
 /* Handles what `sender` says about a known third node. */

@@ -1,5 +1,7 @@
-/* heartbeat.c: a heartbeat describes a random tenth of the nodes, and all that are suspected, so that a majority's
- * failure reports meet before they expire. */
+/* heartbeat.c: builds PING, PONG and MEET packets.
+ *
+ * Besides the sender, a heartbeat describes a random tenth of the other nodes (three in a small cluster), and all that
+ * are suspected. So the failure reports of a majority reach one node before they expire. */
 #include "cluster/gossip/heartbeat.h"
 
 #include "cluster/gossip/fencing.h"
@@ -10,6 +12,7 @@
 
 enum { ENTRIES_MIN = 3, DRAWS_PER_ENTRY = 3 };
 
+/* A heartbeat that is being built. */
 struct draft {
     struct gossip *gossip;
     const struct gossip_node *to; /* NULL: unknown */

@@ -1,4 +1,8 @@
-/* link.c: sending and closing only mark a link as pending, so commands can do both on a thread without sockets. */
+/* link.c: opens, closes and writes to bus links.
+ *
+ * Sending and closing only put a bus link on gossip.pending_links; gossip_flush does the socket calls. So CLUSTER
+ * commands can do both on a thread that does not own the sockets. An inbound bus link is *anonymous* until a packet
+ * from a known node identifies it. The number and the memory of anonymous bus links are limited. */
 #include "cluster/gossip/link.h"
 
 #include "cluster/gossip/node.h"
@@ -6,7 +10,7 @@
 
 #include <stdio.h>
 
-/* An inbound link carries only PONGs, so its limit applies even without cluster-link-sendbuf-limit. */
+/* An inbound bus link carries only PONGs, so its limit applies even without cluster-link-sendbuf-limit. */
 enum { INBOUND_SEND_BYTES_MAX = 8 << 20, ANONYMOUS_LINKS_MAX = 2048, ANONYMOUS_BYTES_MAX = 64 << 20 };
 
 static struct gossip_link *new_link(struct gossip *g) {
@@ -119,7 +123,8 @@ void gossip_link_broadcast(struct gossip *g, const struct bus_packet *packet) {
     }
 }
 
-/* The limit applies to what earlier flushes have left, so a burst that the socket accepts does not exceed it. */
+/* Passes the queued output to the socket. The limit applies only to what earlier flushes have left unsent, so a burst
+ * that the socket accepts does not exceed it. */
 static void flush_link(struct gossip *g, struct gossip_link *link) {
     uint64_t limit = link->is_inbound ? INBOUND_SEND_BYTES_MAX : g->settings.send_bytes_max;
     link->unsent_bytes = g->env->send(g->ctx, link->socket, buf_bytes(&link->out));
@@ -141,6 +146,7 @@ void gossip_link_flush_all(struct gossip *g) {
             link_remove(&link->pending);
         if (!link->is_closed)
             continue;
+        dcheck(link->node == NULL); /* I3 of state.h */
         if (link->socket)
             g->env->close(g->ctx, link->socket);
         buf_deinit(&link->in);

@@ -1,4 +1,5 @@
-/* link.h: bus connections and their output. Each pair of nodes has two, one opened by each side. */
+/* link.h: bus links, the connections between nodes, and their output. Each pair of nodes has two, one opened by each
+ * side. */
 #pragma once
 
 #include "cluster/gossip/state.h"
@@ -6,19 +7,19 @@
 /* Sets node->outbound, unless connecting fails at once. */
 void gossip_link_connect(struct gossip *g, struct gossip_node *node);
 
-/* Makes an anonymous link the node's inbound link, and closes the previous one. */
+/* Makes an anonymous bus link the node's inbound bus link, and closes the previous one. */
 void gossip_link_identify(struct gossip_link *link, struct gossip_node *node);
 
-/* Closes the anonymous links that have been silent since before this time. If all of them together hold more than
+/* Closes the anonymous bus links that have been silent since before this time. If all of them together hold more than
  * 64 MiB, it also closes those that exceed an equal share of that. */
 void gossip_link_close_anonymous(struct gossip *g, int64_t before_ms);
 
 /* Fills in the header that describes this node, with an empty body. */
 void gossip_packet_init(const struct gossip *g, enum bus_type type, struct bus_packet *packet_out);
 
-/* Queues a packet. It is lost if the link is NULL or closed. */
+/* Queues a packet. It is lost if the bus link is NULL or closed. */
 void gossip_link_send(struct gossip_link *link, const struct bus_packet *packet);
 void gossip_link_broadcast(struct gossip *g, const struct bus_packet *packet);
 
-/* The socket part of gossip_flush. */
+/* Passes queued output to the sockets, and frees the closed bus links. Part of gossip_flush. */
 void gossip_link_flush_all(struct gossip *g);

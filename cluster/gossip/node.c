@@ -1,4 +1,5 @@
-/* node.c: upholds I1 and I2 of state.h. */
+/* node.c: the node table and the slot table. Changes of slot owners and of replication roles go through this file,
+ * which upholds I1 and I2 of state.h. */
 #include "cluster/gossip/node.h"
 
 #include "core/base/mem.h"
@@ -134,8 +135,10 @@ void gossip_node_set_address(struct gossip *g, struct gossip_node *node, const s
     g->version++;
 }
 
-/* A primary whose last replica leaves on purpose is not sent another one. */
+/* Detaches a replica from its primary. A primary that loses its last replica this way, and not by a failure, stops
+ * being a target for replica migration. */
 static void leave_primary(struct gossip_node *node) {
+    dcheck((node->primary != NULL) == link_is_linked(&node->sibling)); /* I2 */
     link_remove(&node->sibling);
     if (node->primary && link_is_empty(&node->primary->replicas))
         node->primary->flags &= ~(unsigned)NODE_WANTS_REPLICAS;
@@ -190,7 +193,8 @@ const struct slot_set *gossip_node_slots(const struct gossip_node *node) {
     return node->slots ? node->slots : &none;
 }
 
-/* A new primary wants replicas if the cluster uses replicas at all. */
+/* Counts a primary that gets its first slot. It becomes a target for replica migration if the cluster uses replicas at
+ * all. */
 static void add_voter(struct gossip *g, struct gossip_node *node) {
     g->size++;
     if (!node->slots)
@@ -206,12 +210,13 @@ static void add_voter(struct gossip *g, struct gossip_node *node) {
 void gossip_slot_assign(struct gossip *g, unsigned slot, struct gossip_node *owner) {
     struct gossip_node *old = g->owners[slot];
     if (old) {
+        dcheck(slot_set_has(old->slots, slot)); /* I1 */
         slot_set_remove(old->slots, slot);
         slot_set_remove(&g->disowned, slot);
         g->size -= --old->slot_count == 0;
     }
     if (owner) {
-        dcheck(owner->flags & NODE_PRIMARY);
+        dcheck(owner->flags & NODE_PRIMARY); /* I1 */
         if (owner->slot_count++ == 0)
             add_voter(g, owner);
         slot_set_add(owner->slots, slot);

@@ -5,17 +5,19 @@
 
 void gossip_log(const struct gossip *g, enum loglevel level, const char *format, ...) ATTR_PRINTF(3, 4);
 
-/* Writes BUS_ID_SIZE bytes. */
+/* Writes a random node or shard ID with its NUL, BUS_ID_SIZE bytes. */
 void gossip_random_id(struct gossip *g, char *id_out);
 
-/* Finds nodes in a handshake too, by their placeholder. */
+/* Returns the node with this ID, or NULL. A node in a handshake is found by its placeholder ID. */
 struct gossip_node *gossip_node_find(const struct gossip *g, struct bytes id);
 
-/* `id` has BUS_ID_CHARS and is not in use; NULL means a random one. Adding returns NULL at GOSSIP_NODES_MAX. */
+/* Add a node, or change its ID. `id` has BUS_ID_CHARS characters and is not in use; NULL means a random one.
+ * gossip_node_add returns NULL if there are GOSSIP_NODES_MAX nodes. */
 struct gossip_node *gossip_node_add(struct gossip *g, const char *id, unsigned flags);
 void gossip_node_rename(struct gossip *g, struct gossip_node *node, const char *id);
 
-/* Frees the node and clears all references to it. gossip_node_free only frees. */
+/* gossip_node_remove clears all references to the node and frees it. gossip_node_free only closes its bus links and
+ * frees it, for the end of the state machine. */
 void gossip_node_remove(struct gossip *g, struct gossip_node *node);
 void gossip_node_free(struct gossip_node *node);
 
@@ -26,13 +28,13 @@ bool gossip_node_meet(struct gossip *g, const struct bus_address *address, unsig
 void gossip_node_set_flags(struct gossip *g, struct gossip_node *node, unsigned mask, unsigned flags);
 void gossip_node_set_name(struct gossip *g, struct buf *name, struct bytes text);
 
-/* Reconnects if the address differs. */
+/* Sets the address. If that changes it, closes the outbound bus link, so that the next tick reconnects. */
 void gossip_node_set_address(struct gossip *g, struct gossip_node *node, const struct bus_address *address);
 bool gossip_address_equal(const struct bus_address *a, const struct bus_address *b);
 
 void gossip_node_make_primary(struct gossip *g, struct gossip_node *node);
 
-/* Unassigns its slots. `primary` is NULL if unknown. */
+/* Makes the node a replica of `primary`, which is NULL if unknown, and unassigns the node's slots. */
 void gossip_node_make_replica(struct gossip *g, struct gossip_node *node, struct gossip_node *primary);
 
 /* Returns whether the two replicate the same data, or did before a failover. */
@@ -42,10 +44,10 @@ bool gossip_node_shares_shard(const struct gossip_node *a, const struct gossip_n
 void gossip_node_report(struct gossip *g, struct gossip_node *node, const struct gossip_node *reporter,
                         bool is_failing);
 
-/* Never NULL. */
+/* The slots that the node owns; never NULL. */
 const struct slot_set *gossip_node_slots(const struct gossip_node *node);
 
-/* `owner` is a primary, or NULL to unassign. `slots` may be a node's own set. */
+/* Assign slots to the primary `owner`, or unassign them if it is NULL. `slots` may be a node's own set. */
 void gossip_slot_assign(struct gossip *g, unsigned slot, struct gossip_node *owner);
 void gossip_slots_assign(struct gossip *g, const struct slot_set *slots, struct gossip_node *owner);
 

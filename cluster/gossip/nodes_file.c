@@ -1,10 +1,13 @@
-/* nodes_file.c: one line per node, then the epochs, as in Redis:
+/* nodes_file.c: reads and writes nodes.conf. It has one line per node, then the epochs, as in Redis:
  *
  *   ID IP:PORT@BUS[,HOSTNAME[,KEY=VALUE...]] FLAGS PRIMARY|- PING PONG EPOCH connected|disconnected [SLOTS...]
  *   vars currentEpoch N lastVoteEpoch N
  *
- * SLOTS are `5`, `0-5460`, `[5->-ID]` (migrating) or `[5-<-ID]` (importing). Lines refer to later ones, so the first
- * pass only creates the nodes. The last line is required: a truncated file could make the node vote twice. */
+ * SLOTS are `5`, `0-5460`, `[5->-ID]` (migrating) or `[5-<-ID]` (importing). A line may refer to a later one, so the
+ * first pass only creates the nodes, and the second relates them.
+ *
+ * If the vars line is missing or may be truncated, the node assumes that it has voted in the highest epoch that the
+ * file shows. Otherwise it could vote twice in that epoch. */
 #include "cluster/gossip/nodes_file.h"
 
 #include "cluster/gossip/node.h"
@@ -232,7 +235,7 @@ static const char *load_relations(struct loader *l, struct bytes line) {
         fields[i] = take_field(&line, ' ');
     struct gossip_node *node = gossip_node_find(g, fields[ID]),
                        *primary = gossip_node_find(g, fields[PRIMARY]);
-    if (!node) /* the epochs */
+    if (!node) /* the vars line */
         return NULL;
     if (primary ? primary == node || !gossip_is_replica(node)
                 : !bytes_is_word(fields[PRIMARY], "-") || (node == g->myself && gossip_is_replica(node)))
@@ -246,7 +249,7 @@ static const char *load_relations(struct loader *l, struct bytes line) {
     if (primary)
         gossip_node_make_replica(g, node, primary);
     if (primary && node != g->myself)
-        node->config_epoch = 0; /* the line has its primary's */
+        node->config_epoch = 0; /* a replica's line shows its primary's epoch */
     while (line.len != 0)
         if (!load_slots(g, node, take_field(&line, ' ')))
             return "invalid or repeated slots";

@@ -1,6 +1,10 @@
-/* ownership.c: a slot belongs to the claimant with the highest config epoch. Elections produce unique epochs. Epochs
- * taken without one may collide; then the node with the smaller ID takes another. So all nodes that can communicate
- * converge to the same owners. */
+/* ownership.c: decides who owns each slot.
+ *
+ * A slot belongs to the claimant with the highest config epoch. If we have slot 100 with node A at epoch 5, and B
+ * claims it at epoch 8, the slot moves to B. If A then repeats its claim, we send it B's claim in an UPDATE packet.
+ *
+ * An election produces a unique epoch. Epochs that are taken without one, as after a slot migration, may be equal. The
+ * node with the smaller ID then takes a new one. So all nodes that can communicate converge to the same owners. */
 #include "cluster/gossip/ownership.h"
 
 #include "cluster/gossip/heartbeat.h"
@@ -60,6 +64,7 @@ static void note_disowned(struct gossip *g, const struct gossip_node *owner, con
             (g->disowned.words[i] & ~known->words[i]) | (known->words[i] & ~claim->slots.words[i]);
 }
 
+/* True if a claim with this epoch takes the slot from its current owner. */
 static bool yields_to(const struct gossip *g, unsigned slot, uint64_t epoch) {
     const struct gossip_node *owner = g->owners[slot];
     if (owner == g->myself && g->importing[slot])
@@ -143,9 +148,10 @@ static void on_replica(struct gossip *g, struct gossip_node *sender, const struc
     gossip_node_make_replica(g, sender, primary);
 }
 
-/* A packet can be overtaken on the other link or by an UPDATE, and would then undo a promotion. One from during the
- * election has the winning epoch already, but still the replaced primary's claim. A node that has since given up its
- * slots by hand may say the same, so it is believed after the node timeout. */
+/* True for a heartbeat that is older than what we know about its sender, and would undo a promotion. It can be
+ * overtaken by a packet on the other bus link, or by an UPDATE. A heartbeat from during the election already has the
+ * winning epoch, but still the replaced primary's claim. A node that has since been made a replica by hand may say the
+ * same, so such a packet is believed once the node timeout has passed. */
 static bool is_overtaken(const struct gossip *g, const struct gossip_node *sender,
                          const struct bus_packet *packet) {
     if (packet->current_epoch < sender->seen_epoch || packet->current_epoch < sender->config_epoch)

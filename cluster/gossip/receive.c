@@ -1,5 +1,5 @@
-/* receive.c: splits input into packets, identifies the sender and dispatches. An unknown node gets a PONG and, after
- * MEET, a handshake; nothing else that it says is believed. */
+/* receive.c: splits the input of a bus link into packets, identifies the sender and dispatches. An unknown node gets a
+ * PONG and, after MEET, a handshake; nothing else that it says is believed. */
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/health.h"
@@ -10,7 +10,7 @@
 
 enum { DROP_ALL_TYPES = -2 };
 
-/* Returns the sender, or NULL if it is unknown or this node itself. May close the link. */
+/* Returns the sender, or NULL if it is unknown or this node itself. May close the bus link. */
 static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link *link,
                                            const struct bus_packet *p) {
     struct gossip_node *expected = link->node, *sender = gossip_node_find(g, bytes_cstr(p->sender));
@@ -36,7 +36,7 @@ static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link 
     return link->node;
 }
 
-/* PING or MEET on an inbound link shows both the sender's address and ours. */
+/* PING or MEET on an inbound bus link shows both the sender's address and ours. */
 static void learn_addresses(struct gossip *g, const struct gossip_link *link, const struct bus_packet *p) {
     struct bus_address ours = g->myself->address, theirs = p->address;
     if (!g->settings.announces_ip && (p->type == BUS_MEET || !ours.ip[0])) {
@@ -77,7 +77,8 @@ static void on_forgotten(struct gossip *g, const struct gossip_node *sender, str
     gossip_node_remove(g, node);
 }
 
-/* A replica has its primary's shard ID, whatever it says: those of a Redis 7.0 primary each invent one. */
+/* A replica gets its primary's shard ID, whatever it announces. A Redis 7.0 primary has no shard ID, so each of its
+ * newer replicas invents one. */
 static void on_shard_id(struct gossip *g, struct gossip_node *sender, struct bytes id) {
     if (sender->primary || bytes_equal(id, bytes_cstr(sender->shard_id)))
         return;

@@ -15,7 +15,7 @@ struct key_transfer_options {
     char host[KEY_TRANSFER_HOST_SIZE]; /* empty if it cannot be a hostname */
     int port;                          /* 0 if invalid */
     int64_t db;
-    int64_t timeout_ms; /* without progress */
+    int64_t timeout_ms; /* the longest time without progress */
     bool is_copy, is_replace;
     const struct bytes *auth; /* [user] password */
     int auth_count;
@@ -41,7 +41,7 @@ struct transfer_key {
     struct buf payload;
     int64_t expire_ms; /* Unix time, or ENTRY_NO_EXPIRE */
     bool has_field_ttls;
-    bool is_modified; /* since it was serialized; for the caller's use */
+    bool is_modified; /* the key has changed since it was serialized; for the caller's use */
 };
 
 struct key_transfer {
@@ -73,10 +73,10 @@ struct transfer_key *key_transfer_find(const struct key_transfer *t, struct byte
 /* The number of keys in this state. */
 size_t key_transfer_count(const struct key_transfer *t, enum transfer_key_state state);
 
-/* Starts sending the serialized keys on a connection. This and the next function append to `out`. */
+/* Starts sending the serialized keys on a connection, by appending AUTH and SELECT to `out` if they are needed. */
 void key_transfer_begin(struct key_transfer *t, bool needs_select, struct buf *out);
 
-/* Produces the next piece of output, if any. `now_ms` is the Unix time. */
+/* Appends the next piece of the RESTORE commands to `out`, if one can be sent. `now_ms` is the Unix time. */
 void key_transfer_poll(struct key_transfer *t, int64_t now_ms, struct buf *out);
 
 /* Copies and processes the target's replies. Keys may become WANTED again, to be sent in RDB_TARGET_VALKEY. */

@@ -27,7 +27,8 @@ void slot_export_put_counts(const size_t *key_counts, struct buf *out) {
     }
 }
 
-/* Each of these reads one item. If it is incomplete, the reader fails and the caller discards the output. */
+/* Each function below reads one item. If the item is incomplete, the reader fails and the caller discards the
+ * output. */
 
 static void copy_string(struct rdb_reader *r, struct resp_out *out) {
     struct rdb_string text;

@@ -1,8 +1,22 @@
-/* slot_import.c: the handshake, the checks on the source's commands, and acknowledgements.
+/* slot_import.c: the destination's side of an atomic slot migration.
+ *
+ * The problem. Whole slots must move to this node while clients keep writing to them on the source, and no write may be
+ * lost. So the source sends a snapshot of the slots on one connection, and the writes that follow the snapshot on
+ * another. When the destination has nearly caught up, the source pauses writes and ends the stream, and the destination
+ * claims the slots. After CLUSTER MIGRATION IMPORT 0 99, for example:
+ *
+ *   destination's state     source                                    destination
+ *   connecting              answers the handshake (slot_import.h)
+ *   accumulate-buffer       sends the keys of slots 0 to 99           applies them; buffers the later writes
+ *   streaming-buffer        keeps sending writes                      applies them; sends ACKs with its offset
+ *   wait-stream-eof         pauses writes; sends STREAM-EOF           applies the rest
+ *   takeover                                                          claims the slots
  *
  * The source resumes writes if no claim arrives within its pause timeout, and a later claim would lose those writes.
- * The protocol does not say when the pause began. It follows an acknowledgement near the end of the stream, so the
- * time is counted from `old_ack`: the first one, or one that lies well before that point. */
+ * The protocol does not say when the pause began. It follows an ACK near the end of the stream, so the time is counted
+ * from `old_ack`: the first ACK, or one that lies well before that point.
+ *   I1  Only writes to the imported slots, to function libraries and to search indexes are run.
+ *   I2  The slots are claimed only after STREAM-EOF, and within three quarters of the pause timeout after `old_ack`. */
 #include "cluster/migration/slot_import.h"
 
 #include "core/base/min_max.h"
@@ -80,7 +94,7 @@ static const struct handshake_step {
     {SLOT_IMPORT_SNAPSHOT, put_rdbchannel, "+SLOTSSNAPSHOT"},
 };
 
-/* Returns false when it has to wait. */
+/* Sends the current step's request if it is due, and handles one line of the reply. Returns false if it has to wait. */
 static bool advance_handshake(struct slot_import *import, int64_t now_ms) {
     const struct handshake_step *step = &steps[import->step];
     struct slot_import_channel *channel = &import->channels[step->channel];
@@ -138,6 +152,7 @@ static bool has_only_imported_keys(const struct slot_set *slots, const struct co
     return is_valid;
 }
 
+/* I1 */
 bool slot_import_must_run(struct slot_import *import, const struct conn_request *request) {
     const struct command *c = request->command;
     if (c != NULL && command_arity_ok(c, request->argc) && !(c->flags & CMD_BLOCKING)) {
@@ -191,6 +206,8 @@ void slot_import_check_replies(struct slot_import *import, struct bytes replies)
 
 /* ---- timing ---- */
 
+/* Sends an ACK on catching up, and otherwise every ACK_MS or ACK_BYTES. `old_ack` advances only to an ACK that is
+ * further behind than the source's hand-off lag, and so cannot have started the pause. */
 static void acknowledge(struct slot_import *import, const struct config *config, int64_t now_ms) {
     struct slot_import_channel *channel = &import->channels[SLOT_IMPORT_MAIN];
     struct slot_import_point now = {import->offset, now_ms};
@@ -232,6 +249,7 @@ void slot_import_poll(struct slot_import *import, const struct config *config, i
 }
 
 void slot_import_finish(struct slot_import *import, const struct config *config, int64_t now_ms) {
+    dcheck(import->has_everything); /* I2 */
     int64_t limit_ms =
         config->cluster_slot_migration_write_pause_timeout / 4 * 3; /* the claim needs time too */
     if (import->old_ack.at_ms >= 0 && now_ms - import->old_ack.at_ms > limit_ms)

@@ -15,9 +15,9 @@ enum slot_task_state {
     /* On the destination. */
     SLOT_TASK_CONNECTING,
     SLOT_TASK_ACCUMULATE_BUFFER, /* applies the snapshot, and buffers later writes */
-    SLOT_TASK_STREAMING_BUFFER,
-    SLOT_TASK_WAIT_STREAM_EOF, /* has caught up */
-    SLOT_TASK_TAKEOVER,
+    SLOT_TASK_STREAMING_BUFFER,  /* applies the buffered writes */
+    SLOT_TASK_WAIT_STREAM_EOF,   /* has caught up, and waits for the source to pause */
+    SLOT_TASK_TAKEOVER,          /* claims the slots */
     /* On the source. */
     SLOT_TASK_WAIT_RDBCHANNEL,
     SLOT_TASK_SEND_BULK_AND_STREAM,
@@ -62,7 +62,7 @@ void slot_task_put_status(const struct slot_task *task, struct resp_out *out);
 /* Appends the command that describes the task to replicas: SYNCSLOTS CONF ASM-TASK <text>. */
 void slot_task_put_announcement(const struct slot_task *task, struct buf *out);
 
-/* Reads that text. Unknown states count as running. */
+/* Parses the <text> of slot_task_put_announcement. An unknown state counts as running. */
 bool slot_task_parse_announcement(struct bytes text, struct slot_task *task_out) ATTR_MUST_USE;
 
 /* Copies a valid task or node ID, and a NUL. */
@@ -77,10 +77,11 @@ struct resp_out slot_task_put_command(struct buf *out, const char *subcommand, s
 bool slot_task_parse_ranges(int argc, const struct bytes *argv, struct slot_set *slots_out,
                             char *error_out) ATTR_MUST_USE;
 
-/* The inverse. Returns the number of arguments, and writes them unless `out` is NULL. */
+/* Writes the slots as pairs of first and last slot, unless `out` is NULL. Returns the number of arguments. */
 size_t slot_task_put_ranges(const struct slot_set *slots, struct resp_out *out);
 
-/* The node that owns all these slots, if this node is a primary and none of them is open; else CLUSTER_VIEW_NONE. */
+/* The node that owns all these slots, if this node is a primary and none of them is being migrated key by key; else
+ * CLUSTER_VIEW_NONE. */
 unsigned slot_task_find_owner(const struct slot_set *slots, const struct cluster_view *view, char *error_out);
 
 /* Parses the argument of SYNCSLOTS CONF SLOT-INFO, "slot:keys:keys with a TTL". Returns false if it is invalid. */

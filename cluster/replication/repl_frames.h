@@ -20,7 +20,7 @@ struct repl_frame_writer {
 /* Appends a frame with a copy of whole records. */
 void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
 
-/* The same without the records, which the caller sends next. */
+/* Like repl_frames_put, but appends only the frame's line. The caller sends the records next. */
 void repl_frames_put_line(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
 
 /* Appends frames with a copy of the part of a snapshot that begins at `offset`, in a block that ends at `block_end`.

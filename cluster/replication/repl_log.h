@@ -27,10 +27,10 @@ struct repl_chunk {
 
 struct repl_segment {
     struct link link;
-    struct repl_chunk head;      /* its complete records; all of them once the segment has been taken */
+    struct repl_chunk head;      /* the complete records; all records once the segment has been taken */
     struct link chunks;          /* the others */
     size_t taken_bytes;          /* of `head`, by repl_log_take_records */
-    struct repl_summary summary; /* of those */
+    struct repl_summary summary; /* of the records in taken_bytes */
     void *ctx;                   /* from repl_log_seal; NULL until then */
 };
 
@@ -52,7 +52,7 @@ struct repl_log {
     struct repl_segment *segment; /* the last of them; NULL: nothing has happened since the last seal */
     struct repl_chunk *tail;      /* NULL: the next record starts a chunk */
     size_t bytes;                 /* appended since the last seal */
-    size_t last_bytes;            /* the same before that seal */
+    size_t last_bytes;            /* appended between the last two seals */
     void (*on_closed)(void *ctx); /* a reservation was closed while repl_log_has_sealed; may be NULL */
     void *ctx;
 };
@@ -100,7 +100,8 @@ struct repl_chunk *repl_log_reserve(struct repl_log *log, bool is_fence, uint64_
 struct repl_target repl_log_enter(struct repl_log *log, struct repl_chunk *reservation,
                                   enum repl_phase phase);
 
-/* The same for the end of the log, for changes to keys that the running request has not locked. */
+/* Like repl_log_enter, but directs commands to the end of the log. For changes to keys that the running request has not
+ * locked. */
 struct repl_target repl_log_enter_tail(struct repl_log *log);
 
 static inline void repl_log_leave(struct repl_log *log, struct repl_target previous) {

@@ -14,7 +14,8 @@ struct bytes repl_names_choose(const struct engine *engine, const struct command
 /* True if stock replicas are known to understand `name` as `command`. */
 bool repl_names_is_known(const struct engine *engine, const struct command *command, struct bytes name);
 
-/* The same for a command that is relayed. One that changes no data, such as PING or SELECT 0, may be skipped. */
+/* Like repl_names_is_known, for a command that is relayed. One that changes no data, such as PING or SELECT 0, may be
+ * skipped. */
 bool repl_names_can_relay(const struct engine *engine, const struct conn_request *request);
 
 /* Looks up a command of a stream. `is_from_stock`: Redis or Valkey wrote it. engine->names may be NULL. */

@@ -69,7 +69,7 @@ struct repl_cursor {
 /* Reads the next record. Returns false at the end, and before a malformed record, which leaves `rest` not empty. */
 bool repl_cursor_next(struct repl_cursor *cursor);
 
-/* The same, skipping the records without a command. */
+/* Like repl_cursor_next, but skips the records without a command. */
 bool repl_cursor_next_command(struct repl_cursor *cursor);
 
 /* ---- order ---- */

@@ -12,7 +12,7 @@
 
 enum repl_state {
     REPL_STATE_WAITING, /* for a snapshot to start */
-    REPL_STATE_SAVING,  /* its snapshot is being written */
+    REPL_STATE_SAVING,  /* the replica's snapshot is being written */
     REPL_STATE_SENDING,
     REPL_STATE_ONLINE,
     REPL_STATE_CLOSING, /* receives nothing more: it was refused, or wanted only the snapshot */
@@ -34,7 +34,7 @@ struct repl_replica {
     bool may_raise_level;  /* a full sync may check that */
     bool is_awaiting_ack;  /* the stream is held back until the owner has seen an ACK and clears this */
     bool awaits_blocks;    /* the link is idle while the shard streams carry the snapshot */
-    bool has_file_failed;  /* its snapshot could not be written to disk */
+    bool has_file_failed;  /* the replica's snapshot could not be written to disk */
     int64_t attached_ms;
     int64_t offset;        /* of the next stream byte to send; from SAVING on */
     struct buf references; /* private: those that have not been sent */
@@ -66,7 +66,7 @@ void repl_replica_deinit(struct repl_replica *replica);
 bool repl_replica_continue(struct repl_replica *replica, const struct repl_backlog *backlog, const char *id,
                            int64_t first_byte, struct buf *out);
 
-/* Its snapshot shows the data as of the current end of the backlog. */
+/* Notes that the replica's snapshot shows the data as of the current end of the backlog. */
 void repl_replica_begin_snapshot(struct repl_replica *replica, struct repl_backlog *backlog);
 
 /* Before the transfer: its snapshot's file has failed, so it waits for another snapshot. */
@@ -77,7 +77,7 @@ void repl_replica_begin_transfer(struct repl_replica *replica, const char *id, u
                                  int64_t now_ms, struct buf *out);
 void repl_replica_end_transfer(struct repl_replica *replica);
 
-/* The same for a file of unknown length. `mark` is a string of 40 random characters. */
+/* Like repl_replica_begin_transfer, for a file of unknown length. `mark` is a string of 40 random characters. */
 void repl_replica_begin_eof_transfer(struct repl_replica *replica, const char *id, const char *mark,
                                      int64_t now_ms, struct buf *out);
 void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mark, struct buf *out);

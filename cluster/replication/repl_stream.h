@@ -18,7 +18,7 @@ enum repl_command_kind {
     REPL_COMMAND_QUEUED, /* MULTI, or a command after it */
     REPL_COMMAND_EXEC,
     REPL_COMMAND_GETACK,
-    REPL_COMMAND_FATAL, /* its reply is an error that must not be skipped */
+    REPL_COMMAND_FATAL, /* the command's reply is an error that must not be skipped */
 };
 
 struct repl_stream {

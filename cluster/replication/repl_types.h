@@ -12,10 +12,11 @@ struct config;
 /* The oldest replica that has the type. */
 enum repl_level repl_types_level(const struct config *config, enum value_type type);
 
-/* The same for search indexes. */
+/* The oldest replica that has search indexes. */
 enum repl_level repl_types_level_of_search(const struct config *config);
 
-/* The same for the type that a command works on, or the module type that it restores. The arity must be valid. */
+/* The oldest replica that has the type that a command works on, or the module type that it restores. The arity must be
+ * valid. */
 enum repl_level repl_types_level_of_call(const struct config *config, const struct command *command,
                                          const struct bytes *argv);
 

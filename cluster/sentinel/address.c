@@ -1,4 +1,5 @@
-/* address.c: IP addresses are stored in canonical form, so they compare as strings. */
+/* address.c: parses, resolves and compares addresses. IP addresses are stored in canonical form, so they compare as
+ * strings. */
 #include "cluster/sentinel/address.h"
 
 #include "cluster/sentinel/parse.h"

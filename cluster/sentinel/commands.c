@@ -1,4 +1,5 @@
-/* commands.c: handlers and their table. Arity and permissions were checked against core/command/table/sentinel.def. */
+/* commands.c: the handlers of a sentinel's commands, and their table. The server has already checked arity and
+ * permissions against core/command/table/sentinel.def. */
 #include "cluster/sentinel/commands.h"
 
 #include "cluster/sentinel/address.h"

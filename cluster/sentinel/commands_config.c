@@ -1,4 +1,5 @@
-/* commands_config.c: all arguments are checked before any is applied, so a refused command changes nothing. */
+/* commands_config.c: SENTINEL SET, CONFIG and DEBUG. All arguments are checked before any is applied, so a refused
+ * command changes nothing. */
 #include "cluster/sentinel/commands_config.h"
 
 #include "cluster/sentinel/event.h"
@@ -8,7 +9,7 @@
 #include "core/base/min_max.h"
 #include "core/ds/glob.h"
 
-/* The arguments for "%.*s". */
+/* Expands to the two arguments of "%.*s", for at most SENTINEL_TEXT_MAX bytes. */
 #define TEXT(bytes) (int)MIN_OF((bytes).len, SENTINEL_TEXT_MAX), (bytes).ptr
 
 /* Checks the option at argv[at] of SET or DEBUG, and its value. False: an error was written. */

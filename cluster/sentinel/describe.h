@@ -6,7 +6,8 @@
 /* The map of SENTINEL MASTER. */
 void sentinel_describe_node(const struct sentinel_node *node, struct resp_out *out);
 
-/* An array of such maps, without the replicas that have replica-announced off. */
+/* An array with the map of sentinel_describe_node for each node, without the replicas that have replica-announced
+ * off. */
 void sentinel_describe_nodes(const struct sentinel_nodes *nodes, struct resp_out *out);
 
 /* An array of [age in milliseconds, last INFO or null] for the primary and each replica. */

@@ -1,8 +1,8 @@
-/* election.c: at most one sentinel leads a group's failover in a given epoch.
+/* election.c: agrees with the peers that a primary is down (ODOWN), and elects at most one leader per group and epoch.
  *
- * I1  A sentinel votes at most once per group and epoch.
- * I2  A vote is durable before it is counted or reported, so I1 holds across restarts.
- * I3  A leader has the votes of a majority. Two majorities share a voter, so by I1 there is no second leader.
+ *   I1  A sentinel votes at most once per group and epoch.
+ *   I2  A vote is durable before it is counted or reported, so I1 holds across restarts.
+ *   I3  A leader has the votes of a majority. Two majorities share a voter, so by I1 there is no second leader.
  *
  * I3 assumes that the sentinels know each other, which is why an unreachable peer is never forgotten. */
 #include "cluster/sentinel/election.h"
@@ -18,8 +18,8 @@
 
 enum {
     ANSWER_LIFETIME_PERIODS = 5,
-    CANDIDACY_JITTER_MS =
-        200, /* sentinels that become candidates within one fsync of each other split the vote */
+    /* Sentinels that become candidates within one fsync of each other would split the vote. */
+    CANDIDACY_JITTER_MS = 200,
     RETRY_JITTER_MS = 1000,
 };
 
@@ -49,7 +49,7 @@ bool sentinel_election_vote(struct sentinel_group *group, const char *candidate,
     return true;
 }
 
-/* The reply is [is down, leader or "*", epoch of that vote]. */
+/* Handles the reply to IS-MASTER-DOWN-BY-ADDR: [is down, leader or "*", epoch of that vote]. */
 static void on_answer(struct sentinel_node *peer, struct bytes reply) {
     struct bytes count, is_down, leader, epoch;
     struct sentinel_vote vote;

@@ -76,6 +76,9 @@ void sentinel_request_save(struct sentinel *s) {
 
 static void tick_group(struct sentinel_group *group) {
     struct sentinel_node *node;
+    dcheck(group->sentinel->current_epoch >= group->config_epoch); /* I1 of state.h */
+    dcheck(group->sentinel->current_epoch >= group->vote.epoch);
+    dcheck((group->failover.promoted != NULL) == (group->failover.phase >= FAILOVER_PROMOTE)); /* I2 */
     if (!group->sentinel->tilt_at) {
         for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)
             sentinel_monitor_update_sdown(node);

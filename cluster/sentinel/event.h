@@ -11,7 +11,7 @@ void sentinel_event(struct sentinel *s, const struct sentinel_group *group, cons
 void sentinel_event_warning(const struct sentinel_node *node, const char *type);
 void sentinel_event_notice(const struct sentinel_node *node, const char *type);
 
-/* The same with formatted text appended. */
+/* Like sentinel_event_warning, at any level and with formatted text appended. */
 void sentinel_event_detail(const struct sentinel_node *node, enum loglevel level, const char *type,
                            const char *format, ...) ATTR_PRINTF(4, 5);
 

@@ -1,5 +1,5 @@
-/* failover.c: one step function per phase. Steps read only the current reports and votes, so a lost reply delays them
- * but cannot strand them.
+/* failover.c: runs a failover as a sequence of phases, with one step function per phase (README.md has the sequence).
+ * Steps read only the current INFO reports and votes, so a lost reply delays a failover but cannot leave it stuck.
  *
  * The commit point is the INFO reply in which the chosen replica reports that it is a primary. Before it, a timeout
  * aborts the failover. After it, the new configuration is advertised and a timeout completes the failover. */
@@ -115,7 +115,8 @@ static void await_votes(struct sentinel_group *group) {
     enter(group, FAILOVER_SELECT);
 }
 
-/* Offsets from before the failover may miss the primary's last writes. */
+/* True if every replica that is up has sent INFO since the failover began. An older offset may miss the primary's last
+ * writes. */
 static bool are_reports_fresh(const struct sentinel_group *group) {
     for (size_t i = 0; i < group->replicas.count; i++) {
         const struct sentinel_node *node = group->replicas.items[i];
@@ -125,6 +126,7 @@ static bool are_reports_fresh(const struct sentinel_group *group) {
     return true;
 }
 
+/* Aborts the failover for lack of a proof, and records why, once the phase is older than `timeout_ms`. */
 static void refuse_after(struct sentinel_group *group, int64_t timeout_ms) {
     struct buf why = {0};
     if (phase_age_ms(group) <= timeout_ms)
@@ -162,7 +164,8 @@ static void select_replica(struct sentinel_group *group) {
     }
 }
 
-/* A replica that answers a little later may be the preferred one. */
+/* Asks the replicas for their promise, and chooses one that has a proof. It waits up to one PING period for all
+ * answers, because a replica that answers a little later may be the preferred one. */
 static void fence(struct sentinel_group *group) {
     const struct sentinel_timing *timing = &group->sentinel->timing;
     bool is_complete = sentinel_fencing_request(group);

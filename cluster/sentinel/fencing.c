@@ -1,5 +1,13 @@
-/* fencing.c: as in replicas.c, results are read from INFO, not from replies. A sentinel keeps no state about
- * rosters: the replicas report them, so one that it has never seen still counts against a proof. */
+/* fencing.c: under min-replicas-to-ack, keeps a replica that lacks acknowledged writes from being promoted.
+ *
+ * The leader picks a new term and sends it to the replicas with REPLCONF FENCE. A replica that has promised the term no
+ * longer acknowledges the writes of an earlier one, which *fences* the old primary. The replicas' witness records
+ * (cluster/witness) then show whether a candidate has every acknowledged write: that is the *proof*. REPLCONF LEAD
+ * promotes the candidate.
+ *
+ * As in replicas.c, results are read from INFO, not from replies. A sentinel keeps no state about rosters, the sets of
+ * nodes whose acknowledgements count. The replicas report them, so a replica that this sentinel has never seen still
+ * counts against a proof. */
 #include "cluster/sentinel/fencing.h"
 
 #include "cluster/sentinel/event.h"
@@ -54,12 +62,14 @@ static bool is_reachable(const struct sentinel_node *node) {
     return !node->sdown_at && node->link->is_established;
 }
 
-/* A working primary has writes that no replica has, so it would support none. */
+/* True if the node's record counts as evidence. A working primary is left out: it has writes that no replica has, so it
+ * would support no candidate. */
 static bool is_witness(const struct sentinel_node *node) {
     return node->role == SENTINEL_REPLICA || !node->report.is_primary;
 }
 
-/* A replica that fails PING because of its disk may still answer INFO. */
+/* Every report since the start of the failover counts, even from a node that is down: a replica that fails PING because
+ * of its disk may still answer INFO. */
 struct witness_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term) {
     const struct sentinel_group *group = candidate->group;
     struct witness_proof proof = witness_proof_begin(&candidate->report.witness, term);

@@ -1,4 +1,4 @@
-/* fencing.h: the sentinel's part in elections under min-replicas-to-ack (ADR 151). */
+/* fencing.h: the sentinel's part in elections under min-replicas-to-ack (ADR 151). fencing.c explains the terms. */
 #pragma once
 
 #include "cluster/sentinel/state.h"
@@ -18,8 +18,10 @@ void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term,
 /* A term that follows every promise of the replicas. */
 uint64_t sentinel_fencing_next_term(const struct sentinel_group *group);
 
-/* Asks the replicas that have not promised the failover's term to do so. True if there is none. */
+/* Asks the replicas that have not promised the failover's term to do so. Returns false if it has asked a reachable one,
+ * whose answer is then worth waiting for. */
 bool sentinel_fencing_request(const struct sentinel_group *group);
 
-/* Promotes the replica under the failover's term, if its promise still stands. False: the link cannot take it now. */
+/* Promotes the replica under the failover's term, if its promise still stands. False: the sentinel link cannot take it
+ * now. */
 bool sentinel_fencing_promote(struct sentinel_node *node);

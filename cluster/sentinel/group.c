@@ -1,5 +1,5 @@
-/* group.c: membership. A data node keeps its object and links when its role changes, so a switch can happen inside a
- * reply handler and does not interrupt failure detection. */
+/* group.c: adds, removes and switches the members of a group. A data node keeps its struct and its sentinel links when
+ * its role changes, so a switch can happen inside a reply handler and does not interrupt failure detection. */
 #include "cluster/sentinel/group.h"
 
 #include "cluster/sentinel/address.h"
@@ -226,8 +226,8 @@ void sentinel_group_clear_failover(struct sentinel_group *group) {
 }
 
 void sentinel_group_reset(struct sentinel_group *group) {
-    if (group->failover.phase ==
-        FAILOVER_RECONFIGURE) /* config_epoch already stands for the promoted replica */
+    /* In this phase config_epoch already stands for the promoted replica. */
+    if (group->failover.phase == FAILOVER_RECONFIGURE)
         sentinel_group_switch(group, group->failover.promoted);
     struct sentinel_address address = group->primary->address;
     sentinel_group_clear_failover(group);

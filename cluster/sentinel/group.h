@@ -16,11 +16,11 @@ void sentinel_group_reset(struct sentinel_group *group);
 /* The primary that belongs to config_epoch: the promoted replica as soon as it has confirmed its role. */
 struct sentinel_node *sentinel_group_current_primary(const struct sentinel_group *group);
 
-/* Makes a data node the primary, and any other primary a replica. Ends any failover. Frees no node or link. */
+/* Makes a data node the primary, and any other primary a replica. Ends any failover. Frees no node or sentinel link. */
 void sentinel_group_switch(struct sentinel_group *group, struct sentinel_node *replica);
 void sentinel_group_clear_failover(struct sentinel_group *group);
 
-/* Iterates over the primary, the replicas and the peers. NULL past the end. */
+/* Returns the group's nodes by index: the primary at 0, then the replicas, then the peers. NULL past the end. */
 struct sentinel_node *sentinel_group_node(const struct sentinel_group *group, size_t index);
 
 /* Lookups return NULL on a miss, additions at SENTINEL_NODES_MAX. The caller rules out duplicates. */
@@ -37,8 +37,8 @@ struct sentinel_node *sentinel_group_add_peer(struct sentinel_group *group,
 /* Frees a replica or a peer. */
 void sentinel_node_remove(struct sentinel_node *node);
 
-/* True if all of the node's links are established. */
+/* True if all of the node's sentinel links are established. */
 bool sentinel_node_is_connected(const struct sentinel_node *node);
 
-/* Closes the node's links; the next tick reopens them. */
+/* Closes the node's sentinel links; the next tick reopens them. */
 void sentinel_node_reconnect(struct sentinel_node *node);

@@ -1,4 +1,11 @@
-/* hello.c: a hello has eight comma-separated fields. The configuration with the highest epoch wins. */
+/* hello.c: sends and receives hello messages.
+ *
+ * Every two seconds a sentinel publishes its own address and its view of a group on each node of that group:
+ *
+ *   10.0.0.5,26379,ID,5,mymaster,10.0.0.2,6379,5
+ *   host, port and ID of the sender, its current epoch; the group, its primary's host and port, its config epoch
+ *
+ * A receiver adds an unknown sender as a peer, and adopts the primary if the config epoch is higher than its own. */
 #include "cluster/sentinel/hello.h"
 
 #include "cluster/sentinel/address.h"

@@ -3,7 +3,7 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Publishes our hello for the node's group on the node, whose link must be open. */
+/* Publishes our hello for the node's group on the node, whose sentinel link must be open. */
 void sentinel_hello_send(struct sentinel_node *node);
 
 /* Handles a hello. Ignores our own, malformed ones and those about unknown groups. May free peers, never data nodes. */

@@ -1,4 +1,5 @@
-/* link.c: a minimal RESP2 client. Replies arrive in command order, so a queue of handlers is its only state. */
+/* link.c: a minimal RESP2 client for sentinel links. Replies arrive in command order, so a queue of handlers matches
+ * them to their commands. */
 #include "cluster/sentinel/link.h"
 
 #include "cluster/sentinel/parse.h"

@@ -1,5 +1,7 @@
-/* monitor.c: downtime counts from the first unanswered PING or the disconnect, not from the last reply, so the pause
- * between two PINGs is never held against a node. */
+/* monitor.c: probes each node with PING and INFO, and decides whether it is subjectively down (SDOWN).
+ *
+ * Downtime counts from the first unanswered PING or the disconnect, not from the last reply. So the pause between two
+ * PINGs is never held against a node. */
 #include "cluster/sentinel/monitor.h"
 
 #include "cluster/sentinel/address.h"
@@ -55,7 +57,8 @@ static int64_t info_period_ms(const struct sentinel_node *node) {
     return is_steady && report->received_at ? period_ms : MIN_OF(period_ms, FAST_INFO_MS);
 }
 
-/* Replaces a link that is closed or stalled: TCP alone takes minutes to notice a lost peer. True if it was opened. */
+/* Replaces a sentinel link that is closed or stalled: TCP alone takes minutes to notice a lost peer. True if it was
+ * opened. */
 static bool maintain_link(struct sentinel_node *node, struct sentinel_link *link, bool is_stalled) {
     const struct sentinel *s = link->sentinel;
     int64_t age_ms = s->now - link->opened_at;
@@ -100,6 +103,8 @@ void sentinel_monitor_probe(struct sentinel_node *node) {
         sentinel_hello_send(node);
 }
 
+/* Any node is down if it has not answered for down-after-milliseconds. A primary is also down if it has restarted and
+ * stays unready for too long, or if it keeps reporting that it is a replica. */
 static bool is_down(const struct sentinel_node *node) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;

@@ -3,7 +3,7 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Reconnects the node's links and sends the PING, INFO and hello that are due. Also runs in TILT. */
+/* Reconnects the node's sentinel links and sends the PING, INFO and hello that are due. Also runs in TILT. */
 void sentinel_monitor_probe(struct sentinel_node *node);
 
 /* Enters or leaves SDOWN. */

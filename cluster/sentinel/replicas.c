@@ -1,4 +1,5 @@
-/* replicas.c: the replies to a reconfiguration are ignored; its result is read from the next INFO. */
+/* replicas.c: ranks replicas for promotion, and points replicas at their primary. The replies to a reconfiguration are
+ * ignored; its result is read from the next INFO. */
 #include "cluster/sentinel/replicas.h"
 
 #include "cluster/sentinel/address.h"
@@ -12,12 +13,13 @@
 enum {
     FRESH_PING_PERIODS = 5,
     FRESH_INFO_PERIODS = 3,
-    LINK_DOWN_FACTOR =
-        10, /* times down-after: a replica that was cut off for longer has data too old to promote */
+    /* A replica that was cut off for more than this many times down-after-milliseconds is too stale to promote. */
+    LINK_DOWN_FACTOR = 10,
     REPAIR_HELLO_PERIODS = 4, /* time for a newer configuration to reach us before we undo a promotion */
 };
 
-/* With a proof, the age of the data does not matter, and a primary that was made a replica may be promoted again. */
+/* True if the node may be promoted. If it will have a proof (fencing.h), the age of its data does not matter, and the
+ * group's primary may be promoted again if it has been made a replica. */
 static bool is_eligible(const struct sentinel_node *node, bool is_proven) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;

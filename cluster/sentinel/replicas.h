@@ -10,10 +10,12 @@ struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *grou
 /* True if the node last reported that it is a replica of `primary`. */
 bool sentinel_replica_follows(const struct sentinel_node *node, const struct sentinel_node *primary);
 
-/* Tells the node to follow `primary`, or to become a primary if that is NULL. False: the link cannot take it now. */
+/* Tells the node to follow `primary`, or to become a primary if that is NULL. False: the sentinel link cannot take it
+ * now. */
 bool sentinel_replica_reconfigure(struct sentinel_node *node, const struct sentinel_node *primary);
 
-/* Like the end of sentinel_replica_reconfigure, for a node whose role has changed in another way. */
+/* Makes a node rewrite its configuration file and disconnect its clients, as sentinel_replica_reconfigure does. For a
+ * node whose role has changed in another way. */
 void sentinel_replica_complete_change(struct sentinel_node *node);
 
 /* Called with a fresh report outside a failover: points a misconfigured replica back at the group's primary. */

@@ -1,5 +1,5 @@
-/* scripts.c: scripts start in queue order. One that exits with 1, is killed or cannot be started is retried with
- * exponential backoff; any other exit status is final. */
+/* scripts.c: runs the queued scripts, in queue order. One that exits with 1, is killed or cannot be started is retried
+ * with exponential backoff; any other exit status is final. */
 #include "cluster/sentinel/scripts.h"
 
 #include "cluster/sentinel/address.h"
@@ -59,7 +59,7 @@ size_t sentinel_scripts_running(const struct sentinel *s) {
     return count;
 }
 
-/* Like the next two functions, returns whether the script stays in the queue. */
+/* Schedules the next attempt. Like poll_running and start_if_due, returns whether the script stays in the queue. */
 static bool retry_later(const struct sentinel *s, struct sentinel_script *script) {
     script->pid = 0;
     script->start_at = s->now + (s->timing.script_retry_ms << (script->attempts - 1));

@@ -16,7 +16,7 @@
 
 enum {
     SENTINEL_IP_SIZE = 46,    /* bytes of an IP address as text, with the NUL */
-    SENTINEL_HOST_SIZE = 256, /* the same for a hostname */
+    SENTINEL_HOST_SIZE = 256, /* bytes of a hostname, with the NUL */
 };
 
 struct sentinel;
@@ -28,7 +28,7 @@ struct sentinel_script_exit {
 };
 
 struct sentinel_env {
-    /* Monotonic and not negative. Keeps running while the process is stopped. */
+    /* Returns a monotonic time that is not negative. The clock keeps running while the process is stopped. */
     int64_t (*now_ms)(void *ctx);
 
     /* Starts a TCP connection, writes its local address (SENTINEL_IP_SIZE) and gives a handle; NULL on failure. Until
@@ -36,7 +36,7 @@ struct sentinel_env {
     void *(*connect)(void *ctx, struct sentinel_link *link, const char *ip, int port, char *local_ip_out);
     /* Copies the data. Allowed before the connection is established. */
     void (*send)(void *ctx, void *socket, struct bytes data);
-    /* Takes the handle. May be called from inside sentinel_link_receive. */
+    /* Closes the socket, and takes the handle. May be called from inside sentinel_link_receive. */
     void (*close)(void *ctx, void *socket);
     /* Writes the address of a hostname (SENTINEL_IP_SIZE). If it is not known, or not yet, leaves ip_out unchanged. */
     void (*resolve)(void *ctx, const char *host, bool may_block, char *ip_out);
@@ -66,7 +66,7 @@ struct sentinel_options {
     enum loglevel loglevel;
 };
 
-/* Gives a sentinel that monitors nothing. sentinel_free closes its links and leaves running scripts alone. */
+/* Gives a sentinel that monitors nothing. sentinel_free closes its connections and leaves running scripts alone. */
 struct sentinel *sentinel_new(const struct sentinel_options *options);
 void sentinel_free(struct sentinel *s);
 
@@ -83,10 +83,11 @@ void sentinel_request_save(struct sentinel *s);
 /* Runs all timers. Returns the milliseconds until the next call, which vary so that sentinels do not act in step. */
 int sentinel_tick(struct sentinel *s);
 
-/* Handles bytes from a link, split anywhere. Closes the link if they are malformed, unsolicited or too many. */
+/* Handles bytes from a sentinel link, split anywhere. Closes the sentinel link if they are malformed, unsolicited or
+ * too many. */
 void sentinel_link_receive(struct sentinel_link *link, struct bytes data);
 
-/* Closes the link's socket, if it has one. A later tick reconnects. */
+/* Closes the sentinel link's socket, if it has one. A later tick reconnects. */
 void sentinel_link_close(struct sentinel_link *link);
 
 /* A client's command, with valid arity: PUBLISH, ROLE or a subcommand of SENTINEL other than HELP. */

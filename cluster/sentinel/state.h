@@ -1,4 +1,22 @@
-/* state.h: the data of a sentinel, private to this folder.
+/* state.h: the data of a sentinel, private to this directory.
+ *
+ * The problem. When a primary fails, exactly one replica should replace it, and clients must learn which. No single
+ * observer can tell a dead primary from its own broken network, so several sentinels must agree.
+ *
+ * Example: the sentinels S1, S2 and S3 monitor the primary P with quorum 2 and down-after-milliseconds 30000. P stops.
+ *
+ *   1. S1 gets no answer to PING for 30 s, and marks P as subjectively down (SDOWN).                      monitor.c
+ *   2. S1 asks its peers. S2 agrees, which makes the quorum: P is objectively down (ODOWN).               election.c
+ *   3. S1 raises the current epoch from 4 to 5 and asks for votes. With two of three it is the leader.    election.c
+ *   4. S1 promotes the best replica R, and points the other replicas at it.                               failover.c
+ *   5. S1's hello messages name R with config epoch 5. S2 and S3 adopt that, because 5 is higher.         hello.c
+ *
+ *   sentinel ---> groups[] ---> primary, replicas[]   (sentinel_node) ---> link, subscription   (sentinel_link)
+ *                          `--> peers[]               (sentinel_node) ---> link, shared by all groups
+ *
+ *   I1  current_epoch is at least every group's config epoch and vote epoch, so the next election outranks them all.
+ *   I2  failover.promoted is set exactly from FAILOVER_PROMOTE on. Data nodes are freed only when their whole group is
+ *       reset or removed, so the pointer stays valid.
  *
  * Fields that end in _at are times on sentinel.now, in milliseconds. That clock starts far above the longest duration,
  * so 0 means both "never" and "long ago". Fields that end in _ms are durations. Strings are owned; NULL means unset. */
@@ -30,7 +48,7 @@ struct sentinel_address {
 
 struct sentinel_node;
 
-/* Handles one complete RESP value. Must not close or release the link that it came from. */
+/* Handles one complete RESP value. Must not close or release the sentinel link that it came from. */
 typedef void sentinel_reply_fn(struct sentinel_node *node, struct bytes reply);
 
 /* A command that awaits its reply. Both fields are NULL once the node has been freed. */
@@ -39,7 +57,8 @@ struct sentinel_pending {
     sentinel_reply_fn *on_reply; /* NULL: the reply is ignored */
 };
 
-/* An outgoing connection, kept across reconnects. All groups share one link to a given peer. */
+/* A sentinel link: an outgoing connection to a node, whose struct is kept across reconnects. All groups share one
+ * sentinel link to a given peer. */
 struct sentinel_link {
     struct sentinel *sentinel;
     unsigned refcount;
@@ -48,13 +67,14 @@ struct sentinel_link {
     char local_ip[SENTINEL_IP_SIZE];
     struct buf input;                                 /* an incomplete reply */
     struct DYNARRAY(struct sentinel_pending) pending; /* oldest first */
-    struct sentinel_node *subscriber; /* with on_message, receives what answers no command; else NULL */
+    /* on_message gets this node and each Pub/Sub message; NULL if not subscribed. */
+    struct sentinel_node *subscriber;
     sentinel_reply_fn *on_message;
     int64_t opened_at;
     int64_t input_at;
     int64_t ping_sent_at;
-    int64_t ping_reply_at;
-    int64_t ping_ok_at;
+    int64_t ping_reply_at; /* the last reply to PING, even an error */
+    int64_t ping_ok_at;    /* the last PONG, -LOADING or -MASTERDOWN */
     int64_t unanswered_at; /* the first PING or disconnect since ping_ok_at; 0: none */
 };
 
@@ -63,15 +83,15 @@ struct sentinel_report {
     struct buf text;
     int64_t received_at;
     bool is_primary;
-    int64_t role_at; /* when is_primary last changed */
-    struct sentinel_address upstream;
-    int64_t upstream_at; /* when upstream last changed */
-    bool is_link_up;
+    int64_t role_at;                  /* when is_primary last changed */
+    struct sentinel_address upstream; /* the primary that a replica follows */
+    int64_t upstream_at;              /* when upstream last changed */
+    bool is_link_up;                  /* a replica's replication link is up */
     int64_t link_down_ms;
-    int64_t priority;
+    int64_t priority; /* replica-priority: lower is preferred; 0: never promote */
     int64_t offset;
     bool is_announced;
-    bool has_unresolved_replica;
+    bool has_unresolved_replica; /* a primary lists a replica whose hostname is not resolved yet */
     struct witness_record witness;
 };
 
@@ -82,7 +102,7 @@ struct sentinel_vote {
 
 enum sentinel_role { SENTINEL_PRIMARY, SENTINEL_REPLICA, SENTINEL_PEER };
 
-/* A replica's progress towards the promoted one. */
+/* How far a replica has come in following the promoted replica, during FAILOVER_RECONFIGURE. */
 enum sentinel_reconf { RECONF_NONE, RECONF_SENT, RECONF_SYNCING, RECONF_DONE };
 
 /* A data node or another sentinel, as a member of one group. */
@@ -91,24 +111,24 @@ struct sentinel_node {
     enum sentinel_role role;
     struct sentinel_address address;
     char id[SENTINEL_ID_CHARS + 1];
-    struct sentinel_link *link;
-    int64_t sdown_at; /* 0: not SDOWN */
-    int64_t up_at;    /* when the last SDOWN ended */
+    struct sentinel_link *link; /* for commands */
+    int64_t sdown_at;           /* 0: not SDOWN */
+    int64_t up_at;              /* when the last SDOWN ended */
     int64_t hello_sent_at;
 
     /* Data nodes. */
-    struct sentinel_link *subscription;
+    struct sentinel_link *subscription; /* for hello messages */
     struct sentinel_report report;
     int64_t info_sent_at;
-    int64_t rebooted_at; /* 0 once it has answered PONG again */
+    int64_t rebooted_at; /* when its run ID changed; 0 once it has answered PONG again */
     bool is_script_kill_sent;
     bool is_replconf_denied; /* the last REPLCONF got NOPERM */
     enum sentinel_reconf reconf;
     int64_t reconf_at; /* when it was last sent SLAVEOF */
 
     /* Peers. */
-    int64_t hello_at;
-    int64_t asked_at;
+    int64_t hello_at; /* the peer's last hello */
+    int64_t asked_at; /* our last SENTINEL IS-MASTER-DOWN-BY-ADDR */
     int64_t answered_at;
     bool sees_primary_down;
     struct sentinel_vote vote;
@@ -135,8 +155,8 @@ struct sentinel_failover {
     int64_t phase_at;
     int64_t epoch;
     bool is_forced;                 /* by SENTINEL FAILOVER: needs no election */
-    bool may_lose_writes;           /* with FORCE: needs no proof either */
-    uint64_t term;                  /* with which the replicas are fenced; 0: they are not */
+    bool may_lose_writes;           /* with FORCE: needs no proof of the data (fencing.h) */
+    uint64_t term;                  /* the term that the replicas must promise (fencing.h); 0: none */
     struct sentinel_node *promoted; /* a data node, from FAILOVER_PROMOTE on */
 };
 
@@ -148,16 +168,16 @@ struct sentinel_group {
     struct sentinel_nodes replicas;
     struct sentinel_nodes peers;
     int64_t config_epoch;      /* of the failover that chose the primary; never decreases */
-    struct sentinel_vote vote; /* our latest */
+    struct sentinel_vote vote; /* our latest vote in this group */
     int64_t odown_at;          /* 0: not ODOWN */
     int64_t candidacy_at;      /* odown_at plus jitter */
     int64_t attempt_at;        /* the last failover that we started or voted for, plus jitter */
     struct sentinel_failover failover;
-    char refusal
-        [SENTINEL_REFUSAL_SIZE]; /* why the last failover under this primary found no proof; may be empty */
+    /* Why the last failover under this primary found no proof; may be empty. */
+    char refusal[SENTINEL_REFUSAL_SIZE];
 
     /* SENTINEL SET. */
-    unsigned settings_in_file; /* a bit per row; these are saved even with their default value */
+    unsigned settings_in_file; /* a bit per option that the file had; it is saved even with its default */
     int64_t quorum;
     int64_t down_after_ms;
     int64_t failover_timeout_ms;
@@ -171,7 +191,7 @@ struct sentinel_group {
     size_t rename_count;
 };
 
-/* SENTINEL DEBUG. */
+/* The periods and timeouts that SENTINEL DEBUG can change. settings.c has their names and defaults. */
 struct sentinel_timing {
     int64_t info_ms;
     int64_t ping_ms;
@@ -204,23 +224,23 @@ struct sentinel {
     int port;
     char *requirepass;
     char id[SENTINEL_ID_CHARS + 1];
-    int64_t current_epoch; /* at least every config and vote epoch */
+    int64_t current_epoch; /* I1 */
     struct sentinel_group *groups[SENTINEL_GROUPS_MAX];
     size_t group_count;
 
     int64_t now;
     int64_t tick_at;
-    int64_t tilt_at; /* 0: not in TILT */
+    int64_t tilt_at; /* when TILT began (entry.c); 0: not in TILT */
     int64_t tilt_count;
-    bool is_dirty; /* the persistent state differs from the file */
-    int64_t save_failed_at;
-    unsigned crash_points;
+    bool is_dirty;          /* the persistent state differs from the file */
+    int64_t save_failed_at; /* 0: the last save has succeeded */
+    unsigned crash_points;  /* enum sentinel_crash_point, from SENTINEL SIMULATE-FAILURE */
     struct sentinel_timing timing;
     struct sentinel_script scripts[SENTINEL_SCRIPTS_MAX];
     size_t script_count;
 
     /* SENTINEL CONFIG. settings.h stores booleans and enumerations as int64_t. */
-    unsigned settings_in_file; /* a bit per row; these are saved even with their default value */
+    unsigned settings_in_file; /* a bit per option that the file had; it is saved even with its default */
     int64_t resolve_hostnames;
     int64_t announce_hostnames;
     int64_t deny_scripts_reconfig;

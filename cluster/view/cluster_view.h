@@ -22,7 +22,8 @@ struct cluster_view_node {
     uint16_t port, tls_port; /* for clients; 0: none */
 };
 
-/* Chooses a node's port for a client: the one of the client's own kind, if the node has it. */
+/* Chooses which port of a node a client is sent to: the TLS port for a TLS client and the plain one otherwise, or the
+ * other port if the node lacks that one. */
 static inline uint16_t cluster_view_client_port(uint16_t port, uint16_t tls_port, bool is_tls) {
     return (is_tls && tls_port != 0) || port == 0 ? tls_port : port;
 }

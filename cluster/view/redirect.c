@@ -1,7 +1,15 @@
-/* redirect.c: the redirection rules.
+/* redirect.c: decides whether this node serves a command, or which error sends the client elsewhere.
  *
- * During a migration a key is served by the source for as long as it exists there, and otherwise by the target. A
- * command whose keys are divided between the two must be retried. */
+ * Normally a slot has one owner, and every other node answers MOVED. While a slot is migrated key by key, its keys are
+ * divided between two nodes. The source then serves a key for as long as it exists there, and the target serves the
+ * rest. Example: slot 12182 is moving from A to B. Its key {foo}1 has moved, and {foo}2 has not.
+ *
+ *   command                      at A, the owner     at B, after ASKING     at B otherwise, or at any other node
+ *   GET {foo}2                   served              (not sent there)       MOVED 12182 A
+ *   GET {foo}1                   ASK 12182 B         served                 MOVED 12182 A
+ *   MGET {foo}1 {foo}2           TRYAGAIN            TRYAGAIN               MOVED 12182 A
+ *
+ *   I1  MOVED and ASK name a node of the view. A slot without an owner gets CLUSTERDOWN instead. */
 #include "cluster/view/redirect.h"
 
 #include "core/resp/reply_err.h"
@@ -60,7 +68,9 @@ void redirect_put_error(const struct cluster_view *view, const struct config *co
         return;
     }
     unsigned slot = q->slot;
-    const struct cluster_view_node *to = &view->nodes[is_ask ? view->migrating_to[slot] : view->owner[slot]];
+    unsigned target = is_ask ? view->migrating_to[slot] : view->owner[slot];
+    dcheck(target < view->node_count); /* I1 */
+    const struct cluster_view_node *to = &view->nodes[target];
     buf_printf(error, "%s %u %s:%u", is_ask ? "ASK" : "MOVED", slot, endpoint_of(to, config),
                cluster_view_client_port(to->port, to->tls_port, q->is_tls));
 }

@@ -24,10 +24,11 @@ struct redirect_query {
     bool is_write;
     bool is_channel;
     bool is_migrate;  /* MIGRATE */
-    bool is_asking;   /* it follows ASKING */
+    bool is_asking;   /* the command follows ASKING */
     bool is_readonly; /* the client has sent READONLY */
     bool is_tls;      /* the client uses TLS */
-    /* These matter only in an open slot. With all false, the result is what every state of the keys has in common. */
+    /* These three matter only while the slot is being migrated (redirect_is_open). If the keys have not been looked up
+     * yet, leave all false: only the redirections that do not depend on the keys are then found. */
     bool has_several_keys;
     bool has_existing_key;
     bool has_missing_key;
@@ -38,6 +39,7 @@ static inline bool redirect_is_open(const struct cluster_view *view, unsigned sl
     return view->migrating_to[slot] != CLUSTER_VIEW_NONE || view->importing_from[slot] != CLUSTER_VIEW_NONE;
 }
 
+/* Returns REDIRECT_NONE to serve the command. `config` supplies the cluster-allow-*-when-down directives. */
 enum redirect redirect_decide(const struct cluster_view *view, const struct config *config,
                               const struct redirect_query *query);
 

@@ -17,8 +17,8 @@ enum {
 struct witness_record {
     uint64_t id;
     uint64_t promised; /* it takes no part in acknowledging the writes of an earlier term */
-    /* Its data has every write acknowledged before this version of this term's roster, and ends at this offset. With
-     * term 0 it proves nothing and has no roster. */
+    /* The node's data has every write acknowledged before this version of this term's roster, and ends at this offset.
+     * With term 0 it proves nothing and has no roster. */
     uint64_t term, version;
     int64_t offset;
     unsigned needed; /* min-replicas-to-ack; 0: a failover needs no proof */
