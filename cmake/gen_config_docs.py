@@ -23,21 +23,38 @@ PREAMBLE = """\
 
 *Generated from core/config/config.def by cmake/gen_config_docs.py; edit the table, not this page.*
 
-The configuration file has the format of redis.conf: one directive per line, arguments separated by spaces. `#` starts a
-comment line; quote values that contain spaces. Every directive can be given on the command line too
-(`basalt-server basalt.conf --port 7000 --save ""`), where it overrides the file, and most can be changed while the server runs
-(`CONFIG SET`) and written back to the file (`CONFIG REWRITE`).
+This page lists every directive. For a file to start from, see [Running a cache](CACHE.md) or the package's [basalt.conf](../../cmake/package/basalt.conf).
 
-How to read the tables:
+| To set a directive | Write |
+|---|---|
+| in the configuration file, which has the format of redis.conf | `maxmemory 4gb` |
+| on the command line, where it overrides the file | `basalt-server basalt.conf --maxmemory 4gb` |
+| while the server runs | `CONFIG SET maxmemory 4gb`, and then `CONFIG REWRITE` to write it to the file |
 
-* **Set** says when: *any time*, *start* (file or command line only), or *protected* (by CONFIG SET only as
-  `enable-protected-configs` allows).
-* **Effect** is *yes*; *none* (accepted so that files of Redis and Valkey load, but ignored; the server logs this
-  at startup and on CONFIG SET); or *refused* (the feature is not supported, so any value but the default is an error).
-* Memory sizes take the units `k`, `m`, `g` (powers of 1000) and `kb`, `mb`, `gb` (powers of 1024).
+* The file has one directive per line. Quote a value that contains spaces. A comment begins with `#`, and must have a line of its own.
+* A size is a whole number with an optional unit. `kb`, `mb` and `gb` are powers of 1024, and `k`, `m` and `g` are powers of 1000.
+  `4GiB` and `1.5gb` are not valid.
 
-Besides the directives below, a file may hold `include PATH` (a pattern may match several files, or none),
-`rename-command FROM TO` (an empty TO removes the command) and `user NAME RULE...`. `loadmodule` does nothing for a module whose types are built in, and is refused for any other.
+The column **Set** says when a directive can be set:
+
+* *any time*: also with CONFIG SET.
+* *start*: only in the file or on the command line.
+* *protected*: with CONFIG SET only if `enable-protected-configs` allows it.
+
+The column **Effect** says whether Basalt uses it:
+
+* *yes*: it does.
+* *none*: it is accepted, so that the files of Redis and Valkey load, but it is ignored. The server logs that at start-up and on CONFIG SET.
+* *refused*: the feature is not supported, so any value but the default is an error.
+
+A file may also have these lines:
+
+| Line | Meaning |
+|---|---|
+| `include PATH` | Reads another file. A pattern may match several files, or none. |
+| `rename-command FROM TO` | Renames a command. An empty TO (`""`) removes the command. |
+| `user NAME RULE...` | Defines an ACL user. |
+| `loadmodule PATH` | Does nothing for a module whose types are built in, and is refused for any other. |
 """
 
 
@@ -103,11 +120,11 @@ class Row:
 
     @classmethod
     def range(cls, kind, low, high):
-        if high in ("INT_MAX", "INT64_MAX", "UINT64_MAX", "UINT_MAX"):
-            bound = "any number" if low == "INT_MIN" else f"from {cls.number(kind, low)}"
+        if high in ("INT_MAX", "INT32_MAX", "INT64_MAX", "UINT64_MAX", "UINT_MAX"):
+            bound = "any number" if low == "INT_MIN" else f"{cls.number(kind, low)} or more"
         else:
             bound = f"{low} to {high}"
-        return bound + (" bytes" if kind == "MEMORY" else "")
+        return f"a size, {bound}" if kind == "MEMORY" else bound
 
     @property
     def grade(self):

@@ -18,11 +18,14 @@ PREAMBLE = """\
 
 *Generated from shards/admin/stats.def by cmake/gen_stats_docs.py; edit the table, not this page.*
 
-`INFO` prints the sections marked *default*; `INFO all` those marked *all* too; `INFO everything` every one. Several
-sections may be named: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at slightly
+`INFO` prints the sections marked *default*. `INFO all` adds those marked *all*, and `INFO everything` prints every section.
+You can also name sections: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at slightly
 different times.
 
-A *gauge* is a current value. A *counter* accumulates since startup or the last `CONFIG RESETSTAT`.
+A *gauge* is a current value. A *counter* accumulates since startup or the last `CONFIG RESETSTAT`. *Lines* stands for several fields, or for a field that is not always there.
+
+A *tick* is one run of the periodic work, of which there are `hz` (10) per second. A *global stop* and a *partial stop* are
+[commands that stop shards](COMPATIBILITY.md#commands-that-stop-shards).
 
 Some fields describe Redis features that Basalt lacks. They exist because tools expect them, and show the value that Redis
 reports when the feature is unused.

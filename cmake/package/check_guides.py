@@ -87,10 +87,9 @@ def wait_until_active():
 
 
 def check_installation():
-    _, check_config, sentinel = code_blocks("OPERATIONS.md", "Installing")
     assert install().endswith("PONG\n") and state("basalt-server") == ["enabled", "active"]
-    assert "0 wrong" in run(check_config)
-    run(sentinel)
+    assert "0 wrong" in run(*code_blocks("OPERATIONS.md", "Changing the configuration"))
+    run(*code_blocks("OPERATIONS.md", "The sentinel's service"))
     assert redis.Redis(port=26379).ping()
     assert run(*code_blocks("OPERATIONS.md", "Several instances")).endswith("PONG\n")
     run("sudo systemctl disable --now basalt-server@cache; sudo rm /etc/basalt/basalt-cache.conf")
@@ -159,8 +158,13 @@ def check_stop_that_cannot_save():
     assert holds(redis.Redis(), "unsaved")
 
 
+def backup_steps():
+    headings = "Backing up a snapshot", "Restoring a snapshot", "Backing up the AOF", "Restoring the AOF"
+    return [code_blocks("OPERATIONS.md", heading)[0] for heading in headings]
+
+
 def check_backups():
-    snapshot, restore_snapshot, archive, restore_archive = code_blocks("OPERATIONS.md", "Backup and restore")
+    snapshot, restore_snapshot, archive, restore_archive = backup_steps()
     client = redis.Redis()
 
     def round_trip(backup, restore, name):
@@ -196,7 +200,7 @@ def check_undone_flushall():
 
 def check_useless_backups():
     """A restore from a missing or truncated file leaves the server alone."""
-    _, restore_snapshot, _, restore_archive = code_blocks("OPERATIONS.md", "Backup and restore")
+    _, restore_snapshot, _, restore_archive = backup_steps()
     client = start_with_aof()
     for files in "", "printf REDIS0011 >backup.rdb; touch backup.tar.gz":
         paste(f"cd $(mktemp -d)\n{files}\n{restore_snapshot}{restore_archive}")
@@ -205,7 +209,7 @@ def check_useless_backups():
 
 def check_failed_backups():
     """They leave the previous one in place."""
-    snapshot, _, archive, _ = code_blocks("OPERATIONS.md", "Backup and restore")
+    snapshot, _, archive, _ = backup_steps()
     client = start_with_aof()
 
     def keeps_previous(fault, commands):
