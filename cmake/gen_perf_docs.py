@@ -98,7 +98,8 @@ def block_memtier_options():
 
 def block_suite_mean():
     _, count, mean, _ = data("suite")["rows"][0]
-    return f"Over {count} workloads of [Redis's own benchmark suite](docs/PERF.md#rediss-benchmark-suite), the geometric mean of that ratio is {float(mean):.2f}, also with one shard."
+    return (f"Over {count} workloads of [Redis's own benchmark suite](docs/PERF.md#rediss-benchmark-suite), again with one shard, "
+            f"the geometric mean of that ratio is {float(mean):.2f}.")
 
 
 def block_suite():
