@@ -14,6 +14,7 @@ option(BASALT_FUZZ "Build the libFuzzer targets instead of the other tests (need
 set(BASALT_INJECTED_BUG 0 CACHE STRING "A deliberate bug for checking the checkers: shards/runtime/injected_bugs.h")
 option(BASALT_HOSTILE "Verify a value whenever it was changed" OFF)
 option(BASALT_FAILPOINTS "DEBUG FAILPOINT makes the disk fail: core/io/failpoint.h" OFF)
+option(BASALT_UNITY "Compile each directory as one translation unit: cmake/layers.cmake" ON)
 option(BASALT_LTO "Link-time optimisation" OFF)
 option(BASALT_COVERAGE "Count executed lines" OFF)
 set(BASALT_SANITIZE "" CACHE STRING "Value for -fsanitize=, for example address,undefined or thread")

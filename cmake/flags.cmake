@@ -13,6 +13,12 @@ endif()
 set(CMAKE_C_FLAGS_DEBUG "-O1 -g")
 set(CMAKE_C_FLAGS_RELEASE "-O2 -g -DNDEBUG")
 
+# If ccache is installed, all clones and worktrees share their objects: it ignores the path of the checkout.
+find_program(CCACHE ccache)
+if(CCACHE AND NOT DEFINED CMAKE_C_COMPILER_LAUNCHER)
+    set(CMAKE_C_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 ${CCACHE})
+endif()
+
 add_library(basalt_flags INTERFACE)
 target_compile_definitions(basalt_flags INTERFACE _GNU_SOURCE)
 target_compile_options(basalt_flags INTERFACE

@@ -1,3 +1,17 @@
+# compile_by_directory(target): compiles the target's sources of each directory as one translation unit (a unity build).
+# Reading the same headers for every file would take about half of the build's time. In exchange, the static names of a
+# directory's files must differ. With BASALT_UNITY off, as in the preset clang, each file is compiled alone.
+function(compile_by_directory target)
+    set_target_properties(${target} PROPERTIES UNITY_BUILD ${BASALT_UNITY} UNITY_BUILD_MODE GROUP)
+    get_target_property(sources ${target} SOURCES)
+    foreach(source ${sources})
+        cmake_path(GET source PARENT_PATH directory)
+        cmake_path(RELATIVE_PATH directory BASE_DIRECTORY ${CMAKE_SOURCE_DIR})
+        string(REPLACE "/" "-" group ${directory})
+        set_source_files_properties(${source} PROPERTIES UNITY_GROUP ${group})
+    endforeach()
+endfunction()
+
 # add_layer(dir USES dirs... [EXCEPT files...])
 #
 # Builds a static library, such as `core_base` from core/base/*.c. Its only include directory, layers/<target>/include
@@ -25,6 +39,7 @@ function(add_layer dir)
 
     if(sources)
         add_library(${target} STATIC ${sources})
+        compile_by_directory(${target})
         target_include_directories(${target} PRIVATE ${root})
         target_compile_options(${target} PRIVATE -fmacro-prefix-map=${root}/=)
         target_link_libraries(${target} PRIVATE basalt_flags PUBLIC Threads::Threads m)

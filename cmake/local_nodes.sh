@@ -2,8 +2,7 @@
 # Sourced by run_ha.sh and run_cluster.sh, which set $root and $directory: builds the server, defines `start`, and stops
 # the nodes on exit. BASALT_SERVER names a binary to use instead of building one.
 server=$(realpath -m "${BASALT_SERVER:-$root/build/release/basalt-server}")
-[ -n "${BASALT_SERVER:-}" ] ||
-    (cd "$root" && cmake/setup.sh build && cmake --preset release >/dev/null && cmake --build build/release --target basalt-server)
+[ -n "${BASALT_SERVER:-}" ] || "$root/cmake/build.sh"
 
 # The nodes inherit the lock.
 mkdir -p "$directory"

@@ -5,8 +5,7 @@ set -eu
 cd "$(dirname "$0")/.."
 
 cmake/setup.sh package
-cmake --preset release >/dev/null
-cmake --build build/release --target basalt-server
+cmake/build.sh
 cd build/release
 umask 022
 rm -rf basalt*.deb basalt-*-linux-* SHA256SUMS

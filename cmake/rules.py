@@ -350,11 +350,11 @@ RULES += rules_structure.RULES + rules_commands.RULES + rules_docs.RULES + rules
 
 
 def object_files(build):
-    """(source path, object file) of each layer's objects in a build directory."""
-    for object_file in sorted(Path(build).glob("CMakeFiles/*.dir/**/*.c.o")):
-        path = str(object_file.relative_to(build)).split(".dir/", 1)[1][:-2]
-        if path.startswith(LAYER_DIRECTORIES) and (ROOT / path).exists():
-            yield path, object_file
+    """(source directory, object file) for each directory of the layers. cmake/layers.cmake names the objects."""
+    for object_file in sorted(Path(build).glob("CMakeFiles/*.dir/Unity/unity_*_c.c.o")):
+        directory = object_file.name.removeprefix("unity_").removesuffix("_c.c.o").replace("-", "/")
+        if f"{directory}/".startswith(LAYER_DIRECTORIES) and (ROOT / directory).exists():
+            yield directory, object_file
 
 
 def symbols_of(object_file):
@@ -368,14 +368,14 @@ def symbols_of(object_file):
 
 
 def read_allowed(text):
-    """The lines `<source path> <symbol> <reason>` of the allow-list, as {(path, symbol)}."""
+    """The lines `<source path> <symbol> <reason>` of the allow-list, as {(directory, symbol)}."""
     allowed = set()
     for line in text.splitlines():
         fields = line.split(maxsplit=2)
         if fields and not line.startswith("#"):
             if len(fields) < 3:
                 raise ValueError(f"{MUTABLE_SYMBOLS}: a symbol without a reason: {line}")
-            allowed.add((fields[0], fields[1]))
+            allowed.add((str(Path(fields[0]).parent), fields[1]))
     return allowed
 
 
@@ -386,6 +386,7 @@ def check_objects(objects, allowed):
     """Reports unlisted mutable globals, stale allow-list entries, and exported symbols with the wrong prefix."""
     used = set()
     for path, object_file in objects:
+        prefixes = sorted({prefix for source in (ROOT / path).glob("*.c") for prefix in allowed_prefixes(source)})
         for name, binding, section in symbols_of(object_file):
             plain = name.split(".")[0]
             if MUTABLE_SECTION.match(section):
@@ -393,10 +394,9 @@ def check_objects(objects, allowed):
                     used.add((path, plain))
                 else:
                     yield path, 1, f"{plain} is a mutable global ({section})"
-            prefixes = allowed_prefixes(path)
             is_wrapper = plain.startswith("__wrap_")  # the linker prescribes the name (ld --wrap)
             if binding.isupper() and not is_wrapper and not has_prefix(plain, prefixes):
-                yield path, 1, f"{plain} is exported but does not begin with {' or '.join(prefixes)}"
+                yield path, 1, f"{plain} is exported but does not begin with the name of its file or directory"
     for path, name in sorted(allowed - used):
         yield MUTABLE_SYMBOLS, 1, f"{path} has no mutable symbol {name}: delete the line"
 

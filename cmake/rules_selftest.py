@@ -178,14 +178,14 @@ CASES += [
 
 # C source, allow-list, expected number of findings
 OBJECT_CASES = [
-    ("int a_count;\n", "", 1),
-    ("static int counter = 3;\nint a_next(void);\nint a_next(void) { return counter++; }\n", "", 1),
-    ("static _Thread_local int x;\nint a_next(void);\nint a_next(void) { return x++; }\n", "", 1),
-    ("static _Thread_local int x;\nint a_next(void);\nint a_next(void) { return x++; }\n", "core/ds/a.c x why\n", 0),
-    ("int a_next(void);\nint a_next(void) { static int calls; return calls++; }\n", "", 1),
-    ("const char *const a_names[] = {\"one\", \"two\"};\nconst int a_limit = 4;\n", "", 0),
+    ("int ds_count;\n", "", 1),
+    ("static int counter = 3;\nint ds_next(void);\nint ds_next(void) { return counter++; }\n", "", 1),
+    ("static _Thread_local int x;\nint ds_next(void);\nint ds_next(void) { return x++; }\n", "", 1),
+    ("static _Thread_local int x;\nint ds_next(void);\nint ds_next(void) { return x++; }\n", "core/ds/a.c x why\n", 0),
+    ("int ds_next(void);\nint ds_next(void) { static int calls; return calls++; }\n", "", 1),
+    ("const char *const ds_names[] = {\"one\", \"two\"};\nconst int ds_limit = 4;\n", "", 0),
     ("const int limit = 4;\n", "", 1),
-    ("const int a_limit = 4;\n", "core/ds/a.c gone why\n", 1),
+    ("const int ds_limit = 4;\n", "core/ds/a.c gone why\n", 1),
 ]
 
 
@@ -203,7 +203,7 @@ def findings_of_object(text, allowed):
         source.write_text(text)
         compiled = Path(directory) / "a.o"
         subprocess.run(["gcc", "-std=c11", "-O1", "-fPIC", "-c", "-o", str(compiled), str(source)], check=True)
-        return list(rules.check_objects([("core/ds/a.c", compiled)], rules.read_allowed(allowed)))
+        return list(rules.check_objects([("core/ds", compiled)], rules.read_allowed(allowed)))
 
 
 def run():

@@ -7,9 +7,12 @@
 #   long     only the large tools that the long tier adds to those, such as Prometheus, Chromium and Helm
 #   aarch64  the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
 # Runs apt as root or through sudo. On other distributions, install the equivalent packages.
-# gcc needs make for parallel link-time optimisation.
+# If a step fails, the script shows the tool's own output and stops.
 set -eu
+cd "$(dirname "$0")/.."
+. cmake/step.sh
 
+# gcc needs make for parallel link-time optimisation.
 tools="make cmake ninja-build pkgconf libjs-chart.js"
 libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev
            libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev libyajl-dev libstemmer-dev libutf8proc-dev"
@@ -59,8 +62,8 @@ done
 node_clients() {
     [ "$mode" = test ] || return 0
     cmp -s test/e2e/node/package-lock.json test/e2e/node/node_modules/.installed && return 0
-    (cd test/e2e/node && npm ci --no-audit --no-fund --silent && cp package-lock.json node_modules/.installed) ||
-        echo "setup: npm could not install the Node clients; their tests will count as failures" >&2
+    step "installing the Node clients of the tests" npm ci --prefix test/e2e/node --no-audit --no-fund
+    cp test/e2e/node/package-lock.json test/e2e/node/node_modules/.installed
 }
 
 conda_forge() {
@@ -70,8 +73,8 @@ conda_forge() {
         prefix=$PWD/build/peers/$program
         ls "$prefix/conda-meta/$package-$version"-*.json >/dev/null 2>&1 && continue
         rm -rf "$prefix"
-        micromamba create -y -q -p "$prefix" -c conda-forge "$package=$version" </dev/null >/dev/null 2>&1 ||
-            echo "setup: conda-forge's $package $version could not be installed" >&2
+        step "installing $package $version from conda-forge" \
+            micromamba create -y -p "$prefix" -c conda-forge "$package=$version" </dev/null
     done
 }
 
@@ -80,7 +83,6 @@ conda_forge() {
 oldest_redis() {
     [ "$mode" = test ] && [ ! -d build/redis-7.0 ] || return 0
     case $(redis-server --version) in *" v=7.0."*) return 0 ;; esac
-    echo "setup: unpacking Debian 12's Redis 7.0 into build/redis-7.0"
     work=$PWD/build/redis-7.0.partial
     rm -rf "$work"
     mkdir -p "$work/lists/partial"
@@ -88,12 +90,10 @@ oldest_redis() {
     echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror bookworm main" >"$work/sources.list"
     set -- -qq -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=/dev/null -o Dir::Cache="$work" \
         -o Dir::State::Lists="$work/lists" -o Dir::State::Status=/dev/null
-    if (cd "$work" && apt-get "$@" update && apt-get "$@" download redis-server redis-tools); then
-        for archive in "$work"/*.deb; do dpkg-deb --extract "$archive" "$work/files"; done
-        mv "$work/files" build/redis-7.0
-    else
-        echo "setup: no Redis 7.0, so interoperability tests may fail; set BASALT_MIRROR to a mirror that has Debian 12" >&2
-    fi
+    step "reading Debian 12's package list (BASALT_MIRROR selects another mirror)" apt-get "$@" update --error-on=any
+    (cd "$work" && step "downloading Debian 12's Redis 7.0" apt-get "$@" download redis-server redis-tools)
+    for archive in "$work"/*.deb; do dpkg-deb --extract "$archive" "$work/files"; done
+    mv "$work/files" build/redis-7.0
     rm -rf "$work"
 }
 
@@ -140,10 +140,10 @@ case "$missing" in
     ;;
 esac
 
-echo "setup: installing$missing"
 [ "$mode" != aarch64 ] || $root dpkg --add-architecture arm64
-$root apt-get update -qq
-$root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing >/dev/null
+$root true # sudo asks for its password here, before any progress is printed
+step "reading the package lists" $root apt-get update -q
+step "installing$missing" $root env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends $missing
 trap - EXIT
 end_installation
 extras

@@ -1,8 +1,29 @@
 #!/bin/sh
-# Installs the test dependencies and runs one tier of tests; see docs/internals/TESTING.md.
-# Usage: cmake/test.sh [quick|ci|long] [STAGE...] [--list] [--line-tables]
+# The second command of the README.
 set -eu
 cd "$(dirname "$0")/.."
+
+case "${1:-}" in
+-h | --help)
+    cat <<'USAGE'
+Usage: cmake/test.sh [quick|ci|long] [STAGE...]
+       cmake/test.sh area NAME...
+       cmake/test.sh --list
+
+Installs missing packages, builds, and runs tests.
+
+  quick       the checks to run before a commit
+  ci          every kind of test, with little repetition (the default)
+  long        every configuration, analysers and soak runs; takes hours
+  STAGE       runs only this stage of the tier, for example: cmake/test.sh asan
+  area NAME   all tests of one area on the debug build, for example: cmake/test.sh area lists
+  --list      lists the stages and the areas
+
+docs/internals/TESTING.md describes the tests.
+USAGE
+    exit 0
+    ;;
+esac
 
 cmake/setup.sh test
 [ "${1:-}" != long ] || cmake/setup.sh long

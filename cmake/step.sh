@@ -1,0 +1,26 @@
+# shellcheck shell=sh
+# Sourced by the scripts that set up and build.
+
+# step DESCRIPTION COMMAND...: runs a command without its usual output, and shows that it is alive.
+# Every five seconds it prints the elapsed time and the command's latest line. If the command fails, it prints all of the
+# command's output and ends the script with status 1.
+step() (
+    description=$1
+    shift
+    echo "basalt: $description" >&2
+    output=$(mktemp)
+    (
+        # `sleep` must not hold the script's output open, or a reader of a pipe would wait for it.
+        seconds=0
+        while sleep 5 >/dev/null 2>&1 && [ -e "$output" ]; do
+            seconds=$((seconds + 5))
+            echo "  $seconds s: $(tail -n 1 "$output" | cut -c 1-100)" >&2
+        done
+    ) &
+    trap 'kill $! 2>/dev/null; rm -f "$output"' EXIT
+    trap 'exit 1' HUP INT TERM # or dash does not run the other trap
+    "$@" >"$output" 2>&1 && exit 0
+    cat "$output" >&2
+    echo "basalt: $description failed. The lines above are the output of: $*" >&2
+    exit 1
+)

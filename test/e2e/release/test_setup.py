@@ -1,0 +1,51 @@
+"""The README's two commands: their help, and how they end when a set-up step fails."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from support.server import ROOT
+
+SUCCEEDS = {"dpkg-query": "echo installed", "redis-server": "echo Redis server v=7.0.15", "id": "echo 0", "apt-get": "", "cmake": "",
+            "npm": "mkdir -p test/e2e/node/node_modules", "micromamba": ""}
+FAILS = "echo the reason on stdout; echo the reason on stderr >&2; exit 3"
+
+
+def run_script(tmp_path, command, programs):
+    """Runs a copy of the scripts, with stand-ins for the tools that they call."""
+    for directory in ("cmake", "bin", "test/e2e/node"):
+        (tmp_path / directory).mkdir(parents=True)
+    for script in ROOT.glob("cmake/*.sh"):
+        shutil.copy(script, tmp_path / "cmake")
+    (tmp_path / "cmake/ci.py").write_text("print('the tests ran')")
+    (tmp_path / "test/e2e/node/package-lock.json").touch()
+    for name, text in programs.items():
+        (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / "bin" / name).chmod(0o755)
+    return subprocess.run(command, cwd=tmp_path, env={"PATH": f"{tmp_path}/bin:/usr/bin:/bin"}, text=True, capture_output=True,
+                          timeout=60, check=False)
+
+
+def test_the_tests_run_after_a_successful_setup(tmp_path):
+    done = run_script(tmp_path, ["cmake/test.sh"], SUCCEEDS)
+    assert (done.returncode, done.stdout) == (0, "the tests ran\n"), done.stderr
+
+
+@pytest.mark.parametrize("script, programs", [
+    ("test.sh", {"npm": FAILS}),
+    ("test.sh", {"micromamba": FAILS}),
+    ("test.sh", {"redis-server": "echo Redis server v=8.0.2", "apt-get": f"[ $1 = indextargets ] || {{ {FAILS}; }}"}),
+    ("run.sh", {"dpkg-query": "exit 1", "apt-get": f"[ $1 = update ] || {{ {FAILS}; }}"}),
+    ("run.sh", {"cmake": FAILS}),
+], ids=["npm", "micromamba", "oldest peer", "apt", "cmake"])
+def test_a_failed_step_shows_the_output_of_its_tool_and_stops(tmp_path, script, programs):
+    done = run_script(tmp_path, [f"cmake/{script}"], SUCCEEDS | programs)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "the reason on stdout\nthe reason on stderr\n" in done.stderr and " failed. " in done.stderr.splitlines()[-1]
+
+
+@pytest.mark.parametrize("script", ["run.sh", "test.sh"])
+def test_help_needs_no_setup(tmp_path, script):
+    done = run_script(tmp_path, [f"cmake/{script}", "--help"], dict.fromkeys(SUCCEEDS, FAILS))
+    assert done.returncode == 0 and done.stdout.startswith(f"Usage: cmake/{script} ")
