@@ -130,7 +130,8 @@ class NonInterference(Check):
         for at, step in enumerate(steps):
             if first[at] == second[at]:
                 continue
-            if step.who == "user" and not self.is_excepted(step, is_writable):
+            has_other_arguments = LAST_REPLY in step.args and first[at - 1] != second[at - 1]  # that reply is judged itself
+            if step.who == "user" and not has_other_arguments and not self.is_excepted(step, is_writable):
                 yield at
             elif step.who == "user" and step.command.may_write:
                 return  # from here on, the keys may differ in other ways
