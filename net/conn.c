@@ -74,7 +74,7 @@ bool conn_is_finished(const struct conn *conn) {
     return is_input_done && !conn->is_reading && reply_order_is_idle(&conn->order);
 }
 
-/* I3 */
+/* Called whenever the peer may have left or the last command may have finished (I3). */
 void conn_check_end(struct conn *conn) {
     if (LIKELY(!conn_has_peer_left(conn)) || conn->is_reading || conn->close_asap)
         return;
@@ -103,7 +103,7 @@ static void conn_on_drained(struct io_stream *stream) {
     conn_check_end(conn);
 }
 
-/* The socket is closed or belongs to `sender`. May free the connection. */
+/* Records that the socket is closed, or now belongs to `sender`. May free the connection. */
 static void conn_end_socket(struct conn *conn, struct io_sender *sender) {
     void (*on_sender)(void *, struct io_sender *) = conn->on_sender;
     void *ctx = conn->on_sender_ctx;
@@ -229,7 +229,7 @@ bool conn_try_close(struct conn *conn) {
 }
 
 void conn_free(struct conn *conn) {
-    must(conn->in_flight == 0);
+    must(conn->in_flight == 0); /* I3 of conn.h */
     must(!link_is_linked(&conn->output_link));
     conn->host->conn_bytes -= conn->counted.total_bytes;
     mem_adjust_count(-(int64_t)conn->counted.held_bytes);

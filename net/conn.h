@@ -1,11 +1,26 @@
-/* conn.h: a client connection: socket, query buffer, output buffers and client state.
+/* conn.h: a client connection: socket, query buffer, output buffers and client state. Read this file first.
  *
- * A connection belongs to one shard at a time; only the holder of that shard's baton may access it, and functions
- * that use the socket must run on the shard's own thread. It is freed once the socket is closed and in_flight is 0,
- * so cross-shard messages may carry a plain pointer to it.
+ * This layer turns bytes into commands and replies into bytes. It knows nothing of keys or shards: it offers each
+ * command to its *host*, the shard, through the callbacks of struct conn_host.
  *
- * Input: io -> conn_read.c -> host->on_commands. Output: replies are appended to `out`, directly or through `order`,
- * and conn_write.c sends them once per event loop iteration. */
+ *   socket --> receive buffer --> window of parsed commands --> host->on_commands
+ *                    |                                             |           |
+ *                  query (what is incomplete or must wait)         |      other shards
+ *                                                                  v           v
+ *   socket <-- sending <-- waiting (full blocks) <-------------- out <------ order
+ *
+ * For example, one read brings `SET a 1`, `GET b` and half of a third command. conn_read.c parses the two commands in
+ * place and offers them to the host, and copies only the half to `query`. If the host sends `SET a 1` to another shard,
+ * both replies go through `order`, which releases them to `out` in request order (reply_order.h). At the end of the
+ * event loop iteration, conn_write.c sends `out` with one send.
+ *
+ *   I1  A connection belongs to one shard at a time. Only the holder of that shard's baton (shards/runtime/baton.h) may
+ *       x
+ *   I2  Functions that use the socket run on the shard's own thread (conn_host_io).
+ *   I3  A connection is freed only when its socket is closed and in_flight is 0, so cross-shard messages may carry a
+ *       plain pointer to it.
+ *   I4  Commands are offered in the order of their arrival. If the host refuses one, nothing more is offered until
+ *       conn_resume. */
 #pragma once
 
 #include "core/acl/acl_users.h"
@@ -32,14 +47,15 @@ struct conn_request {
     const struct bytes *argv;
     size_t end;                    /* offset just past the command in the input being parsed */
     const struct command *command; /* NULL: unknown */
-    uint64_t hash;                 /* of the first key, if has_hash */
+    uint64_t hash;                 /* the hash of the first key, if has_hash */
     unsigned owner;                /* shard of the first key, if has_hash */
-    uint16_t slot;                 /* of the first key, if has_hash; only in cluster mode */
+    uint16_t slot;                 /* the slot of the first key, if has_hash; only in cluster mode */
     bool has_hash;
-    bool is_simple; /* valid arity, one key, never blocks */
+    bool is_simple; /* fit for the router's fast path: valid arity, one key, never blocks */
 };
 
-/* Pipelined commands are parsed in batches (windows), so that the host can prefetch their keys before running them. */
+/* Pipelined commands are parsed a *window* at a time, so that the host can prefetch their keys before running them.
+ * These are the most commands per window, arguments per window, and arguments of a command that is stored in it. */
 enum { CONN_WINDOW = 32, CONN_WINDOW_ARGS = 256, CONN_WINDOW_ARGC_MAX = 32 };
 
 enum { CONN_LARGE_REQUEST_BYTES = 100000 };
@@ -111,11 +127,11 @@ struct conn_host {
     const struct blob_list *arg_blobs;
     struct buf spares[CONN_SPARES_MAX]; /* cache-warm output buffers freed by early sends */
     unsigned spare_count;
-    size_t spare_bytes;
-    size_t long_output_bytes; /* large output accumulated since the last early send or flush */
-    size_t output_check_bytes;
-    size_t conn_bytes;       /* sum of conn->counted.total_bytes: the clients' part of used_memory */
-    struct link with_output; /* connections with pending output (conn->output_link) */
+    size_t spare_bytes;        /* the total capacity of `spares` */
+    size_t long_output_bytes;  /* large output accumulated since the last early send or flush */
+    size_t output_check_bytes; /* the output size above which on_output_check is called */
+    size_t conn_bytes;         /* sum of conn->counted.total_bytes: the clients' part of used_memory */
+    struct link with_output;   /* connections with pending output (conn->output_link) */
     struct resp_limits limits;
     size_t query_max_bytes; /* client-query-buffer-limit; see also CONN_UNAUTH_QUERY_MAX_BYTES */
     int64_t now_ms;         /* cached Unix time of this iteration */
@@ -123,7 +139,7 @@ struct conn_host {
     struct link_groups conns_by_user; /* by the ID of conn->user; maintained by conn_user.h */
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
-    uint64_t reads;   /* on_data calls */
+    uint64_t reads;   /* reads from sockets */
     uint64_t writes;  /* sends */
     uint32_t period;  /* current sampling period, advanced by the shard */
     uint32_t senders; /* connections that sent input in this period */
@@ -134,7 +150,7 @@ struct conn_host {
 static inline struct io *conn_host_io(const struct conn_host *host) {
 #ifndef NDEBUG
     if (host->assert_own_thread)
-        host->assert_own_thread(host);
+        host->assert_own_thread(host); /* I2 */
 #endif
     return host->io;
 }
@@ -171,6 +187,7 @@ enum conn_tracking {
     CONN_TRACKING_BROKEN = 1 << 6,    /* the redirect target has disconnected */
 };
 
+/* CLIENT REPLY. The mode is SKIP_NEXT while CLIENT REPLY SKIP itself runs, and SKIP for the command that follows it. */
 enum conn_reply_mode { CONN_REPLY_ON, CONN_REPLY_OFF, CONN_REPLY_SKIP_NEXT, CONN_REPLY_SKIP };
 
 enum {
@@ -181,13 +198,13 @@ enum {
     CONN_OUTPUT_BLOCK_BYTES = 1 << 20,     /* output size at which a new block starts */
     CONN_REPLY_INITIAL_ESTIMATE_BYTES = 256 << 10,
     CONN_READ_AHEAD_MAX_BYTES = 1 << 20,   /* read-ahead limit after a slow command or during CLIENT PAUSE */
-    CONN_TURN_READ_AHEAD_BYTES = 64 << 10, /* read-ahead limit while it waits for its turn */
+    CONN_TURN_READ_AHEAD_BYTES = 64 << 10, /* read-ahead limit while waiting for a turn */
 };
 
 /* What a connection contributes to used_memory (conn_memory.c). */
 struct conn_counted {
-    size_t total_bytes; /* its state, which the allocator counts, and held_bytes */
-    size_t held_bytes;  /* uncounted memory that is added to used_memory: its MULTI queue and the next two */
+    size_t total_bytes; /* the connection's state, which the allocator counts, plus held_bytes */
+    size_t held_bytes;  /* added to used_memory by hand: the MULTI queue, query_bytes and output_bytes */
     size_t query_bytes;
     size_t output_bytes;
     bool has_input; /* the total includes a query buffer or queued MULTI commands */
@@ -195,16 +212,16 @@ struct conn_counted {
 
 /* Where a connection's recent commands went (shards/clients/conn_move.h). */
 struct conn_votes {
-    uint32_t local;
-    uint32_t remote;
-    uint32_t lead; /* of `shard` over all other remote shards together */
+    uint32_t local;  /* commands for the connection's own shard */
+    uint32_t remote; /* commands for other shards */
+    uint32_t lead;   /* the lead of `shard` over all other remote shards together */
     uint32_t shard;
 };
 
 /* Private to conn_user.c. */
 struct conn_login {
     struct link link;    /* in conn_host.conns_by_user */
-    bool is_provisional; /* it is authenticated only while `default` needs no password */
+    bool is_provisional; /* the client is authenticated only while `default` needs no password */
 };
 
 enum { CONN_TURN_ESTIMATES = 32 };
@@ -212,11 +229,13 @@ enum { CONN_TURN_ESTIMATES = 32 };
 /* What a connection's commands cost, and its place in the queue for a turn (shards/runtime/turn.h). */
 struct conn_turn {
     bool is_waiting;       /* is_blocked only because its turn is over; cleared by conn_resume */
-    bool has_filled_owner; /* it has sent a command to shard `owner` that left no room there */
+    bool has_filled_owner; /* a command of the connection has left no room on shard `owner` */
     uint16_t owner;
-    int64_t work_in_flight; /* the estimates in batches on their way; unless 0, it holds one `in_flight` */
-    int64_t txn_work;       /* the estimates of cross-shard transactions since it last waited for them */
-    uint64_t ticket;        /* its order of arrival in the queue */
+    /* The estimated work of the connection's commands in batches that have not returned. Unless it is 0, it holds one
+     * in_flight reference. */
+    int64_t work_in_flight;
+    int64_t txn_work; /* the estimated work of cross-shard transactions since the last wait for them */
+    uint64_t ticket;  /* the connection's order of arrival in the queue */
     uint16_t estimates[CONN_TURN_ESTIMATES]; /* recent durations, by a hash of the command; 0: unknown */
 };
 
@@ -226,7 +245,7 @@ struct conn {
     struct link all_link;          /* the shard's list of connections */
     struct hashtable_node id_node; /* the shard's index by ID, until conn_close */
     struct link output_link;       /* host->with_output */
-    struct link paused_link;       /* a list of shards/suspend/conn_suspend.h */
+    struct link paused_link;       /* in a list of shards/suspend/conn_suspend.h or of turn.h */
     struct link monitor_link;      /* the shard's MONITOR list */
 
     /* input */
@@ -240,52 +259,55 @@ struct conn {
     bool is_input_ended;  /* FIN or a socket error: no more bytes will arrive */
     uint32_t read_period; /* host->period at the last read */
     struct buf deferred_input;     /* input received while is_reading */
-    struct large_args *large_args; /* of the first command in `query`; NULL: none */
+    struct large_args *large_args; /* the large arguments of the first command in `query`; NULL: none */
     uint8_t short_reads;           /* receives left that stay short, because a large argument may follow */
 
     /* output */
     struct reply_order order;
     struct out_queue waiting;      /* full output blocks, not yet passed to io */
-    struct buf out;                /* the newest output; follows those blocks */
+    struct buf out;                /* the newest output; follows the blocks in `waiting` */
     struct buf sending;            /* passed to io; reusable after the next io_poll */
     uint32_t reply_bytes_estimate; /* estimated size of the next cross-shard reply, or of its request */
     uint32_t in_flight;            /* references held by commands and messages */
     uint64_t delay_until_position; /* output waits for the replies before this one; 0: it is not waiting */
-    int64_t delay_deadline_ns;     /* but no longer than this */
-    bool is_socket_gone;
-    bool is_detached; /* between conn_detach and conn_attach, or handed over */
-    bool close_after_reply;
-    bool close_asap;
-    atomic_bool is_abandoned; /* it is closed, or its peer has left; any shard reads it */
-    uint8_t close_reason;     /* enum conn_close_reason */
+    int64_t delay_deadline_ns;     /* the end of the wait for delay_until_position */
+    bool is_socket_gone;           /* the socket is closed or handed over */
+    bool is_detached;              /* between conn_detach and conn_attach, or handed over */
+    bool close_after_reply;        /* no more commands run; close once the output is sent */
+    bool close_asap;               /* conn_close has been called; output is dropped */
+    atomic_bool is_abandoned;      /* the connection is closed, or its peer has left; any shard reads it */
+    uint8_t close_reason;          /* enum conn_close_reason */
     _Atomic uint8_t
         client_class; /* enum config_client_class: selects the output limits; any shard reads it */
-    atomic_size_t undelivered_bytes; /* of large replies on their way here; any shard adds to it */
-    int64_t soft_limit_since_ms;
-    size_t last_unsent_bytes; /* stream.unsent_bytes at the last idle check */
-    size_t eviction_bytes;    /* size last counted for maxmemory-clients */
-    uint64_t reclaim_command; /* number of the last command that waited for key eviction */
+    atomic_size_t undelivered_bytes; /* the size of large replies on their way here; any shard adds to it */
+    int64_t soft_limit_since_ms;     /* since when the output has exceeded the soft limit; 0: it does not */
+    size_t last_unsent_bytes;        /* stream.unsent_bytes at the last idle check */
+    size_t eviction_bytes;           /* size last counted for maxmemory-clients */
+    uint64_t reclaim_command;        /* number of the last command that waited for key eviction */
     struct conn_counted counted;
 
     /* routing; maintained by shards/ */
-    uint64_t routed_iteration; /* last iteration that routed a command to another shard */
-    int routed_first;          /* its destination shard; -1: several */
+    uint64_t routed_iteration; /* the last iteration in which a command went into a batch */
+    int routed_first;          /* the destination shard in routed_iteration; -1: several */
     struct conn_votes votes;
     struct conn_turn turn;
-    bool is_pinned;         /* another shard knows which shard it is on, so it must not move */
-    uint64_t wait_position; /* accept no command until order.head reaches this position */
-    /* If equal to wait_position, it is enough that the command before that has run: its reply may still be held. */
+    bool is_pinned; /* another shard has recorded the connection's shard, so it must not move */
+    /* The *wait position*: no further command is routed until all replies before this reply position have left `order`.
+     * The router sets it to order.next after a command that later ones must not overtake, such as BLPOP. */
+    uint64_t wait_position;
+    /* If this equals wait_position, it is enough that the last command before that position has run. Its reply may
+     * still be held until its effects are committed. */
     uint64_t run_wait_position;
     /* Commands up to this position may emit keyspace events; set only if there are subscribers. */
     uint64_t events_until;
     uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */
     struct blocked_client *blocked_client; /* the blocked command, or NULL */
-    bool is_served;                        /* it has run; pushes may no longer overtake its reply */
-    struct multi *multi;                   /* queued commands and watched keys, or NULL */
-    int multi_count;                       /* queued commands */
-    bool is_queueing;                      /* between MULTI and EXEC */
-    int watch_count;
-    size_t multi_bytes;
+    bool is_served;       /* the blocked command has run; pushes may no longer overtake its reply */
+    struct multi *multi;  /* queued commands and watched keys, or NULL */
+    int multi_count;      /* queued commands */
+    bool is_queueing;     /* between MULTI and EXEC */
+    int watch_count;      /* watched keys */
+    size_t multi_bytes;   /* memory of the queued commands */
     size_t watched_bytes; /* memory of the watched keys */
     size_t blocked_bytes; /* memory of the blocked command */
 
@@ -303,7 +325,7 @@ struct conn {
     struct repl_link *repl_link;     /* set by REPLCONF, SYNC and PSYNC; the host frees it */
     struct migrate_job *migrate_job; /* the MIGRATE in progress, or NULL; maintained by shards/ */
 
-    /* See conn_hand_over. NULL unless that call is still to be made. */
+    /* The callback of conn_hand_over, until it has been called; otherwise NULL. */
     void (*on_sender)(void *ctx, struct io_sender *sender);
     void *on_sender_ctx;
 
@@ -319,11 +341,11 @@ struct conn {
     bool has_logged_out; /* RESET has ended a login, whose replies may be unsent */
     struct conn_login login;
     bool is_internal;      /* another cluster node; no ACL applies */
-    char peer_node_id[41]; /* from its CLUSTER SYNCSLOTS CONF NODE-ID */
-    bool is_peer_basalt;   /* from its CLUSTER SYNCSLOTS CONF CAPA */
+    char peer_node_id[41]; /* from the peer's CLUSTER SYNCSLOTS CONF NODE-ID */
+    bool is_peer_basalt;   /* from the peer's CLUSTER SYNCSLOTS CONF CAPA */
     bool is_monitor;
-    bool is_primary;         /* runs the replication stream; it has no socket and no user */
-    atomic_bool is_no_evict; /* any shard reads it */
+    bool is_primary;         /* the connection runs a replication stream, and has no socket and no user */
+    atomic_bool is_no_evict; /* CLIENT NO-EVICT; any shard reads it */
     bool is_no_touch;
     bool is_asking;         /* ASKING applies to the next command or transaction */
     bool is_readonly;       /* READONLY, in cluster mode or with follows_redirects */
@@ -334,9 +356,9 @@ struct conn {
     bool is_exempt_from_pause;
     int64_t created_ms;
     int64_t last_ms;   /* last interaction */
-    uint64_t commands; /* accepted, including one that is still running */
+    uint64_t commands; /* commands accepted, including one that is still running */
     uint64_t reads;
-    uint64_t empty_reads; /* those that completed no command */
+    uint64_t empty_reads; /* reads that completed no command */
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
     const char *last_command; /* full name of the last command, e.g. "client|list", for CLIENT LIST */
@@ -360,9 +382,10 @@ struct conn *conn_new(struct conn_host *host, uint64_t id);
 /* Frees the connection. If it has a socket, call only from host->on_gone. */
 void conn_free(struct conn *conn);
 
-/* Moving to another shard: conn_detach, conn_set_host with NULL, then with the new host, and conn_attach. conn_detach
- * needs is_blocked, a paused socket and no output; it fails like io_stream_detach. The connection may be closed before
- * conn_attach, which returns false if it is closing or has been freed. */
+/* Move a connection to another shard. Call conn_detach, conn_set_host with NULL, conn_set_host with the new host, and
+ * conn_attach, in that order. conn_detach needs is_blocked, a paused socket and no output; it fails like
+ * io_stream_detach. The connection may be closed before conn_attach, which returns false if it is closing or has been
+ * freed. */
 bool conn_detach(struct conn *conn) ATTR_MUST_USE;
 void conn_set_host(struct conn *conn, struct conn_host *host);
 bool conn_attach(struct conn *conn);
@@ -401,13 +424,14 @@ static inline void conn_schedule_flush(struct conn *conn) {
  * command. Any holder of the shard's baton may call it. */
 void conn_push(struct conn *conn, struct bytes text);
 
-/* The same for a message that may reference blobs. */
+/* Like conn_push, for a message that may reference blobs. */
 void conn_push_span(struct conn *conn, struct buf_span message);
 
-/* The same for a message that the connection's own command in `position` has caused: it follows that reply. */
+/* Like conn_push_span, for a message that the connection's own command in `position` has caused. The message follows
+ * that command's reply. */
 void conn_push_after(struct conn *conn, uint64_t position, struct buf_span message);
 
-/* Pushes the messages that conn_release_pushes has found. */
+/* The slow path of conn_release_pushes: pushes the messages that were buffered. */
 void conn_push_held(struct conn *conn);
 
 /* Between these calls pushes are buffered, so that the running command's reply comes first. Release them once that
@@ -425,9 +449,9 @@ static inline void conn_release_pushes(struct conn *conn) {
 /* The command of reply position `position` has blocked; see reply_order_mark_blocked. */
 void conn_mark_blocked(struct conn *conn, uint64_t position);
 
-/* Flushes all pending output, with at most one send per connection. Call at the end of an iteration. may_wait:
- * output may be delayed a few iterations to share a send with outstanding cross-shard replies, or with those of the
- * connection's next turn. */
+/* Flushes all pending output, with at most one send per connection. Call it at the end of an iteration. With
+ * `may_wait`, output may be delayed for a few iterations to share a send with outstanding cross-shard replies, or with
+ * those of the connection's next turn. */
 void conn_flush_all(struct conn_host *host, bool may_wait);
 
 /* Accounts for a large output buffer. Large buffers are sent immediately once they total CONN_SEND_EARLY_BYTES or
@@ -460,7 +484,7 @@ static inline int64_t conn_redirect(const struct conn *conn) {
     return conn->tracking ? (int64_t)conn->redirect : -1;
 }
 
-/* True while later commands must wait for a potentially blocking one. */
+/* True while a reply before the wait position is outstanding, so that later commands must wait. */
 static inline bool conn_is_before_wait_position(const struct conn *conn) {
     return conn->order.head < conn->wait_position;
 }
@@ -479,7 +503,7 @@ size_t conn_memory(const struct conn *conn);
 /* Updates host->conn_bytes after the connection's memory has changed. Growth of the output is left out. */
 void conn_recount(struct conn *conn);
 
-/* The same, including growth of the output; for the periodic walk over the clients. */
+/* Like conn_recount, including growth of the output. The periodic walk over the clients calls it. */
 void conn_recount_all(struct conn *conn);
 
 /* Output not yet taken by the socket, for client-output-buffer-limit. */

@@ -4,11 +4,11 @@
  * allocator counts only a connection's state, and this file adds the buffers that the client holds.
  *
  *   I1  host->conn_bytes is the sum of counted.total_bytes over the host's connections.
- *   I2  freed input and large output buffers stop counting at the end of the read or send that freed them.
- *   I3  input counts at once, except read-ahead under backpressure. That is bounded, and Redis would leave it in the
+ *   I2  Freed input and large output buffers stop counting at the end of the read or send that freed them.
+ *   I3  Input counts at once, except read-ahead under backpressure. That is bounded, and Redis would leave it in the
  *       socket.
- *   I4  output counts once the periodic walk finds it: most replies are gone within an event loop iteration.
- *   I5  a referenced blob counts once: for its entry, or else in equal shares for the replies that keep it alive. */
+ *   I4  Output counts once the periodic walk finds it: most replies are gone within an event loop iteration.
+ *   I5  A referenced blob counts once: for its entry, or else in equal shares for the replies that keep it alive. */
 #include "net/conn.h"
 
 #include "core/base/mem.h"
@@ -18,13 +18,14 @@ static size_t conn_input_memory(const struct conn *conn) {
     return conn->query.cap + conn_large_arg_bytes(conn);
 }
 
-/* Counts references like copies. */
+/* The size of the output. A reference to a blob counts as much as a copy would. */
 static size_t conn_output_memory(const struct conn *conn) {
     return conn_output_bytes(conn) + (conn->out.cap - conn->out.len) + conn->sending.cap +
            conn->order.cap * sizeof(struct reply_entry);
 }
 
-/* I5. Linear in the number of references. */
+/* The memory that the output keeps alive, with shared blobs counted as I5 says. Takes time linear in the number of
+ * references. */
 static size_t conn_output_charge(const struct conn *conn) {
     return out_queue_charged_bytes(&conn->waiting) + conn->out.cap + buf_charged_bytes(&conn->out) +
            conn->sending.cap + reply_order_charged_bytes(&conn->order) + conn->stream.unsent_bytes;

@@ -3,6 +3,7 @@
  * Input is parsed in the receive buffer. Only the unprocessed remainder is copied to conn->query, and parsing
  * continues there until it is empty. Complete commands are parsed a window at a time (struct conn_window),
  * prefetched and then run, so that the cache misses of a pipeline overlap.
+ *
  *   I1  If query is not empty, it holds all unparsed input, in order, except for the large arguments of its
  *       first command (large_args.h).
  *   I2  While is_blocked, nothing is parsed and new input is appended to query. The socket is paused, except that a
@@ -21,9 +22,10 @@
 enum {
     QUERY_KEEP_BYTES = 32 * 1024,
     PARSER_KEEP_ARGS = 4096,
-    SHORT_READ_BYTES =
-        4096,         /* enough to see the header of a large argument before most of its data is received */
-    SHORT_READS = 16, /* after each large argument */
+    /* how many receives stay short after each large argument */
+    /* A short receive is enough to see the header of a large argument before most of its data is received. */
+    SHORT_READ_BYTES = 4096,
+    SHORT_READS = 16,
 };
 
 _Static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
@@ -158,8 +160,8 @@ static void conn_restart_parser(struct conn *conn) {
     resp_parser_init(&conn->parser);
 }
 
-/* A command is copied while it waits for another shard, so its size limits the number in flight, as that of a reply
- * does. */
+/* Raises reply_bytes_estimate to the size of the window's largest command. A command is copied while it waits for
+ * another shard, so its size limits the number in flight, as that of a reply does. */
 static void conn_note_request_sizes(struct conn *conn, size_t from) {
     const struct conn_window *w = &conn->host->window;
     for (int i = 0; i < w->count; from = w->requests[i++].end) {
@@ -174,6 +176,7 @@ static void conn_note_request_sizes(struct conn *conn, size_t from) {
  * RESP_COMMAND so that parsing continues there (I4). */
 ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at, enum resp_status *status) {
     struct conn_window *w = &conn->host->window;
+    dcheck(!conn->is_blocked); /* I2 */
     bool was_authenticated = conn->is_authenticated;
     conn->host->on_prefetch(conn, w);
     for (int i = 0; i < w->count && !conn_is_closing(conn);) {
@@ -198,7 +201,7 @@ ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at
     return at;
 }
 
-/* The same after resp_parse was used; the first command may have large arguments. */
+/* conn_run_window for a window in which resp_parse was used, so that the first command may have large arguments. */
 ATTR_NOINLINE static size_t conn_run_slow_window(struct conn *conn, size_t from, size_t at,
                                                  enum resp_status *status) {
     struct conn_host *host = conn->host;
@@ -243,7 +246,8 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
             conn_read_protocol_error(conn);
             return data.len;
         }
-        conn->is_blocked = true; /* I4: the reply resumes it */
+        /* I4: parse again after the outstanding reply, which resumes the connection */
+        conn->is_blocked = true;
         conn_restart_parser(conn);
     }
     return at;
@@ -299,6 +303,7 @@ ATTR_NOINLINE static void conn_plan_receive(struct conn *conn) {
     io_stream_plan_receive(&conn->stream, to, bytes);
 }
 
+/* Parses and routes the commands in conn->query, and drops the input that they have used. */
 static void conn_read_query(struct conn *conn) {
     size_t used = conn->query_start;
     if (used < conn->query.len)
@@ -317,8 +322,8 @@ static void conn_read_query(struct conn *conn) {
         conn_close_over_query_limit(conn);
 }
 
-/* Memory use peaks when a buffered command is complete. If maxmemory-clients is exceeded, defer the command until
- * client eviction has run. */
+/* Returns true after deferring the buffered command until client eviction has run, if maxmemory-clients is exceeded. A
+ * client's memory use peaks when such a command is complete. */
 static bool conn_defer_for_eviction(struct conn *conn) {
     if (LIKELY(conn->host->on_memory_change == NULL) || !conn->host->on_memory_change(conn))
         return false;
@@ -346,6 +351,7 @@ void conn_apply_backpressure(struct conn *conn) {
         io_stream_resume(conn_host_io(conn->host), &conn->stream);
 }
 
+/* Runs the commands in newly received `data`, directly from there if no earlier input is buffered (I1). */
 static void conn_take_data(struct conn *conn, struct bytes data) {
     if (conn_is_closing(conn))
         return;
@@ -383,7 +389,8 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
         conn->host->on_memory_change(conn);
 }
 
-/* I3. The input runs in a later iteration, after the inbox messages that preceded it. */
+/* Moves the input that arrived during the outer read to `query` (I3). It runs in a later iteration, after the inbox
+ * messages that preceded it. */
 static void conn_queue_deferred_input(struct conn *conn) {
     if (!conn_is_closing(conn)) {
         conn_keep_input(conn, buf_bytes(&conn->deferred_input));

@@ -3,7 +3,7 @@
 
 #include "net/conn.h"
 
-/* io's on_data for connections. */
+/* io_stream_ops.on_data of a connection: parses `data` and offers its commands to the host. May free the connection. */
 void conn_read_data(struct io_stream *stream, struct bytes data);
 
 /* Calls on_gone if nothing refers to the connection any more. */

@@ -18,7 +18,8 @@ uint32_t conn_user_get_id(const struct conn *conn);
 void conn_user_list(struct conn *conn);
 void conn_user_unlist(struct conn *conn);
 
-/* The first in the list of a user's connections, including those that have not logged in as `default`; or NULL. */
+/* The first connection in the list of a user, or NULL. The list of `default` includes the connections that have not
+ * logged in. */
 struct conn *conn_user_first(const struct conn_host *host, uint32_t user_id);
 
 /* Selects the default user, for a new connection or RESET. */

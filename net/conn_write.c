@@ -58,7 +58,8 @@ ATTR_NOINLINE static bool conn_send_queue(struct conn *conn) {
     return sent == offered || !io_stream_can_send(&conn->stream);
 }
 
-/* A reply was dropped over a limit. Waits one iteration, in which client eviction may close and count the client. */
+/* Closes a connection whose output has a gap (buf_ref.h), because a reply was dropped over a limit. It first waits one
+ * iteration, in which client eviction may close and count the client. Returns true during that wait. */
 ATTR_COLD static bool conn_close_at_gap(struct conn *conn) {
     if (conn->close_after_reply)
         conn_close(conn, CONN_CLOSED_BY_LIMIT);
@@ -126,8 +127,8 @@ static void conn_free_sent(struct conn *conn) {
     conn_recount(conn);
 }
 
-/* Returns true if the connection needs another flush in the next iteration: more output, a pending close, a running
- * soft limit timer, or a large buffer to free. */
+/* Sends a connection's output, and closes it if that is due. Returns true if the connection needs another flush in the
+ * next iteration: more output, a pending close, a running soft limit timer, or a large buffer to free. */
 static bool conn_flush(struct conn *conn, bool may_wait) {
     struct conn_host *host = conn->host;
     if (conn->close_asap)
@@ -149,9 +150,9 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         conn_queue_output(conn);
     if (UNLIKELY(conn->waiting.has_gap))
         return conn_close_at_gap(conn);
+    /* After a long script has flushed in this iteration, try again in the next. Otherwise on_drained reschedules. */
     if (!is_discarding && !io_stream_can_send(&conn->stream))
-        return io_stream_has_sent(
-            &conn->stream); /* a long script already flushed; otherwise on_drained reschedules */
+        return io_stream_has_sent(&conn->stream);
     if (conn_is_output_empty(conn))
         return conn->close_after_reply && reply_order_is_idle(&conn->order) && !conn_try_close(conn);
     if (may_wait && conn_should_delay_send(conn))
@@ -217,6 +218,7 @@ void conn_flush_all(struct conn_host *host, bool may_wait) {
     link_move_all(&host->with_output, &again);
 }
 
+/* Sends `out` now instead of at the end of the iteration. An emptied buffer becomes a spare for the next connection. */
 static void conn_send_early(struct conn *conn) {
     struct conn_host *host = conn->host;
     if (conn->close_asap || conn->close_after_reply || conn->is_input_ended || !conn->is_authenticated ||

@@ -23,7 +23,8 @@ void large_args_begin(struct large_args **args, struct resp_pending_arg place) {
     (*args)->missing_bytes = place.len + 2;
 }
 
-/* Gives the blob the largest size that `received_bytes` allow: more than those, or the final size. */
+/* Grows the blob to the largest size that `received_bytes` allow, which is more than `received_bytes` or else the final
+ * size. Returns false when out of memory. */
 static bool grow(struct large_args *args, size_t received_bytes) {
     size_t bytes = args->partial_bytes + args->missing_bytes;
     while (bytes > received_bytes * LARGE_ARGS_GROWTH)

@@ -12,13 +12,13 @@
 enum { LARGE_ARGS_MIN_BYTES = 32 << 10, LARGE_ARGS_GROWTH = 32 };
 
 struct large_args {
-    struct blob_list blobs; /* of the complete arguments */
+    struct blob_list blobs; /* the arguments that are complete */
     /* The index and length of each large argument. */
     struct DYNARRAY(struct resp_pending_arg) places;
-    size_t bytes;         /* received for all arguments */
-    struct blob *partial; /* of the argument being received; NULL before its first byte */
-    size_t partial_bytes; /* received for it */
-    size_t missing_bytes; /* of it and its CR LF; 0: no argument is being received */
+    size_t bytes;         /* bytes received for all arguments */
+    struct blob *partial; /* the argument being received; NULL before its first byte */
+    size_t partial_bytes; /* bytes received for `partial` */
+    size_t missing_bytes; /* bytes of `partial` and its CR LF still to come; 0: none is being received */
 };
 
 void large_args_free(struct large_args *args);

@@ -17,7 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* Half a second in all. */
+/* The retries of listener_bind, which take half a second in all. */
 enum { LISTENER_TRIES_MAX = 100, LISTENER_RETRY_NS = 5000000 };
 
 enum { LISTENER_GROUP_BYTES = 64 << 10 }; /* for a group's entry, with the names of its members */

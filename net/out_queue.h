@@ -19,8 +19,8 @@ struct out_cursor {
 struct out_queue {
     struct buf *ring; /* `cap` entries, a power of two */
     uint32_t cap;
-    uint32_t head;
-    uint32_t count;
+    uint32_t head;          /* the index of the first block */
+    uint32_t count;         /* blocks */
     size_t bytes;           /* not yet sent */
     struct out_cursor sent; /* in the first block */
     bool has_gap;           /* see buf_ref.h; nothing may be sent any more */

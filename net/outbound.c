@@ -191,7 +191,7 @@ void outbound_set_low_water(struct outbound *conn, int bytes) {
     conn->low_water_bytes = bytes;
 }
 
-/* The handshake gives the first sample of the round-trip time. */
+/* The kernel has a round-trip time exactly if the TCP handshake has completed, which gives the first sample. */
 bool outbound_was_connected(const struct outbound *conn) {
     struct tcp_info info;
     return conn->set->sim != NULL ||

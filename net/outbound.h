@@ -10,7 +10,7 @@ struct outbound;
 struct tls_context;
 
 struct outbound_ops {
-    /* The view is valid during the call only. */
+    /* Called with received bytes, which are valid only during the call. */
     void (*on_data)(void *ctx, struct bytes data);
     /* The connection failed or the peer closed it. The owner must still call outbound_close. */
     void (*on_end)(void *ctx);
@@ -22,8 +22,8 @@ struct outbound_set {
     struct io_sim *sim; /* the network of a simulated io, where only the port matters; otherwise NULL */
     const struct outbound_ops *ops;
     const char *source_ip;   /* local address to bind; NULL: any */
-    struct tls_context *tls; /* of new connections; NULL: plain text */
-    struct link all;         /* includes those that are closing; must be empty before the io is closed */
+    struct tls_context *tls; /* the TLS settings of new connections; NULL: plain text */
+    struct link all;         /* all connections, also closing ones; must be empty before the io is closed */
 };
 
 /* Starts connecting to an IP address without blocking, and gives the connection. NULL on failure. */

@@ -1,4 +1,5 @@
 /* reply_order.c: the ring of reply positions.
+ *
  *   I1  head <= next, next - head <= cap; entry n is ring[n & (cap - 1)].
  *   I2  The head entry, if any, is unfilled or held, except while a reply_order_release is due.
  *   I3  stored_bytes is the total data in the entries, for the output buffer limit.
@@ -94,7 +95,7 @@ static size_t reply_entry_move_after(struct reply_entry *entry, struct buf *out)
 static size_t reply_entry_move(struct reply_entry *entry, struct buf *out) {
     size_t len = entry->small_len;
     if (LIKELY(len != REPLY_ENTRY_IN_LARGE)) {
-        /* Fixed size, so it is inlined. */
+        /* Copying a fixed size lets the compiler inline memcpy. */
         memcpy(buf_room(out, REPLY_ENTRY_SMALL), entry->small, REPLY_ENTRY_SMALL);
         buf_commit(out, len);
     } else {
@@ -132,7 +133,7 @@ bool reply_order_fill(struct reply_order *ro, uint64_t position, struct buf_span
         reply = buf_span_plain(BYTES_NONE);
     if (position == ro->head && commits == 0) {
         buf_put_span(out, reply);
-        ro->head += !entry->has_after; /* otherwise the release takes them and the entry */
+        ro->head += !entry->has_after; /* with pushes after the reply, reply_order_release advances `head` */
         bool grew = reply_order_release(ro, out);
         return grew || reply.text.len != 0;
     }
@@ -215,7 +216,7 @@ bool reply_order_push_after(struct reply_order *ro, uint64_t position, struct bu
 }
 
 bool reply_order_mark_blocked(struct reply_order *ro, uint64_t position, struct buf *out) {
-    if (position == ro->next) /* it is still running, so every stored push precedes it */
+    if (position == ro->next) /* the command is still running, so every stored push precedes it */
         return false;
     struct reply_entry *blocked = reply_order_entry(ro, position);
     struct reply_entry *pushed = reply_order_pushed(ro);

@@ -1,17 +1,23 @@
 /* reply_order.h: restores request order among replies from different shards.
  *
- * A routed command reserves a numbered entry, which is filled when its reply arrives. Ready entries at the head move to
- * the output. A local command needs no entry if nothing is outstanding (reply_order_is_idle).
+ * A routed command reserves a numbered entry, its *reply position*, which is filled when its reply arrives. Ready
+ * entries at the head move to the output. A local command needs no entry if nothing is outstanding
+ * (reply_order_is_idle).
  *
- * A filled entry can be held until its effects are committed: reply_order_fill takes the number of pending
- * commits and reply_order_commit reports each.
+ * A filled entry can be *held* until its effects are committed: reply_order_fill takes the number of pending commits,
+ * and reply_order_commit reports each. Here nothing can leave until position 7 is filled, and position 9 must then
+ * still wait for its commit:
  *
- * Pushes (Pub/Sub messages, invalidations) follow all outstanding replies, except that of a blocked command. One that
- * the connection's own command has caused directly follows that command's reply, as in Redis, unless it would overtake
- * another client's Pub/Sub message, or an own push that had to wait.
+ *   position    7 (head)    8           9               10 (next)
+ *   command     GET a       GET b       SET c 1
+ *   entry       empty       filled      filled, held
  *
- * Owned by the connection. The ring grows in powers of two and is bounded by the limit on commands in flight. All
- * data is RESP-encoded. */
+ * Pushes (Pub/Sub messages, invalidations) follow all outstanding replies, except that of a blocked command. A push
+ * that the connection's own command has caused directly follows that command's reply, as in Redis. It does not if it
+ * would then overtake another client's Pub/Sub message, or an earlier push of its own connection that had to wait.
+ *
+ * The connection owns the struct. The ring grows in powers of two and is bounded by the limit on commands in flight.
+ * All data is RESP-encoded. */
 #pragma once
 
 #include "core/base/buf_ref.h"
@@ -24,13 +30,13 @@ struct reply_overflow {
     struct buf after; /* pushes that follow the reply */
 };
 
-/* One cache line. */
+/* One reply position. It fits into a cache line. */
 struct reply_entry {
-    uint16_t pending_commits; /* at most one per shard */
+    uint16_t pending_commits; /* commits that the reply waits for; at most one per shard */
     bool is_filled;
     bool is_muted;     /* CLIENT REPLY OFF or SKIP: drop the reply */
     bool has_after;    /* large->after is not empty */
-    bool is_pushed;    /* contains only pushes */
+    bool is_pushed;    /* the entry contains only pushes, and belongs to no command */
     uint8_t small_len; /* REPLY_ENTRY_IN_LARGE: the text is in `large` */
     char small[REPLY_ENTRY_SMALL];
     struct reply_overflow *large; /* allocated on demand */
@@ -42,11 +48,11 @@ struct reply_order {
     uint64_t head; /* oldest outstanding entry */
     uint64_t next; /* number of the next entry */
     struct reply_entry *ring;
-    uint32_t cap;    /* power of two, or 0 */
-    bool is_holding; /* a command is writing its reply: pushes go to `held` */
-    size_t stored_bytes;
-    uint64_t fence;   /* `next` at the last reply_order_fence */
-    struct buf *held; /* NULL: none */
+    uint32_t cap;        /* power of two, or 0 */
+    bool is_holding;     /* a command is writing its reply: pushes go to `held` */
+    size_t stored_bytes; /* the data in all entries */
+    uint64_t fence;      /* `next` at the last reply_order_fence */
+    struct buf *held;    /* the pushes buffered while is_holding; NULL: none */
 };
 
 void reply_order_init(struct reply_order *ro);
@@ -122,15 +128,15 @@ bool reply_order_extend(struct reply_order *ro, uint64_t position, struct bytes 
 bool reply_order_replace(struct reply_order *ro, uint64_t position, size_t reply_bytes, uint32_t count,
                          struct bytes error);
 
-/* Copies a push message. before_last: the last command is blocked, so the push precedes its reply. Returns true if
- * `out` grew. */
+/* Copies a push message. With `before_last`, the last command is blocked, and the push precedes its reply. Returns true
+ * if `out` grew. */
 bool reply_order_push(struct reply_order *ro, struct buf_span message, bool before_last, struct buf *out);
 
 /* Copies a push message that the command in `position` has caused, to follow its reply. Returns false, and does
- * nothing, if that reply has left or a fence is behind it. */
+ * nothing, if that reply has left or the push would overtake those before a reply_order_fence. */
 bool reply_order_push_after(struct reply_order *ro, uint64_t position, struct buf_span message) ATTR_MUST_USE;
 
-/* The pushes so far must not be overtaken by reply_order_push_after. */
+/* Keeps later calls of reply_order_push_after from overtaking the pushes that have been stored so far. */
 static inline void reply_order_fence(struct reply_order *ro) {
     ro->fence = ro->next;
 }

@@ -2,6 +2,7 @@
  *
  * All threads use the same SSL_CTX, so a session can be resumed on any shard. Each connection holds a reference to the
  * one that it was made from.
+ *
  *   I1  `current` is used only under the mutex, which is taken once per connection.
  *   I2  A resumed session skips the certificate check. Each role therefore has its own session ID context: a session
  *       of a client without a certificate must not be accepted on the cluster bus. */
@@ -59,7 +60,8 @@ static bool is_set(const char *text) {
     return text && text[0];
 }
 
-/* Describes the first queued error, which is the most specific. Returns false. */
+/* Appends why a directive cannot be used, from OpenSSL's first queued error, which is the most specific. Returns
+ * false. */
 static bool refuse(const char *directive, const char *value, struct buf *error_out) {
     unsigned long code = ERR_peek_error();
     const char *reason =
@@ -70,7 +72,7 @@ static bool refuse(const char *directive, const char *value, struct buf *error_o
     return false;
 }
 
-/* Replaces OpenSSL's default, which would ask on the terminal. */
+/* OpenSSL's passphrase callback. It replaces the default, which would ask on the terminal. */
 static int give_passphrase(char *to, int size, ATTR_UNUSED int is_writing, void *passphrase) {
     size_t len = passphrase ? strlen(passphrase) : 0;
     if (len == 0 || len > (size_t)size)
@@ -239,7 +241,7 @@ static void note_authorities(const struct config *config, struct tls_cert *first
     closedir(dir);
 }
 
-/* Changes when one of the files is written or replaced, also through a symbolic link. */
+/* A digest of the files' metadata. It changes when one of them is written or replaced, also through a symbolic link. */
 static uint64_t digest_files(const struct config *config) {
     const char *const paths[] = {config->tls_cert_file,        config->tls_key_file,
                                  config->tls_client_cert_file, config->tls_client_key_file,

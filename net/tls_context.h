@@ -13,14 +13,14 @@ struct tls_context;
 
 enum tls_role {
     TLS_ROLE_ACCEPT_CLIENT, /* tls-auth-clients decides whether the peer needs a certificate */
-    TLS_ROLE_ACCEPT_NODE,   /* the cluster bus: the peer always needs one */
+    TLS_ROLE_ACCEPT_NODE,   /* the cluster bus: the peer always needs a certificate */
     TLS_ROLE_CONNECT,       /* the peer's certificate must be trusted; as in Redis, its name is not checked */
 };
 
 enum tls_cert_kind {
-    TLS_CERT_SERVER, /* the first one in tls-cert-file */
-    TLS_CERT_CLIENT, /* the first one in tls-client-cert-file */
-    TLS_CERT_CA,     /* the one that expires first in tls-ca-cert-file and tls-ca-cert-dir */
+    TLS_CERT_SERVER, /* the first certificate in tls-cert-file */
+    TLS_CERT_CLIENT, /* the first certificate in tls-client-cert-file */
+    TLS_CERT_CA,     /* the certificate that expires first in tls-ca-cert-file and tls-ca-cert-dir */
     TLS_CERT_KINDS
 };
 
@@ -57,7 +57,7 @@ struct tls_cert tls_context_cert(struct tls_context *context, const struct confi
 void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
                         enum tls_role role);
 
-/* The same for a client's socket that has no event loop (io_tls_direct_begin). */
+/* Like tls_context_secure, for a client's socket that has no event loop (io_tls_direct_begin). */
 bool tls_context_secure_direct(struct tls_context *context, struct io_stream *stream) ATTR_MUST_USE;
 
 /* Logs why TLS failed, if it ended the stream. Call from on_end. One failure in ten seconds is a warning; the others

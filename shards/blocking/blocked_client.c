@@ -69,7 +69,8 @@ static struct blocked_client *make(const struct request *request, int argc, cons
 
     w->request.argc = argc;
     w->request.argv = w->argv = request_copy_args(argc, argv);
-    mem_adjust_count((int64_t)mem_usable(w->argv)); /* no longer in transit: it may be kept for ever */
+    /* The arguments now count towards maxmemory: they are no longer in transit, and may be kept for ever. */
+    mem_adjust_count((int64_t)mem_usable(w->argv));
     timer_node_init(&w->timer);
     return w;
 }
@@ -144,6 +145,8 @@ bool blocked_client_release(struct blocked_client *w) {
 }
 
 void blocked_client_finish(struct blocked_client *w) {
+    dcheck(atomic_load_explicit(&w->state, memory_order_relaxed) != BLOCKED_CLIENT_WAITING); /* I2 */
+    dcheck(!blocked_client_is_done(w));                                                      /* I3 */
     YIELD_POINT();
     atomic_store_explicit(&w->state, BLOCKED_CLIENT_DONE, memory_order_release); /* I3 */
 }

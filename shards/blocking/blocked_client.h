@@ -1,8 +1,19 @@
-/* blocked_client.h: a blocked command (BLPOP, XREAD BLOCK) and the atomic state that decides who unblocks it.
+/* blocked_client.h: a blocked command (BLPOP, XREAD BLOCK) and the atomic state that decides who unblocks it. Read this
+ * file first.
  *
- * Two sides share a blocked client. The *coordinator*, the connection's shard, handles the timeout, CLIENT UNBLOCK
- * and disconnects (blocking.h). The *owners* of its keys keep an entry in each key's wait queue (wait_queue.h) and
- * retry the command when a key becomes ready. They may race, so one atomic state decides:
+ * A client on shard 0 sends `BLPOP q1 q2 5`. Shard 1 owns `q1`, shard 2 owns `q2`, and both lists are empty. Three
+ * threads can now end the wait at the same moment: a push to `q1`, a push to `q2`, and the timeout. Exactly one may, or
+ * an element would be popped that nobody receives.
+ *
+ *                       shard 0, the coordinator: timer, CLIENT UNBLOCK, disconnect (blocking.h)
+ *                                    |
+ *                          struct blocked_client: one atomic state
+ *                           /                    \
+ *   shard 1: part, with an entry in       shard 2: part, with an entry in
+ *   the wait queue of q1 (wait_queue.h)   the wait queue of q2
+ *
+ * The *coordinator* is the connection's shard. Each *owner* of a key has a *part*, and retries the command when its key
+ * becomes ready. The state decides their races:
  *
  *   WAITING -> CLAIMED    claim: the claimer retries the command
  *   CLAIMED -> DONE       finish: it was served
@@ -10,13 +21,13 @@
  *   CLAIMED -> CONTENDED  another owner tried to claim it; continues like CLAIMED
  *   WAITING -> DONE       the coordinator ends it: timeout, CLIENT UNBLOCK or disconnect
  *
- * Two owners must not both pop an element for one client, and the timer must not reply null while an owner pops.
- * Each starts with a compare-and-swap from WAITING, which only one wins. An owner with a ready key that finds
- * CLAIMED sets CONTENDED; a claimer that sees this on release has the command retried on all keys. Otherwise owner 2
- * would skip a client that owner 1 is just failing to serve, and the wake-up would be lost.
+ * Every contender starts with a compare-and-swap from WAITING, which only one wins. An owner with a ready key that
+ * finds CLAIMED sets CONTENDED; a claimer that sees this on release has the command retried on all keys. Otherwise
+ * shard 2 would skip a client that shard 1 is just failing to serve, and the wake-up would be lost. The invariants are
+ * in blocked_client.c.
  *
- * The shard that found the keys empty allocates it. The coordinator frees it once all parts have been returned. Wait
- * queue entries belong to the key's owner; the other fields are grouped by who may access them. */
+ * The shard that found the keys empty allocates the blocked client. The coordinator frees it once all parts have been
+ * returned. Wait queue entries belong to the key's owner; the other fields are grouped by who may access them. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -75,7 +86,7 @@ struct wait_queue_entry {
 
 /* The state of a blocked client on one key owner. */
 struct blocked_client_part {
-    struct message cancel; /* from the coordinator and back */
+    struct message cancel; /* the coordinator cancels the part with it, and the owner sends it back */
     struct message ready;  /* asks the coordinator to retry as a transaction */
     struct blocked_client *client;
     unsigned owner;
@@ -97,17 +108,17 @@ struct blocked_client {
     atomic_int state; /* enum blocked_client_state */
 
     /* Constant; any thread. Only the coordinator may use request.to.conn. */
-    struct request request; /* its argv points to the copy below */
+    struct request request; /* request.argv points to the copy in `argv` */
     struct bytes *argv;
-    int64_t deadline_ms;
+    int64_t deadline_ms; /* Unix time of the timeout; 0: none */
     uint64_t epoch;      /* WAITAOF: the epoch marker that must be durable; 0: none */
-    uint64_t repl_round; /* WAIT, WAITAOF: the replication round that holds its writes; 0 once merged */
-    int64_t repl_offset; /* then: the offset that replicas must acknowledge */
+    uint64_t repl_round; /* WAIT, WAITAOF: the replication round with the client's writes; 0 once merged */
+    int64_t repl_offset; /* once repl_round is merged: the offset that replicas must acknowledge */
     enum blocked_client_mode mode;
-    uint8_t value_type; /* enum value_type of the keys that can serve it */
-    bool is_null_array;
-    bool needs_all_keys;
-    bool is_any_key; /* it waits for all its keys, and any of them can serve it */
+    uint8_t value_type;  /* enum value_type of the keys that can serve it */
+    bool is_null_array;  /* the reply at the timeout is a null array instead of a null string */
+    bool needs_all_keys; /* see struct exec_block */
+    bool is_any_key;     /* the command waits for all its keys, and any of them can serve it */
     const struct blocked_client_ack_ops *ack_ops; /* WAIT and WAITAOF (no keys or parts); else NULL */
     unsigned part_count;
     struct blocked_client_part *parts;
@@ -119,17 +130,17 @@ struct blocked_client {
     /* exec_block.retry_at_ms of the last run. Belongs to the key owner in SINGLE_SHARD mode and to the coordinator
      * in TXN mode. */
     int64_t retry_at_ms;
-    unsigned served_by;
-    uint64_t lsn; /* LSN that the reply depends on */
+    unsigned served_by; /* the shard that has served the client */
+    uint64_t lsn;       /* LSN that the reply depends on */
 
     /* Coordinator only. */
     struct message begun;    /* SINGLE_SHARD: the owner reports that the command blocked */
     struct link link;        /* in blocking.ack_waits, timed_retries or ended, or in none */
     struct link due;         /* in blocking.due */
     struct timer_node timer; /* deadline_ms, or the next attempt to unblock */
-    bool is_timed;           /* it has a deadline */
-    bool is_closing;         /* its connection is closed */
-    bool is_running;         /* a transaction runs it again */
+    bool is_timed;           /* the client has a deadline */
+    bool is_closing;         /* the client's connection is closed */
+    bool is_running;         /* a transaction is running the command again */
     unsigned parts_out;      /* parts not yet returned by their owners */
 };
 
@@ -143,7 +154,7 @@ struct blocked_client *blocked_client_new_for_acks(const struct request *request
                                                    const struct blocked_client_ack_ops *ack_ops,
                                                    int64_t deadline_ms);
 
-/* The memory that it holds for its client: mostly the arguments, and an entry for each key. */
+/* The memory that a blocked command holds for its client: mostly the arguments, and an entry for each key. */
 size_t blocked_client_bytes(const struct blocked_client *w);
 
 void blocked_client_free(struct blocked_client *w);
@@ -171,5 +182,6 @@ void blocked_client_finish(struct blocked_client *w);
 
 enum blocked_client_race { BLOCKED_CLIENT_RACE_WON, BLOCKED_CLIENT_RACE_BUSY, BLOCKED_CLIENT_RACE_LOST };
 
-/* Tries to unblock the client, on the coordinator. BUSY: it is claimed, so try again soon. LOST: it is already done. */
+/* Tries to end the wait without serving the client, on the coordinator. WON: the caller must reply. BUSY: the client is
+ * claimed, so try again soon. LOST: it is already done. */
 enum blocked_client_race blocked_client_try_end(struct blocked_client *w);

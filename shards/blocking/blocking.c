@@ -1,9 +1,10 @@
 /* blocking.c: blocks, retries and unblocks clients on their coordinator.
  *
- *   I1  conn->blocked_client is set from when this shard learns of the block until it ends. Meanwhile the client is in
- *       `all`, and either its state is not DONE or its reply is in transit.
- *   I2  It is freed once it is unblocked, all parts are returned and no transaction is running it.
- *   I3  Its reply position is filled once: by an owner's message, by the transaction that served it, or on unblocking.
+ *   I1  conn->blocked_client is set from when this shard learns of the block until it ends. Meanwhile the client is
+ *       counted in blocking.count, and either its state is not DONE or its reply is in transit.
+ *   I2  A blocked client is freed once it is unblocked, all parts are returned and no transaction is running it.
+ *   I3  A blocked client's reply position is filled once: by an owner's message, by the transaction that served it, or
+ *       when it is unblocked without being served.
  *
  * A part is cancelled by a message that its owner sends back. Messages are FIFO, so all others about that part have
  * arrived by then. A local part also goes through the inbox, so entries are removed between commands and never
@@ -142,8 +143,8 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
 
 /* ---- blocking ---- */
 
-/* A command that was on its way has missed the check of all blocked clients at a demotion or an ACL change. Returns
- * false after appending the error. */
+/* Checks a newly blocked command again, because while it was on its way it has missed the check of all blocked clients
+ * at a demotion or an ACL change. Returns false after appending the error. */
 static bool is_still_admitted(struct shard *shard, const struct request *r, struct buf *error) {
     if (!shard->server->hooks->recheck_acl(shard, r, error))
         return false;
@@ -169,7 +170,7 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     conn_mark_blocked(conn, w->request.to.position);
     conn->blocked_bytes = blocked_client_bytes(w);
     if (conn->host->on_memory_change != NULL)
-        conn_schedule_flush(conn); /* which applies maxmemory-clients */
+        conn_schedule_flush(conn); /* the flush applies maxmemory-clients */
     /* While the connection is being read, the reply position is not open yet; on_abandoned follows the read. */
     struct buf error = {0};
     if (!conn->is_reading && !is_still_admitted(shard, &w->request, &error))
@@ -215,8 +216,8 @@ static void schedule_retry(struct shard *shard, struct blocked_client *w) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* A retry in progress suffices: it sees this key after it became ready, or else the owner would already have its
- * part back. */
+/* No retry is scheduled while one is in progress. That retry sees this key after it became ready, or else the owner
+ * would already have its part back. */
 void blocking_on_ready(struct shard *shard, struct message *message) {
     schedule_retry(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->client);
 }

@@ -13,12 +13,12 @@ struct shard;
 struct blocking {
     struct link ack_waits;     /* the clients in WAIT or WAITAOF, by `link` */
     struct link timed_retries; /* the transactions with a timed retry, by `link` */
-    struct link due;           /* those to retry as transactions, by `due` */
-    struct link postponed;     /* due while writes are paused */
-    struct link ended;         /* unblocked, with parts still to be returned */
-    unsigned count;            /* of all blocked clients */
-    unsigned timed_count;      /* of these, with a timeout */
-    struct timer_wheel wheel;  /* in milliseconds of the wall clock */
+    struct link due;           /* the clients to retry as transactions, by `due` */
+    struct link postponed;     /* clients that became due while writes are paused, by `due` */
+    struct link ended;         /* unblocked clients with parts still to be returned, by `link` */
+    unsigned count;            /* the number of blocked clients */
+    unsigned timed_count;      /* the number of blocked clients with a timeout */
+    struct timer_wheel wheel;  /* the timeouts, in milliseconds of the wall clock */
 };
 
 /* Call blocking_set_clock before any client blocks. */
@@ -72,6 +72,7 @@ int64_t blocking_next_ms(const struct blocking *blocking);
 /* The next blocked command to retry as a transaction, or NULL. The caller runs it and calls blocking_txn_ran. */
 struct blocked_client *blocking_take_due(struct shard *shard);
 
-/* For the clients that blocking_take_due has skipped because writes were paused. The second makes them due again. */
+/* blocking_take_due skips clients while writes are paused. These functions tell whether it has skipped any, and make
+ * them due again. */
 bool blocking_has_postponed_retries(const struct shard *shard);
 void blocking_resume_retries(struct shard *shard);

@@ -66,7 +66,7 @@ static struct wait_queue_key *get_key(struct shard *shard, int db, struct bytes 
     return key;
 }
 
-/* I1 */
+/* Called whenever a key may have become unused (I1). */
 void wait_queue__drop_key(struct shard *shard, struct wait_queue_key *key) {
     if (key->count || key->is_busy || link_is_linked(&key->ready))
         return;

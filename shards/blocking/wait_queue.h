@@ -84,7 +84,7 @@ bool wait_queue_admit(struct shard *shard, const struct blocked_client *client, 
  * already queued, ends the pending retry instead. */
 void wait_queue_enqueue(struct shard *shard, struct blocked_client_part *part);
 
-/* Call when a lent key returns. Marks it ready if its queue was held. */
+/* Call when a lent key returns. Marks it ready if the serving of its queue was suspended (is_held). */
 void wait_queue_note_returned(struct shard *shard, int db, struct bytes key, uint64_t hash);
 
 /* ---- introspection ---- */

@@ -10,13 +10,13 @@ struct wait_queue_key {
     struct link in_db; /* in wait_queue.keys_by_db */
     uint64_t hash;     /* of the name */
     int db;
-    unsigned count;
-    uint64_t events;      /* times that it has become ready */
+    unsigned count;       /* entries in the queue */
+    uint64_t events;      /* how often the key has become ready */
     unsigned nokey_count; /* entries that are also woken when the key is deleted */
     bool is_held;         /* serving is suspended until a pending retry ends */
-    bool is_busy;         /* its queue is being walked */
-    struct link entries;
-    struct link ready; /* in wait_queue.ready */
+    bool is_busy;         /* serve_key is walking the queue */
+    struct link entries;  /* struct wait_queue_entry, oldest first */
+    struct link ready;    /* in wait_queue.ready */
     size_t name_bytes;
     char name[];
 };

@@ -164,7 +164,7 @@ static void serve_key(struct shard *shard, struct wait_queue_key *key) {
         next = next_entry(node);
         const struct entry *e = value_of(shard, key);
         if (!e && !shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, key->hash))
-            key->is_held = true; /* it may be lent: check again when it returns */
+            key->is_held = true; /* the key may be lent: check again when it returns */
         if (!e && key->nokey_count == 0)
             return;
         if (entry->seen == key->events || blocked_client_is_done(w) ||
@@ -266,13 +266,13 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     struct blocked_client_part *part = CONTAINER_OF(client, struct blocked_client_part, locked);
     struct blocked_client *w = part->client;
     struct request r = w->request;
-    /* It may have queued behind the drain of CLIENT PAUSE. The coordinator then postpones it. */
+    /* The retry may have queued behind the drain of CLIENT PAUSE. It is then passed to the coordinator, which postpones
+     * it. */
     bool is_paused = gate_check(shard, GATE_FOR_UNBLOCKED, r.command->flags, NULL) == GATE_WAIT &&
                      !blocked_client_is_done(w);
     bool is_claimed = !is_paused && blocked_client_claim(w); /* I1 */
-    bool is_refused =
-        is_claimed &&
-        !wait_queue_admit(shard, w, &w->reply); /* first: evictions must not go into the reservation */
+    /* Admit before entering the reservation, because evictions must not go into it. */
+    bool is_refused = is_claimed && !wait_queue_admit(shard, w, &w->reply);
     effect_reservation_enter(shard, &part->reservation, REPL_PHASE_AFTER);
     if (shard->has_lsns)
         commit_begin(shard, &r);
@@ -330,7 +330,8 @@ static void redirect_if_not_served(struct shard *shard, struct blocked_client_pa
     link_push_back(&shard->wait_queue->served, &w->served_link);
 }
 
-/* Dequeuing frees keys, so it follows the walk. All keys of a client share a slot, so it has one part. */
+/* Dequeuing frees keys, so it comes after the walk over them. All keys of a client share a slot, so each client has one
+ * part. */
 void wait_queue_redirect(struct shard *shard) {
     struct wait_queue *queue = shard->wait_queue;
     for (struct hashtable_node *n = hashtable_first(&queue->keys); n; n = hashtable_next(&queue->keys, n)) {

@@ -1,5 +1,18 @@
 /* call.c: fills struct exec, runs the handler and accounts for it.
  *
+ * A GET can reach its handler in many ways: locally, in a batch, after a key lock, inside EXEC, or from a script on
+ * lent keys. Each must count in INFO commandstats, appear in SLOWLOG and be tracked for client-side caching in the same
+ * way. So all of them describe the command in a struct call, and this file does the rest:
+ *
+ *   1. It builds the handler's struct exec. A nested command inherits the keys and the undo log of the outer one.
+ *   2. It makes the request shard->current, and runs and times the handler.
+ *   3. It records the statistics and the tracked keys, and appends the trailer to the reply of a fan-out's part.
+ *
+ *   I1  The caller holds the shard's baton.
+ *   I2  A command is counted once, when it produces its reply. A call that blocks, defers or is retried is not counted
+ *       here.
+ *   I3  shard->current is the request while its handler runs, and has its previous value afterwards, so calls can nest.
+ *
  * call_run is inlined into its callers, which pass most of struct call as constants. The common path therefore pays
  * nothing for the other kinds of call. */
 #include "shards/call/call.h"
@@ -21,6 +34,7 @@ static struct conn *conn_of(const struct shard *shard, const struct request *r) 
     return r->command->scope == SCOPE_CONN || UNLIKELY(is_exec) ? r->to.conn : NULL;
 }
 
+/* Gives a nested command the context of the EXEC or script that runs it. */
 static void inherit(struct exec *x, const struct exec *outer) {
     /* A rollback discards effects and events, but restores only the keys of write commands. */
     bool may_lose_effects = outer->undo != NULL && !(x->command->flags & CMD_WRITE);
@@ -41,6 +55,8 @@ static void inherit(struct exec *x, const struct exec *outer) {
     }
 }
 
+/* True if the handler must not delete the expired keys that it meets. That is so during CLIENT PAUSE, and whenever the
+ * DEL could not take its proper place in the logs, as while some key is locked (ADR 10). */
 ATTR_HOT_INLINE bool call_pauses_expiry(const struct shard *shard, const struct call *call) {
     if (call->keys.engines != NULL) /* a read has no reservation for its effects */
         return !request_may_write(call->request) || gate_stops_lazy_expiry(shard);
@@ -59,14 +75,15 @@ ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, str
     x->first_key_hash = r->hash;
     x->conn = conn_of(shard, r);
     x->is_lazy_expiry_paused = call_pauses_expiry(shard, call);
-    x->is_nested = call->keys.engines != NULL; /* it cannot block or defer */
+    x->is_nested = call->keys.engines != NULL; /* a global transaction cannot block or defer */
     x->engines = call->keys.engines;
     x->lent = call->keys.lent;
     x->is_block_retry = call->wait != NULL;
     x->block_deadline_ms = call->wait != NULL ? call->wait->deadline_ms : 0;
 }
 
-/* Has the client told when the keys that it has read change. A lent key is recorded by its owner, when it returns. */
+/* Records the keys that a tracking client has read, so that it is told when they change. A lent key is recorded by its
+ * owner, when the key returns. */
 ATTR_NOINLINE static void track(const struct shard *shard, const struct request *r, const struct exec *x) {
     if (!tracking_is_read(r->command)) /* nested commands record their own reads */
         return;
@@ -93,14 +110,15 @@ ATTR_HOT_INLINE enum call_result call_result_of(const struct exec *x) {
     return x->is_waiting ? CALL_BLOCKED : CALL_DEFERRED;
 }
 
+/* Completes the reply of one part of a fan-out with the trailer of fanout_clock.h. */
 ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r, const struct exec *x,
                                    uint64_t ticks) {
     fanout_clock_append(x->part, shard->engine.now_ms, ticks, x->out->buf);
-    if (r->to.part != 0 && r->command->scope != SCOPE_MULTI) /* the client gets one error */
+    if (r->to.part != 0 && r->command->scope != SCOPE_MULTI) /* count only part 0's error */
         shard->engine.stats.errors -= x->out->errors;
 }
 
-/* Everything but the slot statistics. */
+/* Does all of call_run but the slot statistics. */
 ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct call *call) {
     const struct request *r = call->request;
     struct resp_out out;
@@ -134,7 +152,7 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
         shard->ticks = ended;
     enum call_result result = call_result_of(&x);
     uint64_t ticks = ended - x.begun_ticks;
-    /* A call that ends later is counted then: by the next run, the timeout or deferred_reply. */
+    /* I2: a call that ends later is counted then, by its next run, its timeout or deferred_reply. */
     if (LIKELY(result == CALL_DONE)) {
         bool is_in_script = call->outer != NULL && call->outer->command->group == GROUP_SCRIPTING;
         stats_record_call(shard, r, &out, (struct stats_call){ticks, reply_at, is_in_script});
@@ -145,7 +163,7 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
         if ((r->flags & REQUEST_IS_PART) && result == CALL_DONE)
             call_end_part(shard, r, &x, ticks);
     }
-    shard->current = previous;
+    shard->current = previous; /* I3 */
     if (call->db != NULL)
         *call->db = x.db;
     if (call->wait != NULL && result == CALL_BLOCKED)
@@ -153,7 +171,7 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
     return result;
 }
 
-/* A request that runs again has been counted as input before. */
+/* Runs the call and adds it to CLUSTER SLOT-STATS. The input of a request that runs several times counts only once. */
 ATTR_NOINLINE static enum call_result run_in_slot(struct shard *shard, const struct call *call) {
     uint64_t begun = shard->ticks;
     uint64_t in_bytes = call->wait == NULL ? slot_stats_request_bytes(call->request) : 0;
@@ -166,7 +184,7 @@ ATTR_NOINLINE static enum call_result run_in_slot(struct shard *shard, const str
 }
 
 ATTR_LINK_INLINE enum call_result call_run(struct shard *shard, const struct call *call) {
-    shard_assert_baton(shard);
+    shard_assert_baton(shard); /* I1 */
     /* The copy is made field by field, so that the caller's struct need not exist in memory. */
     if (call->outer == NULL && UNLIKELY(call->request->slot_check != 0) && slot_stats_is_on(shard))
         return run_in_slot(shard, &(struct call){call->request,

@@ -25,20 +25,20 @@ struct call {
     const struct request *request;
     struct buf *reply;        /* appended to; pass it on as a buf_span, since it may reference blobs */
     struct call_keys keys;    /* ignored with `outer`, whose keys apply */
-    const struct exec *outer; /* of EXEC or a script; else NULL */
+    const struct exec *outer; /* the running EXEC or script, for a nested command; else NULL */
     int *db;                /* with `outer`: receives the database that is selected afterwards; may be NULL */
-    struct call_wait *wait; /* of a blocked command that runs again; else NULL */
+    struct call_wait *wait; /* for a blocked command that runs again; else NULL */
 };
 
 enum call_result {
     CALL_DONE,     /* the reply was appended; with REQUEST_IS_PART also the trailer of fanout_clock.h */
-    CALL_BLOCKED,  /* it waits for a key (exec_block) */
+    CALL_BLOCKED,  /* the command waits for a key (exec_block) */
     CALL_DEFERRED, /* the handler has copied the request and replies later */
-    CALL_RETRY,    /* it changed nothing and needs more shards (txn_retry.h) */
+    CALL_RETRY,    /* the command changed nothing and needs more shards (txn_retry.h) */
 };
 
 /* Runs an admitted request. The caller holds the shard's baton, and with keys.engines their batons.
  *
  * A call without `outer` is timed from shard->ticks, which it advances, so that a pipeline needs one clock read per
- * command. Set that to cycles_now() first if other work has come in between. */
+ * command. Set shard->ticks to cycles_now() first if other work has come in between. */
 enum call_result call_run(struct shard *shard, const struct call *call);

@@ -57,6 +57,7 @@ void client_pause_hold(struct shard *shard) {
 
 void client_pause_release(struct shard *shard) {
     must(shard->gate->hold_count > 0);
+    dcheck(shard->gate->word & GATE_BIT(GATE_HOLD)); /* I1 */
     if (--shard->gate->hold_count != 0)
         return;
     gate__set_local(shard->gate, GATE_HOLD, false); /* I1 */

@@ -1,8 +1,12 @@
-/* client_pause.h: the reasons that each shard closes for itself: CLIENT PAUSE, and the holds of transactions.
+/* client_pause.h: the reasons for which each shard closes the gate by itself: CLIENT PAUSE, and the holds of
+ * transactions.
+ *
+ * A *hold* is like CLIENT PAUSE ALL, but internal and brief: a global transaction holds back all clients while it
+ * changes the rules of admission (txn_global.h).
  *
  * Each shard has its own copy of this state, updated by message. A postponed command stays in its connection's input
- * buffer, and the connection waits on a list. Replies to earlier commands are still sent. Expiry and eviction stop
- * during a pause, so the data set does not change.
+ * buffer, and the connection waits on a list (conn_suspend.h). Replies to earlier commands are still sent. Expiry and
+ * eviction stop during a pause, so the data set does not change.
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -34,7 +38,8 @@ void client_pause_release(struct shard *shard);
  * the busy loop, on the shard's own thread. */
 void client_pause_resume_held(struct shard *shard);
 
-/* Has the postponed retries (txn_retry.h) checked again. Call it when any pause of writes ends or may have ended. */
+/* Schedules the postponed retries (txn_retry.h) to be checked again. Call it when any pause of writes ends or may have
+ * ended. */
 void client_pause_recheck_retries(struct shard *shard);
 
 /* True if client_pause_recheck_retries has been called since the last call of this function. */

@@ -3,7 +3,8 @@
  * Many features can stop writes, and many places start them. If each place tested the features itself, a new feature
  * would have to find them all. Instead, a question is answered in two steps:
  *
- *   1. gate__find_reasons combines two words, the role and the configuration into the set of reasons in force.
+ *   1. gate__find_reasons combines the server's and the shard's state word (gate_state.h), the role and the
+ *      configuration into the set of reasons in force.
  *   2. The asker's column of the table says, for each of those reasons, which commands wait or are refused.
  *
  * For example, after a failed BGSAVE the set is {GATE_SNAPSHOT_ERROR}. The column GATE_FOR_SCRIPT_CALL refuses
@@ -13,7 +14,7 @@
  *
  *   I1  No counter in the server's word overflows into its neighbour or falls below zero.
  *   I2  The gate orders nothing. Work that was let through before a reason closed may still be in flight; a feature
- *       that needs it finished also drains (drain.h) or waits for a round of the replication logs. */
+ *       that needs it finished also drains (drain.h) or waits for a replication round. */
 #include "shards/gate/gate.h"
 
 #include "core/resp/reply_err.h"
@@ -36,8 +37,8 @@ enum refusal {
 
 /* What one reason means to one asker. A cell that the table leaves out lets everything run. */
 struct cell {
-    uint32_t only;   /* it concerns work that has one of these flags; 0: any work */
-    uint32_t unless; /* it does not concern work that has one of these flags */
+    uint32_t only;   /* the cell concerns only work with one of these flags; 0: any work */
+    uint32_t unless; /* the cell does not concern work with one of these flags */
     uint8_t verdict; /* enum gate_verdict */
     uint8_t refusal; /* enum refusal: the error, if the verdict is GATE_REFUSE */
 };
@@ -45,9 +46,10 @@ struct cell {
 enum {
     ANY = 0,
     WRITES = CMD_WRITE,
-    APPENDS = CMD_WRITE | CMD_MAY_WRITE, /* it may add to the AOF: also scripts and PFCOUNT */
-    PROPAGATES =
-        CMD_WRITE | CMD_MAY_REPLICATE, /* it may reach replicas: also PUBLISH and scripts that may write */
+    /* Work that may add to the AOF. That includes scripts and PFCOUNT. */
+    APPENDS = CMD_WRITE | CMD_MAY_WRITE,
+    /* Work that may reach replicas. That includes PUBLISH, and scripts that may write. */
+    PROPAGATES = CMD_WRITE | CMD_MAY_REPLICATE,
 };
 
 /* clang-format off */
@@ -82,7 +84,7 @@ static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
     },
     [GATE_FOR_PING] = {REFUSE_ON_DISK_ERRORS},
     [GATE_FOR_BUSY] = {[GATE_BACKPRESSURE] = WAIT(APPENDS), [GATE_STREAM_PAUSED] = WAIT(APPENDS)},
-    /* A script cannot wait. It has waited as a command or a retry. */
+    /* A running script cannot wait. It has already waited as a command or a retry. */
     [GATE_FOR_SCRIPT] = {
         [GATE_DEMOTED] = REFUSE(APPENDS, READONLY),
         [GATE_SUPERSEDED] = REFUSE(ANY, SUPERSEDED),
@@ -95,7 +97,8 @@ static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
         [GATE_STALE] = REFUSE_UNLESS(CMD_STALE, STALE_CALL),
         REFUSE_NEW_WRITES,
     },
-    /* Admission has accepted it despite the disk. It stops only where it would come too late for the replicas. */
+    /* Admission has accepted a retried request despite the disk. It stops only where it would come too late for the
+     * replicas. */
     [GATE_FOR_RETRY] = {
         [GATE_LOADING] = REFUSE_UNLESS(CMD_LOADING, LOADING),
         [GATE_DEMOTED] = REFUSE(WRITES, READONLY),
@@ -105,7 +108,7 @@ static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
         [GATE_HOLD] = WAIT(ANY),
         [GATE_KEYS_MOVING] = WAIT(PROPAGATES),
     },
-    /* It waits by returning to its coordinator, which then decides as for a retry. */
+    /* An unordered request (lock_wait.h) waits by returning to its coordinator, which then decides as for a retry. */
     [GATE_FOR_UNORDERED] = {
         [GATE_DEMOTED] = WAIT(WRITES),
         [GATE_TOO_FEW_REPLICAS] = WAIT(WRITES),
@@ -341,7 +344,8 @@ static void put_refusal(enum refusal refusal, enum err aof_fault, struct buf *er
     }
 }
 
-/* `word` is the value from which the reasons were found. Another thread may have cleared the AOF's error since. */
+/* True if some reason refuses the work; the error of the first such reason is appended. `word` is the value from which
+ * the reasons were found, because another thread may have cleared the AOF's error since. */
 static bool refuse(uint64_t word, uint32_t reasons, enum gate_asker asker, uint32_t flags,
                    struct buf *error) {
     uint32_t refusing = gate__select(reasons, asker, flags, GATE_REFUSE);

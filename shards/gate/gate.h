@@ -95,7 +95,7 @@ bool gate_is_loading(const struct server *server);
 
 /* ---- closing and opening ---- */
 
-/* For the reasons marked F and C. */
+/* Close and open the gate for a reason that is marked F or C in enum gate_reason. */
 void gate_close(struct server *server, enum gate_reason reason);
 void gate_open(struct server *server, enum gate_reason reason);
 
@@ -128,5 +128,5 @@ bool gate_is_closed(const struct server *server, enum gate_reason reason);
 /* True if any kind of reason is closed for this shard, and the configuration does not ignore it. */
 bool gate_is_in_force(const struct shard *shard, enum gate_reason reason);
 
-/* The value of gate_set_aof_fault. */
+/* The value that gate_set_aof_fault has recorded last. */
 enum err gate_aof_fault(const struct server *server);

@@ -17,7 +17,8 @@
 /* The reasons that any thread may open. Each shard polls for their end. */
 #define SERVER_PAUSES (GATE_BIT(GATE_BACKPRESSURE) | GATE_BIT(GATE_STREAM_PAUSED) | GATE_BIT(GATE_PROMOTION))
 
-/* A script has CMD_MAY_REPLICATE if its own flags let it write. Otherwise it is a read, like EVAL_RO. */
+/* The flags by which the gate judges one command. A script has CMD_MAY_REPLICATE if its own flags let it write.
+ * Otherwise it is a read, like EVAL_RO. */
 static uint32_t find_command_flags(struct shard *shard, const struct command *command,
                                    const struct bytes *argv) {
     if (shard->server->hooks->may_write(shard, command, argv))
@@ -34,12 +35,12 @@ static uint32_t find_flags(struct shard *shard, const struct gate_request *reque
     return flags;
 }
 
-/* A command with undeclared keys may change any key. */
+/* True if the command may write a key that is being migrated. A command with undeclared keys may change any key. */
 static bool command_may_change_moving_keys(struct shard *shard, const struct command *command, int argc,
                                            const struct bytes *argv) {
     if (!command_may_write(command))
         return false;
-    /* A new library could make a function write that has passed as no-writes. */
+    /* A new library could turn a function that has passed as no-writes into one that writes. */
     bool changes_library = command->group == GROUP_SCRIPTING && command->scope == SCOPE_NODE;
     if (command->scope == SCOPE_ALL || changes_library ||
         linked_keys_find(shard, command, argc, argv) != LINKED_NONE ||
@@ -91,7 +92,8 @@ static enum suspend_reason choose_list(uint32_t waits) {
 
 bool gate_request_postpone(struct shard *shard, struct conn *conn, const struct gate_request *request) {
     uint32_t exempt = conn->is_exempt_from_pause ? GATE_CLIENT_PAUSES | GATE_BIT(GATE_HOLD) : 0;
-    /* These may last as long as a busy script does. Its clients get BUSY instead, and must be able to kill it. */
+    /* The server's pauses and a hold may last as long as a busy script does. Clients get BUSY instead of waiting, and
+     * must be able to kill the script. */
     if (busy_is_any(shard->server))
         exempt |= SERVER_PAUSES | GATE_BIT(GATE_HOLD);
     /* A hold waits for every shard, so it would keep the operator from ending a server that has a stuck one. */
@@ -114,14 +116,16 @@ void gate_request_resume(struct shard *shard) {
 
 /* ---- admitted requests ---- */
 
+/* The reasons that do not make this retry wait. */
 static uint32_t find_retry_exemptions(const struct shard *shard, const struct request *r) {
     const struct conn *conn = r->to.conn;
-    uint32_t exempt = shard->stop != NULL ? GATE_BIT(GATE_HOLD) : 0; /* it is the transaction that holds */
+    /* A request inside a global transaction is the one that has placed the hold. */
+    uint32_t exempt = shard->stop != NULL ? GATE_BIT(GATE_HOLD) : 0;
     if ((r->flags & REQUEST_FROM_PRIMARY) || INJECTED(RETRY_IN_PAUSE) ||
         (conn->close_asap && atomic_load(&shard->server->is_stopping)))
         return exempt | ~GATE_BIT(GATE_HOLD);
-    if (conn->migrate_job !=
-        NULL) /* a transaction with MIGRATE has paused its keys itself, until it has run */
+    /* A transaction with MIGRATE has paused its keys itself, until it has run. */
+    if (conn->migrate_job != NULL)
         exempt |= GATE_BIT(GATE_KEYS_MOVING);
     return conn->is_exempt_from_pause ? exempt | GATE_CLIENT_PAUSES : exempt;
 }
@@ -136,7 +140,8 @@ enum gate_verdict gate_request_check(struct shard *shard, enum gate_asker asker,
         return GATE_WAIT;
     if (r->flags & REQUEST_FROM_PRIMARY)
         return GATE_RUN;
-    /* Loading waits for the requests in flight. Only an unordered one could start again without end. */
+    /* Loading waits for the requests in flight, so they may finish. Only an unordered one is refused, because it could
+     * start again without end. */
     uint32_t flags = r->command->flags | (command_has(r->command, TRAIT_WAITS_UNORDERED) ? 0 : CMD_LOADING);
     return gate_refuses(shard, asker, flags, error) ? GATE_REFUSE : GATE_RUN;
 }

@@ -17,8 +17,8 @@ struct gate_request {
     int argc;
     const struct bytes *argv;
     const struct multi_batch *queue; /* the commands that EXEC will run; NULL for any other command */
-    uint32_t added_flags;            /* enum command_flag: treat it as if it had these too */
-    bool ignores_moving_keys;        /* it is only being queued, or it has paused those keys itself */
+    uint32_t added_flags;            /* enum command_flag: treat the command as if it had these too */
+    bool ignores_moving_keys;        /* the command is only queued, or has paused those keys itself */
 };
 
 /* Asks for a client's new command, which admission has not refused. Returns true after suspending the connection, if

@@ -45,7 +45,7 @@ static void deferred_deliver(struct shard *shard, struct message *message) {
     deferred_free(p);
 }
 
-/* What call_run does for a command that replies at once. */
+/* Counts the command and completes its reply, as call_run does for a command that replies at once. */
 static void deferred_end_call(struct shard *shard, struct deferred *p) {
     deferred_pause(p);
     resp_end(&p->out, 0);
@@ -77,7 +77,7 @@ void deferred_reply_merged(struct shard *shard, struct deferred *p, const struct
 void deferred_reply_now(struct exec *x, struct deferred *deferred) {
     x->is_deferred = false;
     struct bytes reply = buf_bytes(&deferred->reply);
-    if (reply.len != 0 && reply.ptr[0] == '-') /* so that it is counted */
+    if (reply.len != 0 && reply.ptr[0] == '-') /* resp_error also counts the error */
         resp_error(x->out, bytes_of(reply.ptr + 1, reply.len - 1));
     else
         resp_put_piece(x->out, &deferred->out);

@@ -1,11 +1,13 @@
 /* drain.h: waits until every command that has been admitted so far is out of flight.
  *
- * A coordinator admits a command before it runs. A change of what may be admitted, such as ACL SETUSER or CLIENT PAUSE,
- * is therefore installed on all shards and then drains, before it replies (ADR 122).
+ * A coordinator checks a command (it *admits* it) some time before the key's owner runs it. So when `ACL SETUSER bob
+ * -set` has been installed on all shards, a SET of bob's that was admitted a moment earlier may still be in an inbox.
+ * It must not run after the +OK. A change of what may be admitted, such as ACL SETUSER or CLIENT PAUSE, therefore
+ * *drains* before it replies (ADR 122).
  *
- * After a drain, each such command has run on all its shards, or is back with its coordinator as a blocked client or a
- * retry. Those are checked again there. Its effects count in the replication offset. It costs four messages per
- * shard, and a replication round. */
+ * After a drain, each command that was admitted earlier has run on all its shards, or is back with its coordinator as a
+ * blocked client or a retry, where it is checked again. The effects of the commands that have run count in the
+ * replication offset. A drain costs four messages per shard, and a replication round. */
 #pragma once
 
 struct shard;

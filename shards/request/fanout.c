@@ -13,10 +13,12 @@
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 
-/* Room for a part's header and trailer, for a short value, and in all. */
+/* The sizes of fanout.spare: the room per part for its header and trailer, the room per key for a short value, and the
+ * most in total. */
 enum { SPARE_PART_BYTES = 32, SPARE_KEY_BYTES = 64, SPARE_BYTES_MAX = 2048 };
 
-/* One allocation: the fan-out, `part_max` parts, the arguments to log, a part index for each key, and spare room. */
+/* Makes one allocation for the fan-out, `part_max` parts, the arguments to log, a part index for each key, and spare
+ * room. */
 struct fanout *fanout_new(struct shard *shard, const struct request *request, unsigned part_max,
                           int key_count) {
     struct commandlog_args args = commandlog_args_of(shard->engine.config, request);
@@ -134,7 +136,7 @@ uint64_t fanout_part_ticks(const struct fanout *f) {
         uint64_t ticks = fanout_clock_ticks(f->parts[i].text);
         if (ticks != FANOUT_CLOCK_NOT_RUN)
             sum += ticks;
-        else if (i == 0) /* it counts the call */
+        else if (i == 0) /* part 0 decides how the call is counted */
             return ticks;
     }
     return sum;

@@ -1,8 +1,12 @@
 /* fanout.h: one-phase multi-shard commands, whose parts are independent.
  *
- * The coordinator splits the command into one part per owner (MGET a b c becomes "MGET a c" and "MGET b") and sends
- * them in one ordered multicast. Each owner runs the ordinary handler on its part. The replies are merged according
- * to the merge column of commands.def.
+ * The coordinator splits the command into one part per owner and sends the parts in one multicast (delivery.h), which
+ * makes the command atomic without locks. Each owner runs the ordinary handler on its part. The replies are merged
+ * according to the merge column of commands.def. For example, if `a` and `c` have one owner and `b` another:
+ *
+ *                  +--> MGET a c --> [1, 3] --+
+ *   MGET a b c ----+                          +--> [1, 2, 3]
+ *                  +--> MGET b ----> [2] -----+
  *
  * Owners may read txn_id and participants, which are constant, and call fanout_agree. All other fields belong to the
  * coordinator. */
@@ -25,10 +29,10 @@ struct fanout_part {
     struct buf reply;  /* copy of the reply, unless it is plain text that arrived last or fits in `spare` */
     struct bytes text; /* the reply, with the trailer of fanout_clock.h until it is merged */
     struct fanout_clock clock;
-    unsigned shard;
-    uint64_t lsn;
-    size_t merged_bytes; /* bytes of `text` consumed by the merge */
-    uint32_t merged_keys;
+    unsigned shard;       /* the shard that runs the part */
+    uint64_t lsn;         /* the LSN of that shard that the reply depends on; 0: none */
+    size_t merged_bytes;  /* bytes of `text` consumed by the merge */
+    uint32_t merged_keys; /* keys of this part whose element has been merged */
 };
 
 struct fanout {
@@ -38,10 +42,11 @@ struct fanout {
     uint64_t txn_id; /* identifies the transaction in the participants' AOFs */
     struct shard_set participants;
     uint8_t proto;
-    atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* of fanout_agree: 1 or -1; 0 before */
+    atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
     unsigned part_count;
-    unsigned pending;
-    struct commandlog_args args; /* a copy, since the parts take the arguments */
+    unsigned pending; /* parts whose reply has not arrived */
+    /* a copy of the arguments for the slow log, since the parts take the originals */
+    struct commandlog_args args;
     int key_count;
     struct fanout_part *parts;
     uint16_t *key_part; /* MERGE_KEYS: which part holds the n-th key */
@@ -52,7 +57,7 @@ struct fanout {
     /* If not NULL, called with each reply in the last part's `text`; it may add and send one more part. For fan-outs
      * whose parts run one after the other. */
     void (*extend)(struct shard *shard, struct fanout *fanout);
-    void *ctx;
+    void *ctx; /* for `merge` and `extend` */
 };
 
 /* Routes a SCOPE_SPLIT command whose keys (argv positions in `keys`) have several owners. The reply goes to
@@ -62,14 +67,16 @@ void fanout_split(struct shard *shard, const struct request *request, const stru
 /* Routes a command to every shard of the set, with all its arguments. The reply goes to request->to. */
 void fanout_multicast(struct shard *shard, const struct request *request, const struct shard_set *shards);
 
-/* For other kinds of fan-out: allocate it, add its parts, then send each, in order. */
+/* Build another kind of fan-out: allocate it for at most `part_max` parts and `key_count` entries of key_part, add its
+ * parts, then send each, in order. fanout_add_part returns the part's index. The fan-out frees itself after the last
+ * reply. */
 struct fanout *fanout_new(struct shard *shard, const struct request *request, unsigned part_max,
                           int key_count);
 unsigned fanout_add_part(struct fanout *fanout, unsigned owner);
 void fanout_send(struct shard *shard, struct fanout *fanout, unsigned part, const struct request *request);
 
-/* For a decision that all parts must share: returns the `proposal` of the first owner that has called it with
- * this `question`, which is below FANOUT_QUESTIONS_MAX. */
+/* Lets the parts share a decision. Returns the `proposal` of the first owner that has asked this `question`, which must
+ * be below FANOUT_QUESTIONS_MAX. Any thread. */
 static inline bool fanout_agree(struct fanout *fanout, unsigned question, bool proposal) {
     signed char first = 0;
     return atomic_compare_exchange_strong(&fanout->verdicts[question], &first, proposal ? 1 : -1) ? proposal

@@ -9,10 +9,10 @@ void fanout_clock_append(struct exec_part *part, int64_t now_ms, uint64_t ticks,
         buf_put(reply, part->expiring.items, count * sizeof *part->expiring.items);
         DYNARRAY_DEINIT(&part->expiring);
     }
-    char *tail = buf_room(reply, CLOCK_TRAILER_BYTES);
-    memcpy(tail, &count, sizeof count);
-    memcpy(tail + sizeof count, &now_ms, sizeof now_ms);
-    memcpy(tail + sizeof count + sizeof now_ms, &ticks, sizeof ticks);
+    char *trailer = buf_room(reply, CLOCK_TRAILER_BYTES);
+    memcpy(trailer, &count, sizeof count);
+    memcpy(trailer + sizeof count, &now_ms, sizeof now_ms);
+    memcpy(trailer + sizeof count + sizeof now_ms, &ticks, sizeof ticks);
     buf_commit(reply, CLOCK_TRAILER_BYTES);
 }
 
@@ -25,12 +25,12 @@ uint64_t fanout_clock_ticks(struct bytes reply) {
 
 struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock) {
     must(reply.len >= CLOCK_TRAILER_BYTES);
-    const char *tail = reply.ptr + reply.len - CLOCK_TRAILER_BYTES;
-    memcpy(&clock->expiring_count, tail, sizeof clock->expiring_count);
-    memcpy(&clock->now_ms, tail + sizeof clock->expiring_count, sizeof clock->now_ms);
+    const char *trailer = reply.ptr + reply.len - CLOCK_TRAILER_BYTES;
+    memcpy(&clock->expiring_count, trailer, sizeof clock->expiring_count);
+    memcpy(&clock->now_ms, trailer + sizeof clock->expiring_count, sizeof clock->now_ms);
     size_t expiring_bytes = clock->expiring_count * sizeof(struct exec_expiring_key);
     must(reply.len >= CLOCK_TRAILER_BYTES + expiring_bytes);
-    clock->expiring = tail - expiring_bytes;
+    clock->expiring = trailer - expiring_bytes;
     return bytes_of(reply.ptr, reply.len - CLOCK_TRAILER_BYTES - expiring_bytes);
 }
 

@@ -7,8 +7,12 @@
  * This suffices because no shard's clock is ahead of real time, and a key that was expired by one part's clock is
  * also expired by the latest. Only the reply is corrected; the key expires on its shard at the next clock update.
  *
- * The trailer follows the part's RESP reply: the entries, their count (u32), the clock (i64, Unix milliseconds) and the
- * part's execution time (u64, ticks of cycles.h), from which the coordinator sums that of the command. */
+ * The report is a trailer that follows the part's RESP reply, in the host's byte order:
+ *
+ *   struct exec_expiring_key[count]   the live keys that have a TTL
+ *   u32                               count
+ *   i64                               the shard's clock, in Unix milliseconds
+ *   u64                               the part's execution time (cycles.h); the coordinator sums these */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -16,13 +20,13 @@
 /* The execution time of a part that was rejected. */
 #define FANOUT_CLOCK_NOT_RUN UINT64_MAX
 
-/* Owner: appends the trailer to a part's reply. Takes what the part has collected. */
+/* On the owner: appends the trailer to a part's reply. Takes what `part` has collected. */
 void fanout_clock_append(struct exec_part *part, int64_t now_ms, uint64_t ticks, struct buf *reply);
 
-/* The execution time in the trailer that ends a part's reply; 0 if a gap has replaced both. */
+/* The execution time in the trailer that ends a part's reply; 0 if a gap (buf_ref.h) has replaced reply and trailer. */
 uint64_t fanout_clock_ticks(struct bytes reply);
 
-/* The size of the trailer that ends a part's reply; 0 if a gap has replaced both (buf_ref.h). */
+/* The size of the trailer that ends a part's reply; 0 if a gap (buf_ref.h) has replaced reply and trailer. */
 size_t fanout_clock_trailer_bytes(struct bytes reply);
 
 /* A decoded trailer, which borrows from the reply. fanout_clock_split fills it and returns the RESP text. */

@@ -128,6 +128,7 @@ int64_t fanout_merge_count_left(const struct fanout_part *part) {
     return merge_number(bytes_of(part->text.ptr + 4, part->text.len - 4), &header);
 }
 
+/* SCAN: the reply has the cursor of the last part and the keys of all parts. */
 static void merge_cursor(struct fanout *f, int64_t now_ms, struct resp_out *out) {
     int64_t cursor = 0;
     for (unsigned i = 0; i < f->part_count; i++) {
@@ -173,7 +174,8 @@ void fanout_merge(struct fanout *f, struct resp_out *out, struct rng *rng) {
     int64_t now_ms = merge_split(f);
     for (unsigned i = 0; i < f->part_count; i++) {
         if (resp_reply_is_error(f->parts[i].text)) {
-            resp_error(out, bytes_of(f->parts[i].text.ptr + 1, f->parts[i].text.len - 3)); /* counts it */
+            /* also counts the error */
+            resp_error(out, bytes_of(f->parts[i].text.ptr + 1, f->parts[i].text.len - 3));
             return;
         }
     }

@@ -9,7 +9,7 @@
  * part failed, the reply is the error of the first such part. */
 void fanout_merge(struct fanout *fanout, struct resp_out *out, struct rng *rng);
 
-/* If a part was dropped over the client's limit, drops the whole reply and returns true. */
+/* If the reply of any part was dropped over the client's output limit, drops the whole reply and returns true. */
 bool fanout_merge_gaps(const struct fanout *f, struct resp_out *out);
 
 /* For a part of SCAN: how much of COUNT is left for the next shard. 0 if the reply is an error or was dropped. */

@@ -14,6 +14,7 @@ struct key_ref {
     unsigned owner;
 };
 
+/* A growable array. Unlike a DYNARRAY of this layer it counts towards maxmemory, because WATCH can keep it for long. */
 struct key_list {
     struct key_ref *items;
     unsigned count;
@@ -23,6 +24,7 @@ struct key_list {
 void key_list_init(struct key_list *list);
 void key_list_deinit(struct key_list *list);
 
+/* Adds one key, and finds its owner. Borrows `name` for as long as the list has the key. */
 void key_list_add(struct key_list *list, const struct server *server, struct bytes name, int db);
 
 /* Adds the keys of a command run in database `db`. Adds nothing if the arguments do not match the key specification;

@@ -1,14 +1,18 @@
-/* linked_keys.c: two bits per hash value, in a table for each shard, which the first link of its keys allocates.
+/* linked_keys.c: the marks are two bits per hash value, in one table per shard, which its first linked key allocates.
  *
- *   I1  Every key that has a link is marked, also while it is lent or saved in an undo log.
- *   I2  `fresh` marks each such key that the shard's scan has passed, or that has been stored or linked since the scan
- *       began. So the marks can be replaced with it at the end, if all keys are in their tables.
+ * Several keys may share a mark, so unlinking a key cannot clear it. Instead a slow scan builds a second table,
+ * `fresh`, which then replaces the marks.
+ *
+ *   I1  Every linked key is marked, also while it is lent or saved in an undo log.
+ *   I2  `fresh` marks each linked key that the shard's scan has passed, or that has been stored or linked since the
+ *       scan began. So it can replace the marks at the end of the scan, if all keys are in their tables.
  *   I3  While a command that relies on the marks is in flight, is_relied_on is set.
  *
- * A coordinator sets is_relied_on and then reads script_count; one that routes a script raises script_count and then
- * reads is_relied_on. So at least one sees the other: the command assumes a mark, or the script drains first.
+ * A coordinator that routes a command sets is_relied_on and then reads script_count. One that routes a script raises
+ * script_count and then reads is_relied_on. So at least one sees the other: the command assumes a mark, or the script
+ * drains first.
  *
- * Relaxed accesses suffice for the marks: a coordinator that must see one has received a message from the shard that
+ * Relaxed accesses suffice for the marks: a coordinator that must see a mark has received a message from the shard that
  * set it. A word is written only if it changes. */
 #include "shards/request/linked_keys.h"
 
@@ -18,12 +22,13 @@
 
 enum { MARK_BITS = 2, MARKS_PER_WORD = 64 / MARK_BITS, WORDS = 1 << 14, SCAN_KEYS_PER_TICK = 2048 };
 
+/* The bits of a mark: the key is linked, and one of the keys that it is linked to has another owner. */
 enum { MARK_LINKED = 1, MARK_REMOTE = 2 };
 
 struct marks {
     atomic_uint_fast64_t words[WORDS];
     atomic_uint_fast64_t fresh[WORDS]; /* I2; atomic because any thread may load a shard's keys */
-    int db;                            /* this and the next: of the scan, under the shard's baton */
+    int db; /* `db` and `position` are the cursor of the scan, under the shard's baton */
     uint64_t position;
 };
 
@@ -31,7 +36,7 @@ struct linked_keys {
     _Alignas(CACHE_LINE_BYTES) _Atomic(struct marks *) marks[SHARDS_MAX];
     atomic_bool has_had_links;
     atomic_bool is_relied_on; /* I3 */
-    atomic_uint script_count; /* in flight since linked_keys_begin_script */
+    atomic_uint script_count; /* scripts between linked_keys_begin_script and linked_keys_end_script */
 };
 
 struct place {
@@ -89,7 +94,7 @@ static bool set_bits(atomic_uint_fast64_t *word, uint64_t bits) {
     return were_set;
 }
 
-/* Returns true if the link was marked before. */
+/* Marks `key` as linked to `other`. Returns true if it had that mark before. */
 static bool mark_link(struct server *server, struct bytes key, struct bytes other) {
     unsigned owner = shard_of_key(server, key);
     struct marks *marks = get_marks(server, owner);
@@ -133,7 +138,7 @@ static void replace_marks(struct marks *marks) {
 
 void linked_keys_tick(struct shard *shard) {
     struct marks *marks = find_marks(shard->server, shard->index);
-    /* I2. A replica may be loading keys into other tables. */
+    /* I2: no key may be out of its table. A replica may be loading keys into other tables. */
     if (marks == NULL || !key_locks_is_empty(&shard->locks) || shard->undo != NULL ||
         shard->engine.is_replica)
         return;
@@ -161,7 +166,7 @@ void linked_keys_note_replaced(struct shard *shard, int db) {
     }
 }
 
-/* ---- scripts that may make links ---- */
+/* ---- scripts that may link keys ---- */
 
 bool linked_keys_begin_script(struct server *server) {
     struct linked_keys *table = get_table(server);
@@ -217,7 +222,8 @@ bool linked_keys_may_exist(const struct shard *shard) {
            has_any_default_links(shard->engine.config);
 }
 
-/* Default links stay on their shard if the key has a hash tag. They are made without a drain, so they are assumed. */
+/* What a command may use because the configuration links new keys by default. Such keys stay on one shard if the key
+ * has a hash tag. They are linked without a drain, so they are assumed to exist. */
 static enum linked find_defaults(const struct config *config, const struct command *command,
                                  struct bytes key) {
     if (command_has_type(command)) {
@@ -258,12 +264,12 @@ enum linked linked_keys__find(const struct shard *shard, const struct command *c
             : !is_write && !links_of((enum value_type)command->group)->is_read_followed(command, argc, argv))
         return LINKED_NONE;
     struct linked_keys *table = get_table(server);
-    /* In cluster mode and with one shard nothing drains, so a link may be made while the command waits. */
+    /* In cluster mode and with one shard nothing drains, so keys may be linked while the command waits. */
     if (config->cluster_enabled || (!has_drains && key_locks_has_shard_lock(&shard->locks)))
         return LINKED_LOCAL;
     if (command_has(command, TRAIT_MAKES_LINKS))
         return LINKED_NEW;
-    /* A link may be made without a drain while the command is in flight: by the primary, or by a script. */
+    /* The primary, or a script, may link keys without a drain while the command is in flight. */
     bool may_lack_marks =
         has_drains && ((shard->engine.is_replica && !is_write) || (is_routing && !linked_keys_rely(shard)));
     const struct command_keyspec *spec = &command->keys[0];

@@ -1,62 +1,71 @@
 /* linked_keys.h: tells a coordinator whether a command may use keys that are linked to its own (ADR 180).
  *
- * Only a key's owner knows its links (core/exec/key_links.h), but a command that may be retried must be known when it
- * is routed: its connection has to wait for it. So each link is marked in a table of the server, by the hash of its
- * key. A wrong mark costs only time, and a slow scan of the keys removes it.
+ * After `TS.CREATERULE src dst ...`, the keys `src` and `dst` are *linked keys*: `TS.ADD src` may also write `dst`,
+ * which it does not name and which another shard may own. Such a command may have to be retried on both shards, and its
+ * connection must not route later commands meanwhile.
  *
- * A command that makes a link holds all clients and drains first (txn_global.h), so that no command in flight has been
- * routed without the mark. A script that tries to make one is rolled back and stops all shards. There it holds the
- * clients too, unless no command has relied on the marks since the last drain.
- * A primary's commands do not drain, so a replica's readers assume a mark.
- * Thread: any. */
+ * Only a key's owner knows which keys it is linked to (core/exec/key_links.h), but the coordinator must know when it
+ * routes the command. So each linked key is *marked* in a table of the server, by its hash. A wrong mark costs only
+ * time, and a slow scan of the keys removes it.
+ *
+ * No command in flight may have been routed without a mark that it needs:
+ *
+ *   - A command that links keys first makes all shards hold back their clients, and drains (txn_global.h).
+ *   - A script that tries to link keys is rolled back and stops all shards. There it holds back the clients too, unless
+ *     no command has relied on the marks since the last drain.
+ *   - A primary's commands do not drain, so the readers on a replica assume that every key is marked.
+ *
+ * Any thread may call these functions, unless their comment says otherwise. */
 #pragma once
 
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 
-/* What a command may use besides its keys. Each includes the previous one. */
+/* What a command may use besides the keys that it names. Each value includes the previous one. */
 enum linked {
     LINKED_NONE,
-    LINKED_LOCAL,  /* other keys of their shards */
+    LINKED_LOCAL,  /* other keys of the shards that own its keys */
     LINKED_REMOTE, /* keys of other shards */
-    LINKED_NEW,    /* it may also make links that have no mark yet */
+    LINKED_NEW,    /* the command may also link keys that have no mark yet */
 };
 
-/* engine_ops.on_link. */
+/* engine_ops.on_link: marks `key` as linked to `other`. `ctx` is the shard. */
 void linked_keys_note(void *ctx, struct bytes key, struct bytes other);
 
-/* Marks the links of an entry, which need not be in a table. Returns true if all were marked before. */
+/* Marks an entry's key if its value names other keys. The entry need not be in a table. Returns true if no mark was
+ * missing. */
 bool linked_keys_note_entry(struct server *server, const struct entry *e);
 
 /* Frees server->linked_keys, which may be NULL. */
 void linked_keys_free(struct linked_keys *table);
 
-/* Scans some of the shard's keys, and after the last removes the marks that none needs. Once per tick, but not while
- * loading. For this and the next, the caller holds the baton. */
+/* Scans some of the shard's keys, and at the end of the scan removes the marks that no key needs. Call it once per
+ * tick, but not while loading. The caller holds the baton. */
 void linked_keys_tick(struct shard *shard);
 
-/* engine_ops.on_db_replaced. */
+/* engine_ops.on_db_replaced: makes the scan visit the database again. The caller holds the baton. */
 void linked_keys_note_replaced(struct shard *shard, int db);
 
 /* Call when a transaction that has held the clients and drained is about to run. */
 void linked_keys_note_drain(const struct server *server);
 
-/* Before routing a script that may make links. If this returns true it need not hold the clients, and
- * linked_keys_end_script must follow once it has run. */
+/* Call before routing a script that may link keys. If it returns true, the script need not hold back the clients, and
+ * linked_keys_end_script must follow once the script has run. */
 bool linked_keys_begin_script(struct server *server) ATTR_MUST_USE;
 void linked_keys_end_script(struct server *server);
 
-/* Before routing a command by the links that exist. False if a script may make more before the command runs. */
+/* Call before routing a command by the marks that exist now. Returns false if a script may link more keys before the
+ * command runs. */
 bool linked_keys_rely(const struct shard *shard) ATTR_MUST_USE;
 
-/* False if no link exists, or is made by default. */
+/* False if no keys have been linked, and the configuration links none by default. */
 bool linked_keys_may_exist(const struct shard *shard);
 
 enum linked linked_keys__find(const struct shard *shard, const struct command *command, int argc,
                               const struct bytes *argv, bool is_routing);
 
-/* For a command that runs now. The arity must be valid. In cluster mode, where links stay in one slot, the result is at
- * most LINKED_LOCAL. */
+/* What a command that runs now may use besides its keys. The arity must be valid. In cluster mode, where linked keys
+ * share a slot, the result is at most LINKED_LOCAL. */
 static inline enum linked linked_keys_find(const struct shard *shard, const struct command *command, int argc,
                                            const struct bytes *argv) {
     return UNLIKELY(command_has(command, TRAIT_FOLLOWS_LINKS))
@@ -64,7 +73,8 @@ static inline enum linked linked_keys_find(const struct shard *shard, const stru
                : LINKED_NONE;
 }
 
-/* The same for one with TRAIT_FOLLOWS_LINKS that is being routed. The result holds until it has run. */
+/* Like linked_keys_find, for a command with TRAIT_FOLLOWS_LINKS that is being routed. The result stays true until the
+ * command has run. */
 static inline enum linked linked_keys_route(const struct shard *shard, const struct command *command,
                                             int argc, const struct bytes *argv) {
     return linked_keys__find(shard, command, argc, argv, true);

@@ -69,7 +69,8 @@ bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint
     return true;
 }
 
-/* The commands were counted as successful when they ran, so only the errors are added. */
+/* Counts the errors that replace `count` replies. The commands were counted as successful when they ran, so only the
+ * errors are added. */
 static void count_replaced(struct shard *shard, const char *error, uint32_t count) {
     if (error == replica_error)
         shard->counters.unconfirmed_replies += count;
@@ -82,8 +83,8 @@ const char *pending_replies_note_unconfirmed(struct shard *shard) {
     return replica_error;
 }
 
-/* Releases the entries before `end`. Unless `error` is NULL, it takes their place. Per-connection work is done once for
- * consecutive replies. */
+/* Releases the queue's entries before `end`. Unless `error` is NULL, it replaces their replies. Per-connection work is
+ * done once for consecutive replies. */
 static void release(struct shard *shard, struct pending_source *source, unsigned level, uint64_t end,
                     const char *error) {
     struct pending_reply_queue *q = &source->queues[level];

@@ -1,10 +1,13 @@
 /* pending_replies.h: replies that wait until the effects they depend on are committed (commit.h, ADR 40).
  *
- * A reply from shard S carries an LSN of S, or 0. The coordinator holds the reply in its position until S reports that
- * this LSN is committed. There is one FIFO queue per source shard and level. The limits on a connection's commands in
- * flight (reply.h) bound them.
+ * The +OK of a SET must not leave before the SET is in the AOF, and neither must the reply to a GET that has seen it.
+ * So a reply from shard S carries an LSN (log sequence number) of S, or 0 if it depends on nothing. The coordinator
+ * *holds* the reply in its reply position (reply_order.h) until S reports that this LSN is committed.
  *
- * Owner: the coordinating shard. */
+ * There is one FIFO queue per source shard and level (see LSN_IS_REPLICATED). The limits on a connection's commands in
+ * flight (reply.h) bound the queues.
+ *
+ * The caller holds the coordinator's baton. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -18,18 +21,19 @@
 struct shard;
 struct conn;
 
-/* The low bit of an LSN is its level. Clear: the reply waits until the effect is stored. Set: also for the replicas. */
+/* The low bit of an LSN is its *level*. If it is clear, the reply waits until the effect is stored. If it is set, the
+ * reply also waits for the replicas. */
 enum { LSN_IS_REPLICATED = 1 };
 
-/* The LSN to wait for in place of both. */
+/* The LSN to wait for in place of both `a` and `b`: the later one, at the higher level. */
 static inline uint64_t lsn_later(uint64_t a, uint64_t b) {
     return MAX_OF(a, b) | ((a | b) & LSN_IS_REPLICATED);
 }
 
-/* What a shard reports. No field ever decreases. */
+/* How far a shard has committed, as it reports to coordinators. No field ever decreases. */
 struct pending_progress {
-    uint64_t committed[2]; /* per level */
-    uint64_t abandoned;    /* up to here, a reply that waits for replicas has an unknown outcome */
+    uint64_t committed[2]; /* the highest committed LSN of each level */
+    uint64_t abandoned;    /* up to this LSN, a reply that waits for replicas has an unknown outcome */
 };
 
 struct pending_reply {
@@ -37,14 +41,14 @@ struct pending_reply {
     struct conn *conn; /* kept alive by its in_flight */
     uint64_t position;
     size_t reply_bytes;
-    uint32_t count;     /* of replies in the position */
-    int64_t noticed_ms; /* when pending_replies_expire first saw it; 0: it has not */
+    uint32_t count;     /* the number of replies in the position (pending_replies_extend) */
+    int64_t noticed_ms; /* when pending_replies_expire first saw the entry; 0: not yet */
 };
 
 struct pending_reply_queue {
-    struct pending_reply *ring; /* power of two */
+    struct pending_reply *ring; /* `cap` entries, a power of two */
     uint32_t cap;
-    uint64_t head, tail;
+    uint64_t head, tail; /* the queue is [head, tail), modulo `cap` */
 };
 
 struct pending_source {
@@ -59,6 +63,7 @@ struct pending_replies {
 void pending_replies_init(struct pending_replies *pending, unsigned shard_count);
 void pending_replies_deinit(struct pending_replies *pending, unsigned shard_count);
 
+/* True if shard `from` has stopped waiting for replicas to acknowledge this LSN, so that its reply becomes an error. */
 static inline bool pending_replies_is_abandoned(const struct pending_replies *pending, unsigned from,
                                                 uint64_t lsn) {
     return (lsn & LSN_IS_REPLICATED) && lsn <= pending->from[from].progress.abandoned;
@@ -74,9 +79,9 @@ static inline bool pending_replies_must_hold(const struct pending_replies *pendi
 /* Holds a reply until shard `from` has committed its LSN, which is not abandoned. Copies the entry. */
 void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry);
 
-/* The cheap way to hold a pipeline: copies the reply to the connection's next command into the position of the previous
- * one, if that was the last to be held and has the same LSN of shard `from`. Otherwise returns false. The command has
- * no position of its own, so it must not cause pushes to the connection. */
+/* Holds one more reply of a pipeline cheaply, by copying it into the position of the connection's previous reply. That
+ * works if the previous reply was the last to be held and has the same LSN of shard `from`; otherwise the function
+ * returns false. The command gets no position of its own, so it must not cause pushes to the connection. */
 bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint64_t lsn, struct conn *conn,
                             struct bytes reply) ATTR_MUST_USE;
 

@@ -1,8 +1,9 @@
-/* port_request.h: how a request from a shard port differs (ADR 62).
+/* port_request.h: how a request from a shard port differs from others (ADR 62).
  *
- * Cluster clients send some commands to every node and combine the replies. Such a command either covers only the
- * port's shard, which is the request's coordinator, or tolerates that a sibling port has done the work. The caller
- * holds the shard's baton. */
+ * With `shard-ports yes`, each shard has a port of its own and presents itself as a node of a cluster. Cluster clients
+ * send some commands to every node and combine the replies, so they would count each key of DBSIZE once per shard. Such
+ * a command therefore either covers only the port's shard, which is the request's coordinator, or tolerates that the
+ * same command on another port has done the work. The caller holds the shard's baton. */
 #pragma once
 
 #include "shards/runtime/shard.h"
@@ -13,11 +14,12 @@ enum { PORT_REQUEST_HISTORY = 128 };
 struct port_history {
     unsigned next;
     struct port_history_entry {
-        uint64_t hash; /* of the arguments */
-        struct shard_set ports;
+        uint64_t hash;          /* the hash of the command's arguments */
+        struct shard_set ports; /* the ports on which the command has been answered */
     } entries[PORT_REQUEST_HISTORY];
 };
 
+/* True if the request came from a shard port. Any thread. */
 static inline bool port_request_is(const struct request *r) {
     return r->to.conn != NULL && r->to.conn->is_shard_port; /* constant */
 }

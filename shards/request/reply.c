@@ -13,12 +13,15 @@
 #include "shards/runtime/shard.h"
 #include "shards/suspend/conn_suspend.h"
 
-/* Updates the estimate with the largest of `count` replies. A group of eight or more replaces it. */
+/* Updates the estimate of the connection's reply size with the largest of `count` replies. A group of eight or more
+ * replaces the estimate. */
 static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
     uint32_t guess = count < 8 ? conn->reply_bytes_estimate - conn->reply_bytes_estimate / 8 * count : 0;
     conn->reply_bytes_estimate = (uint32_t)CLAMP(bytes, guess, UINT32_MAX);
 }
 
+/* True if the commands before the wait position have been answered, or have run if that is enough
+ * (run_wait_position). */
 static inline bool reply_has_reached_wait_position(const struct conn *conn) {
     return LIKELY(!conn_is_before_wait_position(conn)) ||
            (conn->wait_position == conn->run_wait_position &&
@@ -46,10 +49,10 @@ void reply_group_end(const struct reply_group *group) {
     if (conn->out.len != 0 && !conn->close_asap)
         conn_schedule_flush(conn);
     reply_check_resume(conn);
-    conn_release(conn, group->count);
+    conn_release(conn, group->count); /* I2 of reply.h */
 }
 
-/* Makes the reply in `position` wait for `source`. */
+/* Makes the reply in `position` wait for `source` (I3 of reply.h). */
 static inline void reply_hold(struct shard *shard, struct conn *conn, uint64_t position, size_t bytes,
                               struct reply_source source) {
     pending_replies_add(
@@ -93,7 +96,7 @@ void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t posit
 
 void reply_deliver(struct shard *shard, const struct reply_to *to, struct buf_span reply, unsigned from,
                    uint64_t lsn) {
-    dcheck(to->coordinator == shard->index);
+    dcheck(to->coordinator == shard->index); /* I1 of reply.h */
     if (to->fanout) {
         fanout_collect(shard, to->fanout, to->part, reply, from, lsn);
         return;

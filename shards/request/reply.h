@@ -1,4 +1,23 @@
-/* reply.h: delivers replies to their connection. The caller holds the coordinator's baton. */
+/* reply.h: delivers replies to their connection. Read this file first.
+ *
+ * When the router sends a command to another shard, it opens a *reply position* for it on the connection
+ * (net/reply_order.h) and puts that address into the request (struct reply_to). Whichever way the command then runs,
+ * its reply comes back to the coordinator and ends here:
+ *
+ *   in its batch ------------------------------------------+
+ *   on its own, later (deferred.h) ------------------------+--> reply position --> socket
+ *   in parts (fanout.h) --> merged when all have arrived --+          |
+ *                                                      held until committed (pending_replies.h)
+ *
+ * For example, a client pipelines `GET a` and `GET b`, which get the positions 7 and 8. If the reply to `GET b` arrives
+ * first, it waits in position 8 until position 7 is filled.
+ *
+ *   I1  Only the coordinator fills a position, and it does so exactly once.
+ *   I2  An open position holds one in_flight reference to its connection, so the connection outlives the reply even if
+ *       the client has gone.
+ *   I3  A reply leaves only after every LSN that it depends on is committed, or else it is replaced by an error.
+ *
+ * The caller holds the coordinator's baton. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -7,8 +26,8 @@
 #include "shards/runtime/request.h"
 
 enum {
-    REPLY_IN_FLIGHT_MAX = 1024,       /* outstanding commands per connection */
-    REPLY_IN_FLIGHT_BYTES = 32 << 20, /* estimated bytes of those commands or their replies */
+    REPLY_IN_FLIGHT_MAX = 1024,       /* the most outstanding commands per connection */
+    REPLY_IN_FLIGHT_BYTES = 32 << 20, /* the most estimated bytes of outstanding commands or their replies */
     REPLY_SCRATCH_KEEP_BYTES = 64 * 1024,
 };
 
@@ -18,11 +37,11 @@ struct shard;
 void reply_deliver(struct shard *shard, const struct reply_to *to, struct buf_span reply, unsigned from,
                    uint64_t lsn);
 
-/* Consecutive replies to one connection. */
+/* Consecutive replies to one connection, collected so that the per-connection work is done once (reply_group_end). */
 struct reply_group {
     struct conn *conn; /* NULL: the group is empty */
     uint32_t count;
-    size_t largest;
+    size_t largest; /* the size of the largest reply, in bytes */
 };
 
 /* Copies a reply into position `position` of the group's connection. */
@@ -37,12 +56,13 @@ static inline void reply_group_put(struct reply_group *group, uint64_t position,
 /* Releases the group's replies for sending. This may free the connection. */
 void reply_group_end(const struct reply_group *group);
 
-/* True if the in-flight limits and barriers allow the connection another command. */
+/* True if the in-flight limits and the wait position (conn.h) allow the connection another command. */
 bool reply_has_capacity(const struct conn *conn);
 
 /* Schedules a suspended connection to resume if it is not paused and is well below its in-flight limit. */
 void reply_check_resume(struct conn *conn);
 
+/* What a reply depends on: an LSN of shard `from`, or 0 for nothing. */
 struct reply_source {
     unsigned from;
     uint64_t lsn;

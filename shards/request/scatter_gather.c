@@ -22,7 +22,7 @@ struct scatter_gather_part {
     struct link link; /* on shard->gather_parts */
     struct scatter_gather *gather;
     unsigned shard;
-    bool is_collected; /* under the baton of that shard */
+    bool is_collected; /* `collect` has run; accessed under the baton of `shard` */
 };
 
 struct scatter_gather {
@@ -31,11 +31,11 @@ struct scatter_gather {
     struct deferred *deferred; /* NULL: no command waits, or scatter_gather_again took it */
     void *input;
     struct drain drain;
-    bool is_inline; /* nested in another command: completes synchronously */
-    unsigned origin;
-    unsigned count;
-    unsigned pending;
-    size_t result_stride;
+    bool is_inline;       /* nested in another command: completes synchronously */
+    unsigned origin;      /* the initiating shard */
+    unsigned count;       /* shards that are asked */
+    unsigned pending;     /* results that have not come back */
+    size_t result_stride; /* result_bytes, rounded up to whole cache lines */
     char *results;
     struct scatter_gather_part parts[];
 };
@@ -93,7 +93,7 @@ static void scatter_gather_on_drained(struct shard *shard, struct drain *drain) 
 
 static void scatter_gather_on_result(struct shard *shard, struct message *message) {
     struct scatter_gather *g = CONTAINER_OF(message, struct scatter_gather_part, message)->gather;
-    dcheck(g->origin == shard->index);
+    dcheck(g->origin == shard->index); /* I1 */
     must(g->pending > 0);
     if (--g->pending != 0 || g->is_inline) /* I1 */
         return;
@@ -156,13 +156,13 @@ static bool scatter_gather_is_complete(const void *ctx) {
     return g->pending == 0; /* I1 */
 }
 
-/* The caller holds all batons. */
+/* Runs `collect` for every shard on this thread. The caller holds all batons. */
 static void scatter_gather_collect_all(const struct server *server, struct scatter_gather *g) {
     for (unsigned i = 0; i < g->count; i++)
         scatter_gather_collect_once(server->shards[i], &g->parts[i]);
 }
 
-/* I4. The caller holds all batons. */
+/* Collects the outstanding parts of all unfinished scatter-gathers with these ops (I4). The caller holds all batons. */
 static void scatter_gather_collect_older(const struct server *server, const struct scatter_gather_ops *ops) {
     for (unsigned i = 0; i < server->shard_count; i++) {
         LINK_FOR_EACH (struct scatter_gather, older, &server->shards[i]->gathers, link)
@@ -171,8 +171,8 @@ static void scatter_gather_collect_older(const struct server *server, const stru
     }
 }
 
-/* The caller holds all batons. If the shards' own threads are needed, it yields to them with all keys locked
- * (txn_global.h). */
+/* Completes a scatter-gather inside a global transaction, which holds all batons. If `collect` needs the shards' own
+ * threads, the transaction yields to them with all keys locked (txn_global.h). */
 static void scatter_gather_collect_inline(struct shard *shard, struct scatter_gather *g) {
     struct server *server = shard->server;
     if (g->ops->needs_thread && g->count > 1) {

@@ -45,8 +45,8 @@ struct scatter_gather_ops {
     /* `collect` changes which commands are admitted, so the reply waits for those admitted before (drain.h). Inside
      * EXEC there are none (txn_global.h). */
     bool needs_drain;
-    /* `collect` runs at one point of the serial order, when no key is lent (barrier.h). For those that use keys.
-     * Excludes needs_thread and is_first_only. */
+    /* `collect` runs in a barrier (barrier.h): at one point of the serial order, when no key is lent. Set it if
+     * `collect` uses keys. It excludes needs_thread and is_first_only. */
     bool is_barrier;
     /* With is_barrier: `collect` neither changes keys nor reads values, so it does not wait for long commands. */
     bool only_counts;
@@ -59,17 +59,17 @@ struct scatter_gather_ops {
 /* Starts a scatter-gather for the running command and defers its reply. Takes the input, which may be NULL. */
 void scatter_gather_start(struct exec *x, const struct scatter_gather_ops *ops, void *input);
 
-/* The same, and the input is the command itself: a const struct request *. */
+/* Like scatter_gather_start, and the input is the command itself: a const struct request *. */
 void scatter_gather_start_with_request(struct exec *x, const struct scatter_gather_ops *ops);
 
-/* The same without a command that waits. */
+/* Like scatter_gather_start, without a command that waits for a reply. */
 void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *ops, void *input);
 
-/* Inside finish: starts another round for the same command, instead of replying. */
+/* Inside finish: starts another scatter-gather for the same command, instead of replying. */
 void scatter_gather_again(struct shard *shard, struct scatter_gather *gather,
                           const struct scatter_gather_ops *ops, void *input);
 
-/* Inside finish: the number of shards, and the result of each. */
+/* Inside finish: the number of shards, the result of each, and the input. */
 unsigned scatter_gather_count(const struct scatter_gather *gather);
 void *scatter_gather_result(const struct scatter_gather *gather, unsigned shard);
 void *scatter_gather_input(const struct scatter_gather *gather);
@@ -80,11 +80,12 @@ void scatter_gather_run_waiting(struct shard *shard);
 /* Inside finish: returns the waiting request; NULL after scatter_gather_start_silent. */
 const struct request *scatter_gather_request(const struct scatter_gather *gather);
 
-/* Returns false if a scatter-gather is running. Otherwise none starts until scatter_gather_end_exclusion, so all later
- * ones follow what the caller sends meanwhile. They spin: do nothing slow in between. Any thread. */
+/* Keeps scatter-gathers out, for example while a connection moves between shards and CLIENT LIST would miss it. Returns
+ * false if one is running. Otherwise none starts until scatter_gather_end_exclusion, so all later ones follow what the
+ * caller sends meanwhile. Those that want to start spin, so do nothing slow in between. Any thread. */
 bool scatter_gather_try_exclude(struct server *server);
 void scatter_gather_end_exclusion(struct server *server);
 
-/* The time between these calls counts as a running scatter-gather. Any thread. */
+/* The time between these calls counts as a running scatter-gather, so scatter_gather_try_exclude fails. Any thread. */
 void scatter_gather_enter_gate(struct server *server);
 void scatter_gather_leave_gate(struct server *server);

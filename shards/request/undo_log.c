@@ -26,6 +26,8 @@ struct undo_key {
     char name[];
 };
 
+/* The end of one owner's effects when the attempt began: their length, their selected database, and the count of
+ * changes. */
 struct undo_position {
     size_t len;
     int db;
@@ -134,7 +136,7 @@ bool undo_may_hold_messages(struct undo *undo) {
     return !is_full;
 }
 
-/* All keys are deleted first, because a large value may have been renamed to any of them. */
+/* Restores the saved values. All keys are deleted first, because a large value may have been renamed to any of them. */
 static void undo_restore_keys(struct undo *undo) {
     struct exec x = {.engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent};
     struct key_view kv;
@@ -158,7 +160,7 @@ static void undo_restore_keys(struct undo *undo) {
     }
 }
 
-/* Its text follows. */
+/* The header of a line in undo.log_lines. `len` bytes of text follow it. */
 struct undo_log_line {
     enum loglevel level;
     size_t len;
@@ -184,7 +186,7 @@ void undo_write_log_lines(struct undo *undo) {
 
 void undo_shift_effects(struct undo *undo, size_t bytes) {
     if (undo->x->lent != NULL || undo->x->engines != NULL)
-        return; /* its effects follow no others in the shard's buffer */
+        return; /* the attempt's effects follow no others in the shard's buffer */
     must(undo->positions[0].len >= bytes);
     undo->positions[0].len -= bytes;
     if (undo->positions[0].len == 0)

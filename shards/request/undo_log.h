@@ -1,5 +1,9 @@
 /* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be retried with more shards (ADR 85).
  *
+ * The router sends a script to the owner of its declared keys. If the script then calls `redis.call('GET', 'other')`
+ * for a key of another shard, it may already have written. The *attempt* fails: the undo log restores the keys, and the
+ * script runs again with both shards (txn_retry.h).
+ *
  * Each value is saved before the first write to it. A small one is copied. A large one gets a journal
  * (core/value/entry_undo.h), so the commit and the rollback take time proportional to the changes.
  *
@@ -16,34 +20,34 @@
 
 enum {
     UNDO_JOURNAL_BYTES_MIN = 4096,      /* smaller values are copied */
-    UNDO_BYTES_MAX = 64 << 20,          /* of all copies */
-    UNDO_MESSAGE_BYTES_MAX = 8 << 20,   /* of the messages and events that are held */
-    UNDO_LOG_LINE_BYTES_MAX = 64 << 10, /* of the lines that are held */
+    UNDO_BYTES_MAX = 64 << 20,          /* the most for all copies together */
+    UNDO_MESSAGE_BYTES_MAX = 8 << 20,   /* the most for the held messages and events */
+    UNDO_LOG_LINE_BYTES_MAX = 64 << 10, /* the most for the held lines of the server's log */
 };
 
 struct undo {
     struct exec *x;
-    uint64_t subject;      /* identifies the scripts in escalations.h */
-    struct hashtable keys; /* the saved values */
-    size_t bytes;
+    uint64_t subject;                    /* identifies the scripts in escalations.h */
+    struct hashtable keys;               /* the saved values */
+    size_t bytes;                        /* the memory of the saved keys and copies */
     bool has_refused;                    /* undo_save_keys or undo_may_hold_messages has returned false */
     bool has_missed_keys;                /* a command could not run here */
     bool has_diverged;                   /* a reply was guessed (nested_call.h), or a script cut short */
-    bool needs_all_shards;               /* whatever its keys are */
-    unsigned late_checks;                /* of a script's running time, after the attempt has failed */
-    struct shard_set shards;             /* the owners of the keys that it has used or missed */
+    bool needs_all_shards;               /* the retry must stop all shards, whatever its keys are */
+    unsigned late_checks;                /* checks of a script's running time since the attempt has failed */
+    struct shard_set shards;             /* the owners of the keys that the attempt has used or missed */
     struct shard_set missed_subscribers; /* shards whose subscribers a message could not reach */
     /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the end. */
     struct buf messages;
-    struct shard_set owners;            /* the shards on whose engines it works; none with lent keys */
-    struct undo_position *positions;    /* per owner: the end of its effects at the start */
+    struct shard_set owners;         /* the shards on whose engines the attempt works; none with lent keys */
+    struct undo_position *positions; /* per owner: the end of its effects at the start */
     struct stats_journal stats_journal; /* journal of command statistics (stats.h) */
     struct buf log_lines;               /* held by undo_hold_log_line */
-    struct engine_stats before;
-    struct shard_random random; /* at the start */
+    struct engine_stats before;         /* the engine's statistics at the start */
+    struct shard_random random;         /* the random number generators at the start */
     size_t repl_savepoint;
-    size_t reply_bytes; /* this and the next: lengths at the start */
-    size_t monitor_bytes;
+    size_t reply_bytes;     /* the length of the output at the start */
+    size_t monitor_bytes;   /* the length of the MONITOR lines at the start */
     bool had_dropped_lines; /* monitor.has_dropped at the start */
 };
 

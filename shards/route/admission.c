@@ -93,9 +93,9 @@ static bool admission_replica(struct shard *shard, struct conn *conn, const stru
     return false;
 }
 
-/* Redis makes its other checks between those of the gate, so admission asks it three times: about CMD_LOADING, about
- * CMD_WRITE and about CMD_STALE. Each time it passes the request's value of that one flag, and for the other two the
- * value that is never refused. */
+/* Asks the gate (gate.h) about the one flag `asked`. Redis makes its other checks between those of the gate, so
+ * admission asks three times: about CMD_LOADING, about CMD_WRITE and about CMD_STALE. Each time it passes the request's
+ * value of that flag, and for the other two the value that is never refused. */
 static bool admission_gate_refuses(const struct shard *shard, uint32_t asked, uint32_t flags,
                                    struct buf *error) {
     uint32_t harmless = CMD_LOADING | CMD_STALE;
@@ -148,8 +148,8 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
 
 /* Command flags of a request and, for EXEC, of its queued commands. Those of a script depend on its own flags. */
 struct admission_flags {
-    uint32_t of_any;
-    uint32_t of_all;
+    uint32_t of_any; /* the flags that at least one command has */
+    uint32_t of_all; /* the flags that every command has */
 };
 
 static struct admission_flags admission_find_flags(struct shard *shard, const struct conn *conn,
@@ -165,7 +165,8 @@ static struct admission_flags admission_find_flags(struct shard *shard, const st
     return flags;
 }
 
-/* Only a client that may read from a replica is served differently for a script that declares writes. */
+/* Looking up a script's flags is needed only for a client that may read from a replica: that client is redirected if
+ * the script declares writes. */
 uint32_t admission_redirect_flags(struct shard *shard, const struct conn *conn,
                                   const struct conn_request *request) {
     return conn->is_readonly ? admission_find_flags(shard, conn, request).of_any
@@ -178,7 +179,8 @@ bool admission_check_role(struct shard *shard, const struct conn *conn, uint32_t
 }
 
 static bool admission_allows_write(struct shard *shard, uint32_t flags, struct buf *error) {
-    /* Nothing can be evicted during a pause. As in Redis, a write is judged when that has ended. */
+    /* Nothing can be evicted during CLIENT PAUSE. As in Redis, maxmemory is applied to a write when the pause has
+     * ended. */
     return (UNLIKELY(gate_stops_lazy_expiry(shard)) || eviction_admit(shard, flags, error)) &&
            !admission_gate_refuses(shard, CMD_WRITE, flags, error);
 }
@@ -195,8 +197,9 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
     return admission_allows_write(shard, admission_find_flags(shard, conn, request).of_any, error);
 }
 
-/* Refuses reads too on a stale replica or a superseded primary. Scripts are looked up only there. One that could not
- * start is refused here, because on its shard even that reply might have to wait for replicas (commit.h). */
+/* Refuses reads too on a stale replica or a superseded primary, and looks up scripts only in those states. A script
+ * that could not start is refused here, because on its shard even that error might have to wait for replicas
+ * (commit.h). */
 static bool admission_stale(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
     if (LIKELY(!admission_gate_refuses(shard, CMD_STALE, 0, NULL)))

@@ -1,7 +1,8 @@
 /* plan.c: the rules of plan.h; the first that applies decides. */
 #include "shards/route/plan.h"
 
-/* Only a transaction that runs in one place keeps the order of its messages and keyspace events. */
+/* True if the request may cause both Pub/Sub messages and keyspace events. Only a transaction that runs in one place
+ * keeps their order. */
 static bool mixes_messages_and_events(const struct plan_needs *n) {
     return n->emits_events && !shard_set_is_empty(&n->subscribers);
 }
@@ -31,7 +32,8 @@ bool plan_stops_all(const struct plan_needs *n) {
 
 struct plan plan_choose(const struct plan_needs *n) {
     enum plan_method method = choose_method(n);
-    /* The event of a later command does not wait for the subscribers' lock. */
+    /* The keyspace event of a later command does not wait for the subscribers' lock, and could overtake the request's
+     * messages. */
     bool may_be_overtaken =
         (method == PLAN_PUBLISHING || method == PLAN_LEND) && mixes_messages_and_events(n);
     bool may_fail = n->may_retry && (method != PLAN_GLOBAL || !plan_stops_all(n));

@@ -1,14 +1,22 @@
 /* plan.h: chooses the cheapest way to run a request that may need several shards.
  *
- * The choice is a pure function of what the request needs, and the same for a multi-key command, a script and EXEC. A
- * failed attempt (txn_retry.h) adds what it lacked and plans again. Any thread. */
+ * The choice is a pure function of what the request needs, and the same for a multi-key command, a script and EXEC.
+ * route_plan.c finds the needs. For example, if `a` and `b` have different owners:
+ *
+ *   MULTI; INCR a; INCR a; EXEC       PLAN_ONE_SHARD
+ *   MGET a b                          PLAN_FAN_OUT
+ *   MULTI; INCR a; INCR b; EXEC       PLAN_ONE_PHASE
+ *   RENAME a b                        PLAN_LEND
+ *   SORT a BY weight_*                PLAN_GLOBAL
+ *
+ * A failed attempt (txn_retry.h) adds what it lacked to the needs and plans again. Any thread. */
 #pragma once
 
 #include "core/base/shard_set.h"
 
 #include <stdbool.h>
 
-/* In order of increasing cost. */
+/* Where a request runs, in order of increasing cost. */
 enum plan_method {
     PLAN_ONE_SHARD, /* on the owner of all its keys */
     PLAN_POP,       /* a blocking pop, on the owner of one key (txn_pop.h) */
@@ -22,20 +30,20 @@ enum plan_method {
 struct plan_needs {
     unsigned shard_count;
     unsigned coordinator;
-    unsigned owner;               /* of the first key; the coordinator if there is none */
-    struct shard_set subscribers; /* shards that it publishes to */
-    /* How its keys can be served without bringing them together: PLAN_POP, PLAN_FAN_OUT or PLAN_ONE_PHASE.
-     * PLAN_ONE_SHARD if they cannot. */
+    unsigned owner;               /* the owner of the first key; the coordinator if there is no key */
+    struct shard_set subscribers; /* shards with subscribers that the request publishes to */
+    /* How the request can run without bringing its keys together: PLAN_POP, PLAN_FAN_OUT or PLAN_ONE_PHASE.
+     * PLAN_ONE_SHARD means that it cannot be split. */
     enum plan_method split;
-    bool has_other_owners;
-    bool all_shards;   /* its keys are not known, or it has a server-wide command */
-    bool conn;         /* it uses its connection, or changes how later commands are admitted */
-    bool watches;      /* it depends on WATCH */
-    bool may_retry;    /* it has a script or linked keys, and may turn out to need more */
-    bool keeps_keys;   /* keys may not leave their owner, which checks and counts their slot */
-    bool uses_owners;  /* it may use other keys of the shards that own its keys, so none may be lent */
-    bool may_link;     /* it may link keys, which changes how later commands are routed */
-    bool emits_events; /* someone subscribes to keyspace events */
+    bool has_other_owners; /* some key does not belong to `owner` */
+    bool all_shards;       /* the keys are not known, or the request has a server-wide command */
+    bool conn;             /* the request uses its connection, or changes how later commands are admitted */
+    bool watches;          /* the request depends on WATCH */
+    bool may_retry;        /* the request has a script or linked keys, and may turn out to need more */
+    bool keeps_keys;       /* keys may not leave their owner, which checks and counts their slot */
+    bool uses_owners;      /* the request may use other keys of its keys' owners, so none may be lent */
+    bool may_link;         /* the request may link keys, which changes how later commands are routed */
+    bool emits_events;     /* someone subscribes to keyspace events */
 };
 
 struct plan {

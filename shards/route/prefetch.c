@@ -33,7 +33,8 @@ static int prefetch_element_at(const struct command *command) {
     return command->group == GROUP_HASH || command->group == GROUP_SET ? 2 : command->element_at;
 }
 
-/* Prefetches these field and member lookups, one stage at a time across all commands. */
+/* Prefetches the fields and members that the first `local_count` commands look up, one stage at a time across all
+ * commands. */
 static void prefetch_elements(const struct keyspace *ks, const struct conn_window *window, int local_count) {
     const struct entry *entries[CONN_WINDOW];
     struct value_search searches[CONN_WINDOW];
@@ -119,13 +120,14 @@ static void prefetch_restrict_for_port(const struct shard *shard, struct conn_wi
         p->is_simple = p->is_simple && p->owner == shard->index;
 }
 
-/* Only the slow path measures requests for COMMANDLOG. */
+/* Sends all commands of the window to the slow path, because only that measures requests for COMMANDLOG. */
 static void prefetch_restrict_for_sizes(const struct shard *shard, struct conn_window *window) {
     for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
         p->is_simple = false;
     window->may_be_large = shard->large_request_bytes < CONN_LARGE_REQUEST_BYTES;
 }
 
+/* Sets the request's owner, and in cluster mode its slot. */
 static void prefetch_place(const struct shard *shard, struct conn_request *p) {
     if (LIKELY(!shard->slots)) {
         p->owner = shard_of_key(shard->server, p->argv[1]);
@@ -138,7 +140,7 @@ static void prefetch_place(const struct shard *shard, struct conn_request *p) {
 void prefetch_window(struct conn *conn, struct conn_window *window) {
     struct shard *shard = conn->host->ctx;
     struct conn_request *end = window->requests + window->count;
-    /* The commands before this one run immediately. From the first remote one on, they go into batches, which
+    /* The commands before local_end run immediately. From the first remote command on, all go into batches, which
      * prefetch separately. */
     const struct conn_request *local_end =
         conn->routed_iteration == shard->iteration ? window->requests : end;

@@ -13,8 +13,8 @@
 enum { PREFETCH_KIND_BITS = 6 };
 
 enum prefetch_need {
-    PREFETCH_NEEDS_TIMING = 1 << 0,   /* it lacks TRAIT_CONSTANT_COST */
-    PREFETCH_NEEDS_ELEMENTS = 1 << 1, /* it looks up a field, member or index */
+    PREFETCH_NEEDS_TIMING = 1 << 0,   /* the command lacks TRAIT_CONSTANT_COST */
+    PREFETCH_NEEDS_ELEMENTS = 1 << 1, /* the command looks up a field, member or index */
 };
 
 /* What is known of all requests with this name, in this spelling, and this argument count. argv[1] is their key. */
@@ -23,14 +23,14 @@ struct prefetch_kind {
     const struct command *command;
     int argc; /* 0, which matches no request, if `name` does not cover the whole name */
     uint8_t name_len;
-    bool is_simple;
-    uint8_t needs; /* enum prefetch_need */
+    bool is_simple; /* see struct conn_request */
+    uint8_t needs;  /* enum prefetch_need */
     bool is_write;
 };
 
 /* One per shard; zero-initialize it. */
 struct prefetch {
-    struct prefetch_kind kinds[1 << PREFETCH_KIND_BITS];
+    struct prefetch_kind kinds[1 << PREFETCH_KIND_BITS]; /* a direct-mapped cache */
     int db;
     struct keyspace_plan plan; /* keys of `db` that were found by lookahead and are not prefetched yet */
 };

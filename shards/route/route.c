@@ -1,11 +1,33 @@
-/* route.c: routes commands by scope.
+/* route.c: admits each command and sends it where it runs. Read this file first.
  *
- * A reply goes directly to the output buffer if no earlier reply is outstanding. Otherwise it takes a position
- * (net/reply_order.h), so replies leave in request order.
+ * A client may be connected to any shard, its *coordinator*, but a key can be used only on its *owner*. The scope
+ * column of commands.def says where a command runs, and route_send switches on it. The difficulty is to keep each
+ * connection's commands in order without waiting for each reply.
  *
- * About twenty rare conditions need the slow path. They are checked once (route_allows_fast_path), and the result
- * holds for the following simple commands of the window: those commands change none of the conditions, and a
- * concurrent change by another shard can be ordered after them, since they have all been received. */
+ * For example, with four shards, shard 0 reads this pipeline. It owns `b`, and shard 3 owns `a`:
+ *
+ *   SET b 1    runs at once, and its reply goes straight to the output buffer
+ *   SET a 1    gets a reply position (net/reply_order.h), and goes into the batch for shard 3 (outbox.h)
+ *   SET b 2    is local, but another client must not see it before `SET a 1`. It goes into a batch for shard 0,
+ *              and both batches are sent as one multicast (delivery.h).
+ *   TIME       has no owner that could order it. It stays in the input until the two replies have arrived.
+ *
+ * A command that must wait is not copied. The router refuses it, and the connection offers it again when it is resumed.
+ * A command that later ones must not overtake, such as BLPOP, sets conn->wait_position.
+ *
+ * About twenty rare conditions, such as an open MULTI or a pause, need the *slow path*. The *fast path* checks them
+ * once (route_allows_fast_path), and the result holds for the following simple commands of the window (conn.h). Those
+ * commands change none of the conditions, and a concurrent change by another shard can be ordered after them, since
+ * they have all been received.
+ *
+ *   I1  Replies leave in request order. A reply goes directly to the output buffer only if no earlier reply is
+ *       outstanding; otherwise it takes the next reply position.
+ *   I2  A command with a local key runs at once only if its connection has put nothing into a batch in this iteration.
+ *       If a connection uses several batches in one iteration, they are one multicast.
+ *   I3  A command for which command_is_ordered is true is routed only when all earlier replies have arrived, and the
+ *       next command waits for its reply.
+ *   I4  The fast path takes only commands that the slow path would route in the same way.
+ *   I5  Only the shard's own thread routes, never a visitor (baton.h). */
 #include "shards/route/route.h"
 #include "shards/acl/acl_enforce.h"
 
@@ -43,7 +65,7 @@
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/multi.h"
 
-/* CLIENT REPLY OFF and SKIP: is the reply of the command that takes a position now dropped? */
+/* True if CLIENT REPLY OFF or SKIP drops the reply of the command that takes a position now. Ends a SKIP. */
 static bool route_is_muted(struct conn *conn) {
     if (LIKELY(conn->reply_mode == CONN_REPLY_ON))
         return false;
@@ -52,6 +74,7 @@ static bool route_is_muted(struct conn *conn) {
     return true;
 }
 
+/* Opens the connection's next reply position, which keeps the connection alive until it is filled. */
 static uint64_t route_open_position(struct conn *conn) {
     conn->in_flight++;
     return reply_order_open(&conn->order, route_is_muted(conn));
@@ -70,22 +93,22 @@ static void route_reply_scratch(struct shard *shard, struct conn *conn, uint64_t
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
 }
 
-/* Tries to hold the reply in shard->scratch together with the previous one. */
+/* Tries to hold the reply in shard->scratch in the same position as the previous one (pending_replies_extend). */
 static inline bool route_extend_held(struct shard *shard, struct conn *conn, uint64_t lsn) {
     return conn->reply_mode == CONN_REPLY_ON && !conn->can_receive_pushes && shard->scratch.refs == NULL &&
            pending_replies_extend(shard->pending_replies, shard->index, lsn, conn,
                                   buf_bytes(&shard->scratch));
 }
 
-/* The SUBSCRIBE family replies with push messages, which CLIENT REPLY does not suppress. */
+/* True for the SUBSCRIBE family. It replies with push messages, which CLIENT REPLY does not suppress. */
 static bool route_is_push(const struct command *command) {
     return (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
 }
 
-/* A request that has run on its connection's shard. */
+/* The result of a request that has run on its connection's shard. */
 struct route_outcome {
-    bool is_answered;
-    bool is_direct; /* the reply is in conn->out, from `before` on; otherwise in shard->scratch */
+    bool is_answered; /* false: the reply is deferred */
+    bool is_direct;   /* the reply is in conn->out, from `before` on; otherwise in shard->scratch */
     size_t before;
     uint64_t lsn;
 };
@@ -96,8 +119,8 @@ ATTR_NOINLINE static void route_place_reply(struct shard *shard, struct conn *co
     bool is_direct = outcome->is_direct;
     struct buf *out = is_direct ? &conn->out : &shard->scratch;
     uint64_t lsn = outcome->lsn;
-    if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) &&
-        is_direct) { /* that was CLIENT REPLY OFF or SKIP itself */
+    /* A direct reply began with replies on, so this command was CLIENT REPLY OFF or SKIP itself. */
+    if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) && is_direct) {
         buf_truncate(out, outcome->before);
         if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)
             conn->reply_mode = CONN_REPLY_SKIP;
@@ -107,7 +130,7 @@ ATTR_NOINLINE static void route_place_reply(struct shard *shard, struct conn *co
         bool is_muted = route_is_muted(conn) && !route_is_push(r->command);
         uint64_t position = reply_order_open(&conn->order, is_muted);
         conn->in_flight++;
-        must(position == r->to.position);
+        must(position == r->to.position); /* I1 */
         return;
     }
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) && route_is_push(r->command)) {
@@ -151,12 +174,13 @@ ATTR_HOT_INLINE void route_execute(struct shard *shard, struct conn *conn, struc
     conn_release_pushes(conn);
 }
 
-/* The one copy of route_execute that all but the fast path share. */
+/* route_execute without inlining. All callers but the fast path share this copy. */
 ATTR_NOINLINE static void route_run_local(struct shard *shard, struct conn *conn, struct request *r) {
     route_execute(shard, conn, r);
 }
 
-/* Records a destination of the connection in this iteration. A second destination makes the batches a multicast. */
+/* Records a destination of the connection in this iteration. A second destination makes the batches a multicast
+ * (I2). */
 static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
     if (conn->routed_iteration != shard->iteration) {
         conn->routed_iteration = shard->iteration;
@@ -171,7 +195,8 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
     conn->routed_first = -1;
 }
 
-/* Adds the request to the batch for `owner` and returns true, unless it may run here and now. */
+/* Adds the request to the batch for `owner` and returns true. Returns false instead if the request may run here and now
+ * (I2). */
 ATTR_HOT_INLINE bool route_try_batch(struct shard *shard, struct conn *conn, unsigned owner,
                                      struct request *r) {
     conn_move_vote(conn, shard->index, owner);
@@ -200,6 +225,7 @@ void route_open_ordered(struct shard *shard, struct conn *conn, struct request *
         .conn = conn, .position = route_open_position(conn), .coordinator = (uint16_t)shard->index};
 }
 
+/* SCOPE_ALL: sends the command to every shard, unless fewer are enough. */
 static void route_all(struct shard *shard, struct conn *conn, struct request *r) {
     if (shard->server->shard_count == 1 ||
         (conn->is_shard_port && port_request_is_local(shard, r->command))) {
@@ -258,6 +284,7 @@ static void route_himport(struct shard *shard, struct conn *conn, struct request
     himport_close(&import);
 }
 
+/* SCOPE_KEY: sends the command to the owner of its first key. */
 static void route_key(struct shard *shard, struct conn *conn, struct request *r,
                       const struct conn_request *parsed) {
     if (LIKELY(parsed->has_hash)) {
@@ -274,7 +301,8 @@ static void route_key(struct shard *shard, struct conn *conn, struct request *r,
     route_to(shard, conn, has_key ? shard_of_key(shard->server, r->argv[first]) : shard->index, r);
 }
 
-/* A request with linked keys has no hash: commit_end would take that for the only key that it reads or writes. */
+/* Routes a command that may follow linked keys (linked_keys.h). If it does, the request gets no `hash`: commit_end
+ * would take that key for the only one that the request reads or writes. */
 ATTR_NOINLINE static void route_linked(struct shard *shard, struct conn *conn, struct request *r,
                                        const struct conn_request *parsed) {
     enum linked linked = linked_keys_route(shard, r->command, r->argc, r->argv);
@@ -299,7 +327,7 @@ void route_fail(struct shard *shard, struct conn *conn, const struct command *co
     route_reply_error(shard, conn, text);
 }
 
-/* Takes `error`. */
+/* Replies with `error`, which it takes, counts the command as rejected, and marks an open MULTI as aborted. */
 static void route_reply_rejected(struct shard *shard, struct conn *conn, const struct command *command,
                                  struct buf *error) {
     multi_mark_aborted(conn);
@@ -331,8 +359,9 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
     route_reply(shard, conn, buf_span_plain(BYTES_LIT("+QUEUED\r\n")), 0);
 }
 
-/* True if later commands must wait for this one's reply. A command on all shards may finish incrementally. Stream reads
- * block only with BLOCK, wherever it is: a group or consumer may be named STREAMS. */
+/* True if later commands must wait for this one's reply: it is ordered (I3), it may block, or it runs on all shards and
+ * so may finish incrementally. Stream reads block only with BLOCK. That word is looked for among all arguments, because
+ * a group or consumer may be named STREAMS. */
 static bool route_sets_wait_position(const struct request *r) {
     if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL)
         return true;
@@ -346,13 +375,16 @@ static bool route_sets_wait_position(const struct request *r) {
     return false;
 }
 
+/* True if command_is_ordered applies to what will run now: the command itself unless it is only queued, or for EXEC any
+ * of the queued commands. */
 static bool route_is_ordered(const struct conn *conn, const struct command *command) {
     const struct multi_batch *queued = multi_executed(conn, command);
     return queued != NULL ? queued->is_ordered
                           : command_is_ordered(command) && !multi_should_queue(conn, command);
 }
 
-/* Key owners publish keyspace events when a command runs. A PUBLISH pipelined after it must not overtake them. */
+/* True if the command may publish while earlier commands of its connection may still cause keyspace events. Key owners
+ * publish those events when a command runs, and a PUBLISH pipelined after that command must not overtake them. */
 static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
                                       const struct conn_request *parsed, const struct command *command) {
     return UNLIKELY(conn->order.head < conn->events_until) &&
@@ -365,8 +397,9 @@ static bool route_may_grow(const struct command *command) {
     return (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
 }
 
-/* Owners cannot refuse their part of a multi-key command or transaction, so admission must see what earlier commands
- * have added. The closer memory is to a limit that eviction cannot keep, the fewer commands may be in flight. */
+/* True if the command must wait so that its maxmemory check is accurate. Owners cannot refuse their part of a multi-key
+ * command or transaction, so admission must see what earlier commands have added. The closer memory is to a limit that
+ * eviction cannot keep, the fewer commands may be in flight. */
 static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *conn,
                                        const struct command *command) {
     if (LIKELY(shard->engine.config->maxmemory == 0) || shard->server->shard_count == 1 || conn->is_primary ||
@@ -376,7 +409,7 @@ static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *c
            !eviction_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_ESTIMATE_BYTES);
 }
 
-/* Must the command wait until all older ones of its connection have been answered? */
+/* True if the command must wait until all older ones of its connection have been answered. */
 static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command) {
     return (route_is_ordered(conn, command) && !INJECTED(KEYLESS_OVERTAKES)) ||
@@ -386,6 +419,7 @@ static bool route_must_wait(struct shard *shard, struct conn *conn, const struct
            route_may_exceed_maxmemory(shard, conn, command);
 }
 
+/* True for a CONFIG SET of a directive with CONFIG_ROUTING, which changes how commands are routed. */
 static bool route_changes_routing(const struct request *r) {
     for (int i = 2; command_has(r->command, TRAIT_SETS_DIRECTIVES) && i < r->argc; i += 2) {
         enum config_id id = config_find(r->argv[i]);
@@ -395,6 +429,8 @@ static bool route_changes_routing(const struct request *r) {
     return false;
 }
 
+/* SCOPE_NODE: sends the command to shard 0. One that changes routing stops all shards instead, so that no command that
+ * was routed under the old rules follows it. */
 ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, struct request *r) {
     if (shard->server->shard_count > 1 && !gate_is_loading(shard->server) && route_changes_routing(r)) {
         r->flags |= REQUEST_HOLDS_CLIENTS;
@@ -405,7 +441,7 @@ ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, str
     route_to(shard, conn, 0, r);
 }
 
-/* Sends an admitted command where it runs. */
+/* Sends an admitted command where it runs, and records what the connection's later commands must wait for. */
 static void route_send(struct shard *shard, struct conn *conn, struct request *r,
                        const struct conn_request *parsed) {
     switch ((enum command_scope)r->command->scope) {
@@ -456,7 +492,8 @@ static inline struct request route_request_of(const struct conn *conn, const str
     };
 }
 
-/* Returns false after replying with a redirection. That of EXEC discards the transaction, but is no EXECABORT. */
+/* Checks that this node or port serves the request. Returns false after replying with a redirection. A redirected EXEC
+ * discards the transaction, but its error is not EXECABORT. */
 static bool route_admit_here(struct shard *shard, struct conn *conn, struct request *r, uint32_t flags) {
     const struct multi_batch *queued = multi_executed(conn, r->command);
     struct buf error;
@@ -470,7 +507,8 @@ static bool route_admit_here(struct shard *shard, struct conn *conn, struct requ
     return false;
 }
 
-/* A denied command waits for the earlier scripts of its pipeline, so that ACL LOG has their denials first. */
+/* True if the command would be denied and must wait first. It waits for the earlier scripts of its pipeline, so that
+ * ACL LOG has their denials first. */
 static bool route_postpones_denial(const struct shard *shard, struct conn *conn,
                                    const struct conn_request *parsed) {
     struct acl_request request = {ACL_CONTEXT_TOPLEVEL, parsed->command, parsed->argc, parsed->argv,
@@ -482,7 +520,7 @@ static bool route_postpones_denial(const struct shard *shard, struct conn *conn,
     return true;
 }
 
-/* Returns false after rejecting the command. */
+/* Makes all checks of admission (admission.h). Returns false after replying with the error. */
 static bool route_admit(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                         struct request *r) {
     struct buf error;
@@ -508,7 +546,8 @@ static bool route_is_migrate(const struct conn *conn, const struct command *comm
 /* Returns true after suspending the connection, if the gate makes its command wait. */
 static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     const struct command *command = parsed->command;
-    /* Read-only scripts that kept overlapping would never let the writes resume. */
+    /* While a script delays the server (health.h), further scripts wait like writes. Read-only scripts that kept
+     * overlapping would never let the writes resume. */
     bool prolongs_delay = command->group == GROUP_SCRIPTING && !(command->flags & CMD_ALLOW_BUSY) &&
                           health_delay_since_ms(shard->server) != 0;
     struct gate_request request = {
@@ -522,7 +561,8 @@ static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const st
     return gate_request_postpone(shard, conn, &request);
 }
 
-/* Subscriptions do not change while a transaction counts them. */
+/* Returns true after suspending the connection, if its command would change a subscription while a transaction counts
+ * the subscribers (publish_txn.h). */
 static bool route_waits_for_publisher(struct shard *shard, struct conn *conn, const struct command *command) {
     bool is_change = route_is_push(command) || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
     return UNLIKELY(is_change) && !multi_should_queue(conn, command) && publish_txn_postpone(shard, conn);
@@ -539,7 +579,8 @@ static void route_count(struct shard *shard, struct conn *conn, struct request *
 
 /* True if the admitted command must stay in the input for now. The connection is resumed when that may have changed. */
 static bool route_postpones(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
-    /* After admission: when the disk has stalled, writes get MISCONF instead of waiting. */
+    /* The gate's waits come after admission, so that writes get MISCONF instead of waiting when the disk has
+     * stalled. */
     if (UNLIKELY(!gate_is_open(shard)) && route_waits_at_gate(shard, conn, parsed))
         return true;
     if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, parsed, parsed->command)) {
@@ -550,7 +591,8 @@ static bool route_postpones(struct shard *shard, struct conn *conn, const struct
            (route_is_migrate(conn, parsed->command) && migration_postpone_migrate(shard, conn, parsed));
 }
 
-/* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
+/* The slow path, for any command in any state. Returns false if the command must stay in the input for now. Add each
+ * new condition to route_allows_fast_path too (I4). */
 ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
     if (UNLIKELY(!reply_has_capacity(conn)) || !turn_admit(shard, conn))
@@ -596,7 +638,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     return true;
 }
 
-/* A MIGRATE job lasts for one command. So does ASKING, or for the transaction that this command opens. */
+/* The slow path for a connection with state that ends after one command. A MIGRATE job lasts for one command. So does
+ * ASKING, or for the transaction that this command opens. */
 static bool route_with_state(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     migration_forget_finished(conn);
     if (!route_slow_path(shard, conn, parsed))
@@ -620,8 +663,8 @@ ATTR_HOT_INLINE bool route_has_capacity(struct shard *shard, const struct conn *
            (shard->engine.config->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));
 }
 
-/* For debug builds: would the slow path do what the fast path does? The owner checks the slot and the role in cluster
- * mode. The answer may also be no because another thread has just changed a condition. */
+/* For debug builds: true if the slow path would do what the fast path does (I4). In cluster mode the key's owner checks
+ * the slot and the role. Another thread may just have changed a condition, which is not a disagreement. */
 static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
     const struct command *command = parsed->command;
@@ -641,7 +684,7 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
     r.flags |= is_timed ? REQUEST_IS_TIMED : 0;
     const struct conn_request *parsed = requests;
     do {
-        dcheck(route_slow_path_agrees(shard, conn, parsed));
+        dcheck(route_slow_path_agrees(shard, conn, parsed)); /* I4 */
         r.command = parsed->command;
         r.argv = parsed->argv;
         r.argc = parsed->argc;
@@ -658,7 +701,8 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
     return (int)(parsed - requests);
 }
 
-/* For a window of commands with TRAIT_CONSTANT_COST, which pay nothing for turns. */
+/* The fast path for a window of commands with TRAIT_CONSTANT_COST, which are not charged to the turn one by one
+ * (turn.h). */
 ATTR_NOINLINE static int route_fast_path(struct shard *shard, struct conn *conn,
                                          const struct conn_request *requests, int count) {
     return route_simple(shard, conn, requests, count, false);
@@ -671,6 +715,7 @@ ATTR_NOINLINE static int route_timed_fast_path(struct shard *shard, struct conn 
 
 int route_commands(struct conn *conn, const struct conn_request *requests, int count) {
     struct shard *shard = conn->host->ctx;
+    shard_assert_own_thread(shard); /* I5 */
     if (writer_hold_has(shard, conn->id) && writer_hold_suspend(shard, conn))
         return 0;
     if (requests->is_simple && route_allows_fast_path(shard, conn) && LIKELY(route_has_capacity(shard, conn)))

@@ -1,10 +1,6 @@
-/* route.h: sends a parsed command to the shards that run it.
+/* route.h: sends a parsed command to the shards that run it. route.c explains how.
  *
- * Routing follows the scope column of commands.def. A command with a local key runs immediately if its connection
- * has routed nothing elsewhere in this iteration; all others go into the outbox. After a connection has routed to
- * another shard, its local commands go through the local inbox in the same push, so they cannot overtake. A command
- * without keys waits for the connection's earlier replies instead (command_is_ordered). Only on the shard's own
- * thread. */
+ * Call these functions only on the own thread of the connection's shard. */
 #pragma once
 
 #include "net/conn.h"
@@ -14,7 +10,8 @@ enum { ROUTE_GROWTH_ESTIMATE_BYTES = 1 << 20 }; /* memory that a command in flig
 
 struct shard;
 
-/* conn_host.on_commands: routes a run of simple commands on the fast path, or one command on the slow path. */
+/* conn_host.on_commands: routes a run of simple commands on the fast path, or one command on the slow path. Returns how
+ * many it has routed or answered; 0 means that the first must wait in the connection's input. */
 int route_commands(struct conn *conn, const struct conn_request *requests, int count);
 
 /* Plans and starts the requests whose first attempt has failed (txn_retry.h). Once per event loop iteration. */
@@ -45,14 +42,16 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
  * if the command is EXEC. */
 void route_reject(struct shard *shard, struct conn *conn, const struct command *command, struct buf *error);
 
-/* The command ran here and failed: answers at once with an error (its line, without CR LF). */
+/* Answers with an error, and counts the command as called and failed rather than as rejected. `text` is the error's
+ * line, without CR LF. */
 void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text);
 
 /* Runs a command that is allowed while a script is busy, on the connection's shard, and answers it. */
 void route_busy_run(struct shard *shard, struct conn *conn, struct request *request);
 
-/* For such a command that would go to shard 0, which may be the busy one. With `is_busy`, runs it here and returns
- * true. Otherwise returns false, after telling the watchdog of a SHUTDOWN NOSAVE. */
+/* For a command that is allowed while a script is busy, and that would go to shard 0, which may be the busy shard. With
+ * `is_busy`, runs it here and returns true. Otherwise returns false, after telling the watchdog if it is SHUTDOWN
+ * NOSAVE. */
 bool route_busy_takes(struct shard *shard, struct conn *conn, struct request *request, bool is_busy);
 
 /* SCOPE_MULTI: routes WATCH and EXEC. */
@@ -61,5 +60,6 @@ void route_multi(struct shard *shard, struct conn *conn, struct request *request
 /* Routes a valid command from this server's primary, which is not subject to admission. False if it must wait. */
 bool route_replicated(struct conn *conn, const struct conn_request *parsed);
 
-/* The same without ever waiting, for MULTI, EXEC, messages and commands with keys. */
+/* Like route_replicated, but never waits. For the commands of a shard stream: MULTI, EXEC, Pub/Sub messages and
+ * commands with keys. */
 void route_streamed(struct conn *conn, const struct conn_request *parsed);

@@ -9,8 +9,8 @@
 #include "shards/runtime/server.h"
 #include "shards/suspend/busy.h"
 
-/* Only SHUTDOWN NOSAVE is allowed, since saving would wait for the script. ABORT needs shard 0, which tracks a
- * pending shutdown. */
+/* Handles SHUTDOWN while a script is busy. Only NOSAVE is allowed, since saving would wait for the script. ABORT works
+ * only on shard 0, which tracks a pending shutdown. */
 static void route_busy_shutdown(struct shard *shard, struct conn *conn, const struct request *r) {
     unsigned options;
     if (!shutdown_parse_options(r->argc, r->argv, &options)) {

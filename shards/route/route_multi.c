@@ -8,7 +8,7 @@
 
 static void route_exec(struct shard *shard, struct conn *conn, struct request *r) {
     if (!conn->is_queueing || multi_is_aborted(conn) || !multi_queued(conn)->uses_conn)
-        tracking_end_caching(conn); /* otherwise cmd_exec does */
+        tracking_end_caching(conn); /* otherwise cmd_exec ends CLIENT CACHING */
     if (!conn->is_queueing) {
         route_fail(shard, conn, r->command, "ERR EXEC without MULTI");
         return;

@@ -26,21 +26,22 @@
 #include "shards/txn/txn_publishing.h"
 #include "shards/txn/txn_retry.h"
 
-/* Distinguishes the escalations of a transaction from those of its script alone. Subjects are odd. */
+/* A *subject* identifies a script in escalations.h, and is odd. Flipping this bit distinguishes a transaction with the
+ * script from the script alone. */
 enum { SUBJECT_IN_EXEC = 2 };
 
 /* A request being planned. */
 struct planned {
     struct request *request;
     struct plan_needs needs;
-    struct command_keys keys;          /* of a single command; those of EXEC are in its batch */
-    struct shard_set shards;           /* that a failed attempt has used or missed */
-    const struct shard_random *random; /* of that attempt, or NULL */
+    struct command_keys keys;          /* the keys of a single command; those of EXEC are in its batch */
+    struct shard_set shards;           /* the shards that a failed attempt has used or missed */
+    const struct shard_random *random; /* the random number generators of a failed attempt, or NULL */
     uint64_t subject;                  /* for escalations.h, if a script may need a retry; else 0 */
     int pop_key;                       /* with PLAN_POP: the key to try */
 };
 
-/* ---- what it needs ---- */
+/* ---- what a request needs ---- */
 
 /* Adds the shards that recent calls of a script have turned out to need. */
 static void add_escalations(const struct shard *shard, struct planned *p, uint64_t subject,
@@ -48,12 +49,14 @@ static void add_escalations(const struct shard *shard, struct planned *p, uint64
     struct plan_needs *needs = &p->needs;
     p->subject = subject;
     needs->may_retry = true;
-    needs->may_link |= (p->request->flags & REQUEST_FROM_PRIMARY) != 0; /* it holds no clients */
+    /* a primary's script may link keys without holding back the clients */
+    needs->may_link |= (p->request->flags & REQUEST_FROM_PRIMARY) != 0;
     needs->all_shards |= escalations_has(shard, subject, first_key);
     escalations_get_subscribers(shard, subject, first_key, &needs->subscribers);
 }
 
-/* Only a command on its own can be retried without an undo log. */
+/* Adds what a command needs because of linked keys (linked_keys.h). Only a command on its own can be retried without an
+ * undo log, so an EXEC whose linked keys may be remote stops all shards. */
 ATTR_NOINLINE static void add_links(const struct shard *shard, struct planned *p,
                                     const struct command *command, int argc, const struct bytes *argv) {
     struct request *r = p->request;
@@ -68,14 +71,15 @@ ATTR_NOINLINE static void add_links(const struct shard *shard, struct planned *p
     } else if (linked >= LINKED_REMOTE) {
         needs->all_shards = needs->may_link = true;
     }
-    /* An earlier command of the transaction may give the key its default links. */
+    /* An earlier command of the transaction may create the key, and so link it by default. */
     if (linked == LINKED_REMOTE && r->multi != NULL && command_has(command, TRAIT_MOVES_LINKS))
         linked = LINKED_NEW;
     if (linked == LINKED_NEW && !(r->flags & REQUEST_FROM_PRIMARY)) /* a primary is the only writer */
         r->flags |= REQUEST_HOLDS_CLIENTS;
 }
 
-/* Without valid keys, the command runs on the coordinator, where its handler reports the error. */
+/* Finds the needs of a single command or script. Without valid keys, the command runs on the coordinator, where its
+ * handler reports the error. */
 static void find_command_needs(struct shard *shard, struct planned *p) {
     struct request *r = p->request;
     struct plan_needs *needs = &p->needs;
@@ -104,6 +108,7 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
         add_escalations(shard, p, script.retry_subject, script.first_key);
 }
 
+/* Adds the needs that follow from the scope of one queued command. */
 static void add_scope(const struct shard *shard, struct plan_needs *needs,
                       const struct multi_batch_item *item) {
     struct shard_set subscribers;
@@ -157,8 +162,8 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
         needs->owner = keys->items[0].owner;
 }
 
-/* Shards get a new ACL at different times, so the parts of a split EXEC cannot check permissions. True if they need
- * not: every command is allowed now, and none calls others. */
+/* True if the commands of an EXEC need no permission check when they run: each is allowed now, and none calls others.
+ * Only then can the EXEC be split, because shards get a new ACL at different times and its parts could disagree. */
 static bool is_allowed_in_advance(const struct shard *shard, const struct request *r) {
     for (unsigned i = 0; r->user != 0 && i < r->multi->count; i++) {
         const struct multi_batch_item *item = &r->multi->items[i];
@@ -189,15 +194,16 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         has_migrate |= item->command->id == COMMAND_MIGRATE;
     }
     r->flags |= batch->flags & CMD_ADMIN ? REQUEST_HOLDS_CLIENTS : 0;
-    needs->all_shards |= subject != 0 && (batch->flags & CMD_ADMIN); /* it holds the clients of all */
-    needs->all_shards |=
-        has_migrate && subject != 0; /* MIGRATE would take a rollback for a concurrent write */
+    /* An administrative command holds back the clients of all shards, so its transaction cannot stop only some. */
+    needs->all_shards |= subject != 0 && (batch->flags & CMD_ADMIN);
+    /* MIGRATE would mistake a script's rollback for a concurrent write. */
+    needs->all_shards |= has_migrate && subject != 0;
     add_exec_keys(shard, needs, r);
     if (needs->split == PLAN_ONE_PHASE && !is_allowed_in_advance(shard, r))
         needs->split = PLAN_ONE_SHARD;
     needs->watches = batch->watcher != NULL;
     needs->keeps_keys = shard->slots != NULL;
-    if (batch->subscribes) /* not while another transaction counts them */
+    if (batch->subscribes) /* subscriptions must not change while another transaction counts them */
         shard_set_add(&needs->subscribers, shard->index);
     if (subject != 0)
         batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
@@ -205,7 +211,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         add_escalations(shard, p, batch->retry_subject, multi_batch_first_key(batch));
 }
 
-/* Call command_keys_deinit on p->keys afterwards. */
+/* Fills `p` for the request. Call command_keys_deinit on p->keys afterwards. */
 static void find_needs(struct shard *shard, struct request *r, struct planned *p) {
     p->request = r;
     p->pop_key = -1;
@@ -226,7 +232,7 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
 
 /* ---- starting ---- */
 
-/* Without an undo log, nothing keeps a script from linking keys. */
+/* True if a script that stops all shards may link keys. It has no undo log then, so nothing keeps it from doing so. */
 static bool script_may_link(const struct shard *shard, const struct planned *p) {
     return p->subject != 0 && shard->slots == NULL && !shard->engine.is_replica &&
            request_may_write(p->request);
@@ -240,9 +246,10 @@ static void start_global(struct shard *shard, const struct planned *p) {
         shard_set_add(&shards, shard_of_key(shard->server, r->argv[p->keys.index[k]]));
     for (unsigned k = 0; r->multi != NULL && k < r->multi->keys.count; k++)
         shard_set_add(&shards, r->multi->keys.items[k].owner);
-    if (r->slot_check != 0) /* it may be that of a channel */
+    if (r->slot_check != 0) /* the slot may be that of a shard channel, and not of a key */
         shard_set_add(&shards, shard_of_slot(shard->server, request_slot(r)));
-    bool is_found = p->random != NULL && p->subject != 0 && !plan_stops_all(&p->needs); /* by attempts */
+    /* True if the failed attempts of a script have found this set of shards. */
+    bool is_found = p->random != NULL && p->subject != 0 && !plan_stops_all(&p->needs);
     bool stops_all = shard_set_count(&shards) == shard->server->shard_count;
     if (is_found && stops_all)
         escalations_extend_streak(shard, p->subject);
@@ -253,7 +260,8 @@ static void start_global(struct shard *shard, const struct planned *p) {
     txn_global_begin(shard, r, &shards, p->random, is_linking);
 }
 
-/* Sends the request in this iteration's multicast. Its reply position is open. This may free its multi_batch. */
+/* Sends the request in this iteration's multicast. Its reply position must be open. This may free the request's
+ * multi_batch. */
 static void start(struct shard *shard, struct planned *p, enum plan_method method) {
     struct request *r = p->request;
     if ((method == PLAN_PUBLISHING || method == PLAN_LEND) && !shard_set_is_empty(&p->needs.subscribers))
@@ -263,7 +271,7 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
     case PLAN_POP: txn_pop_begin(shard, r, &p->keys, p->pop_key); break;
     case PLAN_FAN_OUT: fanout_split(shard, r, &p->keys); break;
     case PLAN_ONE_PHASE:
-        r->user = 0; /* is_allowed_in_advance */
+        r->user = 0; /* the parts check no permissions; see is_allowed_in_advance */
         txn_one_phase_begin(shard, r, &p->needs.subscribers);
         break;
     case PLAN_PUBLISHING: txn_publishing_begin(shard, r, p->needs.owner); break;
@@ -304,7 +312,8 @@ void route_retry_due(struct shard *shard) {
         p.shards = retry->shards;
         p.random = &retry->random;
         route_note_ordered(shard, r->to.conn);
-        /* Even with one shard: a handler that has asked for a global transaction would otherwise ask again. */
+        /* An attempt that has asked for shards gets a global transaction even if there is only one. Its handler would
+         * otherwise ask again. */
         start(shard, &p, shard_set_is_empty(&p.shards) ? plan_choose(&p.needs).method : PLAN_GLOBAL);
         command_keys_deinit(&p.keys);
         txn_retry_free(retry);

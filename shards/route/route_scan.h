@@ -5,6 +5,6 @@
 
 struct shard;
 
-/* Routes SCAN on a server with several shards . The connection's later commands must wait for the
+/* Routes SCAN on a server with several shards. The connection's later commands must wait for the
  * reply. Only on the shard's own thread. */
 void route_scan(struct shard *shard, const struct request *request);

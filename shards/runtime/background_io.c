@@ -1,6 +1,7 @@
 /* background_io.c: one worker thread per queue, created at start-up.
  *
- * A worker is not a shard. It cannot visit, so it always wakes shard 0. */
+ * A worker is not a shard, so it cannot run shard 0's inbox itself (a visit; baton.h). It always wakes shard 0
+ * instead. */
 #include "shards/runtime/background_io.h"
 
 #include "core/io/io_worker.h"

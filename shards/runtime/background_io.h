@@ -23,10 +23,10 @@ struct background_io {
     enum background_queue queue;
     /* Runs on the worker thread. It must not access shard state, or data that the submitter uses meanwhile. */
     void (*work)(struct background_io *op);
-    /* Runs on shard 0, possibly during a visit. */
+    /* Runs on shard 0 after `work` has returned, possibly during a visit (baton.h). */
     void (*done)(struct shard *shard, struct background_io *op);
 
-    /* Private. */
+    /* The remaining fields are private to background_io.c. */
     struct message message;
     struct link link;
 };
@@ -36,11 +36,12 @@ struct background_io {
 bool background_io_start(struct server *server);
 void background_io_stop(struct server *server);
 
-/* Queues an operation. Those of one queue run one at a time, in order. Shard 0 only. */
+/* Queues an operation. The operations of one queue run one at a time, in order. Only shard 0 may call it. */
 void background_io_submit(struct shard *shard, struct background_io *op);
 
-/* For a server that is stopping: no longer waits for the queue's abandonable calls (io_worker.h). Their operations
- * still get `done`, without a result. Submit nothing to the queue afterwards. Shard 0 only. */
+/* Stops waiting for the queue's abandonable calls (io_worker.h), so that a hanging lookup cannot delay a shutdown. The
+ * abandoned operations still get their `done` call, without a result. Submit nothing to the queue afterwards. Only
+ * shard 0 may call it. */
 void background_io_abandon(struct shard *shard, enum background_queue queue);
 
 /* Sends a message to shard 0 from a non-shard thread. Returns false, without sending, if its event loop is closed. */

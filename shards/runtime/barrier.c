@@ -1,4 +1,4 @@
-/* barrier.c: one part per shard, which goes out as a message, waits as a lock waiter and returns as a message.
+/* barrier.c: one part per shard, which goes out as a message, waits for the shard lock and returns as a message.
  *
  *   I1  Only the initiating shard accesses `pending`. It frees the barrier when the last part has returned. */
 #include "shards/runtime/barrier.h"
@@ -16,15 +16,15 @@ struct barrier_part {
 struct barrier {
     const struct barrier_ops *ops;
     void *ctx;
-    unsigned origin;
-    unsigned pending;
+    unsigned origin;  /* the initiating shard */
+    unsigned pending; /* parts that have not returned */
     struct barrier_part parts[];
 };
 
 static void part_on_return(struct shard *shard, struct message *message) {
     struct barrier *barrier = CONTAINER_OF(message, struct barrier_part, message)->barrier;
-    dcheck(shard->index == barrier->origin);
-    if (--barrier->pending != 0) /* I1 */
+    dcheck(shard->index == barrier->origin); /* I1 */
+    if (--barrier->pending != 0)
         return;
     if (barrier->ops->on_done)
         barrier->ops->on_done(shard, barrier->ctx);

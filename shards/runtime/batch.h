@@ -21,7 +21,7 @@ struct callback;
 
 enum batch_item_kind {
     BATCH_COMMAND,
-    BATCH_EXEC,     /* its commands are in `multi`, so a transaction of any length travels like a GET */
+    BATCH_EXEC,     /* EXEC with its commands in `multi`, so a transaction of any length travels like a GET */
     BATCH_CALLBACK, /* only `callback` and to.sequence are valid; it has no arguments and no reply */
     BATCH_REFUSED,  /* a command that was already rejected and must not run */
 };
@@ -29,9 +29,9 @@ enum batch_item_kind {
 /* One request or callback. Only the sender normally writes it, so it stays in the sender's cache. Arguments and replies
  * are stored in batch->args and batch->replies, in item order. */
 struct batch_item {
-    struct reply_to to;
+    struct reply_to to; /* this field and those below are copied from struct request */
     union {
-        uint64_t hash; /* of a command's first key, 0: none */
+        uint64_t hash; /* the hash of a command's first key; 0: none */
         struct multi_batch *multi;
         struct callback *callback;
     };
@@ -58,41 +58,42 @@ struct batch_timing {
     struct conn *conn;
     uint32_t item; /* index in the batch; it never falls from one timing to the next */
     uint32_t estimated_work;
-    uint64_t ticks; /* set by the owner (cycles.h); valid with has_run */
-    bool has_run;   /* the item has run to its reply */
+    uint64_t ticks; /* the real duration (cycles.h), set by the owner; valid only with has_run */
+    bool has_run;   /* the item has run and produced its reply in this batch */
 };
 
 struct batch {
     struct message message;
-    struct batch *next_free;
-    unsigned from;
-    unsigned to;
-    struct commit_member *commit_member; /* set if it holds parts of cross-shard writes (commit.h) */
+    struct batch *next_free;             /* in outbox.free */
+    unsigned from;                       /* the sending shard */
+    unsigned to;                         /* the shard that runs the items */
+    struct commit_member *commit_member; /* set if the batch has parts of cross-shard writes (commit.h) */
     int64_t sent_ns;                     /* monotonic time before the push; 0 without replication */
-    bool is_multicast;                   /* it has been sent together with others */
+    bool is_multicast;                   /* the batch is one part of a multicast (delivery.h) */
     unsigned writers;                    /* with is_multicast: see struct repl_position */
-    uint32_t count;
-    uint32_t cap;
-    uint32_t at; /* index of the item being executed */
+    uint32_t count;                      /* items in use */
+    uint32_t cap;                        /* the capacity of both `items` and `results` */
+    uint32_t at;                         /* index of the item being executed */
     struct batch_item *items;
     struct batch_result *results;
     struct buf args; /* per item: u32 argc, then a u32 length and the bytes or address of each argument */
-    struct blob_list blobs; /* of the arguments of at least BLOB_SHARE_MIN_BYTES, until they have run */
-    bool is_prefetched;     /* together with an earlier message (batch_prefetch.h) */
-    bool has_large_replies; /* they count in conn->undelivered_bytes, and may reference blobs */
-    struct buf replies;
+    struct blob_list blobs; /* keeps arguments of at least BLOB_SHARE_MIN_BYTES alive until they have run */
+    bool is_prefetched;     /* the batch was prefetched together with an earlier message (batch_prefetch.h) */
+    bool has_large_replies; /* some replies count in conn->undelivered_bytes, and may reference blobs */
+    struct buf replies;     /* the RESP replies, one after the other */
     int64_t estimated_work; /* the sum over `timings`; 0 exactly if there are none */
     struct DYNARRAY(struct batch_timing) timings;
-    uint32_t timings_done; /* how many of them the owner has filled in */
+    uint32_t timings_done; /* how many of `timings` the owner has filled in */
 };
 
+/* Gives an empty batch of the sending shard `from`. */
 struct batch *batch_new(unsigned from);
 void batch_free(struct batch *batch);
 
 /* Copies the request into the batch, sharing the arguments that are in `blobs` (may be NULL). */
 void batch_add(struct batch *batch, const struct request *request, const struct blob_list *blobs);
 
-/* Adds a callback, which it borrows until that has run. */
+/* Adds a callback as an item. Borrows the callback until it has run. */
 void batch_add_callback(struct batch *batch, struct callback *callback);
 
 /* Empties a returned batch for reuse. */

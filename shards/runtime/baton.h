@@ -1,20 +1,26 @@
 /* baton.h: the baton, an exclusive right to access a shard's state.
  *
- * A shard's thread holds its baton while awake and releases it before sleeping. A sender that has pushed to a
- * sleeping shard takes the baton (one compare-and-swap), processes that shard's inbox and releases the baton. This
- * is a *visit*; it is much cheaper than waking the thread. In all contracts, "the owner's thread" means the baton
- * holder. The shard's heap goes with the baton: the owner uses it from taking the baton, a visitor selects it with
+ * Shard 0 has sent `GET c` to shard 1, whose thread is asleep. Waking that thread would cost several microseconds on
+ * both sides, far more than the GET. So shard 0's thread runs the GET itself. The baton is the lock that makes this
+ * safe.
+ *
+ * A shard's thread holds its baton while awake and releases it before sleeping. A sender that has pushed to a sleeping
+ * shard takes the baton with one compare-and-swap, processes that shard's inbox and releases the baton. This is a
+ * *visit*, and the sender is the *visitor*. Where a contract says "the owner's thread", it means whichever thread holds
+ * the baton; "the shard's own thread" excludes visitors.
+ *
+ * The shard's heap goes with the baton. The shard's own thread uses it from taking the baton, a visitor selects it with
  * mem_use_heap, and releasing the baton ends its use.
  *
  * The protocol, where "empty" means that there is no message to run (sequencer_release_baton):
  *
- *   - The owner sleeps: release; full fence; if not empty and try_take, stay awake; else sleep in the kernel.
- *   - The owner wakes: take, waiting for any visitor to finish.
+ *   - The shard's thread sleeps: release; full fence; if not empty and try_take, stay awake; else sleep in the kernel.
+ *   - The shard's thread wakes: take, waiting for any visitor to finish.
  *   - A sender: push; full fence; if free and try_take: { run the inbox; release; full fence; repeat if not empty }.
  *
  * A wake-up would be lost if the holder found the inbox empty, the sender pushed and found the baton held, and the
- * holder then released it. To prevent this, the inbox is checked *after* the release, and both sides fence between
- * their store and their load. At least one of them sees the other's store. */
+ * holder then released it. To prevent this, the inbox is checked *after* the release, and both sides have a memory
+ * fence between their store and their load. At least one of them sees the other's store. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -25,12 +31,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* Who holds the baton: the shard's own thread, nobody, or the thread of another shard. */
 enum baton_state { BATON_OWNER, BATON_FREE, BATON_VISITOR };
 
 struct baton {
     _Alignas(CACHE_LINE_BYTES) atomic_int state;
-    struct heap *heap; /* may be NULL; constant while the shard runs */
-    /* For assertions, and set only in debug builds. Before baton_claim any thread passes the checks. */
+    struct heap *heap; /* the shard's heap, or NULL; constant while the shard runs */
+    /* The thread that holds the baton, and the shard's own thread. They serve assertions and are set only in debug
+     * builds. Before baton_claim any thread passes the checks. */
     atomic_uintptr_t holder;
     atomic_uintptr_t own_thread;
 };
@@ -48,7 +56,8 @@ void baton_claim(struct baton *baton);
 /* Identifies the calling thread, or its task in the simulator. */
 uintptr_t baton_thread_id(void);
 
-/* Records the calling thread as the holder. baton_try_take does so; call it where a holder lends the baton. */
+/* Records the calling thread as the holder. baton_try_take does so itself; call this function where a holder lets
+ * another thread work under its baton (busy_loop.c). */
 static inline void baton_note_holder(struct baton *baton) {
 #ifdef NDEBUG
     (void)baton;
@@ -57,12 +66,13 @@ static inline void baton_note_holder(struct baton *baton) {
 #endif
 }
 
-/* For dcheck: the calling thread holds the baton; it is the shard's own thread. */
+/* For dcheck. baton_is_mine is true if the calling thread holds the baton, and baton_is_own_thread if the calling
+ * thread is the shard's own. */
 bool baton_is_mine(const struct baton *baton);
 bool baton_is_own_thread(const struct baton *baton);
 
-/* A full fence. ThreadSanitizer does not model fences, so its builds use a read-modify-write, which gives the same
- * ordering on the machines they run on. */
+/* A full memory fence. ThreadSanitizer does not model fences, so its builds use a read-modify-write, which gives the
+ * same ordering on the machines they run on. */
 static inline void baton_fence(struct baton *baton) {
 #if defined(__SANITIZE_THREAD__)
     atomic_fetch_add_explicit(&baton->state, 0, memory_order_seq_cst);

@@ -25,9 +25,9 @@ enum { MEMBER_CONDITIONS = 2 };
 struct commit_member {
     struct commit_group *group;
     _Atomic(struct commit_group *) successor; /* I2 */
-    /* Used by the member's shard only. */
+    /* The remaining fields are used only by the member's shard. */
     struct link link;
-    uint64_t first_lsn, last_lsn; /* of its parts; 0: there is none yet */
+    uint64_t first_lsn, last_lsn; /* the LSNs of the member's first and last part; 0: it has no part yet */
 };
 
 struct commit_group {
@@ -62,7 +62,7 @@ static void release(struct commit_group *group) {
         mem_free(group);
 }
 
-/* True when these were the last conditions. */
+/* Records that `conditions` more conditions are met (I1). Returns true if they were the group's last. */
 static bool count_down(struct commit_group *group, unsigned conditions) {
     YIELD_POINT();
     return atomic_fetch_sub_explicit(&group->pending, conditions, memory_order_acq_rel) == conditions;
@@ -123,7 +123,7 @@ void commit_queue_begin(struct commit_queue *queue, struct commit_member *member
     queue->open = member;
 }
 
-/* Makes `group` wait for the queue's last group. False: there is none, or it has committed. */
+/* Makes `group` wait for the queue's last group. Returns false if there is no such group, or if it has committed. */
 static bool follow_last(struct commit_queue *queue, struct commit_group *group) {
     struct link *list = link_is_empty(&queue->unstored) ? &queue->stored : &queue->unstored;
     if (link_is_empty(list))

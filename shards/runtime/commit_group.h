@@ -1,12 +1,17 @@
 /* commit_group.h: decides up to which LSN a shard may acknowledge when its AOF holds cross-shard transactions.
  *
- * Recovery keeps a transaction only if it finds all its parts, and drops every frame after a dropped part. A commit
- * group is the set of transactions that one coordinator sends in one ordered delivery. It commits when every
- * participant has stored its parts and the previous group of every participant has committed (ADR 40).
+ * `MSET a 1 b 2` writes one frame to the AOF segment of each key's owner. Recovery keeps a transaction only if it finds
+ * all its parts, and drops every frame that follows a dropped part. Suppose shard 0 has stored its part and a later
+ * `SET`, but shard 1 has not stored its part. A crash now would lose the SET too, so its reply must wait for shard 1.
+ *
+ * A *commit group* is the set of cross-shard transactions that one coordinator sends in one multicast. It commits when
+ * every participant has stored its parts and the previous group of every participant has committed (ADR 40). A shard
+ * may acknowledge only the frames before its first uncommitted group. An LSN (log sequence number) identifies a frame;
+ * see commit.h.
  *
  * A group is shared by its participants and frees itself. A commit_queue belongs to one shard. All operations are
  * lock-free. Those with a `notify` set add to it the shards whose commit_queue_limit may have risen; the caller must
- * make them call it. */
+ * make each of these shards call commit_queue_limit again. */
 #pragma once
 
 #include "core/base/link.h"
@@ -30,8 +35,8 @@ void commit_group_skip(struct commit_member *member, struct shard_set *notify);
 /* The uncommitted groups of one shard, in AOF order. Fields are private. */
 struct commit_queue {
     struct link stored;         /* members whose parts are stored */
-    struct link unstored;       /* the members after those */
-    struct commit_member *open; /* between begin and end */
+    struct link unstored;       /* members whose parts are not stored yet; they follow `stored` */
+    struct commit_member *open; /* the member between commit_queue_begin and commit_queue_end, or NULL */
 };
 
 void commit_queue_init(struct commit_queue *queue);

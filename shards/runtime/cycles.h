@@ -25,5 +25,5 @@ static inline uint64_t cycles_now(void) {
     return YIELD_TICKS(cycles_read_counter());
 }
 
-/* Ticks per microsecond; takes about 2 ms. */
+/* Measures the number of ticks per microsecond, which takes about 2 ms. */
 double cycles_per_us(void);

@@ -1,9 +1,13 @@
 /* delivery.c: the sending side of ordered delivery (steps P1 and P2 of test/model/inbox.pml).
  *
- * A single message only reads the stamp clock, so a workload without multicasts writes no line that all shards share.
- * It does need the clock. Suppose a connection sends a to shard 1 and then b to shard 2, while multicast X is open at
- * both. X closes before shard 1 looks, but after shard 2 has run b. In order of arrival a would follow X, which follows
- * b. The number of a puts it before X. */
+ * A message to a single shard only reads the stamp clock, so a workload without multicasts writes no cache line that
+ * all shards share.
+ *
+ * Why does a single message need a number at all? Suppose a connection sends command A to shard 1 and then B to shard
+ * 2. Meanwhile both shards have a part of multicast X, whose stamp is still open. Shard 2 runs B, and so puts B before
+ * X. Then X gets its number, and only now shard 1 reads its inbox, where X arrived before A. In order of arrival A
+ * would follow X, which follows B, although A was sent first. The number of A is lower than that of X, and so puts A
+ * before X. */
 #include "shards/runtime/delivery.h"
 
 #include "core/base/min_max.h"
@@ -35,6 +39,7 @@ void delivery_reply(struct shard *from, unsigned to, struct message *message) {
     push(from, to, message);
 }
 
+/* A message.run_while_busy that always postpones. Its address also marks a posted message (delivery_is_posted). */
 static bool postpone_posted(struct shard *shard ATTR_UNUSED, struct message *message ATTR_UNUSED,
                             const struct message_busy *busy ATTR_UNUSED) {
     return false;

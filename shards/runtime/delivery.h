@@ -1,15 +1,31 @@
-/* delivery.h: ordered delivery of messages to shards.
+/* delivery.h: ordered delivery of messages to shards. Read this file first.
  *
- * All messages, except replies, have one global order:
+ * Clients must observe one serial order of commands, although each shard runs its own. Suppose two clients send `MSET a
+ * 1 b 1` and `MSET a 2 b 2` at the same time, and `a` and `b` have different owners. Each MSET becomes two messages. If
+ * every shard ran its messages as they arrive, the result could be one that no serial order gives:
  *
- *   - Two multicasts run in the same order on every shard that they share.
- *   - If one send returns before another begins, on any threads, it is earlier in that order.
- *   - A message that is sent after a part of a multicast has run, on any shard, is later than the multicast.
+ *   owner of a    a=1, then a=2        a is 2
+ *   owner of b    b=2, then b=1        b is 1
  *
- * Senders and receivers never wait for each other. The protocol is in stamp.h and sequencer.h.
+ * So the messages of one MSET are sent as a *multicast*. Its parts share a *stamp*, which gets a number from a shared
+ * counter after all parts have been pushed (stamp.h). Each receiver's *sequencer* runs the parts in the order of these
+ * numbers (sequencer.h).
  *
- * The caller holds the baton of `from`. Sending takes the messages and cannot fail; outbox_notify later visits or wakes
- * the destinations. */
+ *   sender X --+--> inbox of a's owner --> sequencer --> X (7), then Y (8)
+ *              |
+ *   sender Y --+--> inbox of b's owner --> sequencer --> X (7), then Y (8)
+ *
+ * All messages, except replies, thus have one global order:
+ *
+ *   I1  Two multicasts run in the same order on every shard that they share.
+ *   I2  If one send returns before another begins, on any threads, the first is earlier in that order.
+ *   I3  A message that is sent after a part of a multicast has run, on any shard, is later than the multicast.
+ *
+ * Senders and receivers never wait for each other. No single thread can check these invariants; test/model/inbox.pml
+ * checks them for every interleaving, and the simulator checks the replies that clients see.
+ *
+ * The caller holds the baton of `from` (baton.h). Sending takes the messages and cannot fail. It only fills inboxes:
+ * outbox_notify later visits or wakes the destinations. */
 #pragma once
 
 #include <stdbool.h>
@@ -24,15 +40,16 @@ void delivery_send(struct shard *from, unsigned to, struct message *message);
 /* Sends messages[i] to each shard i of `set`, at one point of the global order. */
 void delivery_multicast(struct shard *from, const struct shard_set *set, struct message *const *messages);
 
-/* The same for all shards; `messages` has one entry per shard. */
+/* Like delivery_multicast, to all shards. `messages` has one entry per shard. */
 void delivery_broadcast(struct shard *from, struct message *const *messages);
 
-/* A cheaper delivery_multicast for requests. Each must come back by delivery_reply, unless it was sent to `from`
- * itself, and then be passed to delivery_end_request. */
+/* A cheaper delivery_multicast for requests that return to their sender. Each request must come back by delivery_reply,
+ * unless it was sent to `from` itself. The sender must then pass it to delivery_end_request. */
 void delivery_multicast_requests(struct shard *from, const struct shard_set *set,
                                  struct message *const *messages);
 
-/* Releases what a request holds. Does nothing if it was sent by delivery_send. */
+/* Releases a returned request's reference to its stamp. Does nothing for a request without a stamp, such as one that
+ * was sent by delivery_send. */
 void delivery_end_request(struct message *message);
 
 /* Sends a request back to shard `to`. The reply follows the messages that `from` has sent or run, and their causes. It
@@ -42,6 +59,6 @@ void delivery_reply(struct shard *from, unsigned to, struct message *message);
 /* Sends a message from a thread that is not a shard, and wakes `to`, whose event loop must be open. */
 void delivery_post(struct shard *to, struct message *message);
 
-/* True if a message that has not run yet came from delivery_post. It waits for a busy script, but could as well have
- * been posted later, so the messages of shards may overtake it. */
+/* True if a message that has not run yet came from delivery_post. Such a message waits while a script is busy. It could
+ * as well have been posted later, so the messages of shards may overtake it meanwhile. */
 bool delivery_is_posted(const struct message *message);

@@ -1,7 +1,9 @@
-/* hooks.h: every call from a lower layer of shards/ to a higher one.
+/* hooks.h: every synchronous call from a lower layer of shards/ to a higher one.
  *
- * The server installs one constant table (server->hooks) before any shard exists. Plain commands call no hook. The
- * caller holds the shard's baton. Asynchronous work needs no hook, because a message carries its handler. */
+ * A layer may not include the headers of the layers above it, so it calls them through this table. The server installs
+ * one constant table (server->hooks, filled in shards/server/server_hooks.c) before any shard exists. Plain commands
+ * call no hook. The caller holds the shard's baton. Asynchronous work needs no hook, because a message carries its
+ * handler. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -17,26 +19,26 @@ struct slot_set;
 struct snapshot;
 
 struct hooks {
-    /* See replication_put_position. */
+    /* Makes the final snapshot record its position in the replication stream; see replication_put_position. */
     void (*put_repl_position)(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
-    /* See replication_collect. */
+    /* Starts a replication round; see replication_collect. */
     void (*collect_replication)(struct shard *shard);
-    /* See replication_restore. */
+    /* Restores the saved replication state at start-up; see replication_restore. */
     void (*restore_replication)(struct shard *shard, struct bytes state);
-    /* See commit_await_all and commit_note_eviction. */
+    /* Make replies wait for earlier writes and evictions; see commit_await_all and commit_note_eviction. */
     uint64_t (*await_all)(struct shard *shard, const struct request *request);
     void (*note_eviction)(struct shard *shard, uint64_t hash);
-    /* See gossip_host_secret and gossip_host_claim_slots. */
+    /* Read the cluster's shared secret, and claim slots; see gossip_host_secret and gossip_host_claim_slots. */
     void (*get_cluster_secret)(struct server *server, char *secret_out);
     bool (*claim_slots)(struct server *server, const struct slot_set *slots);
-    /* See migration_follow_task. */
+    /* On a replica, hides the keys that its primary is importing; see migration_follow_task. */
     void (*follow_slot_task)(struct shard *shard, struct bytes text);
-    /* See migration_has_stale_indexes. */
+    /* True if this primary's search indexes may be out of date; see migration_has_stale_indexes. */
     bool (*has_stale_indexes)(const struct shard *shard);
-    /* See route_replicated and route_streamed. */
+    /* Route the commands of this server's primary; see route_streamed and route_replicated. */
     void (*route_streamed)(struct conn *conn, const struct conn_request *request);
     bool (*route_replicated)(struct conn *conn, const struct conn_request *request);
-    /* See gossip_host_publish. */
+    /* Forwards a Pub/Sub message to the other cluster nodes; see gossip_host_publish. */
     void (*publish_to_cluster)(struct server *server, const struct command *command, struct bytes channel,
                                struct bytes payload);
     /* Runs one event loop iteration, for code that waits while clients are served (loading, shutdown). Only on the
@@ -51,9 +53,9 @@ struct hooks {
     void (*on_view_changed)(struct shard *shard);
     /* True if this script call accesses only the keys that its arguments name. */
     bool (*has_declared_keys)(struct shard *shard, const struct command *command, const struct bytes *argv);
-    /* See scripting_may_write. */
+    /* True if the command may write, judging a script by its flags; see scripting_may_write. */
     bool (*may_write)(struct shard *shard, const struct command *command, const struct bytes *argv);
-    /* See acl_enforce_recheck. */
+    /* Checks the permissions of an admitted request again; see acl_enforce_recheck. */
     bool (*recheck_acl)(struct shard *shard, const struct request *request, struct buf *error);
     /* Inside a global transaction: lets the other shards process messages until `is_over` returns true. */
     void (*yield_global)(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx);

@@ -33,8 +33,9 @@ void __tsan_release(void *address);
 #define INBOX_ACQUIRE(address) ((void)(address))
 #endif
 
-/* In pauses. The longest wait must leave every other shard time for one attempt. Otherwise an inbox that many senders
- * reach at once accepts ever fewer pushes, until all shards wait for it. */
+/* The bounds of the backoff after a failed push, in calls of spin_pause. The longest wait must leave every other shard
+ * time for one attempt. Otherwise an inbox that many senders reach at once accepts ever fewer pushes, until all shards
+ * wait for it. */
 enum { INBOX_BACKOFF_MIN = 32, INBOX_BACKOFF_MAX = 2048 };
 
 struct inbox {

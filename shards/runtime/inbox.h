@@ -13,8 +13,8 @@ struct inbox;
 struct inbox *inbox_new(void);
 void inbox_free(struct inbox *inbox);
 
-/* Takes the message. Lock-free: one compare-and-swap, retried when another producer was faster. Later loads
- * are ordered after it. */
+/* Takes the message and appends it. Lock-free: one compare-and-swap, retried when another producer was faster. The
+ * caller's later loads are ordered after the push. */
 void inbox_push(struct inbox *inbox, struct message *message);
 
 /* Starts to fetch the cache line that a push writes. */
@@ -23,5 +23,5 @@ void inbox_prefetch(const struct inbox *inbox);
 /* Gives everything that was pushed, oldest first, linked by `next`; NULL when empty. Wait-free. */
 struct message *inbox_take(struct inbox *inbox);
 
-/* Any thread. The result may be stale immediately. */
+/* True if nothing has been pushed since the last take. Any thread may ask, but the result may be stale immediately. */
 bool inbox_is_empty(const struct inbox *inbox);

@@ -1,11 +1,11 @@
-/* key_locks.c: one queue of waiters per locked key.
+/* key_locks.c: one queue of waiters per locked key, and one for the shard lock.
  *
  *   I1  A key_lock exists exactly while its queue is not empty.
- *   I2  waiter->waiting counts its entries that are not first in their queue.
- *   I3  A pending barrier is first in `shard_lock_queue`. No new waiter joins a key's queue while that list is not
- *       empty, except to continue an older one (key_locks_keep).
- *   I4  The barrier becomes ready when it passes all waiters in the queues of keys. When it leaves, the waiters after
- *       it enter in order. */
+ *   I2  For a waiter in the queues of keys, `waiting` counts its entries that are not first in their queue.
+ *   I3  The first waiter in shard_lock_queue wants the shard lock. No new waiter joins a key's queue while that list is
+ *       not empty, except to continue an older one (key_locks_keep).
+ *   I4  That first waiter becomes ready when it passes all waiters in the queues of keys. When it leaves, the waiters
+ *       after it enter the queues of their keys, in order. */
 #include "shards/runtime/key_locks.h"
 
 #include "core/base/mem.h"
@@ -74,7 +74,7 @@ uint64_t key_locks_hash(const struct lock_entry *entry) {
     return entry->lock->node.hash;
 }
 
-/* Returns false if the waiter is already in this queue. */
+/* Appends `entry` to the queue of one key. Returns false, and does nothing, if the waiter is already in that queue. */
 static bool key_locks_enqueue(struct key_locks *locks, struct lock_waiter *waiter, struct lock_entry *entry,
                               uint64_t hash) {
     struct key_lock *lock = key_locks_find(locks, hash);
@@ -109,7 +109,7 @@ static void key_locks_enter_shard_lock(struct key_locks *locks, struct lock_wait
     waiter->is_shard_lock = true;
     link_push_back(&locks->shard_lock_queue, &waiter->link); /* I3 */
     if (key_locks_passes_queues(locks, waiter->passing) && locks->shard_lock_queue.next == &waiter->link) {
-        /* I4: it stays first in shard_lock_queue, where key_locks_due_shard_lock finds it. */
+        /* I4: the waiter stays first in shard_lock_queue, where key_locks_due_shard_lock finds it. */
         waiter->waiting = 0;
     } else {
         waiter->waiting = 1;
@@ -173,7 +173,7 @@ static void key_locks_dequeue(struct key_locks *locks, struct lock_entry *entry)
         link_push_back(&locks->ready, &first->link);
 }
 
-/* After a barrier leaves, admits the following waiters up to the next barrier. */
+/* After a shard lock is released, admits the following waiters up to the next one that wants the shard lock (I4). */
 static void key_locks_admit_after_shard_lock(struct key_locks *locks) {
     while (!link_is_empty(&locks->shard_lock_queue)) {
         struct lock_waiter *waiter = CONTAINER_OF(locks->shard_lock_queue.next, struct lock_waiter, link);
@@ -206,13 +206,13 @@ void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
     waiter->entries = NULL;
 }
 
-/* Returns the barrier that is ready to run, or NULL (I4). */
+/* Returns the waiter for the shard lock that is ready to run, or NULL (I4). */
 static struct lock_waiter *key_locks_due_shard_lock(struct key_locks *locks) {
     if (!key_locks_has_shard_lock(locks) || !link_is_empty(&locks->ready))
         return NULL;
     struct lock_waiter *waiter = CONTAINER_OF(locks->shard_lock_queue.next, struct lock_waiter, link);
-    bool is_due =
-        waiter->is_shard_lock && !waiter->is_running && key_locks_passes_queues(locks, waiter->passing);
+    dcheck(waiter->is_shard_lock); /* I3 */
+    bool is_due = !waiter->is_running && key_locks_passes_queues(locks, waiter->passing);
     return is_due ? waiter : NULL;
 }
 
@@ -224,6 +224,7 @@ void key_locks_run_ready(struct shard *shard, struct key_locks *locks) {
             waiter = key_locks_due_shard_lock(locks);
         if (!waiter)
             return;
+        dcheck(waiter->is_shard_lock || waiter->waiting == 0); /* I2 */
         waiter->waiting = 0;
         waiter->is_running = true;
         waiter->on_ready(shard, waiter);

@@ -12,9 +12,9 @@ struct message;
 struct shard;
 struct stamp;
 
-/* What run_while_busy is told. */
+/* The argument of message.run_while_busy: the state of a shard that a busy script occupies (busy_loop.h). */
 struct message_busy {
-    struct bytes error; /* the -BUSY error, for the requests that it rejects */
+    struct bytes error; /* the -BUSY error, for the requests that the handler rejects */
     bool is_next;       /* no earlier message from a shard is postponed or partly run */
 };
 
@@ -27,8 +27,8 @@ struct message {
      * if it took the message. Otherwise, as with NULL, the message is postponed. It is reset to NULL before a
      * handler takes the message, so an object that is sent again needs only a new `run`. */
     message_busy_fn *run_while_busy;
-    /* Its place in the global order (sequencer.h); sending sets these. */
-    struct stamp *stamp; /* of the multicast that it is part of, or NULL */
+    /* The message's place in the global order (sequencer.h). Sending sets both fields. */
+    struct stamp *stamp; /* the stamp of the multicast that the message is part of, or NULL */
     uint64_t number;     /* STAMP_OPEN: a part whose stamp has not been read */
 };
 

@@ -64,6 +64,7 @@ static inline struct batch *outbox_get_batch(struct shard *shard, unsigned to) {
     return outbox->to[to];
 }
 
+/* Gives the batch's last item its number in routing order. All parts of a command get the number of part 0. */
 static inline void outbox_number_last(struct outbox *outbox, struct batch *batch, unsigned part) {
     outbox->sequence += part == 0;
     batch->items[batch->count - 1].to.sequence = outbox->sequence;
@@ -75,6 +76,8 @@ static void outbox_note_part(struct outbox *outbox, unsigned to, bool may_write)
         shard_set_add(&outbox->writing, to);
 }
 
+/* Notes what the batch's last request may cost. The owner of a slow one is woken, because a visit would occupy this
+ * thread. */
 ATTR_NOINLINE static void outbox_note_cost(struct shard *shard, struct batch *batch,
                                            const struct request *request) {
     if (request->flags & REQUEST_MAY_BE_LONG)
@@ -107,7 +110,8 @@ void outbox_add_callback(struct shard *shard, unsigned to, struct callback *call
     outbox_note_part(&shard->outbox, to, flags & REQUEST_MAY_WRITE);
 }
 
-/* The cross-shard writes of one push commit together. */
+/* Gives each batch with cross-shard writes its place in one commit group, so that the writes of one push commit
+ * together. */
 static void outbox_attach_commit_group(struct outbox *outbox) {
     struct commit_group *group = commit_group_new(&outbox->writing);
     unsigned rank = 0;
@@ -137,8 +141,8 @@ static void outbox_push_ordered(struct shard *shard, const struct shard_set *set
     struct message *messages[SHARDS_MAX];
     bool is_multicast = shard_set_count(set) > 1;
     unsigned writers = shard_set_count(writing);
-    int64_t now_ns =
-        outbox_now_ns(shard); /* later than the single batches, which may hold earlier commands */
+    /* The time is later than that of the unordered batches, which may hold earlier commands. */
+    int64_t now_ns = outbox_now_ns(shard);
     for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
         shard->outbox.to[to]->is_multicast = is_multicast;
         shard->outbox.to[to]->writers = writers > 1 && shard_set_has(writing, to) ? writers : 0;
@@ -148,7 +152,7 @@ static void outbox_push_ordered(struct shard *shard, const struct shard_set *set
     delivery_multicast_requests(shard, set, messages);
 }
 
-/* The caller has copied the sets, and then takes every filled batch. */
+/* Resets the outbox for the next batches. The caller has copied the sets, and must then take every filled batch. */
 static void outbox_end_batches(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
     outbox->filled = outbox->ordered = outbox->writing = (struct shard_set){{0}};

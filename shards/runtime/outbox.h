@@ -1,10 +1,14 @@
 /* outbox.h: the batches that a shard sends at the end of an event loop iteration.
  *
- * Routing appends each command to the batch of its destination. outbox_push first sends the batches that need no
- * multicast, then, as one multicast, those of connections and commands with several destinations (delivery.h).
- * outbox_notify then visits or wakes the destinations that are asleep.
+ * One message per command would cost a compare-and-swap and several cache misses each. So routing appends each command
+ * to the batch of its destination (batch.h), and the event loop sends every batch once.
  *
- * Only the shard's own thread routes; a visitor never does. */
+ * If a connection has sent commands to several shards in this iteration, or one command has several parts, their
+ * batches must take effect at one point of the global order. They are marked as *ordered*. outbox_push first sends the
+ * other batches one by one, and then all ordered ones as one multicast (delivery.h). outbox_notify then visits or wakes
+ * the destinations that are asleep.
+ *
+ * Only the shard's own thread routes; a visitor (baton.h) never does. */
 #pragma once
 
 #include "core/base/shard_set.h"
@@ -15,21 +19,22 @@ struct batch;
 struct request;
 
 struct outbox {
-    /* The message handler of every batch. */
+    /* The message handlers of every batch. They belong to a higher layer (batch_run.h). */
     void (*run_batch)(struct shard *shard, struct message *message);
     message_busy_fn *run_batch_while_busy;
     struct batch **to;          /* per shard: the batch being filled, or NULL */
     struct shard_set filled;    /* shards with a batch */
-    struct shard_set ordered;   /* of these, the ones whose batch is part of the multicast */
-    struct shard_set writing;   /* of these, the ones that get a part of a cross-shard write */
+    struct shard_set ordered;   /* shards whose batch is part of the multicast; a subset of `filled` */
+    struct shard_set writing;   /* shards that get a part of a cross-shard write; a subset of `ordered` */
     struct shard_set to_notify; /* destinations not notified yet */
-    struct shard_set notifying; /* destinations left in the current outbox_notify round */
-    struct shard_set to_wake;   /* wake these instead of visiting: the work may be slow */
-    /* Sends the messages that a feature has collected, and resets itself; NULL: there are none. */
+    struct shard_set notifying; /* destinations left in the current pass of outbox_notify */
+    struct shard_set to_wake;   /* destinations to wake instead of visit, because their work may be slow */
+    /* Set by a feature that collects messages to send them together. The function sends them and resets this pointer.
+     * NULL: nothing is collected. */
     void (*send_collected)(struct shard *shard);
     struct batch *free;    /* spare batches */
-    size_t free_bytes;     /* their memory */
-    size_t free_bytes_max; /* set by memory_trim.h */
+    size_t free_bytes;     /* the memory of the spare batches */
+    size_t free_bytes_max; /* the limit of free_bytes; set by memory_trim.h */
     uint64_t outstanding;  /* batches that have not come back */
     uint32_t sequence;     /* commands added since the last push */
     bool is_timestamping;  /* replication needs batch->sent_ns */
@@ -43,7 +48,7 @@ void outbox_deinit(struct outbox *outbox, unsigned shard_count);
 /* Copies a request into the batch for shard `to`. */
 void outbox_add(struct shard *shard, unsigned to, const struct request *request);
 
-/* The same for one part of a cross-shard transaction; implies outbox_order. */
+/* Like outbox_add, for one part of a cross-shard transaction. Also calls outbox_order. */
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request);
 
 /* Adds the callback to this iteration's ordered multicast. The callbacks of one transaction are sent together, part 0
@@ -57,11 +62,12 @@ static inline void outbox_order(struct outbox *outbox, unsigned to) {
     shard_set_add(&outbox->ordered, to);
 }
 
-/* Pushes all batches. */
+/* Sends all batches to the inboxes of their shards. outbox_notify must follow. */
 void outbox_push(struct shard *shard);
 
-/* Gives all batches to `on_batch` instead. Their handlers must later be called inside one multicast, and in one order
- * on all shards if there are several such calls. They have no commit group: the caller provides one. */
+/* Like outbox_push, but gives all batches to `on_batch` instead of sending them. The caller must later run their
+ * handlers inside one multicast, and in one order on all shards if it has taken batches several times. The batches have
+ * no commit group (commit_group.h): the caller provides one. */
 void outbox_take(struct shard *shard, void (*on_batch)(void *ctx, struct batch *batch), void *ctx);
 
 /* Visits or wakes each sleeping shard that was sent a message. */

@@ -3,7 +3,7 @@
 
 #include "core/base/mem.h"
 
-/* One allocation: the array, followed by the argument bytes. */
+/* The result is one allocation: the array of views, followed by the argument bytes. */
 struct bytes *request_share_args(int argc, const struct bytes *argv, const struct blob_list *from,
                                  struct blob_list *to) {
     size_t long_bytes = to ? BLOB_SHARE_MIN_BYTES : SIZE_MAX;

@@ -13,34 +13,35 @@ struct publish_txn;
  * (fanout.h). */
 struct reply_to {
     struct conn *conn;
-    uint64_t position;     /* in conn->order */
+    uint64_t position;     /* the reply position in conn->order (reply_order.h) */
     struct fanout *fanout; /* NULL: the reply goes directly to the connection */
-    uint16_t part;         /* of the fan-out or transaction */
-    uint16_t coordinator;  /* shard number */
+    uint16_t part;         /* the index of this part in its fan-out or transaction */
+    uint16_t coordinator;  /* the index of the connection's shard */
     uint32_t sequence;     /* in a batch: routing order within one outbox_push; equal for all parts */
 };
 
 /* The command that has caused a push message, or the change of a key. */
 struct push_cause {
-    uint64_t conn_id;  /* 0: none */
-    uint64_t position; /* of its reply */
+    uint64_t conn_id;  /* the ID of the command's connection; 0: no command */
+    uint64_t position; /* the position of the command's reply */
     unsigned coordinator;
 };
 
 enum request_flag {
     REQUEST_NO_TOUCH = 1 << 0,     /* CLIENT NO-TOUCH */
     REQUEST_IS_PART = 1 << 1,      /* one part of a SCOPE_SPLIT or SCOPE_ALL command */
-    REQUEST_MAY_WRITE = 1 << 2,    /* its nested commands may write (EXEC) */
+    REQUEST_MAY_WRITE = 1 << 2,    /* the nested commands of this EXEC may write */
     REQUEST_TRACK = 1 << 3,        /* track the keys it reads; see tracking.h */
-    REQUEST_MAY_BE_LONG = 1 << 4,  /* a script not known to be fast: wake, do not visit */
+    REQUEST_MAY_BE_LONG = 1 << 4,  /* a script that may be slow: wake its shard, do not visit it */
     REQUEST_FROM_PRIMARY = 1 << 5, /* from the replication stream: never refused */
     REQUEST_ONE_KEY = 1 << 6,      /* a blocking pop that tries only `tried_key`; see txn_pop.h */
     REQUEST_SHARES_CLOCK = 1 << 7, /* a part of EXEC that reports its time; see txn_one_phase.h */
-    REQUEST_MAY_RETRY =
-        1 << 8, /* later commands wait for it, because it may need linked keys (linked_keys.h) */
-    REQUEST_HOLDS_CLIENTS = 1 << 9, /* it changes how commands are routed; see txn_global.h */
-    REQUEST_IS_STREAMED = 1 << 10,  /* as exec.is_streamed */
-    REQUEST_IS_TIMED = 1 << 15,     /* its work counts against its connection's turns; see turn.h */
+    /* Later commands wait for the request, because it may need linked keys (linked_keys.h). */
+    /* the request changes admission or routing; see txn_global.h */
+    REQUEST_MAY_RETRY = 1 << 8,
+    REQUEST_HOLDS_CLIENTS = 1 << 9,
+    REQUEST_IS_STREAMED = 1 << 10, /* sets exec.is_streamed */
+    REQUEST_IS_TIMED = 1 << 15,    /* the request is charged to its connection's turn; see turn.h */
 };
 
 /* The top bits of request.slot_check; the others are the hash slot. */
@@ -51,21 +52,25 @@ enum request_slot_mode {
     REQUEST_SLOT_MODES = 3 << 14,
 };
 
+/* A command with all that its handler needs from the connection, so that any shard can run it. The struct is copied
+ * freely; `argv` is borrowed, so whoever keeps a request copies the arguments too (deferred.h). */
 struct request {
     const struct command *command;
     const struct bytes *argv;
     int argc;
     int db;
-    uint64_t hash; /* of the first key; 0 when there is none */
-    uint8_t proto;
-    uint8_t tried_key;   /* with REQUEST_ONE_KEY: its position among the keys; in a batch always 0 */
+    uint64_t hash;       /* the hash of the first key; 0 when there is none */
+    uint8_t proto;       /* the RESP version of the reply: 2 or 3 */
+    uint8_t tried_key;   /* with REQUEST_ONE_KEY: the index of the key to try; in a batch always 0 */
     uint16_t flags;      /* enum request_flag */
-    uint16_t slot_check; /* in cluster mode: its slot and enum request_slot_mode; 0: never redirected */
-    uint16_t stop_count; /* its global transactions, or restarts of a long read; in a batch always 0 */
-    uint32_t user;       /* conn->acl_user_id, for nested commands (acl_enforce.h) */
+    uint16_t slot_check; /* in cluster mode: the slot and enum request_slot_mode; 0: never redirected */
+    /* How often the request has run as a global transaction, or has restarted as a long read. In a batch always 0. */
+    uint16_t stop_count;
+    uint32_t user; /* conn->acl_user_id, for nested commands (acl_enforce.h) */
     struct reply_to to;
-    struct multi_batch *multi;   /* of EXEC, which frees it when it runs; NULL for any other command */
-    struct publish_txn *publish; /* the subscribers that its nested commands can reach; may be NULL */
+    /* the queued commands of EXEC, which frees them when it runs; otherwise NULL */
+    struct multi_batch *multi;
+    struct publish_txn *publish; /* the subscribers that nested commands can reach; may be NULL */
 };
 
 static inline unsigned request_slot(const struct request *r) {
@@ -75,7 +80,8 @@ static inline unsigned request_slot(const struct request *r) {
 /* Copies arguments that are to outlive their buffer. Gives one block, to be freed with mem_free. */
 struct bytes *request_copy_args(int argc, const struct bytes *argv);
 
-/* Like request_copy_args, but long arguments are kept in `to` as by blob_list_keep, unless `to` is NULL. */
+/* Like request_copy_args, but long arguments are not copied: blob_list_keep shares them from the blobs in `from` and
+ * keeps them in `to`. With `to` NULL, all arguments are copied. */
 struct bytes *request_share_args(int argc, const struct bytes *argv, const struct blob_list *from,
                                  struct blob_list *to);
 

@@ -21,12 +21,12 @@ struct lookup {
     struct background_io task;
     struct resolver *resolver;
     bool is_pending;
-    bool is_slow;     /* its last lookup was; only the first in a row is logged */
-    int64_t begun_ns; /* of the pending lookup */
+    bool is_slow;     /* the last lookup was slow; of several in a row, only the first is logged */
+    int64_t begun_ns; /* when the pending lookup began */
     int64_t refresh_at_ns;
     char host[RESOLVER_HOST_SIZE];
-    char ip[INET6_ADDRSTRLEN];
-    char result[INET6_ADDRSTRLEN];
+    char ip[INET6_ADDRSTRLEN];     /* the last successful result; empty: none yet */
+    char result[INET6_ADDRSTRLEN]; /* written by the background thread (I1) */
 };
 
 void resolver_init(struct resolver *resolver, struct shard *shard) {
@@ -56,7 +56,8 @@ void resolver_find_blocking(const char *host, char *ip_out) {
     freeaddrinfo(found);
 }
 
-/* A copy that stays valid if the thread is abandoned. */
+/* The worker thread's private copy of a lookup. It stays valid if a shutdown abandons the thread and frees the
+ * entry. */
 struct question {
     char host[RESOLVER_HOST_SIZE];
     char ip[INET6_ADDRSTRLEN];

@@ -20,8 +20,8 @@ struct resolver {
 void resolver_init(struct resolver *resolver, struct shard *shard);
 void resolver_deinit(struct resolver *resolver);
 
-/* Both write an IP address (INET6_ADDRSTRLEN) if there is one, and otherwise leave ip_out unchanged. The cached form
- * returns the last successful result and starts a new lookup if that is missing or old, unless the server is
- * stopping. */
+/* Look up a hostname. Both functions write an IP address (INET6_ADDRSTRLEN bytes) if there is one, and otherwise leave
+ * ip_out unchanged. resolver_find_cached never blocks: it writes the last successful result, and starts a new lookup if
+ * that is missing or old, unless the server is stopping. */
 void resolver_find_cached(struct resolver *resolver, const char *host, char *ip_out);
 void resolver_find_blocking(const char *host, char *ip_out);

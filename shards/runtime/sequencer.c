@@ -1,7 +1,7 @@
 /* sequencer.c: steps T1 to T4 and R1 to R3 of test/model/inbox.pml.
  *
- * A take picks a horizon, the highest number it has seen, and gives all messages up to it. It never reads the stamp
- * clock, whose cache line every multicast writes.
+ * Each call of sequencer_take picks a *horizon*, the highest number that it has seen, and gives all messages up to it.
+ * It never reads the stamp clock, whose cache line every multicast writes.
  *
  *   I1  Every part numbered up to the horizon is in `parts` before any is given. Suppose a take finds part Y with
  *       number 8. Part X with number 7 may have been pushed after the inbox was read, or its stamp may have been read
@@ -36,6 +36,7 @@ static void note_number(struct sequencer *sequencer, uint64_t number) {
     sequencer->highest = MAX_OF(number, sequencer->highest);
 }
 
+/* Moves the inbox's messages to `open` if they are parts of a multicast, and otherwise to `singles`. */
 static void read_inbox(struct sequencer *sequencer) {
     for (struct message *message = inbox_take(sequencer->inbox), *next; message; message = next) {
         next = message->next;
@@ -50,7 +51,7 @@ static void read_inbox(struct sequencer *sequencer) {
     YIELD_POINT();
 }
 
-/* Parts arrive nearly in order of number, so the search is short. */
+/* Inserts a numbered part into `parts`. Parts arrive nearly in order of number, so the search is short. */
 static void insert_part(struct sequencer *sequencer, struct message *part) {
     struct message **at = &sequencer->parts;
     while (*at && (*at)->number > part->number)
@@ -59,6 +60,7 @@ static void insert_part(struct sequencer *sequencer, struct message *part) {
     *at = part;
 }
 
+/* Moves the parts whose stamp has got its number from `open` to `parts`. */
 static void read_stamps(struct sequencer *sequencer) {
     struct message *part = sequencer->open.first;
     sequencer->open.first = NULL;
@@ -142,6 +144,7 @@ void sequencer_requeue(struct sequencer *sequencer, struct message *first) {
     sequencer->requeued = first;
 }
 
+/* True if a message that has left the inbox could run now, which excludes a part whose stamp is still open. */
 static bool has_kept_work(const struct sequencer *sequencer) {
     if (sequencer->requeued || sequencer->singles.first || sequencer->parts)
         return true;

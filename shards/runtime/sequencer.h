@@ -1,8 +1,12 @@
-/* sequencer.h: puts the messages of one inbox into the global order.
+/* sequencer.h: puts the messages of one inbox into the global order (delivery.h).
  *
  * A part of a multicast has the number of its stamp (stamp.h). A single message has a value that the stamp clock had
  * before it was pushed. Parts run in order of number. Single messages run in order of arrival, each after the parts
- * whose number is not higher than its own.
+ * whose number is not higher than its own. For example:
+ *
+ *   arrived    part Y (8), single A (6), part X (7), part Z (open), single B (8)
+ *   run        A, X, Y, B
+ *   kept       Z
  *
  * The sequencer never waits. It keeps a part whose stamp is open, and later messages overtake it: its sender has not
  * finished, so no other shard has run a part of that multicast either.
@@ -24,8 +28,8 @@ struct sequencer_list {
 struct sequencer {
     struct inbox *inbox;
     struct stamp_clock *clock;
-    struct message *requeued;      /* already in order; they precede all others */
-    struct sequencer_list singles; /* in order of arrival */
+    struct message *requeued;      /* messages given back by sequencer_requeue; they precede all others */
+    struct sequencer_list singles; /* messages to this shard alone, in order of arrival */
     struct sequencer_list open;    /* parts without a number, in order of arrival */
     struct message *parts;         /* parts with a number, the highest first */
     uint64_t highest;              /* the highest number seen */

@@ -25,7 +25,7 @@ struct server {
     struct shard **shards;
     unsigned shard_count;
     struct placement placement;
-    size_t write_buffer_bytes; /* per shard: pending AOF data at which writes wait */
+    size_t write_buffer_bytes; /* per shard: the amount of unwritten AOF data at which writes wait */
     uint64_t hash_seed;
     char run_id[RUN_ID_CHARS + 1];
     char repl_id[RUN_ID_CHARS + 1]; /* replication ID; shard 0 only */
@@ -33,16 +33,16 @@ struct server {
     int64_t start_ms;
     exec_handler *const *handlers;
     const struct hooks *hooks;
-    const struct command_names *names; /* borrowed; NULL: nothing was renamed */
+    const struct command_names *names; /* the result of rename-command; borrowed; NULL: nothing was renamed */
     struct process_pid_file *pid_file; /* borrowed; NULL: none */
     enum supervised_mode supervisor;   /* as detected at startup; never SUPERVISED_AUTO */
     enum io_backend backend;
     struct io_sim *sim; /* the simulated environment, with IO_SIM */
     struct cpu_plan cpus;
-    double ticks_per_us; /* of shards/runtime/cycles.h */
+    double ticks_per_us; /* the rate of the clock of cycles.h */
     uint64_t base_bytes; /* used_bytes without any keys or clients */
     struct logger logger;
-    /* They exist during server_run, and are NULL in a simulation. */
+    /* The threads of background_io.h. They exist during server_run, and are NULL in a simulation. */
     struct io_worker *background_workers[BACKGROUND_QUEUE_COUNT];
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
@@ -73,14 +73,15 @@ struct server {
     struct tls_context *tls;
     struct shard_loads *loads;
     struct port_history *port_history;
-    _Atomic(struct linked_keys *) linked_keys; /* NULL until the first link */
+    _Atomic(struct linked_keys *) linked_keys; /* NULL until first needed (linked_keys.h) */
     struct protocol_abuse *abuse;
     struct shutdown *shutdown;
     struct repl_primary *primary;
     struct replica *replica;
     struct gossip_host *gossip; /* NULL unless cluster-enabled */
 
-    /* shard 0 writes; other shards have a snapshot through their engine */
+    /* The configuration that CONFIG SET changes. Only shard 0 uses it; the other shards read an immutable copy through
+     * their engine. */
     struct config *config;
     /* The configuration that the shards use, or will use once CONFIG SET has replied (live_config.h). */
     struct config *snapshot;
@@ -89,40 +90,42 @@ struct server {
     struct sentinel_host *sentinel; /* NULL unless a sentinel is running */
     struct process_title title;
     uint64_t used_peak_bytes; /* highest observed used_bytes */
-    int64_t used_peak_ms;     /* Unix time at which it was observed */
+    int64_t used_peak_ms;     /* Unix time at which used_peak_bytes was observed */
 
-    /* Any thread. */
+    /* Any thread may access the following fields, unless their comment says otherwise. */
     struct stamp_clock stamp_clock;
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
-    _Atomic uint64_t gather_gate;                              /* scatter_gather.c */
+    _Atomic uint64_t gather_gate;                              /* see scatter_gather_try_exclude */
     atomic_uint conn_count;                                    /* for maxclients */
     _Alignas(CACHE_LINE_BYTES) atomic_int_fast64_t used_bytes; /* read it with eviction_published_bytes */
     atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_stopping;
-    atomic_bool is_replica;        /* the role that clients see; engine.is_replica follows it */
-    atomic_bool is_link_up;        /* to the primary; shard 0 writes both */
+    atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */
+    /* the replication link to the primary is up; shard 0 writes this and is_replica */
+    atomic_bool is_link_up;
     pthread_mutex_t primary_mutex; /* guards primary_address */
     char primary_address[272];     /* "host:port"; empty on a primary */
     /* A write was left out of the effects (redis.set_repl, DEBUG POPULATE). Set before that write and never cleared,
      * so the handover of the key orders it before any command that reads the key. */
     atomic_bool has_unpropagated_writes;
-    _Atomic uint64_t
-        unpropagated_slots[KEYHASH_SLOT_COUNT / 64]; /* the same, with a bit for the slot of each key */
+    /* Like has_unpropagated_writes, with one bit for the slot of each key that was written. */
+    _Atomic uint64_t unpropagated_slots[KEYHASH_SLOT_COUNT / 64];
     atomic_int good_replicas;   /* for min-replicas-to-write; shard 0 writes it when it changes */
-    atomic_int acking_replicas; /* the same for min-replicas-to-ack */
+    atomic_int acking_replicas; /* for min-replicas-to-ack; shard 0 writes it when it changes */
     atomic_int stop_signal;     /* signal of the pending shutdown; 0: none */
-    struct shard *actor;        /* the shard that holds all batons; read under any baton */
-    atomic_bool is_visiting_on;
+    struct shard *actor; /* the coordinator of a transaction that holds all batons; read under any baton */
+    atomic_bool is_visiting_on;  /* the directive `visiting` */
     atomic_bool has_fallen_back; /* a shard uses epoll because it could not use io_uring */
-    pthread_mutex_t start_mutex; /* guards the next three: start-up only */
+    pthread_mutex_t start_mutex; /* guards `started`, `failed`, may_serve and each shard's is_open */
     pthread_cond_t start_changed;
-    unsigned started;                   /* shards whose io is open */
-    unsigned failed;                    /* shards that could not start */
-    bool has_failed;                    /* shard 0: could not listen, or the data could not be loaded */
-    atomic_uint shards_without_clients; /* this and the next: arrivals at the shutdown barriers */
+    unsigned started; /* shards whose io is open */
+    unsigned failed;  /* shards that could not start */
+    bool has_failed;  /* shard 0: could not listen, or the data could not be loaded */
+    /* The number of shards that have reached the first and the second waiting point of server_end_shard. */
+    atomic_uint shards_without_clients;
     atomic_uint shards_without_messages;
-    bool may_serve;            /* recovery is done: shards may run */
-    struct recovery *recovery; /* the last one; NULL: there was none */
+    bool may_serve;            /* all shard threads have opened their event loop or failed, and may go on */
+    struct recovery *recovery; /* the latest load of the data set; NULL: there was none */
     atomic_uint busy_shards;   /* shards running a busy script; see busy.h */
     atomic_uint slow_scripts;  /* see script_wait.h */
 };

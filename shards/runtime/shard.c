@@ -57,8 +57,9 @@ static void shard_run_messages(struct shard *shard, struct message *oldest) {
     shard->running = outer_running;
 }
 
-/* A message can be newer than the last poll, by however long this thread was busy or without a CPU. Its command must
- * not run at a time before the client sent it: a lock would expire early, or an expired key be returned. */
+/* Reads the wall clock again before messages run. A message can be newer than the last poll, by however long this
+ * thread was busy or without a CPU. Its command must not run at a time before the client sent it: a lock would expire
+ * early, or an expired key be returned. */
 static void shard_catch_up_clock(struct shard *shard) {
     int64_t wall_ms = io_fresh_wall_ms(shard->io);
     if (wall_ms != shard->engine.now_ms)
@@ -110,8 +111,8 @@ struct push_cause shard_get_cause(const struct shard *shard) {
     return (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator}; /* the ID is constant */
 }
 
-/* One script or transaction can cause any number of messages before the next flush, which closes a connection that is
- * over its hard limit. Such a connection takes no more. */
+/* Stops the pushes to a connection that is over its hard output limit. Only the next flush closes the connection, and
+ * one script or transaction can cause any number of messages before that. */
 ATTR_COLD static void shard_limit_pushes(const struct shard *shard, struct conn *conn, size_t unsent_bytes) {
     uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[conn->client_class].hard_bytes;
     if (hard_bytes != 0 && unsent_bytes >= hard_bytes && unsent_bytes > BLOB_SHARE_MIN_BYTES)

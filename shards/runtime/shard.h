@@ -1,8 +1,13 @@
 /* shard.h: a shard: one thread and the state it owns.
  *
- * Fields are grouped by who may access them: any thread (under the rules of their types), the baton holder, or only
- * the shard's own thread (its ring and sockets). A visitor that needs the last group sets wants_owner to have that
- * thread woken. */
+ * Fields are grouped by who may access them:
+ *
+ *   - Any thread, under the rules of their types.
+ *   - The holder of the shard's baton. That is the shard's own thread while it is awake, and may be a *visitor*, the
+ *     thread of another shard, while it sleeps (baton.h).
+ *   - Only the shard's own thread: its I/O ring and sockets.
+ *
+ * A visitor that needs the last group sets wants_owner, to have the shard's own thread woken. */
 #pragma once
 
 #include "cluster/replication/repl_log.h"
@@ -34,19 +39,22 @@ struct effect_reservation {
     struct repl_chunk *repl;     /* NULL: the replication log was off */
     uint64_t lsn;                /* 0: the shard had no LSNs, or the request does not write */
     uint8_t effects; /* enum commit_effect: what replicas have got outside commit_begin and commit_end */
-    struct effect_reservation *noted_in; /* while entered: whose `effects` are set; may be NULL */
-    struct effect_reservation *outer;    /* this and the next: what was entered before */
+    /* while entered: the reservation that records `effects`; may be NULL */
+    struct effect_reservation *noted_in;
+    /* While entered: the reservation and the replication target that were in use before. */
+    struct effect_reservation *outer;
     struct repl_target outer_target;
 };
 
 /* The shards that a global transaction stops (txn_global.h). Constant. */
 struct shard_stop {
     struct shard_set shards;
-    unsigned coordinator; /* runs it, and need not be one of them */
-    bool is_partial;      /* there are other shards, so it may have to be rolled back */
+    unsigned coordinator; /* the shard that runs the transaction; it need not be in `shards` */
+    bool is_partial;      /* some shards keep running, so the transaction may have to be rolled back */
 };
 
-/* States of a shard's random number generators. One that is all zero is absent. */
+/* The states of a shard's random number generators, which a retry reuses (txn_retry.h). A state of all zeros means that
+ * it was not saved. */
 struct shard_random {
     struct rng commands; /* engine.rng */
     uint64_t script;     /* shard.script_random */
@@ -57,11 +65,11 @@ struct shard {
     struct inbox *inbox;
     unsigned index;
     struct server *server;
-    struct io *io; /* io_wake only */
+    struct io *io; /* other threads may only pass it to io_wake */
     bool is_open;  /* io may be woken; under server->start_mutex */
     struct baton baton;
     atomic_bool wants_owner;        /* a visitor left work for the shard's own thread */
-    atomic_bool is_waking;          /* its thread was woken for slow work: do not visit */
+    atomic_bool is_waking;          /* the shard's thread was woken for slow work: do not visit */
     atomic_uint_fast64_t wanted_by; /* ticket of the global transaction that waits for the baton; 0: none */
     atomic_uint_fast64_t published_dirty; /* engine.stats.dirty as of the last tick */
 
@@ -77,49 +85,50 @@ struct shard {
 
     /* Baton holder only. */
     _Alignas(CACHE_LINE_BYTES) struct running_message running;
-    struct message *taken; /* from the inbox, not run yet */
+    struct message *taken; /* messages that the sequencer has given and that have not run yet */
     struct sequencer sequencer;
-    uint64_t last_stamp; /* the number of its latest multicast */
+    uint64_t last_stamp; /* the number of the shard's latest multicast (stamp.h) */
     struct engine engine;
     struct outbox outbox;
     struct turns turns;
     struct key_locks locks;
     /* The key locks of the running command, if it had to wait for them; else NULL. */
     const struct lock_waiter *holder;
-    struct effect_reservation *reservation; /* the one that is entered, or NULL */
+    struct effect_reservation *reservation; /* where effects go now; NULL: to the end of the logs */
     struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
-    const struct shard_stop *stop;          /* of the global transaction that holds the baton, or NULL */
-    /* Between a rollback and txn_retry: what the retry needs. */
+    const struct shard_stop *stop;          /* the global transaction that holds the baton, or NULL */
+    /* What the retry of a failed attempt needs. Set between the rollback and txn_retry. */
     struct shard_set retry_subscribers, retry_shards;
     struct shard_random retry_random;
     uint64_t script_random;        /* state of math.random, for scripts and functions */
     struct link retries;           /* requests to start again (txn_retry.h) */
-    struct link postponed_retries; /* those that wait for the end of a pause */
+    struct link postponed_retries; /* retries that wait for the end of a pause */
     const struct request *current; /* the request that is running, for handlers that answer later */
 
-    struct push_cause cause; /* of work that is done for a command which is not `current`; else all zero */
+    struct push_cause cause; /* the command that the shard works for, if not `current`; else all zero */
     int change_observers;    /* see shard_observe_changes */
     struct resp_client reply_client;  /* the connection of `current` */
     struct resp_client script_client; /* the running script, as the reader of the replies to its calls */
-    struct buf scratch;               /* replies that go through a position */
+    struct buf scratch;               /* builds a reply that is then copied into a reply position */
     struct bytes *argv;               /* decoded arguments of a batch item */
     int argv_cap;
     /* Sizes from which COMMANDLOG or other rare handling may apply (commandlog_configure). */
-    size_t large_output_bytes; /* of a connection's output buffer */
+    size_t large_output_bytes; /* compared with a connection's output buffer */
 
     size_t large_request_bytes;
     struct shard_counters counters;
-    uint64_t txn_count; /* transactions coordinated so far; source of their IDs */
-    struct aof *aof;    /* NULL: appendonly no */
-    bool has_lsns;      /* replies may have to wait (commit.h) */
-    struct task_queue tasks;
+    uint64_t txn_count;      /* transactions coordinated so far; source of their IDs */
+    struct aof *aof;         /* NULL: appendonly no */
+    bool has_lsns;           /* replies may have to wait (commit.h) */
+    struct task_queue tasks; /* incremental tasks (task.h) */
 
     /* The shard's own thread only. */
     pthread_t thread;
     struct conn_host host;
     struct link conns; /* every connection */
     struct hashtable conns_by_id;
-    /* On shard 0 while the link is up: the primary as a client. Not in `conns`; set its close_reason to close it. */
+    /* On shard 0 while the replication link is up: the primary as a client. It is not in `conns`; set its close_reason
+     * to close it. */
     struct conn *primary_conn;
     struct link resume;           /* connections that may take commands again (conn_suspend.h) */
     struct link gather_parts;     /* scatter-gather parts that need this thread */
@@ -130,8 +139,8 @@ struct shard {
     /* cycles_now() at the end of the last command, or at the start of a window or message. The next command is timed
      * from here, so each needs only one clock read. */
     uint64_t ticks;
-    uint64_t iteration;
-    int64_t next_tick_ns;
+    uint64_t iteration;      /* the number of the current event loop iteration */
+    int64_t next_tick_ns;    /* when cron_run is due, on the clock of io_now_ns */
     int64_t next_removal_ns; /* next cron_remove_keys; at most next_tick_ns */
     struct wake_coalescing coalesce;
     bool has_spun_for_replies; /* the spin found no replies, so the shard may sleep */
@@ -145,13 +154,13 @@ static inline void shard_assert_baton(const struct shard *shard) {
     dcheck(baton_is_mine(&shard->baton));
 }
 
-/* The same, and the caller must be the shard's own thread. */
+/* In debug builds, aborts unless the calling thread is the shard's own thread and holds its baton. */
 static inline void shard_assert_own_thread(const struct shard *shard) {
     dcheck(baton_is_mine(&shard->baton));
     dcheck(baton_is_own_thread(&shard->baton));
 }
 
-/* True inside a global transaction that holds the batons of both shards. */
+/* True inside a global transaction that holds the batons of both `shard` and shard number `other`. */
 static inline bool shard_is_held_with(const struct shard *shard, unsigned other) {
     return shard->stop != NULL &&
            (other == shard->stop->coordinator || shard_set_has(&shard->stop->shards, other));
@@ -162,7 +171,7 @@ static inline bool shard_stops_all(const struct shard *shard) {
     return shard->stop != NULL && !shard->stop->is_partial;
 }
 
-/* Gives a shard that is not running yet a heap, which it borrows. Without one it allocates from mimalloc. */
+/* Sets the heap of a shard that is not running yet. The shard borrows it. Without a heap it allocates from mimalloc. */
 static inline void shard_set_heap(struct shard *shard, struct heap *heap) {
     shard->engine.heap = shard->baton.heap = heap;
 }
@@ -196,18 +205,19 @@ static inline struct aof_reservation *shard_aof_reservation(const struct shard *
 /* The command that the shard is working for, if any. */
 struct push_cause shard_get_cause(const struct shard *shard);
 
-/* Queues a copy of a push message for one of the shard's connections; see conn_push_after. Returns true if the
- * connection has caused it. */
+/* Queues a copy of a push message for one of the shard's connections; see conn_push_after. Returns true if a command of
+ * that connection has caused the message. */
 bool shard_push(const struct shard *shard, struct conn *conn, struct buf_span message);
 
-/* engine_ops.find_arg_blob */
+/* engine_ops.find_arg_blob: the blob that holds this argument of the running command, or NULL. `ctx` is the shard. */
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg);
 
 /* Takes a message and sends it to shard `to`, which may be the sender, in the order of delivery.h. The target is
  * visited or woken at the end of the iteration. */
 void shard_send(struct shard *from, unsigned to, struct message *message);
 
-/* Call before sending any message, so that it does not overtake those that were collected. */
+/* Sends the messages that a feature has collected (outbox.send_collected). Call it before sending any other message,
+ * which must not overtake them. */
 static inline void shard_send_collected(struct shard *shard) {
     if (UNLIKELY(shard->outbox.send_collected != NULL))
         shard->outbox.send_collected(shard);
@@ -216,7 +226,8 @@ static inline void shard_send_collected(struct shard *shard) {
 /* Runs the messages that the sequencer gives; the caller holds the baton. Returns whether there was anything. */
 bool shard_run_inbox(struct shard *shard);
 
-/* A message.run_while_busy for messages whose `run` accesses no keys and may overtake others. */
+/* A message.run_while_busy that simply calls `run`. Use it for messages whose handler accesses no keys and may overtake
+ * others. */
 bool shard_run_while_busy(struct shard *shard, struct message *message, const struct message_busy *busy);
 
 /* Returns a new transaction ID, unique within the server. */

@@ -10,8 +10,8 @@
 
 /* Per server; zero-initialize it. */
 struct shard_loads {
-    _Alignas(CACHE_LINE_BYTES) atomic_uint conns[SHARDS_MAX]; /* including those on their way to the shard */
-    atomic_uint work[SHARDS_MAX];                             /* see conn_move.c */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint conns[SHARDS_MAX]; /* connections, including those in transit */
+    atomic_uint work[SHARDS_MAX];                             /* recent work; see conn_move.c */
     atomic_bool is_stuck[SHARDS_MAX]; /* see watchdog.h; such a shard gets no new connections */
     unsigned first_candidate;         /* see accept.c; shard 0 only */
 };

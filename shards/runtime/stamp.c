@@ -11,7 +11,8 @@
 #include "shards/runtime/spin.h"
 #include "shards/runtime/yield.h"
 
-/* The sender of a ready stamp is about to number it. Receivers that all did so at once would queue on the clock. */
+/* How long a receiver waits before it numbers a ready stamp itself. The sender is about to do so, and receivers that
+ * all did it at once would contend for the clock's cache line. */
 enum { STAMP_READY_SPINS = 8 };
 
 struct stamp *stamp_new(unsigned part_count, enum stamp_release release) {
@@ -22,7 +23,8 @@ struct stamp *stamp_new(unsigned part_count, enum stamp_release release) {
     return stamp;
 }
 
-/* I1 */
+/* Takes the clock's next value for a ready stamp (I1). Returns the stamp's number, which is that of a faster thread if
+ * there was one. */
 static uint64_t stamp_draw(struct stamp *stamp, struct stamp_clock *clock) {
     YIELD_POINT();
     uint64_t number = atomic_fetch_add(&clock->last, 1) + 1;

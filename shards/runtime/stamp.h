@@ -1,13 +1,18 @@
-/* stamp.h: numbers a multicast after all its parts have been pushed.
+/* stamp.h: numbers a multicast (delivery.h) after all its parts have been pushed.
  *
- * The parts of a multicast point to one stamp. It is open while they are pushed, and then gets the next value of the
- * server's stamp clock. So whoever sees that the clock has reached n, or sees any stamp with the number n, knows:
+ * The parts of a multicast point to one *stamp*. The stamp is *open* while they are pushed, and then gets the next
+ * value of the server's *stamp clock*, a shared counter:
+ *
+ *   open ---(the sender has pushed all parts)---> ready ---(any thread increments the clock)---> numbered
+ *
+ * So whoever sees that the clock has reached n, or sees any stamp with the number n, knows:
  *
  *   - Every multicast with a number up to n has been pushed to all its inboxes.
  *   - Every stamp that is still open will get a number above n.
  *
- * The second fact would be false if a sender incremented the clock and were preempted before storing the number. It
- * therefore first marks the stamp as ready, and any thread that finds it ready numbers it. Nobody waits for a sender.
+ * The second fact would be false if a sender incremented the clock and were preempted before storing the number. The
+ * sender therefore first marks the stamp as ready, and any thread that finds it ready numbers it. Nobody waits for a
+ * sender.
  *
  * Any thread may call these functions. All accesses are sequentially consistent (ADR 80). */
 #pragma once
@@ -24,9 +29,9 @@ struct stamp_clock {
     _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t last; /* the highest number issued */
 };
 
-/* Who releases the reference of each part. */
+/* Who releases the reference that each part of a multicast has to its stamp. */
 enum stamp_release {
-    STAMP_RELEASE_ON_RECEIPT, /* its receiver, after reading the number */
+    STAMP_RELEASE_ON_RECEIPT, /* the part's receiver, after reading the number */
     STAMP_RELEASE_ON_RETURN, /* the sender, when the part has come back; no other thread then writes `refs` */
 };
 

@@ -3,8 +3,8 @@
  * A task sees only a budget. Whenever an allowance is used up, the slice reads the clock and decides whether to grant
  * another, so no task reads the clock to find out when to stop.
  *
- *   I1  A class that has runnable tasks is in `turns`, waits at its barrier, or is running. A class in `turns` may be
- *       empty, because the owner of a task may unlink it. */
+ *   I1  A class that has runnable tasks is in `turns`, waits for the shard lock, or is running. A class in `turns` may
+ *       be empty, because the owner of a task may unlink it. */
 #include "shards/runtime/task.h"
 
 #include "core/base/min_max.h"
@@ -35,7 +35,7 @@ static const struct task_share {
 
 /* ---- slices ---- */
 
-/* Never true outside the simulator. */
+/* Decides at random whether a slice ends early. Never true outside the simulator. */
 static bool is_cut_now(void) {
     return YIELD_RANDOM(0) % 2 != 0;
 }
@@ -60,7 +60,7 @@ static const struct task_share *share_of(const struct shard *shard, const struct
     return &SHARES[queue - shard->tasks.classes];
 }
 
-/* Restores I1. */
+/* Appends the class to `turns` if it has runnable tasks and is not waiting already (I1). */
 static void class_schedule(struct shard *shard, struct task_class_queue *queue) {
     if (link_is_empty(&queue->tasks) || link_is_linked(&queue->turn) || queue->is_waiting_for_lock)
         return;
@@ -69,7 +69,7 @@ static void class_schedule(struct shard *shard, struct task_class_queue *queue) 
         queue->waiting_since_ns = io_fresh_ns(shard->io);
 }
 
-/* A task that finishes leaves the rest of the slice to the next one. */
+/* Runs one slice of a class. A task that finishes leaves the rest of the slice to the next one. */
 static void class_run_slice(struct shard *shard, struct task_class_queue *queue) {
     const struct task_share *share = share_of(shard, queue);
     int64_t now_ns = io_fresh_ns(shard->io);
@@ -130,7 +130,8 @@ void task_add(struct shard *shard, struct task *task) {
     class_schedule(shard, queue);
 }
 
-/* A visitor may go on to all other shards while its own clients wait, so it has only a share of the time on each. */
+/* The time that task_try_now may still spend in this iteration or visit. A visitor may go on to all other shards while
+ * its own clients wait, so it has only a share of the time on each. */
 static int64_t arrival_ns_max(struct shard *shard) {
     struct task_queue *queue = &shard->tasks;
     bool is_visit = !pthread_equal(pthread_self(), shard->thread);

@@ -1,5 +1,9 @@
 /* task.h: incremental tasks, which split long work into time slices.
  *
+ * KEYS on a large database, a snapshot or freeing a large value can take seconds. Done in one piece, such work would
+ * stall every client of the shard. A task instead does about 100 microseconds of it, a *slice*, and then lets the event
+ * loop go on.
+ *
  * Each task belongs to a class. The classes that have runnable tasks take turns, one slice per event loop iteration,
  * and the tasks of a class take turns in its slices. So a thousand queries delay a snapshot no more than one does. The
  * shard does not sleep while a task is runnable. A built-in task does the engine's lazy free work, and a command that
@@ -23,11 +27,11 @@ enum {
     TASK_LONG_SLICE_NS = 5 * TASK_SLICE_NS,
 };
 
-/* task.c has a table of their shares.
+/* The kinds of task. The table SHARES in task.c says how much time each gets.
  *
  * The tasks of some classes *list keys*: they may look at any key. Lent keys are absent from the table, so a slice that
  * ran then would miss keys that exist throughout. While any key may be lent, the slice of such a class therefore waits
- * as a barrier (LOCK_PASS_TO_LIST), and may then run during a visit. */
+ * for the shard lock (key_locks.h, LOCK_PASS_TO_LIST), and may then run during a visit. */
 enum task_class {
     TASK_CLASS_BACKGROUND, /* snapshots, lazy free, migration */
     TASK_CLASS_DEFRAG,
@@ -49,15 +53,15 @@ struct task {
 
 /* shard->tasks. Outside task.c, only `delayed` may be tested for being empty. */
 struct task_queue {
-    struct link turns; /* of the classes that have runnable tasks */
-    struct link delayed;
+    struct link turns;       /* the classes that have runnable tasks, the next to run first */
+    struct link delayed;     /* tasks that wait for their not_before_ns */
     struct task lazy_free;   /* queued while the engine has garbage */
     uint64_t arrival_period; /* see task_try_now: the iteration, and whether a visit has followed it */
-    int64_t arrivals_ns;     /* spent in that period */
+    int64_t arrivals_ns;     /* time that task_try_now has spent in arrival_period */
     struct task_class_queue {
-        struct link turn;
-        struct link tasks;
-        struct lock_waiter shard_lock;
+        struct link turn;              /* in task_queue.turns */
+        struct link tasks;             /* the runnable tasks of the class */
+        struct lock_waiter shard_lock; /* in use while is_waiting_for_lock */
         bool is_waiting_for_lock;
         int64_t waiting_since_ns;
     } classes[TASK_CLASS_COUNT];
@@ -77,9 +81,11 @@ void task_add(struct shard *shard, struct task *task);
 /* Like task_add, but delays the task until `until_ns` (io_now_ns clock). Only on the shard's own thread. */
 void task_add_delayed(struct shard *shard, struct task *task, int64_t until_ns);
 
-/* Runs a first slice of a task that is not queued, so that short work needs no further iteration. All such slices of an
- * iteration or a visit share TASK_LONG_SLICE_NS; after that, this does nothing. Returns true if the step has returned
- * false; otherwise pass the task to task_add. The caller holds the baton. If the task lists keys, none may be lent. */
+/* Runs a first slice of a task that is not queued, so that short work needs no further iteration. Returns true if the
+ * task's step has returned false; otherwise pass the task to task_add.
+ *
+ * All such slices of an iteration or a visit share TASK_LONG_SLICE_NS. Once that is spent, the function runs nothing
+ * and returns false. The caller holds the baton. If the task lists keys, no key may be lent. */
 bool task_try_now(struct shard *shard, struct task *task);
 
 /* Call at the end of each visit. */
@@ -95,8 +101,8 @@ struct task_slice {
     struct budget budget;
     struct shard *shard;
     int64_t deadline_ns;
-    bool is_cut_at_random; /* in the simulator */
+    bool is_cut_at_random; /* in the simulator, the slice may end before its deadline */
 };
 
-/* For periodic work that is not a task. `deadline_ns` is on the clock of io_fresh_ns. */
+/* Returns a slice for periodic work that is not a task. `deadline_ns` is on the clock of io_fresh_ns. */
 struct task_slice task_slice_until(struct shard *shard, int64_t deadline_ns);

@@ -16,7 +16,7 @@
 
 enum {
     MINIMUM_PER_SLICE = 5,
-    ESTIMATE_UNIT_WORK = 128, /* of conn_turn.estimates, which can therefore reach 8 ms */
+    ESTIMATE_UNIT_WORK = 128, /* the unit of conn_turn.estimates, which can therefore reach 8 ms */
     ESTIMATE_WEIGHT = 4,      /* a measurement moves an estimate by this fraction of the difference */
     OVERRUN_SLICES = 4,       /* see has_overrun */
 };
@@ -68,6 +68,7 @@ static inline int64_t routed_work_of(const struct shard *shard, unsigned owner) 
     return shard->turns.owners[owner].sent_work + (filling != NULL ? batch_work(filling) : 0);
 }
 
+/* True if the owner has at least a slice of this shard's work that has not come back (I2). */
 static inline bool is_full(const struct shard *shard, unsigned owner) {
     return routed_work_of(shard, owner) - shard->turns.owners[owner].returned_work >= slice_work(shard);
 }
@@ -111,7 +112,7 @@ ATTR_LINK_INLINE bool turn_may_continue(struct shard *shard, struct conn *conn) 
     return budget_spend(&turns->budget, work) && !turn_awaits_owner(shard, conn);
 }
 
-/* I3 */
+/* Appends the connection to the list of those that wait for `owner` (I3). */
 static void join_queue(struct shard *shard, struct conn *conn, unsigned owner) {
     struct turns *turns = &shard->turns;
     struct turn_owner *awaited = &turns->owners[owner];
@@ -144,7 +145,8 @@ bool turn_admit(struct shard *shard, struct conn *conn) {
     return false;
 }
 
-/* Commands of constant cost are not counted one by one, so the last of the window stands for all of them (I2). */
+/* Commands of constant cost are not counted one by one, so the owner of the window's last command stands for the whole
+ * window (I2). */
 bool turn_admit_window(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     const struct conn_window *window = &conn->host->window;
@@ -186,7 +188,8 @@ bool turn_is_due(const struct shard *shard, bool is_script_busy) {
     return find_next(shard, is_script_busy, &owner) != NULL;
 }
 
-/* A connection that closes leaves its list without notice. */
+/* Updates `awaited` and has_waiting. They can be out of date, because a connection that closes leaves its list without
+ * notice. */
 static void forget_empty_lists(struct turns *turns) {
     for (unsigned i = shard_set_next(&turns->awaited, 0); i < SHARDS_MAX;
          i = shard_set_next(&turns->awaited, i + 1))
@@ -218,7 +221,7 @@ void turn_serve_queue(struct shard *shard, bool is_script_busy) {
             continue;
         turns->served_iteration = iteration;
         turns->served_ticks = begun_ticks;
-        turns->conn = NULL; /* with the next line: nothing can refuse the first command */
+        turns->conn = NULL; /* this line and the next ensure that the first command is not refused */
         conn->turn.has_filled_owner = false;
         conn_resume(conn);
         turns->owners[owner].round_trip_end = routed_work_of(shard, owner);
@@ -239,7 +242,8 @@ static inline int64_t expected_work(const struct shard *shard, uint16_t estimate
     return estimate != 0 ? (int64_t)estimate * ESTIMATE_UNIT_WORK : slice_work(shard);
 }
 
-/* A moving average. It starts from a slice, so that a few cheap commands do not let a thousand slow ones through. */
+/* Updates an estimate as a moving average. It starts from a slice, so that a few cheap commands do not let a thousand
+ * slow ones through. */
 static void learn(const struct shard *shard, struct conn *conn, unsigned command_id, uint64_t ticks) {
     uint16_t *estimate = estimate_of(conn, command_id);
     int64_t sum = expected_work(shard, *estimate) * (ESTIMATE_WEIGHT - 1) + work_of(&shard->turns, ticks);
@@ -261,7 +265,7 @@ static int64_t add_estimate(struct shard *shard, struct batch *batch, const stru
         shard_set_add(&shard->outbox.to_wake, batch->to);
     shard->turns.routed_work += work;
     batch->estimated_work += work;
-    conn->in_flight += conn->turn.work_in_flight == 0;
+    conn->in_flight += conn->turn.work_in_flight == 0; /* released by read_timings */
     conn->turn.work_in_flight += work;
     if (is_full(shard, batch->to)) {
         conn->turn.has_filled_owner = true;
@@ -298,7 +302,8 @@ ATTR_LINK_INLINE void turn_note_pushed(struct shard *shard, const struct batch *
     shard->turns.owners[batch->to].sent_work += batch_work(batch);
 }
 
-/* An item without a reply has not run, or not completely, so its time says nothing. */
+/* Learns from the timings of a returned batch, and takes its estimates off their connections. An item without a reply
+ * has not run, or not completely, so its time is ignored. */
 ATTR_NOINLINE static void read_timings(struct shard *shard, const struct batch *batch) {
     const struct batch_timing *timing = batch->timings.items;
     for (size_t left = batch->timings.count; left != 0; left--, timing++) {

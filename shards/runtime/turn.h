@@ -1,24 +1,30 @@
 /* turn.h: connections take turns, so that a long pipeline cannot stall the other clients (ADR 189).
  *
- * A *turn* is the commands of one connection that the shard routes in a row. The *slice* is client-turn-us, and the
- * *minimum* is a fifth of it. Work is in nanoseconds of CPU time, as in budget.h. The rule:
+ * Suppose one client pipelines 10,000 LRANGEs of 100 microseconds each. If the shard ran all input as it arrives,
+ * another client's GET would wait a second. Instead, the first client's *turn* ends after a few of them, and the rest
+ * stays in its input until a later event loop iteration.
+ *
+ * A *turn* is the commands of one connection that the shard routes in a row. The *slice* is client-turn-us (250 by
+ * default), and the *minimum* is a fifth of it. Work is in nanoseconds of CPU time, as in budget.h. The rules:
  *
  *   I1  The turns of one event loop iteration share one slice. When it is used up, a turn ends after the minimum.
- *   I2  A turn also ends when it has sent to an owner that is *full*: it has a slice of this shard's work to do.
+ *   I2  A turn also ends when it has sent to an owner that is *full*: the owner has a slice of this shard's work to do.
  *       A connection with less than the minimum in flight is exempt.
  *   I3  A connection whose turn ends with input left waits in a queue. The queue is served oldest first, and only while
  *       the slice lasts. Any other connection gets a turn in the iteration in which its input arrives.
- *   I4  Those that wait for a full owner are passed over, but one of them gets a turn in each round trip to it.
+ *   I4  Connections that wait for a full owner are passed over, but one of them gets a turn in each round trip to that
+ *       owner.
  *   I5  A turn ends only between two commands, before the second is admitted. What has been routed is never reordered.
  *
  * So however many connections have a backlog, a new command is behind one slice on its own shard, and one slice from
  * each sender on its owner. Each of these may be longer by one command.
  *
  * Commands that run here are measured. A command for another shard is estimated from the connection's earlier commands
- * of the same name, and the first one counts as a whole slice. A command with TRAIT_CONSTANT_COST is neither: a window
- * of those on the fast path is not interrupted, and each counts as TURN_REQUEST_WORK.
+ * of the same name, and the first one counts as a whole slice. A command with TRAIT_CONSTANT_COST, such as GET, is
+ * neither measured nor estimated. A window of such commands (conn.h) on the fast path is not interrupted, and each
+ * counts as TURN_REQUEST_WORK.
  *
- * Only on the shard's own thread, unless a function names the baton holder. */
+ * Call these functions only on the shard's own thread, unless their comment allows any holder of the baton. */
 #pragma once
 
 #include "core/base/budget.h"
@@ -29,23 +35,23 @@ struct batch;
 struct request;
 struct shard;
 
-enum { TURN_REQUEST_WORK = 250 }; /* of any request in a batch, in addition to its estimate */
+enum { TURN_REQUEST_WORK = 250 }; /* the work of any request in a batch, in addition to its estimate */
 enum { TURN_TICK_SHIFT = 16 };
 
 /* What one shard knows about an owner, which may be itself. The amounts of work only grow. */
 struct turn_owner {
-    struct link waiting;    /* connections, by paused_link, oldest first */
-    int64_t sent_work;      /* of the batches that have been pushed */
-    int64_t returned_work;  /* of those that have come back */
+    struct link waiting;    /* connections that wait for this owner, by paused_link, oldest first */
+    int64_t sent_work;      /* the work of all batches that have been pushed to the owner */
+    int64_t returned_work;  /* the work of the batches that have come back */
     int64_t round_trip_end; /* the returned_work at which the first waiting connection is due (I4) */
 };
 
 /* One per shard. Fields are private, except that a simulator replaces `tick_work`. */
 struct turns {
     bool has_waiting;          /* `awaited` is not empty */
-    const struct conn *conn;   /* whose turn it is, in `iteration`; only compared */
-    uint64_t iteration;        /* of the latest turn */
-    struct budget budget;      /* of the latest turn */
+    const struct conn *conn;   /* the connection whose turn it is in `iteration`; only compared */
+    uint64_t iteration;        /* the event loop iteration of the latest turn */
+    struct budget budget;      /* the work that the latest turn may still do */
     uint64_t charged_ticks;    /* the time until which `budget` has been charged (cycles.h) */
     uint64_t tick_work;        /* the work of 2^TURN_TICK_SHIFT ticks */
     uint64_t slice_ticks;      /* when the iteration's first turn began */
@@ -54,7 +60,7 @@ struct turns {
     struct shard_set awaited;  /* owners whose list may have connections */
     uint64_t tickets;          /* connections that have ever joined the queue */
     uint64_t served_iteration; /* the latest iteration in which the queue was served */
-    uint64_t served_ticks;     /* when that began */
+    uint64_t served_ticks;     /* when serving began in served_iteration */
 };
 
 void turn_init(struct shard *shard);
@@ -63,8 +69,8 @@ void turn_deinit(struct shard *shard);
 /* True if at least a slice has passed from `begun_ticks` to `now_ticks` (cycles.h). For the baton holder. */
 bool turn_is_slice_over(const struct shard *shard, uint64_t begun_ticks, uint64_t now_ticks);
 
-/* How much of some work fits into a slice, if `amount` of it has taken `ticks`. At most INT32_MAX. For the baton
- * holder. */
+/* Returns how many units of some work fit into a slice, given that `amount` units have taken `ticks`. The result is at
+ * most INT32_MAX. Any holder of the baton may call it. */
 int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t ticks);
 
 /* ---- clients ---- */
@@ -73,25 +79,26 @@ int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t 
  * then in the queue, and the command must stay in its input. */
 bool turn_admit(struct shard *shard, struct conn *conn);
 
-/* After turn_admit or turn_begin_stream: true if the connection may route one more command. Time is charged up to
- * shard->ticks, so whatever a command causes before that advances counts against its connection. */
+/* After turn_admit or turn_begin_stream: true if the connection may route one more command. The turn is charged up to
+ * shard->ticks, so any work that a command causes before shard->ticks advances counts against its connection. */
 bool turn_may_continue(struct shard *shard, struct conn *conn);
 
-/* conn_host.on_more_input: turn_admit between two windows. */
+/* conn_host.on_more_input: like turn_admit, between two windows of a pipeline. */
 bool turn_admit_window(struct conn *conn);
 
 /* Moves a suspended connection (conn_suspend.h) to the end of the queue, which resumes it. For the baton holder, who
  * must also wake the shard. */
 void turn_enqueue(struct shard *shard, struct conn *conn);
 
-/* Serves the queue; once per iteration, after the inbox. `is_script_busy` suspends I4's passing over, because an owner
- * that runs a busy script stays full, and the next command may be SCRIPT KILL. */
+/* Gives turns to the waiting connections. Call it once per iteration, after the inbox. With `is_script_busy`, no
+ * connection is passed over (I4): an owner that runs a busy script stays full, and the next command may be SCRIPT
+ * KILL. */
 void turn_serve_queue(struct shard *shard, bool is_script_busy);
 
 /* True if a waiting connection could have its turn, so the shard must not sleep. For the baton holder. */
 bool turn_is_due(const struct shard *shard, bool is_script_busy);
 
-/* False if the last two functions need not be called. */
+/* False if no connection waits, so that turn_serve_queue and turn_is_due need not be called. */
 static inline bool turn_has_waiting(const struct turns *turns) {
     return UNLIKELY(turns->has_waiting);
 }
@@ -101,8 +108,8 @@ static inline bool turn_has_waiting(const struct turns *turns) {
 /* Begins a turn of a whole slice, so that clients cannot make the stream fall behind. */
 void turn_begin_stream(struct shard *shard, struct conn *conn);
 
-/* True if the stream's command counts on its own, so that turn_may_continue must be asked after it. Otherwise it is
- * enough to ask after its window. */
+/* True if this command of the stream is charged individually, so that turn_may_continue must be asked after it.
+ * Otherwise it is enough to ask after its window. */
 static inline bool turn_is_timed(const struct conn *conn, const struct conn_request *request) {
     return conn->host->window.is_timed || !request->is_simple;
 }
@@ -115,18 +122,20 @@ bool turn_awaits_owner(const struct shard *shard, const struct conn *conn);
 /* Adds the estimate of a request to the batch whose last item it is. The batch keeps the connection alive. */
 void turn_note_request(struct shard *shard, struct batch *batch, const struct request *request);
 
-/* Counts a transaction that has just been started with callbacks, the first of them in the batch for `owner`. It will
- * run after that batch has returned. */
+/* Adds the estimate of a transaction that has just been started with callbacks (callback.h), the first of them in the
+ * batch for `owner`. The transaction itself will run after that batch has returned. */
 void turn_note_txn(struct shard *shard, const struct request *request, unsigned owner);
 
-/* True, once, if the connection has started a slice of such transactions, and must now wait until they have run. */
+/* True if the transactions that turn_note_txn has counted for the connection add up to a slice. The connection must
+ * then wait until they have run. Resets the count when it returns true. */
 bool turn_take_txn_limit(const struct shard *shard, struct conn *conn);
 
 /* Improves an estimate with the time that a request has taken outside a batch. Ignores a request without
  * REQUEST_IS_TIMED, or from another shard. */
 void turn_learn(const struct shard *shard, const struct request *request, uint64_t ticks);
 
-/* Count a batch that is being pushed, and one that has returned. The latter may free connections. */
+/* Count a batch that is being pushed, and one that has returned. turn_note_returned drops the batch's references to
+ * connections, which may free them. */
 void turn_note_pushed(struct shard *shard, const struct batch *batch);
 void turn_note_returned(struct shard *shard, const struct batch *batch);
 

@@ -4,7 +4,7 @@
  * messages they send and handles them in a loop, so visits never nest. Work that needs the target's own thread
  * (socket output, fsync) sets wants_owner, and the visitor wakes that thread once, after releasing the baton.
  *
- * A target whose inbox keeps refilling is woken after a few rounds or one slice (turn.h), so that the visitor's own
+ * A target whose inbox keeps refilling is woken after a few passes or one slice (turn.h), so that the visitor's own
  * clients are served. */
 #include "shards/runtime/visit.h"
 
@@ -51,9 +51,10 @@ void visit_wake(struct shard *shard, struct shard *target) {
     io_wake(target->io);
 }
 
-/* The owner fences between clearing is_waking and reading the inbox. A sender fences between its push and reading
- * is_waking (baton_is_free). So either the sender sees the flag cleared or the owner sees the message. The wake-up
- * cannot be lost: visit_wake sends it after setting the flag, and it ends this sleep or a later one. */
+/* No message is lost while is_waking stops visits. The shard's thread has a memory fence between clearing is_waking and
+ * reading the inbox. A sender has one between its push and reading is_waking (baton_is_free). So either the sender sees
+ * the flag cleared or the shard's thread sees the message. The wake-up cannot be lost either: visit_wake sends it after
+ * setting the flag, and it ends this sleep or a later one. */
 void visit_wake_ack(struct shard *shard) {
     if (LIKELY(!atomic_load_explicit(&shard->is_waking, memory_order_relaxed)))
         return;
@@ -61,7 +62,8 @@ void visit_wake_ack(struct shard *shard) {
     baton_fence(&shard->baton);
 }
 
-/* The kernel puts a page on the NUMA node that first writes it, so a visitor from elsewhere would misplace memory. */
+/* True if both shards are on one NUMA node. The kernel puts a page on the node that first writes it, so a visitor from
+ * another node would misplace the target's memory. */
 static bool visit_is_near(const struct shard *shard, const struct shard *target) {
     const struct topology_cpu *cpus = shard->server->cpus.cpus;
     return cpus[shard->index].node == cpus[target->index].node;
@@ -73,7 +75,7 @@ void visit(struct shard *shard, struct shard *target) {
             return;
         YIELD_POINT();
         if (UNLIKELY(atomic_load_explicit(&target->is_waking, memory_order_relaxed)))
-            return; /* the woken thread will run it; see visit_wake_ack */
+            return; /* the woken thread will process the inbox; see visit_wake_ack */
         if (!atomic_load_explicit(&shard->server->is_visiting_on, memory_order_relaxed)) {
             shard->counters.wakes++;
             io_wake(target->io);

@@ -13,8 +13,8 @@ void visit_wake(struct shard *shard, struct shard *target);
 /* Allows visits again. The shard's own thread calls it after taking its baton and before reading its inbox. */
 void visit_wake_ack(struct shard *shard);
 
-/* Call before releasing the baton of `target`. Takes over its pending notifications, and sets wants_owner if work is
- * left for its own thread. */
+/* Ends a visit; call it before releasing the baton of `target`. `shard` takes over the duty to notify the destinations
+ * of the messages that the visit has sent. Sets wants_owner if work is left for the target's own thread. */
 void visit_finish(struct shard *shard, struct shard *target);
 
 /* Wakes the target's own thread if a visitor left it work that only the thread can do. */

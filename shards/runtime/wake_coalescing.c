@@ -1,4 +1,4 @@
-/* wake_coalescing.c: the thresholds.
+/* wake_coalescing.c: when coalescing starts and stops.
  *
  * Run queue delay is about 0.5% of the time on a dedicated CPU, and 35% or more on a CPU shared with clients, but
  * only 4% while coalescing. The threshold to start is therefore much higher than the one to continue. */

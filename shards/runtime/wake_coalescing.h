@@ -31,7 +31,7 @@ struct wake_coalescing_sample {
 };
 
 struct wake_coalescing {
-    unsigned events; /* to wait for; 0: wake for the first */
+    unsigned events; /* the number of events to wait for; 0: wake for the first */
     struct wake_coalescing_sample last;
     int64_t run_delay_permille; /* smoothed share of time spent in the run queue */
     int64_t backoff_until_ns;

@@ -32,6 +32,7 @@
 
 #include <sched.h>
 
+/* The shard's state that both the outer command and a restricted iteration use (I2). */
 struct saved_state {
     struct conn_window window;
     void (*on_prefetch)(struct conn *conn, struct conn_window *window);
@@ -64,12 +65,13 @@ static void lookup_commands(struct conn *conn, struct conn_window *window) {
     }
 }
 
-/* The owners of its keys must run WATCH. A subscriber's RESET would lose messages that have been counted. */
+/* True for the allowed commands that must wait for the script all the same. WATCH has to run on the owners of its keys.
+ * A subscriber's RESET would lose messages that have been counted. */
 static bool must_wait(const struct conn *conn, const struct command *command) {
     return command->id == COMMAND_WATCH || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
 }
 
-/* Returns false if the command must wait (I1). */
+/* Runs, queues or rejects one command (I1). Returns false if the command must wait. */
 static bool serve_command(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
     if (!reply_has_capacity(conn) || busy_is_caller(shard->server, conn)) /* a reply resumes it */
@@ -109,7 +111,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
     return true;
 }
 
-/* conn_host.on_commands */
+/* conn_host.on_commands during a restricted iteration. */
 static int serve_commands(struct conn *conn, const struct conn_request *requests, int count ATTR_UNUSED) {
     return serve_command(conn, requests) ? 1 : 0;
 }
@@ -176,7 +178,7 @@ static void serve_aof(struct shard *shard) {
 
 /* ---- the restricted iteration ---- */
 
-/* I3 */
+/* Starts the restricted loop. Takes the connection that is being read off the list of those with output (I3). */
 static void hold_output(struct shard *shard) {
     struct busy_loop *loop = shard->busy_loop;
     struct link sendable;
@@ -294,6 +296,7 @@ void busy_loop_poll(struct shard *host, struct shard *actor) {
         handoff_grant(host, actor);
 }
 
+/* Ends the restricted loop on one shard: releases the held output and requeues the postponed messages. */
 static void serve_end(struct shard *shard) {
     struct busy_loop *loop = shard->busy_loop;
     if (loop->is_on)

@@ -27,14 +27,15 @@ struct request;
 struct shard;
 
 struct busy_loop {
-    atomic_int handoff; /* enum handoff_state; any thread */
-    bool is_on;
-    struct link held;          /* connections whose output must not leave yet (conn->output_link) */
+    atomic_int handoff;        /* enum handoff_state; any thread */
+    bool is_on;                /* a restricted iteration has run since the script became busy */
+    struct link held;          /* connections whose output must not leave yet, by conn->output_link */
     struct message *postponed; /* messages that wait, oldest first */
     struct message *postponed_last;
-    bool has_postponed_ordered; /* one of them is from a shard, and epoch markers must not overtake it */
-    bool is_message_drained;    /* the script's message has no other request left to run */
-    int64_t next_marker_ns;     /* when the next epoch marker is due */
+    /* a postponed message is from a shard, and epoch markers must not overtake it */
+    bool has_postponed_ordered;
+    bool is_message_drained; /* the script's message has no other request left to run */
+    int64_t next_marker_ns;  /* when the next epoch marker is due */
 };
 
 /* Call when a script on `actor` becomes busy. Returns the calling thread's own shard (the host), or NULL in the

@@ -44,10 +44,10 @@
 #include "shards/txn/txn_retry.h"
 
 enum {
-    CRON_SLICE_NS = 500 * NS_PER_US,      /* times active-expire-effort */
+    CRON_SLICE_NS = 500 * NS_PER_US,      /* a slice of expiry is this times active-expire-effort */
     CRON_PACED_SLICE_NS = 25 * NS_PER_US, /* while a subscriber lags (notify_pace.h) */
-    CRON_PAUSE_NS = 3 * CRON_SLICE_NS,
-    CRON_CLIENTS_MIN = 50, /* per tick; more if needed to check all in a second */
+    CRON_PAUSE_NS = 3 * CRON_SLICE_NS,    /* between two slices while expired keys remain */
+    CRON_CLIENTS_MIN = 50, /* clients checked per tick; more if needed to check all in a second */
     CRON_CLIENTS_MAX = 1000,
     CRON_QUIET_MS = 2000, /* idle time before a client's buffers are freed */
 };
@@ -110,7 +110,7 @@ static void cron_client(struct shard *shard, struct conn *conn) {
     conn_move_consider(shard, conn);
 }
 
-/* Rotates the list: checked clients move to its end. */
+/* Checks the clients at the front of the list, and moves them to its end. */
 static void cron_clients(struct shard *shard, int hz) {
     uint64_t count = CLAMP(shard->conn_count / (uint64_t)hz + 1, CRON_CLIENTS_MIN, CRON_CLIENTS_MAX);
     for (uint64_t i = 0; i < count && i < shard->conn_count; i++) {
@@ -121,7 +121,8 @@ static void cron_clients(struct shard *shard, int hz) {
     }
 }
 
-/* Resumes the connections whose writes wait for buffer space if they are now to get an error instead. */
+/* Resumes the connections that wait for buffer space or for an index, if their commands are now to get an error
+ * instead. */
 static void cron_stalled(struct shard *shard) {
     if (busy_is_any(shard->server) || disk_stall_is_any(shard->server))
         conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
@@ -129,8 +130,9 @@ static void cron_stalled(struct shard *shard) {
         conn_suspend_end(shard, SUSPEND_WRITER_HOLD);
 }
 
-/* The backlog shares its blocks with the streams of replicas, so they are allocated uncounted. As in Redis, it counts
- * up to its size. What it holds beyond that for lagging replicas does not count: evictions would add to it. */
+/* Tells eviction how much of the replication backlog counts as used memory. The backlog shares its blocks with the
+ * streams of replicas, so they are allocated uncounted. As in Redis, it counts up to its configured size. What it holds
+ * beyond that for lagging replicas does not count, because evictions would add to it. */
 static void cron_sample_memory(struct shard *shard) {
     if (shard->index != 0)
         return;

@@ -6,5 +6,5 @@ struct shard;
 /* Runs the periodic work that is due and sets the time of the next tick. */
 void cron_run(struct shard *shard);
 
-/* A slice of active expiry; sets the time of the next one. Each tick begins with one. */
+/* Runs one slice of active expiry and sets the time of the next slice. Each tick begins with one. */
 void cron_remove_keys(struct shard *shard);

@@ -1,4 +1,4 @@
-/* dispatch.h: command id -> handler. */
+/* dispatch.h: the tables that map a command's ID to its handler. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -6,5 +6,5 @@
 /* COMMAND_COUNT handlers, by command id; constant. */
 exec_handler *const *dispatch_handlers(void);
 
-/* The same for Sentinel mode, where PUBLISH delivers a hello message to the sentinel. */
+/* The handlers for Sentinel mode, where the sentinel itself handles PUBLISH (hello messages) and ROLE. */
 exec_handler *const *dispatch_sentinel_handlers(void);

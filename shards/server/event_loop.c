@@ -1,19 +1,28 @@
-/* event_loop.c: the steps of an event loop iteration.
+/* event_loop.c: the steps of an event loop iteration. Read this file first.
  *
- *   1. Poll: submit, sleep if nothing is due, reap completions.
- *   2. Process the inbox, and continue the work that waited for the shard's own thread, including the
- *      connections that wait for their turn.
+ * A shard's thread serves its own sockets, the messages of other shards, and background work. It takes each kind in
+ * bulk, so that one poll, one message per destination, one AOF write and one send per connection serve many commands:
+ *
+ *   1. Poll: submit I/O, sleep if nothing is due, and collect the completions. This receives the clients' bytes.
+ *   2. Process the inbox, and continue the work that waited for the shard's own thread, including the connections that
+ *      wait for their turn (turn.h).
  *   3. Dispatch the completions: parse commands, and run them or add them to the outbox.
- *   4. Push the outbox, visit or wake the destinations, and process immediate replies.
+ *   4. Push the outbox, visit or wake the destinations (baton.h), and process the replies that are already back.
  *   5. Run cron and incremental tasks, within a budget.
  *   6. Flush the AOF and send the replies.
  *
- * Step 2 must precede step 3: a command may run immediately only after every message that had been sent when its
- * bytes were reaped.
+ * Why is the inbox processed between receiving and parsing? Suppose client A sends `MSET a 1 b 1`. The owner of `a` has
+ * run its part, and client B reads the new `a`. B then sends `GET b` to the owner of `b`, whose part is still in the
+ * inbox. That part was pushed before B's bytes were received, so step 2 runs it before step 3 runs the GET.
  *
- * An idle shard with outstanding replies spins briefly, because they usually arrive within a microsecond and a
- * wake-up costs more than a receive and a send. If none arrives, the next iteration releases the baton, rechecks the
- * inbox and sleeps until the next timer. */
+ *   I1  A command runs immediately only after every message that had been sent when its bytes were received.
+ *   I2  Step 6 passes the iteration's effects to the AOF before it sends replies, so that they share one write.
+ *   I3  Only the shard's own thread runs the loop. It holds the baton throughout, except at the safepoint for global
+ *       transactions, and while it sleeps in step 1.
+ *
+ * An idle shard with outstanding replies spins briefly, because they usually arrive within a microsecond and a wake-up
+ * costs more than a receive and a send. If none arrives, the next iteration releases the baton, rechecks the inbox and
+ * sleeps until the next timer. */
 #include "shards/server/event_loop.h"
 
 #include "cluster/replication/repl_log.h"
@@ -60,7 +69,7 @@
 
 enum {
     EVENT_LOOP_SPINS = 400,            /* inbox checks for outstanding replies: about 20 us */
-    EVENT_LOOP_EXCHANGE_PASSES = 8,    /* maximum rounds of step 4 */
+    EVENT_LOOP_EXCHANGE_PASSES = 8,    /* the most passes of step 4 */
     EVENT_LOOP_TIMER_MAX_MS = 1000,    /* a cron tick always precedes later timers */
     EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether suspended commands may continue */
 };
@@ -89,6 +98,7 @@ static inline bool event_loop_has_due_turn(const struct shard *shard) {
     return turn_has_waiting(&shard->turns) && turn_is_due(shard, busy_is_any(shard->server));
 }
 
+/* True if the shard has work that needs no I/O event, so that it must not sleep. */
 static bool event_loop_is_busy(const struct shard *shard) {
     return event_loop_has_due_turn(shard) || !link_is_empty(&shard->resume) ||
            sequencer_has_work(&shard->sequencer) || task_is_due(shard) ||
@@ -96,7 +106,7 @@ static bool event_loop_is_busy(const struct shard *shard) {
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
 
-/* Returns true if a message arrived. */
+/* Spins briefly on the inbox. Returns true if a message has arrived. */
 static bool event_loop_spin(const struct shard *shard) {
     for (int i = 0; i < EVENT_LOOP_SPINS; i++) {
         if (sequencer_has_work(&shard->sequencer))
@@ -131,7 +141,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
     return MIN_OF(replication_next_ns(shard), at_ns) - now_ns;
 }
 
-/* Coalescing is off with the AOF: its threads also cause run queue delay, and its completions must not wait. */
+/* Plans wake coalescing (wake_coalescing.h) for the next period. It is off with the AOF, whose threads also cause run
+ * queue delay, and whose completions must not wait. */
 static void event_loop_plan_coalescing(struct shard *shard) {
     const struct config *config = shard->engine.config;
     struct conn_host *host = &shard->host;
@@ -197,7 +208,7 @@ static void event_loop_resume_conns(struct shard *shard) {
     publish_txn_after_resume(shard);
 }
 
-/* Step 2. */
+/* Step 2: processes the inbox, and continues the work that waited for this thread. */
 static void event_loop_run_inbox(struct shard *shard) {
     int64_t received_ns = shard->repl_log->is_on ? io_fresh_ns(shard->io) : 0;
     commit_check_alarm(shard, received_ns);
@@ -250,7 +261,7 @@ static void event_loop_serve_blocked(struct shard *shard) {
     outbox_notify(shard);
 }
 
-/* Step 5. */
+/* Step 5: periodic and incremental work. */
 static void event_loop_run_background(struct shard *shard) {
     if (io_now_ns(shard->io) >= shard->next_tick_ns)
         cron_run(shard);
@@ -267,7 +278,7 @@ static void event_loop_run_background(struct shard *shard) {
     task_run(shard);
 }
 
-/* Step 6. */
+/* Step 6: writes the effects, and then sends the replies (I2). */
 static void event_loop_flush(struct shard *shard) {
     if (shard->aof) {
         aof_flush(shard);
@@ -286,12 +297,12 @@ static void event_loop_flush(struct shard *shard) {
 }
 
 void event_loop_run_once(struct shard *shard, bool may_sleep) {
-    shard_assert_own_thread(shard);
+    shard_assert_own_thread(shard); /* I3 */
     txn_global_safepoint(shard);
     event_loop_poll(shard, may_sleep);
     event_loop_begin(shard);
     uint64_t begun = shard->ticks;
-    event_loop_run_inbox(shard);
+    event_loop_run_inbox(shard); /* I1 */
     event_loop_run_input(shard);
     event_loop_exchange(shard);
     event_loop_run_background(shard);

@@ -7,7 +7,8 @@
 
 struct shard;
 
-/* Opens the shard's io on the calling thread, which becomes its own. False: `why` says what failed. */
+/* Opens the shard's io on the calling thread, which becomes the shard's own. Returns false on failure, with the reason
+ * in `why`. */
 bool event_loop_open(struct shard *shard, char *why, size_t why_size);
 
 /* Runs one iteration; may sleep if `may_sleep`. */

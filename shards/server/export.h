@@ -10,5 +10,5 @@ struct server;
  * code. */
 int export_run(struct server *server, const char *path);
 
-/* The same, but only loads the files of `check`, to see whether a start could. */
+/* Like export_run, but only loads the files of `check` and writes nothing, to see whether a start could load them. */
 int export_try_load(struct server *server, const struct recovery_check *check);

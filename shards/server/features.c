@@ -1,4 +1,4 @@
-/* features.c: expands features.def. */
+/* features.c: expands features.def into the layout of a shard's allocation, and into the calls of each column. */
 #include "shards/server/features.h"
 
 #include "core/base/mem.h"
@@ -37,7 +37,7 @@
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
 
-/* The features whose state is allocated with the shard. */
+/* The first two expansions skip the FEATURE_POINTER rows, whose state is not allocated with the shard. */
 #define FEATURE_POINTER(...)
 
 struct shard_block {
@@ -55,7 +55,7 @@ struct shard *features_alloc_shard(void) {
     return &block->shard;
 }
 
-/* The calls of all features. */
+/* The remaining expansions make the calls of all rows. */
 #undef FEATURE_POINTER
 #define FEATURE_POINTER FEATURE
 #define NONE            ((void)0)

@@ -117,8 +117,8 @@ static int main_serve(struct server *server) {
     bool is_bound = listeners_bind(server);
     struct process_pid_file pid_file = {.path = process_pid_path(config, is_background)};
     server->pid_file = is_bound && pid_file.path ? &pid_file : NULL;
-    if (server->pid_file &&
-        !process_pid_file_is_taken(&pid_file)) /* else it waits until the data is loaded */
+    /* a PID file in use is claimed after loading */
+    if (server->pid_file && !process_pid_file_is_taken(&pid_file))
         process_pid_file_claim(&pid_file, &server->logger);
     int code = is_bound ? main_run_shards(server, parent_fd) : 1;
     if (server->listeners->count != 0) /* shard 0 has not run */
@@ -198,7 +198,8 @@ static int main_run(struct config *config, int argc, char **argv) {
         start_check_persistence(config, &notes);
         bool has_users = acl_update_load(server, &notes);
         main_log_lines(&server->logger, &notes);
-        pid_t launched = getpid(); /* a daemon has another, and its standard error is the log */
+        /* A daemon has another PID than this, and its standard error is the log. */
+        pid_t launched = getpid();
         code = has_users && main_load_tls(server) ? main_serve(server) : 1;
         if (code != 0 && server->logger.path != NULL && getpid() == launched)
             fprintf(stderr, "basalt-server: failed; the reason is at the end of %s\n", server->logger.path);
@@ -212,7 +213,8 @@ static int main_run(struct config *config, int argc, char **argv) {
 out:
     buf_deinit(&notes);
     command_names_free(names);
-    /* The unit restarts a server that exits with 1 while it runs, but must not repeat a failed start (ADR 177). */
+    /* The systemd unit restarts a server that exits with 1 while it runs, but must not repeat a failed start (ADR
+     * 177). */
     return code != 0 && process_supervisor(config) == SUPERVISED_SYSTEMD ? EX_UNAVAILABLE : code;
 }
 

@@ -35,6 +35,7 @@
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
 
+/* hooks.on_key_changed: tells WATCH, client tracking, migration and the search indexes of a changed key. */
 static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash) {
     struct shard *shard = ctx;
     if (shard->watch->keys.count != 0)
@@ -51,6 +52,8 @@ static void server_on_view_changed(struct shard *shard) {
     publish_txn_run_change(shard, &shard->pubsub->view_changed, pubsub_drop_foreign_channels);
 }
 
+/* hooks.end_visit: does for a visited shard what the end of an event loop iteration would, as far as a visitor can.
+ * Returns true if work is left for the shard's own thread. */
 static bool server_end_visit(struct shard *shard) {
     search_indexing_run(shard);
     eviction_publish_change(shard);

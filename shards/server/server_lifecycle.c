@@ -3,9 +3,9 @@
  * At start-up each shard thread pins itself and opens its event loop. Then shard 0 opens the listeners, the data is
  * loaded while clients get -LOADING (loading.h), and the shards start serving.
  *
- * Shutdown sets is_stopping and wakes every thread. Each closes its connections, waiting for their in-flight
- * commands. Shards keep processing messages until all have reached server_wait_for_all_shards, so none is sent to, visited
- * or woken after its event loop is closed. */
+ * Shutdown sets is_stopping and wakes every thread. Each shard closes its connections, and waits for their commands in
+ * flight. It then keeps processing messages until all shards have got that far (server_wait_for_all_shards), so that no
+ * shard is sent to, visited or woken after its event loop is closed. */
 #include "shards/server/server_lifecycle.h"
 
 #include "core/base/heap.h"
@@ -246,7 +246,8 @@ struct shard_place {
     unsigned index;
 };
 
-/* A heap shares no page with other shards, so the shard's small blocks are on its NUMA node too. */
+/* Creates one shard in a new heap. It runs on the shard's CPU, and a heap shares no page with other shards, so even the
+ * shard's small blocks are on its NUMA node. */
 static void server_add_shard(void *ctx) {
     const struct shard_place *place = ctx;
     struct server *server = place->server;
@@ -297,6 +298,7 @@ void server_free(struct server *server) {
 
 /* ---- a shard's thread ---- */
 
+/* Reports whether the shard could open its event loop. If it could, waits until server_run lets the shards go on. */
 static void server_count_start(struct shard *shard, bool is_ok) {
     struct server *server = shard->server;
     pthread_mutex_lock(&server->start_mutex);
@@ -309,7 +311,7 @@ static void server_count_start(struct shard *shard, bool is_ok) {
     pthread_mutex_unlock(&server->start_mutex);
 }
 
-/* Runs the event loop until all shards have reached this barrier. */
+/* Counts this shard in `arrivals`, and runs the event loop until all shards are counted. */
 static void server_wait_for_all_shards(struct shard *shard, atomic_uint *arrivals) {
     atomic_fetch_add_explicit(arrivals, 1, memory_order_acq_rel);
     while (atomic_load_explicit(arrivals, memory_order_acquire) < shard->server->shard_count) {
@@ -463,7 +465,7 @@ static void server_prepare_recovery(struct server *server) {
     gate_close(server, GATE_LOADING);
 }
 
-/* For top, perf and debuggers. */
+/* Names the shard's thread, for top, perf and debuggers. */
 static void server_name_thread(const struct shard *shard) {
     char name[16];
     snprintf(name, sizeof name, "shard-%u", shard->index % SHARDS_MAX);
@@ -489,7 +491,7 @@ static unsigned server_create_threads(struct server *server) {
     return count;
 }
 
-/* While the shards wait for may_serve. A failure counts like that of a shard. */
+/* Starts the HTTP thread while the shards wait for may_serve. A failure counts like that of a shard. */
 static bool server_start_metrics(struct server *server) {
     struct server_block *block = CONTAINER_OF(server, struct server_block, server);
     if (server->config->metrics_port && !(block->http = metrics_http_start(server)))

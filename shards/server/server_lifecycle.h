@@ -9,8 +9,8 @@ struct config;
 struct server;
 struct shard;
 
-/* Gives the names of the configuration's rename-command lines, NULL in *names_out when there are none. The caller frees
- * them even on failure, which is reported on standard error. */
+/* Gives the command names that result from the configuration's rename-command lines or from Sentinel mode; *names_out
+ * is NULL if there are none. The caller frees them even on failure, which is reported on standard error. */
 bool server_rename_commands(const struct config *config, struct command_names **names_out);
 
 /* Gives a server without shards. Borrows `config` until server_free. On failure: NULL, and the reason in `why`. */

@@ -39,6 +39,8 @@ static void shard_on_db_replaced(void *ctx, int db) {
     replication_note_flush(ctx, db);
 }
 
+/* engine_ops.may_replay_differ: true if the command may read a key whose write was left out of the effects, so that
+ * replaying the command could give another result. */
 static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
     const struct server *server = ((const struct shard *)ctx)->server;
     if (LIKELY(!atomic_load(&server->has_unpropagated_writes)))

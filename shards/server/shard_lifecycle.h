@@ -6,5 +6,5 @@
 /* Gives a new shard, without starting its thread. */
 struct shard *shard_new(struct server *server, unsigned index);
 
-/* Frees it; the thread has ended. */
+/* Frees a shard whose thread has ended. */
 void shard_free(struct shard *shard);

@@ -1,5 +1,7 @@
-/* start_check.c: without the check of the files, the first sign would be a failed save, when memory holds the only
- * copy. */
+/* start_check.c: checks the files and ports before a start.
+ *
+ * Without the check of the files, the first sign of a wrong permission would be a failed save, when memory holds the
+ * only copy of the data. */
 #include "shards/server/start_check.h"
 
 #include "core/base/buf.h"

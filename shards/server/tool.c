@@ -33,11 +33,12 @@ static const char *base_name(const char *path) {
     return slash ? slash + 1 : path;
 }
 
-/* These two return the exit code, or -1 if the command line is wrong. */
+/* The command line of redis-check-rdb. Returns the exit code, or -1 if the arguments are wrong. */
 static int run_as_check_rdb(int argc, char **argv) {
     return argc == 2 ? tool_verify_rdb(3, (char *[]){argv[0], argv[0], argv[1], NULL}) : -1;
 }
 
+/* The command line of redis-check-aof. Returns the exit code, or -1 if the arguments are wrong. */
 static int run_as_check_aof(int argc, char **argv) {
     if (argc == 2)
         return tool_verify_aof(3, (char *[]){argv[0], argv[0], argv[1], NULL});

@@ -30,7 +30,7 @@ static void print_finding(void *context, enum config_finding kind, const char *p
     printf("%s: %s: %.*s\n", place, words[kind], (int)text.len, text.ptr);
 }
 
-/* The following checks append one line per error. */
+/* ---- checks; each appends one line per error ---- */
 
 static void check_renames(const struct config *config, struct buf *errors) {
     struct command_names *names = command_names_new();
@@ -45,7 +45,7 @@ static void check_renames(const struct config *config, struct buf *errors) {
     command_names_free(names);
 }
 
-/* For a file that the server creates if it is missing. */
+/* Checks that a file can be written, or created if it is missing. */
 static void check_writable(const char *directive, const char *path, struct buf *errors) {
     char copy[PATH_MAX];
     if (!path || !path[0] || access(path, W_OK) == 0)

@@ -37,9 +37,9 @@ static int try_load(struct server *server, const void *check) {
 }
 
 static int load(struct verification *v, struct recovery_check check) {
-    fflush(stdout); /* the log does not go through its buffer */
+    fflush(stdout); /* the log bypasses the buffer of stdout */
     v->config.loglevel = LOGLEVEL_WARNING;
-    v->config.io_backend = IO_BACKEND_EPOLL; /* there are no clients, and this one needs no permission */
+    v->config.io_backend = IO_BACKEND_EPOLL; /* there are no clients, and epoll needs no permission */
     return tool_with_server(&v->config, v->program, try_load, &check);
 }
 
@@ -67,7 +67,7 @@ static int fix_and_check_aof(struct verification *v) {
     return tool_fix_aof(v->path, v->answers) ? check_aof(v) : 1;
 }
 
-/* Returns the exit code. */
+/* Reads the server options that follow the path, and calls `run`. Returns the exit code. */
 static int run_with_options(int argc, char **argv, FILE *answers, int (*run)(struct verification *v)) {
     struct verification v = {.program = argv[0], .path = argv[2], .answers = answers};
     bool has_config_file = argc > 3 && strncmp(argv[3], "--", 2) != 0;

@@ -43,7 +43,7 @@ static bool is_enabled(const struct query *q, enum metric metric) {
     return (metrics[metric].needs & ~q->enabled) == 0;
 }
 
-/* The result is a struct row_array. */
+/* Reports this shard's non-zero rows. The result is a struct row_array. */
 static void stats_collect(struct shard *shard, const void *input, void *result) {
     const struct query *q = input;
     struct row_array *rows = result;
@@ -123,7 +123,7 @@ static const struct scatter_gather_ops stats_ops = {.result_bytes = sizeof(struc
                                                     .finish = stats_finish,
                                                     .free_input = mem_free};
 
-/* The parsers return false after replying with an error. */
+/* Replies with an error and returns false, which is how the parsers of this file fail. */
 static bool refuse(struct exec *x, const char *text) {
     resp_errorf(x->out, "ERR %s", text);
     return false;

@@ -7,13 +7,14 @@
 #include "shards/slots/shard_ports.h"
 #include "shards/slots/slots.h"
 
-/* These return false after replying with an error. */
+/* Returns false after replying with an error, unless cluster mode is on. */
 static bool require_cluster(struct exec *x) {
     if (!x->engine->config->cluster_enabled)
         shard_ports_refuse(x);
     return x->engine->config->cluster_enabled;
 }
 
+/* Like require_cluster, but a request from a shard port also passes. */
 static bool require_cluster_or_port(struct exec *x) {
     return port_request_is_running(x->host) || require_cluster(x);
 }

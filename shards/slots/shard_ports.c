@@ -57,7 +57,7 @@ static void reply_myid(const struct topology *t, struct resp_out *out) {
 
 static void reply_myshardid(const struct topology *t, struct resp_out *out) {
     struct port_node node = node_of(t, t->myself);
-    node.id[0] = 'f'; /* unlike any node's ID */
+    node.id[0] = 'f'; /* so that it differs from every node's ID */
     resp_bulk_cstr(out, node.id);
 }
 

@@ -11,7 +11,7 @@
 /* A query under construction. */
 struct check {
     struct redirect_query query;
-    const struct engine *engine; /* in which to look the keys up; NULL: do not */
+    const struct engine *engine; /* the engine in which to look the keys up; NULL: do not look them up */
     bool has_key;
     struct bytes first_key;
 };
@@ -61,7 +61,7 @@ static void check_add_keys(struct check *check, const struct request *r, const s
         check_add_command(check, queued->items[i].command, queued->items[i].argc, queued->items[i].argv);
 }
 
-/* Starts with what is known without the keys. */
+/* Starts a query with what is known without the keys. `slot_check` is as in struct request. */
 static struct check check_of(const struct command *command, uint32_t flags, unsigned slot_check) {
     unsigned mode = slot_check & REQUEST_SLOT_MODES;
     flags |= command->flags;
@@ -85,7 +85,8 @@ static bool check_passes(const struct shard *shard, const struct check *check, s
 
 /* ---- on the coordinator ---- */
 
-/* ASKING matters only on a primary and READONLY only on a replica, so one mode is enough. */
+/* The connection's enum request_slot_mode. ASKING matters only on a primary and READONLY only on a replica, so one mode
+ * is enough. */
 static unsigned mode_of(const struct shard *shard, const struct conn *conn) {
     if (conn->is_asking && slots_view(shard)->primary == CLUSTER_VIEW_NONE)
         return REQUEST_SLOT_ASKING;
@@ -116,13 +117,15 @@ bool slot_check_admit(const struct shard *shard, const struct conn *conn, struct
     if (!check.has_key)
         return true;
     r->slot_check = (uint16_t)(mode | check.query.slot);
-    return check_passes(shard, &check, error);
+    bool is_served = check_passes(shard, &check, error);
+    dcheck(!is_served || !check.query.is_cross_slot); /* I3 of slot_check.h */
+    return is_served;
 }
 
 /* ---- where the command runs ---- */
 
 static bool is_from_tls_client(const struct request *r) {
-    return r->to.conn != NULL && r->to.conn->is_tls; /* constant */
+    return r->to.conn != NULL && r->to.conn->is_tls; /* is_tls is constant, so any shard may read it */
 }
 
 static bool check_or_reply(struct shard *shard, const struct check *check, const struct command *command,

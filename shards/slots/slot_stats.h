@@ -5,7 +5,7 @@
 #include "shards/slots/slots.h"
 
 struct slot_counters {
-    uint64_t ticks; /* cycles.h */
+    uint64_t ticks; /* execution time (cycles.h) */
     uint64_t in_bytes;
     uint64_t out_bytes;
 };
@@ -17,7 +17,7 @@ static inline bool slot_stats_is_on(const struct shard *shard) {
 /* Applies cluster-slot-stats-enabled. */
 void slot_stats_configure(struct shard *shard);
 
-/* CONFIG RESETSTAT. */
+/* Zeroes the shard's counters, for CONFIG RESETSTAT. */
 void slot_stats_reset(struct shard *shard);
 
 /* The request's size in RESP, for EXEC that of the whole transaction. */
@@ -26,7 +26,7 @@ uint64_t slot_stats_request_bytes(const struct request *r);
 /* Adds to a slot's counters, if statistics are on. */
 void slot_stats_add(struct shard *shard, unsigned slot, struct slot_counters amounts);
 
-/* The same for the request's slot, if it has one. */
+/* Adds to the counters of the request's slot, if it has one. Of a command with several parts, only part 0 counts. */
 static inline void slot_stats_record(struct shard *shard, const struct request *r,
                                      struct slot_counters amounts) {
     if (UNLIKELY(r->slot_check != 0) && r->to.part == 0)

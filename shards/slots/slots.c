@@ -95,6 +95,7 @@ static void note_reassigned(struct slots *slots, const struct cluster_view *old)
             slot_set_add(&slots->reassigned, slot);
 }
 
+/* Makes the update's view that of one shard, unless the shard has a later one. */
 static void slots_apply(struct shard *shard, void *ctx) {
     struct slots_update *update = ctx;
     struct slots *slots = shard->slots;

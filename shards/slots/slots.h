@@ -1,4 +1,7 @@
-/* slots.h: each shard's current cluster view, and its replacement. The caller holds the shard's baton. */
+/* slots.h: each shard's current cluster view, and its replacement.
+ *
+ * A *view* (cluster/view/cluster_view.h) is an immutable table of the nodes and of the slots that they own. Each change
+ * of the cluster produces a new one, which all shards then share. The caller holds the shard's baton. */
 #pragma once
 
 #include "cluster/view/cluster_view.h"
@@ -14,8 +17,8 @@ struct slots {
     const uint64_t *stable;         /* bitmap of the slots in which `view` lets every command run */
     bool lacks_keys;                /* see slot_check_has_all_keys */
     struct slot_counters *counters; /* by slot; NULL while slot statistics are off */
-    struct slot_set reassigned;     /* their owner has changed; cleared by pubsub_drop_foreign_channels */
-    uint64_t last_sequence;         /* shard 0: of the latest update started */
+    struct slot_set reassigned; /* slots whose owner has changed; cleared by pubsub_drop_foreign_channels */
+    uint64_t last_sequence;     /* on shard 0: the number of the latest update that it has started */
 };
 
 /* At start-up: adapts the configuration to cluster mode. Returns why it is contradictory, or NULL. */
@@ -39,6 +42,6 @@ static inline const struct cluster_view *slots_view(const struct shard *shard) {
 void slots_install(struct shard *shard, struct cluster_view *view,
                    void (*done)(struct shard *shard, void *ctx), void *ctx);
 
-/* The same, complete on return. The caller holds all batons (a SCOPE_NODE handler with exec.is_nested), or the shards
- * have not started. */
+/* Like slots_install, but the view is installed when the call returns. The caller holds all batons (a SCOPE_NODE
+ * handler with exec.is_nested), or the shards have not started. */
 void slots_install_now(struct server *server, struct cluster_view *view);

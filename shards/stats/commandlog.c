@@ -3,6 +3,7 @@
  * As in Redis, an entry keeps a limited number of arguments of limited length, and notes what was truncated. Secrets
  * are never copied. Sizes are not measured per command: the fast paths already branch on large output, and a large
  * request is noticed by the general parser, which sends its window to the slow path.
+ *
  *   I1  An entry reaches the coordinator before its command's reply (the inbox is FIFO and the reply is sent later),
  *       so the connection is still alive when its address and name are read. */
 #include "shards/stats/commandlog.h"
@@ -79,7 +80,7 @@ uint64_t commandlog_max_len(const struct config *config, enum commandlog_kind ki
     return (uint64_t)lengths[kind];
 }
 
-/* -1, which disables a log, becomes a value that is never reached. */
+/* The threshold of a log. -1, which disables the log, becomes a value that is never reached. */
 static uint64_t commandlog_threshold(const struct config *config, enum commandlog_kind kind) {
     const int64_t thresholds[COMMANDLOG_KINDS] = {config->slowlog_log_slower_than,
                                                   config->commandlog_request_larger_than,
@@ -151,7 +152,8 @@ static void commandlog_put_arg(struct resp_out *out, struct bytes arg, size_t by
 
 static void commandlog_copy_args(struct commandlog_entry *entry, struct commandlog_args args) {
     struct resp_out out;
-    buf_grow(&entry->args, 1); /* here, so that it counts towards maxmemory, unlike a reply */
+    /* Allocate in this layer, so that the buffer counts towards maxmemory, unlike a reply (buf.h). */
+    buf_grow(&entry->args, 1);
     resp_out_init(&out, &entry->args, 2);
     entry->argc = args.count;
     for (int i = 0; i < args.count; i++) {

@@ -21,25 +21,25 @@ struct commandlog_list {
 
 struct commandlog {
     struct commandlog_list of[COMMANDLOG_KINDS];
-    struct commandlog_list
-        held[COMMANDLOG_KINDS]; /* of commands that may yet be rolled back (stats.journal) */
+    /* Entries of commands that may yet be rolled back (stats.journal). */
+    struct commandlog_list held[COMMANDLOG_KINDS];
 };
 
 /* The part of a command's arguments that an entry shows. */
 struct commandlog_args {
-    const struct bytes
-        *argv; /* `count` of them; each has its whole `len`, but only `bytes_max` bytes may be read */
+    /* `count` arguments. Each has its whole `len`, but only `bytes_max` bytes of it may be read. */
+    const struct bytes *argv;
     int count;
-    int missing_count;
-    int secret_from;
+    int missing_count; /* further arguments that the entry leaves out */
+    int secret_from;   /* the arguments from this index on are redacted */
     size_t bytes_max;
 };
 
-/* Borrows the request's arguments. Has none if the command is never logged. */
+/* Describes the request's arguments, which the result borrows. The result is empty if the command is never logged. */
 struct commandlog_args commandlog_args_of(const struct config *config, const struct request *request);
 
-/* Makes `args` independent of the request by copying to `memory`, which is aligned like a pointer and has
- * commandlog_args_bytes bytes. */
+/* commandlog_args_move makes `args` independent of the request by copying the arguments to `memory`. That must be
+ * aligned like a pointer and have the size that commandlog_args_bytes returns. */
 size_t commandlog_args_bytes(const struct commandlog_args *args);
 void commandlog_args_move(struct commandlog_args *args, void *memory);
 
@@ -60,11 +60,13 @@ bool commandlog_applies(const struct config *config, enum commandlog_kind kind, 
 void commandlog_record(struct shard *shard, enum commandlog_kind kind, const struct request *request,
                        uint64_t value, const struct commandlog_args *args);
 
-/* Add or discard the held entries. Call one of them before the reply is sent. */
+/* Add or discard the entries that were held back during an attempt (undo_log.h). Call one of the two before the reply
+ * is sent. */
 void commandlog_add_held(struct shard *shard);
 void commandlog_drop_held(struct shard *shard);
 
-/* Measures the reply at offset `begin`. Ignores that of a part of a command, which is measured once it is merged. */
+/* Logs the reply at offset `begin` if it is large. The reply of one part of a command is ignored, because the merged
+ * reply is measured. */
 void commandlog_measure_reply(struct shard *shard, const struct request *request, const struct buf *reply,
                               size_t begin);
 

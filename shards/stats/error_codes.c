@@ -37,6 +37,7 @@ unsigned error_codes_find_or_add(struct error_stats *errors, unsigned *count, st
         code = BYTES_LIT(OVERFLOW_CODE); /* I1 */
         i = find(errors, *count, code);
     }
+    dcheck(i < STATS_ERRORS_MAX); /* I1 */
     if (i == *count)
         memcpy(errors[(*count)++].code, code.ptr, code.len);
     return i;

@@ -35,8 +35,8 @@ struct hotkeys_session {
 /* Sums over the commands that have keys. */
 struct hotkeys_totals {
     uint64_t all[HOTKEYS_METRICS];
-    uint64_t selected[HOTKEYS_METRICS]; /* those in the selected slots */
-    uint64_t sampled[HOTKEYS_METRICS];  /* of these, the sampled ones */
+    uint64_t selected[HOTKEYS_METRICS]; /* the commands in the selected slots */
+    uint64_t sampled[HOTKEYS_METRICS];  /* the sampled commands among `selected` */
 };
 
 /* shard->stats->hotkeys; NULL before the first HOTKEYS command. */
@@ -47,7 +47,7 @@ struct hotkeys {
     uint64_t overhead_ticks;             /* spent in hotkeys_record */
 };
 
-/* Takes the state, which may be NULL. */
+/* Frees a shard's state, which may be NULL. */
 void hotkeys_free(struct hotkeys *hotkeys);
 
 /* Copies the session, unless the shard has a later version. Call stats_configure afterwards. */
@@ -62,5 +62,5 @@ void hotkeys_record(struct shard *shard, const struct request *request, uint64_t
 
 struct hotkeys_times hotkeys_read_times(const struct shard *shard);
 
-/* Stops the shard's copy of the session if its DURATION is over. True if it did; call stats_configure then. */
+/* Stops the shard's copy of the session if its DURATION is over. Returns true if it did; call stats_configure then. */
 bool hotkeys_expire(struct shard *shard);

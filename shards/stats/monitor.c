@@ -2,6 +2,7 @@
  *
  * Without monitors the cost is one load of server->stats->monitor_count per command. A slow monitor is subject to
  * the output buffer limits and never delays other clients.
+ *
  *   I1  A shard's count is the length of its list, and monitor_count is their sum. Other threads use both only as
  *       hints: lines that reach a shard without monitors are dropped.
  *   I2  Lines are queued after the client's outstanding replies, so the +OK of MONITOR comes first.
@@ -80,8 +81,8 @@ static void monitor_put_origin(struct buf *line, const struct conn *conn) {
         buf_printf(line, "[%d %s]", conn->db, conn->addr);
 }
 
-/* `conn` is NULL for a call from a script. CMD_SKIP_MONITOR is ignored: in Redis it only means that EVAL and similar
- * commands feed the monitors themselves, ahead of their calls. */
+/* Appends the line for one command. `conn` is NULL for a call from a script. CMD_SKIP_MONITOR is ignored: in Redis it
+ * only means that EVAL and similar commands feed the monitors themselves, ahead of their calls. */
 static void monitor_put_line(struct shard *shard, const struct conn *conn, int db,
                              const struct command *command, int argc, const struct bytes *argv) {
     if (command->flags & CMD_ADMIN)

@@ -19,7 +19,7 @@ struct conn;
 
 struct monitor {
     struct link clients; /* connections of this shard, by monitor_link */
-    struct buf lines;    /* not sent yet */
+    struct buf lines;    /* formatted lines that have not been sent yet */
     size_t
         limit_bytes; /* the output size at which a monitor is closed, or SIZE_MAX; follows the configuration */
     bool has_dropped;  /* lines are missing, because `lines` has reached the output limit */

@@ -1,10 +1,17 @@
-/* stats.c: updates one shard's counters.
+/* stats.c: updates one shard's counters. Read this file first.
  *
- * The hot path is stats_record_call: a few additions to the command's counters and one to its histogram. Rare cases
- * (errors, slow commands) cost one comparison each.
+ * A counter shared by all threads would cost a cache miss on every command. So each shard counts what it runs, and INFO
+ * adds the shards up. The hot path is stats_record_call: a few additions to the command's counters and one to its
+ * histogram. Rare cases (errors, slow commands) cost one comparison each.
  *
- * A fanned-out command (MGET over three shards) counts as one call, on part 0. Its duration is the sum over all
- * parts, which only the coordinator knows: see stats_record_merged. */
+ * The sums must look as if one thread had run each command once. For example, an MGET over three shards whose parts
+ * take 2, 3 and 4 microseconds is one call of 9 microseconds plus the time of the merge.
+ *
+ *   I1  A command that runs in parts counts as one call, on part 0. Every part adds its time. The histogram and the
+ *       slow log get the total, which only the coordinator knows (stats_record_merged).
+ *   I2  A script that is rolled back and retried counts once. During an attempt, each update is also written to
+ *       stats.journal, from which stats_rollback takes it back.
+ *   I3  Only the holder of a shard's baton updates its counters, so they need no atomics. */
 #include "shards/stats/stats.h"
 
 #include "core/base/mem.h"
@@ -47,7 +54,7 @@ void stats_configure(struct shard *shard) {
     stats->inspect_ticks = hotkeys_is_tracking(stats->hotkeys) ? 0 : stats->slow_ticks;
 }
 
-/* Returns the index of the error code in stats.errors. */
+/* Counts one error with this code. Returns the index of the code in stats.errors. */
 static unsigned stats_count_error(struct stats *stats, struct bytes code) {
     if (code.len > RESP_ERROR_CODE_MAX || code.len == 0)
         code = BYTES_LIT("ERR");
@@ -59,7 +66,8 @@ static unsigned stats_count_error(struct stats *stats, struct bytes code) {
     return i;
 }
 
-/* Returns 1 + the index of the error code, or 0. */
+/* Counts a command's error replies as failed calls. Returns 1 + the index of the error code in stats.errors, or 0 if no
+ * code was counted here. */
 ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command_stats *command,
                                              const struct resp_out *reply) {
     if (reply->error_code[0]) {
@@ -70,7 +78,7 @@ ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command
     return 0;
 }
 
-/* Completes the entry with the command, which may be NULL, and its duration. */
+/* Appends an entry to the journal (I2), after adding the command, which may be NULL, and its duration. */
 ATTR_COLD static void stats_journal_append(struct stats *stats, const struct command *command, uint64_t ticks,
                                            struct stats_journal_entry entry) {
     entry.command = command ? command->id : COMMAND_COUNT;
@@ -165,12 +173,13 @@ ATTR_HOT_INLINE void stats_add_to_histogram(const struct stats *stats, struct co
 
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,
                                  uint64_t ticks) {
+    shard_assert_baton(shard); /* I3 */
     struct command_stats *command = &shard->stats->commands[r->command->id];
     unsigned error = 0;
     bool is_part = UNLIKELY(r->flags & REQUEST_IS_PART);
     if (!is_part)
         stats_add_to_histogram(shard->stats, command, ticks);
-    if (!is_part || r->to.part == 0) {
+    if (!is_part || r->to.part == 0) { /* I1 */
         command->calls++;
         shard->stats->calls++;
         if (UNLIKELY(reply->errors != 0))
@@ -208,7 +217,7 @@ void stats_record_merged(struct shard *shard, const struct request *r, struct st
         stats_record_slow(shard, r, merged.args, ticks);
 }
 
-/* Returns the index of the error code in stats.errors. */
+/* Counts an error line that no handler has counted. Returns the index of its code in stats.errors. */
 static unsigned stats_record_error(struct shard *shard, struct bytes error) {
     const char *space = error.len ? memchr(error.ptr, ' ', error.len) : NULL;
     shard->engine.stats.errors++;
@@ -318,8 +327,8 @@ void stats_reset(struct shard *shard) {
     stats->reads_before = shard->host.reads;
     stats->writes_before = shard->host.writes;
     stats->protocol_errors_before = shard->host.protocol_errors;
-    struct engine_stats *engine =
-        &shard->engine.stats; /* `commands` is a sequence number, not shown by INFO */
+    /* `commands` is kept: it is a sequence number, which INFO does not show. */
+    struct engine_stats *engine = &shard->engine.stats;
     *engine = (struct engine_stats){.dirty = engine->dirty, .commands = engine->commands};
     shard->counters = (struct shard_counters){0};
 }

@@ -34,8 +34,8 @@ struct error_stats {
 
 enum {
     STATS_ERRORS_MAX = 128, /* distinct codes per shard; see error_codes.h */
-    STATS_PRECISION = 4,    /* of command_stats.times, in bits */
-    STATS_SAMPLES = 16,     /* of rates, one per tick */
+    STATS_PRECISION = 4,    /* the precision of command_stats.times, in bits */
+    STATS_SAMPLES = 16,     /* samples for the instantaneous rates, one per tick */
 };
 
 /* Counter values at one tick, for the instantaneous rates. */
@@ -46,7 +46,7 @@ struct stats_sample {
     uint64_t net_out_bytes;
     uint64_t iterations;
     uint64_t iteration_ticks;
-    uint64_t repl_in_bytes; /* this and the next: on shard 0 only */
+    uint64_t repl_in_bytes; /* the two replication counters are set on shard 0 only */
     uint64_t repl_out_bytes;
 };
 
@@ -78,28 +78,29 @@ struct stats_journal DYNARRAY(struct stats_journal_entry);
 
 /* A shard's counters. Only this module updates them. */
 struct stats {
-    struct error_stats *errors; /* error_count of them, in order of appearance */
+    struct error_stats *errors; /* error_count entries, in order of appearance */
     unsigned error_count;
-    bool is_timing;                /* latency-tracking */
+    bool is_timing;                /* latency-tracking is on */
     uint64_t slow_ticks;           /* the lower of the slow log and latency monitor thresholds */
     uint64_t inspect_ticks;        /* duration from which a command is slow or tracked; 0 during HOTKEYS */
-    uint64_t calls;                /* of all commands */
+    uint64_t calls;                /* calls of all commands */
     struct stats_journal *journal; /* if set, receives an entry per command */
-    uint64_t net_in_before;        /* values of the connection host's counters at the last reset */
+    uint64_t net_in_before;        /* the *_before fields are the counters of shard->host at the last reset */
     uint64_t net_out_before;
     uint64_t reads_before;
     uint64_t writes_before;
     uint64_t protocol_errors_before;
     int64_t over_limit_at_ms; /* on shard 0: the last tick, if maxmemory was exceeded then; else 0 */
-    uint64_t over_limit_ms;   /* how long it had been exceeded by then */
+    uint64_t over_limit_ms;   /* how long maxmemory had been exceeded at over_limit_at_ms */
     struct stats_sample samples[STATS_SAMPLES];
     uint64_t sample_count;
     struct stats_client_scan walk;
     size_t recent_max_input_bytes; /* largest client buffers in the last scan */
     size_t recent_max_output_bytes;
-    struct command_stats *commands; /* COMMAND_COUNT */
+    struct command_stats *commands; /* COMMAND_COUNT entries, by command ID */
     struct hotkeys *hotkeys;
-    /* Of the shard's thread, as of its last tick: a visitor cannot read them. */
+    /* The CPU times of the shard's thread as of its last tick. They are stored because a visitor cannot measure
+     * them. */
     struct cpu_times cpu_times;
     int64_t cpu_wait_ns; /* cpu_run_delay_ns; only with metrics-port */
 };
@@ -107,7 +108,7 @@ struct stats {
 /* Per server; any thread. */
 struct stats_shared {
     atomic_uint_fast64_t next_commandlog_ids[COMMANDLOG_KINDS];
-    atomic_uint monitor_count; /* of all shards */
+    atomic_uint monitor_count; /* MONITOR clients on all shards */
 };
 
 void stats_init(struct shard *shard);
@@ -118,9 +119,10 @@ void stats_configure(struct shard *shard);
 
 struct stats_call {
     uint64_t ticks;
-    size_t reply_at; /* offset of its reply in the buffer */
-    bool
-        is_in_script; /* its reply is not the client's, and HOTKEYS charges the script's declared keys instead */
+    size_t reply_at; /* the offset of the command's reply in the buffer */
+    /* A script has called the command. Its reply is not the client's, and HOTKEYS charges the script's declared keys
+     * instead. */
+    bool is_in_script;
 };
 
 /* Records an executed command: its counters, and its entries in SLOWLOG, COMMANDLOG and HOTKEYS. For a part of a
@@ -131,7 +133,7 @@ void stats_record_call(struct shard *shard, const struct request *request, const
 struct stats_merged {
     uint64_t part_ticks; /* the sum over all parts */
     uint64_t merge_ticks;
-    const struct commandlog_args *args; /* NULL: those of the request */
+    const struct commandlog_args *args; /* the arguments to log; NULL: those of the request */
 };
 
 /* Passes a command that ran in parts to the histogram, the slow log and the latency monitor, once. */
@@ -161,7 +163,7 @@ void stats_sample_client(struct shard *shard, struct conn *conn);
 /* Samples the rates and publishes the largest client buffers. Call at each tick. */
 void stats_tick(struct shard *shard);
 
-/* On shard 0, after stats_tick. */
+/* Adds the server-wide values to the tick's sample. Call it on shard 0, after stats_tick. */
 void stats_tick_server(struct shard *shard, const struct stats_server_sample *now);
 
 /* On shard 0: raises the memory peak to `used_bytes`, if that is higher. */

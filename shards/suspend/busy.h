@@ -1,6 +1,10 @@
 /* busy.h: which shards are held up by a long script, transaction or command, so that requests for them get -BUSY.
  *
- * script_busy.c writes `word` and `client`. Any thread may read it. */
+ * A script becomes *busy* when it has run longer than busy-reply-threshold. Each shard publishes that in one atomic
+ * word: the kind of work, whether it can still be killed, and a run number that tells one run from the next.
+ * Coordinators read the words to refuse commands, instead of sending them to a shard that cannot answer.
+ *
+ * script_busy.c writes `word` and `client`. Any thread may read them. */
 #pragma once
 
 #include "core/resp/reply_err.h"
@@ -13,6 +17,7 @@ struct buf;
 struct conn;
 struct server;
 
+/* The low bits of busy.word: a state in BUSY_STATE_BITS, and flags. The run number begins at BUSY_RUN_SHIFT. */
 enum busy_state {
     BUSY_MAY_BE_KILLED = 1,
     BUSY_HAS_WRITTEN = 2,
@@ -28,7 +33,8 @@ enum busy_state {
 struct busy {
     atomic_uint_fast64_t word; /* run number and enum busy_state; 0: not busy */
     atomic_uintptr_t client;   /* the calling connection; compare only, never dereference */
-    /* For the watchdog (watchdog.h), and written by the shard's own thread. They publish no other data. */
+    /* The next two fields are for the watchdog (watchdog.h). The shard's own thread writes them, and they publish no
+     * other data. */
     atomic_uint_fast64_t heartbeat; /* changes with each event loop iteration, also a restricted one */
     atomic_bool is_watched;         /* the shard has started and has not begun to close */
 };
@@ -38,10 +44,10 @@ static inline void busy_beat(struct busy *busy) {
                           memory_order_relaxed);
 }
 
-/* Is any script busy? */
+/* True if a script, transaction or command is busy on any shard. */
 bool busy_is_any(const struct server *server);
 
-/* Has the watchdog (watchdog.h) found a shard stuck? Looks at every shard, so ask rarely. */
+/* True if the watchdog (watchdog.h) has found a shard stuck. It looks at every shard, so ask rarely. */
 bool busy_is_any_stuck(const struct server *server);
 
 /* True if this connection called a busy script. Its later commands wait instead of getting -BUSY, as in Redis. */
@@ -50,10 +56,10 @@ bool busy_is_caller(const struct server *server, const struct conn *conn);
 /* Appends the -BUSY error for the busy script or function; the script variant if none is busy any more. */
 void busy_put_error(const struct server *server, struct buf *error);
 
-/* The state word of the script that holds up shard `index`, or any shard; 0 if there is none. */
+/* The busy.word of the script that holds up shard `index`, or any shard, respectively; 0 if there is none. */
 uint64_t busy_word(const struct server *server, unsigned index);
 uint64_t busy_any_word(const struct server *server);
 
-/* The -BUSY error for a state word: return it, or append its text. */
+/* Return the -BUSY error that belongs to a busy.word, or append its text. */
 enum reply_err busy_word_error(uint64_t word);
 void busy_put_word_error(uint64_t word, struct buf *error);

@@ -11,7 +11,7 @@ void conn_suspend_init(struct conn_suspend *suspend) {
 void conn_suspend(struct conn *conn, enum suspend_reason reason) {
     struct shard *shard = conn->host->ctx;
     shard_assert_baton(shard);
-    link_remove(&conn->paused_link);
+    link_remove(&conn->paused_link); /* I1 */
     link_push_back(&shard->suspend->waiting[reason], &conn->paused_link);
 }
 
@@ -31,10 +31,10 @@ void conn_resume_soon(struct conn *conn) {
         link_push_back(&shard->resume, &conn->paused_link);
 }
 
-/* A connection that returns to the list waits for the next call. Connections leave it one by one: one may start a busy
- * script, whose nested loop must find the others. */
+/* Resumes the connections of a list. One that returns to the list waits for the next call. They leave the list one by
+ * one, because one of them may start a busy script, whose nested event loop must find the others. */
 static void resume_list(struct shard *shard, struct link *list) {
-    shard_assert_own_thread(shard);
+    shard_assert_own_thread(shard); /* I2 */
     for (size_t left = link_count(list); left > 0 && !link_is_empty(list); left--) {
         struct conn *conn = LINK_POP(struct conn, list, paused_link);
         if (conn->out.len != 0) /* writer_hold.h delays replies too */

@@ -1,8 +1,18 @@
-/* conn_suspend.h: connections whose next command waits for something other than their own replies.
+/* conn_suspend.h: connections whose next command waits for something other than their own replies. Read this file
+ * first.
  *
- * The command stays in the input buffer, and the connection waits on one list per reason. When the reason ends, all
- * of them move to shard->resume. The shard's own thread then offers each command again, and it may be suspended again.
- * A connection is on at most one list, by its paused_link, and leaves it when it closes.
+ * During `CLIENT PAUSE 5000 WRITE`, a client's SET must neither run nor fail. The router refuses it for now and
+ * *suspends* the connection. The command stays in the input buffer, so nothing is copied, and the connection waits on
+ * the list of its reason. When the reason ends, the whole list moves to shard->resume. The shard's own thread then
+ * parses and offers each command again, and the command may be suspended again.
+ *
+ *              conn_suspend                conn_suspend_end                 conn_resume_due
+ *   running  --------------> waiting[reason] ---------------> shard->resume ---------------> running
+ *
+ *   I1  A connection is on at most one list, by its paused_link, and leaves it when it closes. The queue for turns
+ *       (turn.h) uses the same list node.
+ *   I2  Any holder of the shard's baton may move connections between the lists, but only the shard's own thread resumes
+ *       them, because parsing uses the socket.
  *
  * The caller holds the baton of the connection's shard. */
 #pragma once
@@ -31,19 +41,21 @@ void conn_suspend_init(struct conn_suspend *suspend);
 /* Makes the connection wait for `reason`, in place of any other. */
 void conn_suspend(struct conn *conn, enum suspend_reason reason);
 
-/* Has all connections that wait for `reason` resumed in the shard's next iteration. */
+/* Schedules all connections that wait for `reason` to be resumed in the shard's next iteration. */
 void conn_suspend_end(struct shard *shard, enum suspend_reason reason);
 
-/* Resumes them immediately, unless the server is stopping. Only on the shard's own thread, outside of a command. */
+/* Resumes the connections that wait for `reason` immediately, unless the server is stopping. Call it only on the
+ * shard's own thread, outside of a command. */
 void conn_suspend_end_now(struct shard *shard, enum suspend_reason reason);
 
 /* Removes the connection that has waited longest, for the caller to resume; NULL if none waits. */
 struct conn *conn_suspend_take(struct shard *shard, enum suspend_reason reason);
 
-/* Has one connection resumed in the next iteration, unless it is suspended. */
+/* Schedules one connection to be resumed in the next iteration, unless it is already on a list. */
 void conn_resume_soon(struct conn *conn);
 
-/* Resumes the connections that were on shard->resume at the call. Same conditions as conn_suspend_end_now. */
+/* Resumes the connections that are on shard->resume at the time of the call, unless the server is stopping. Call it
+ * only on the shard's own thread, outside of a command. */
 void conn_resume_due(struct shard *shard);
 
 /* True if some connection waits for `reason`. */
@@ -51,5 +63,5 @@ static inline bool conn_suspend_has_any(const struct shard *shard, enum suspend_
     return UNLIKELY(!link_is_empty(&shard->suspend->waiting[reason]));
 }
 
-/* How many do. Takes linear time. */
+/* The number of connections that wait for `reason`. Takes linear time. */
 unsigned conn_suspend_count(const struct shard *shard, enum suspend_reason reason);

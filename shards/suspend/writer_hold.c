@@ -11,23 +11,25 @@
 #include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
 
+/* A hold, on the owner that has placed it. */
 struct placed_hold {
     struct hashtable_node node; /* with the connection's ID as its hash */
-    struct link link;
-    const struct link *writers;
+    struct link link;           /* in `writers` */
+    const struct link *writers; /* the list that was passed to writer_hold_add */
     unsigned coordinator;
 };
 
+/* A held connection, on its coordinator. */
 struct held_conn {
-    struct hashtable_node node; /* likewise */
-    int count;
-    bool is_suspended; /* by writer_hold_suspend, at its latest call for this connection */
+    struct hashtable_node node; /* with the connection's ID as its hash */
+    int count;                  /* I1 */
+    bool is_suspended;          /* the latest writer_hold_suspend has suspended the connection */
 };
 
 struct hold_message {
     struct message message;
     uint64_t conn_id;
-    int change;
+    int change; /* 1: a new hold; -1: a release */
 };
 
 static void free_nodes(struct hashtable *table) {
@@ -45,8 +47,8 @@ void writer_hold_deinit(struct writer_hold *holds) {
 
 /* ---- on the coordinator ---- */
 
-/* An index releases all its writers at once. They join the queue for turns, so that they cannot all run before the next
- * command of another client. */
+/* Resumes a connection whose last hold has ended. An index releases all its writers at once, so they join the queue for
+ * turns (turn.h). Otherwise they could all run before the next command of another client. */
 static void resume(struct shard *shard, uint64_t conn_id) {
     struct conn *conn = shard_find_conn(shard, conn_id);
     if (conn == NULL || !link_is_linked(&conn->paused_link))
@@ -68,14 +70,14 @@ static void count_hold(struct shard *shard, uint64_t conn_id, int change) {
         hashtable_add(table, &held->node);
     }
     held->count += change;
-    must(held->count >= 0); /* messages from one shard arrive in order */
+    must(held->count >= 0); /* I1: messages from one shard arrive in order */
     if (held->count != 0)
         return;
     hashtable_remove(table, &held->node); /* I1 */
     if (held->is_suspended)
         resume(shard, conn_id);
     mem_free(held);
-    atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* streams are polled */
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* a primary's stream is polled */
 }
 
 static void on_message(struct shard *shard, struct message *message) {
@@ -129,7 +131,7 @@ static void send_change(struct shard *shard, const struct placed_hold *hold, int
     shard_send(shard, hold->coordinator, &message->message);
 }
 
-/* A transaction changes the keys of other shards without a request there. */
+/* A transaction changes the keys of other shards without a running request there. It sets shard->cause instead. */
 bool writer_hold_is_possible(const struct shard *shard) {
     const struct request *r = shard->current;
     return r != NULL ? r->to.conn != NULL : shard->cause.conn_id != 0;
@@ -159,7 +161,7 @@ void writer_hold_add(struct shard *shard, struct link *writers) {
     send_change(shard, hold, 1);
 }
 
-/* At shutdown no connection resumes, and the coordinator may no longer read its inbox. */
+/* At shutdown the releases are not sent: no connection resumes, and the coordinator may no longer read its inbox. */
 void writer_hold_release(struct shard *shard, struct link *writers) {
     LINK_POP_EACH (struct placed_hold, hold, writers, link) {
         if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))

@@ -16,8 +16,8 @@
 
 /* shard->writer_hold. Fields are private. */
 struct writer_hold {
-    struct hashtable placed; /* the holds of this shard as an owner */
-    struct hashtable held;   /* the connections of this shard that are held */
+    struct hashtable placed; /* the holds that this shard has placed as a key owner, by connection ID */
+    struct hashtable held;   /* the connections of this shard that are held, by connection ID */
 };
 
 void writer_hold_deinit(struct writer_hold *holds);
@@ -27,7 +27,8 @@ void writer_hold_deinit(struct writer_hold *holds);
 /* True if a key is being changed by a command, and so there is a connection that can be held. */
 bool writer_hold_is_possible(const struct shard *shard);
 
-/* Holds that connection, and records this in `writers`, a list for one backlog. Does nothing if it is there already. */
+/* Holds the connection whose command is changing a key, and records the hold in `writers`. The caller has one such list
+ * for each backlog of work. Does nothing if the list has that connection already. */
 void writer_hold_add(struct shard *shard, struct link *writers);
 
 /* Ends the holds in the list, and empties it. */

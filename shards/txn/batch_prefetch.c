@@ -23,7 +23,7 @@ static void prefetch_text(const char *text, size_t len) {
 
 static void prefetch_items(const struct batch *batch, uint32_t from, const char *args) {
     prefetch_lines(&batch->items[from], window_count(batch, from) * sizeof *batch->items);
-    if (args != NULL) /* callbacks have none */
+    if (args != NULL) /* a batch of callbacks has no arguments */
         prefetch_text(args, (size_t)(batch->args.ptr + batch->args.len - args));
 }
 

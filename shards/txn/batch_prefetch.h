@@ -9,10 +9,11 @@
 struct batch;
 struct shard;
 
-enum { BATCH_PREFETCH_ITEMS = KEYSPACE_PLAN_MAX }; /* prefetched together */
+enum { BATCH_PREFETCH_ITEMS = KEYSPACE_PLAN_MAX }; /* the items that are prefetched together: a window */
 
-/* Prefetches the running batch and the next ones in shard->taken, and sets their is_prefetched: the replies of those
- * that have returned, and the first items, arguments and keys of the others. */
+/* Prefetches the running batch and the next ones in shard->taken, and sets their is_prefetched. For a batch that has
+ * returned it fetches the replies. For one that is to run it fetches the first items, their arguments and their
+ * keys. */
 void batch_prefetch_arrivals(struct shard *shard, struct batch *batch);
 
 /* Prefetches the items from `from` on, their arguments, which begin at `args`, and their keys. */

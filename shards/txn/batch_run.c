@@ -1,4 +1,13 @@
-/* batch_run.c: runs a batch on the key owner and delivers its replies on the sender. */
+/* batch_run.c: runs a batch on the key owner and delivers its replies on the sender.
+ *
+ *   sender                               owner
+ *   outbox_push         --- batch --->   batch_run: execute_request for each item
+ *   batch_run_return    <-- batch ----   batch_finish
+ *     batch_deliver: fills the reply positions
+ *     batch_recycle: keeps the batch for reuse
+ *
+ * A *local* batch is one that a shard has sent to itself, to keep a pipeline in order (route.c). It makes no return
+ * trip: batch_run delivers its replies directly. */
 #include "shards/txn/batch_run.h"
 
 #include "cluster/replication/repl_log.h"
@@ -50,7 +59,8 @@ static const char *batch_get_args(struct shard *shard, const char *at, int *argc
     return at;
 }
 
-/* Limits the reply at offset `begin` if it is large, and spares it further copies unless it has to be merged. */
+/* Applies the client's output limit to a large reply at offset `begin`. Also moves the reply to a blob, which spares it
+ * further copies, unless it has to be merged. */
 ATTR_NOINLINE static void batch_note_large_reply(const struct shard *shard, struct batch *batch,
                                                  const struct batch_item *item, size_t begin) {
     size_t bytes =
@@ -61,6 +71,7 @@ ATTR_NOINLINE static void batch_note_large_reply(const struct shard *shard, stru
         buf_move_to_blob(&batch->replies, begin);
 }
 
+/* batch_deliver for a batch with large replies, which may reference blobs and count in conn->undelivered_bytes. */
 ATTR_NOINLINE static void batch_deliver_large(struct shard *shard, const struct batch *batch, uint32_t from,
                                               uint32_t end) {
     const char *text = batch->replies.ptr;
@@ -156,7 +167,8 @@ ATTR_NOINLINE static uint32_t batch_time(const struct shard *shard, struct batch
         struct batch_timing *timing = &batch->timings.items[batch->timings_done];
         if (timing->item > at)
             return timing->item;
-        timing->ticks = shard->ticks - timing->ticks; /* from 0 to the beginning, then to the duration */
+        /* `ticks` starts at 0. The first visit of this line makes it the start time, and the second the duration. */
+        timing->ticks = shard->ticks - timing->ticks;
         if (timing->item == at)
             return at + 1;
         timing->has_run = batch->results[timing->item].reply_bytes != BATCH_DEFERRED;
@@ -164,8 +176,8 @@ ATTR_NOINLINE static uint32_t batch_time(const struct shard *shard, struct batch
     return BATCH_NO_TIMING;
 }
 
-/* The shards that earlier messages have replied to need not wait for a long batch. Returns the first `at` for
- * batch_time. */
+/* Before a long batch, wakes the shards that earlier messages have replied to, so that they need not wait for it.
+ * Returns the first `at` for batch_time. */
 ATTR_NOINLINE static uint32_t batch_begin_timing(struct shard *shard, const struct batch *batch) {
     if (turn_is_long_batch(shard, batch) && !shard_set_is_empty(&shard->outbox.to_notify) &&
         batch->from != shard->index)
@@ -186,7 +198,7 @@ static void batch_finish(struct shard *shard, struct batch *batch) {
         batch_recycle(shard, batch);
         return;
     }
-    eviction_publish_change(shard); /* must be visible to the client's next command */
+    eviction_publish_change(shard); /* the client's next command must see this batch's memory use */
     batch->message.run = batch_run_return;
     batch->message.run_while_busy = batch_run_while_busy;
     delivery_reply(shard, batch->from, &batch->message);
@@ -250,7 +262,8 @@ void batch_run(struct shard *shard, struct message *message) {
     batch_finish(shard, batch);
 }
 
-/* The owner has often committed the batch by now, and always after a visit. Its replies then need not be held. */
+/* Reads how far the owner has committed, without waiting for its notice. It has often committed the batch by now, and
+ * always after a visit. The replies then need not be held (pending_replies.h). */
 ATTR_NOINLINE static void batch_poll_commit(struct shard *shard, const struct batch *batch) {
     for (uint32_t i = 0; i < batch->count; i++) {
         const struct batch_result *result = &batch->results[i];

@@ -17,6 +17,6 @@ void batch_run_return(struct shard *shard, struct message *message);
  * requests that allow it (lock_wait_may_refuse). */
 bool batch_run_while_busy(struct shard *shard, struct message *message, const struct message_busy *busy);
 
-/* Rejects the requests that follow the busy script in the running message, if any. Returns true if nothing in the
- * message remains to be run. */
+/* While a script is busy: rejects the requests that follow the script in the running batch, where lock_wait_may_refuse
+ * allows. Returns true if nothing in the running message remains to be run. */
 bool batch_reject_remaining(struct shard *shard, struct bytes error);

@@ -41,7 +41,7 @@ void cmd_unwatch(struct exec *x) {
     resp_ok(x->out);
 }
 
-/* WATCH key [key ...]: an owner's part */
+/* WATCH key [key ...]: registers the keys of one owner. multi_watch has recorded them on the connection. */
 void cmd_watch(struct exec *x) {
     struct shard *shard = x->host;
     for (int i = 1; i < x->argc; i++) {
@@ -90,14 +90,16 @@ static void exec_note_tracking(struct conn *conn, const struct command *command,
     request->flags |= tracking_flag_in_exec(conn);
 }
 
-/* Delivers a message that another part of the transaction accounts for. */
+/* Delivers a PUBLISH of a one-phase EXEC to this shard's subscribers. Another part of the transaction counts and
+ * propagates the command. */
 static void exec_deliver_copy(struct exec *x, const struct multi_batch_item *item) {
     resp_int(x->out,
              (int64_t)pubsub_deliver(x->host, pubsub_kind(item->command), item->argv[1], item->argv[2]));
 }
 
-/* After EXEC has been killed, or has lost its reply, its reads are left out. All else runs, so that the transaction is
- * never half applied. Returns true, after appending the error, if this command is left out. */
+/* Returns true, after appending the error, if this command is left out. After EXEC has been killed, or its reply has
+ * been dropped over the output limit, its reads are left out. All other commands still run, so that the transaction is
+ * never half applied. */
 static bool exec_skips(struct exec *x, const struct command *command) {
     bool is_killed = !exec_check_in(x);
     if (LIKELY(!is_killed && !resp_is_dropped(x->out)) || !(command->flags & CMD_READONLY) ||
@@ -109,7 +111,8 @@ static bool exec_skips(struct exec *x, const struct command *command) {
     return true;
 }
 
-/* Returns false if a command has ended a failed attempt. */
+/* Runs the queued commands and writes the array of their replies. Returns false if it stopped early because the attempt
+ * has failed (txn_retry.h). */
 static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     struct shard *shard = x->host;
     int db = x->db;
@@ -117,8 +120,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     enum nested_result end = NESTED_DONE;
     const struct request *outer = shard->current;
     struct request request = *outer;
-    if (batch->subscribes &&
-        request.user == 0) /* a subscription would outlast an ACL change since admission */
+    /* A subscription would outlast an ACL change since admission, so check the user's current permissions. */
+    if (batch->subscribes && request.user == 0)
         request.user = x->conn->acl_user_id;
     shard->current = &request;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
@@ -150,7 +153,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
             x->conn->db = db;
         if (x->conn && !is_last_denied)
             exec_note_tracking(x->conn, call.command, &request);
-        if (x->conn && x->conn->acl_user_id != user_before) /* AUTH or ACL SETUSER: applies to the rest */
+        if (x->conn && x->conn->acl_user_id != user_before) /* after AUTH or ACL SETUSER */
             request.user = x->conn->acl_user_id;
     }
     shard->repl_log->record.step = 0;
@@ -162,7 +165,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     return end == NESTED_DONE;
 }
 
-/* For a transaction with a script that may need other shards. None of its watched keys is lent. */
+/* Runs a transaction under an undo log, because it has a script that may need other shards. Before a retry it watches
+ * the keys again, which is possible because none of them is lent. */
 static void exec_attempt(struct exec *x, struct multi_batch *batch) {
     const struct shard *shard = x->host;
     struct undo undo;
@@ -176,7 +180,8 @@ static void exec_attempt(struct exec *x, struct multi_batch *batch) {
     }
 }
 
-/* The agreed time of a one-phase transaction may be earlier than the shard's, which is restored afterwards. */
+/* Runs a part of a one-phase transaction at the time that all parts have agreed on (txn_one_phase.h). That may be
+ * earlier than the shard's time, which is restored afterwards. */
 static void exec_run_at(struct exec *x, struct multi_batch *batch) {
     int64_t own_us = x->engine->now_us;
     engine_set_clock(x->engine, batch->clock_us);
@@ -185,8 +190,9 @@ static void exec_run_at(struct exec *x, struct multi_batch *batch) {
         engine_set_clock(x->engine, own_us);
 }
 
-/* A retry, or a transaction that has drained first, may begin after writes have been forbidden. Scripts check that
- * themselves; other writes do not. Returns true after replying with the error. */
+/* Returns true after replying with EXECABORT, if writes have been forbidden since the transaction was admitted. That
+ * can happen to a retry, and to a transaction that has drained first. Scripts check this themselves, but other writes
+ * do not. */
 static bool exec_refuse_late(struct exec *x, const struct multi_batch *batch) {
     const struct shard *shard = x->host;
     bool is_late = batch->retry_subject != 0 || (batch->flags & CMD_ADMIN) ||
@@ -207,10 +213,10 @@ static void exec_run_batch(struct exec *x, struct multi_batch *batch) {
     else if (batch->clock_us != 0)
         exec_run_at(x, batch);
     else
-        must(exec_run_items(x, batch)); /* guaranteed by route_plan.c */
+        must(exec_run_items(x, batch)); /* route_plan.c has provided all keys */
 }
 
-/* EXEC. Frees the batch, unless it is a part or is retried. */
+/* EXEC. Frees the queued commands, unless they are a part of a one-phase EXEC or will be retried. */
 void cmd_exec(struct exec *x) {
     struct multi_batch *batch = ((struct shard *)x->host)->current->multi;
     if (!exec_is_clean(x, batch))

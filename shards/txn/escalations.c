@@ -27,7 +27,7 @@ static bool exists(const struct shard *shard, uint64_t hash) {
     return (record ^ hash) >> TIME_BITS == 0 && ttl_ms_of(shard, record) != 0;
 }
 
-/* The longer record stays. Returns false if that is the old one. */
+/* Stores a record, unless its place has one that lasts longer. Returns false in that case. */
 static bool put(const struct shard *shard, uint64_t hash, int64_t ttl_ms) {
     if (ttl_ms_of(shard, atomic_load_explicit(record_of(shard, hash), memory_order_relaxed)) > ttl_ms)
         return false;
@@ -82,7 +82,7 @@ static unsigned streak_get(const struct shard *shard, uint64_t subject) {
     return (streak ^ subject) > UINT8_MAX ? 0 : (uint8_t)streak;
 }
 
-/* A concurrent change may be lost. The next attempt makes up for it. */
+/* Stores a streak's count. A concurrent change may be lost, and the next attempt makes up for it. */
 static void streak_set(const struct shard *shard, uint64_t subject, unsigned calls) {
     atomic_store_explicit(streak_of(shard, subject), (subject & ~(uint64_t)UINT8_MAX) | calls,
                           memory_order_relaxed);

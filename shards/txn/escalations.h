@@ -1,11 +1,15 @@
 /* escalations.h: remembers for a short time which requests could not run on the owner of their first key (ADR 85).
  *
- * A record is a *subject*, such as the hash of a script's SHA-1, and the slot of a key. While it lasts, such requests
- * skip the attempt that would fail. Records are hints: losing one or finding a wrong one costs only time.
+ * A script that always calls DBSIZE would fail its first attempt and be rolled back on every call. A retry with more
+ * shards is an *escalation*, and this table lets the next calls start with those shards.
+ *
+ * A record consists of a *subject*, such as the hash of a script's SHA-1, and the slot of a key. While it lasts, such
+ * requests skip the attempt that would fail. Records are hints: losing one or finding a wrong one costs only time.
  *
  * A *streak* counts the consecutive calls of a subject that have stopped all shards, for any slots.
  *
- * One per server, initially all zero. Any thread. Only a failed attempt, a streak or its end writes to it. */
+ * There is one table per server, initially all zero. Any thread may use it. Only a failed attempt, a streak or its end
+ * writes to it. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -25,9 +29,11 @@ enum {
 struct shard;
 
 struct escalations {
-    /* Each is one word, so it is never torn: a fingerprint, and the low bits of the Unix time at which it expires. */
+    /* A record is one word, so it is never torn: a fingerprint, and the low bits of the Unix time at which it
+     * expires. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t records[ESCALATIONS_RECORDS];
-    atomic_uint_fast64_t subscribers[ESCALATIONS_RECORDS][SHARD_SET_WORDS]; /* of the same records */
+    /* The set of shards for each record of escalations_put_subscribers, at the record's index. */
+    atomic_uint_fast64_t subscribers[ESCALATIONS_RECORDS][SHARD_SET_WORDS];
     atomic_uint_fast64_t streaks[ESCALATIONS_STREAKS]; /* a subject, with a count instead of its low byte */
     atomic_int_fast64_t logged_ms;                     /* Unix time of the last hint in the log */
 };
@@ -35,8 +41,10 @@ struct escalations {
 /* Adds a record for the key's slot. Of two records that collide, the one that lasts longer stays. */
 void escalations_put(const struct shard *shard, uint64_t subject, struct bytes key, int64_t ttl_ms);
 
+/* Removes the record for the key's slot, if there is one. */
 void escalations_remove(const struct shard *shard, uint64_t subject, struct bytes key);
 
+/* True if there is an unexpired record for the key's slot. */
 bool escalations_has(const struct shard *shard, uint64_t subject, struct bytes key);
 
 /* A separate kind of record: the request has published to subscribers on these shards. Adds to an existing record. */
@@ -50,12 +58,12 @@ void escalations_get_subscribers(const struct shard *shard, uint64_t subject, st
 /* Counts a call whose attempts have led to all shards. */
 void escalations_extend_streak(const struct shard *shard, uint64_t subject);
 
-/* For a call whose attempt has succeeded. */
+/* Resets the subject's streak. Call it when an attempt has succeeded. */
 void escalations_end_streak(const struct shard *shard, uint64_t subject);
 
-/* Once per new call: true if it should skip its attempts. After ESCALATIONS_STREAK_CALLS calls, only one in so many
- * makes them. */
+/* True if a new call should skip its attempts and stop all shards at once. Ask once per call. When a streak has reached
+ * ESCALATIONS_STREAK_CALLS, only one call in that many still makes attempts. */
 bool escalations_follow_streak(const struct shard *shard, uint64_t subject);
 
-/* True at most once per second. */
+/* Limits the hints about escalations in the server's log: true at most once per second. */
 bool escalations_may_log(const struct shard *shard);

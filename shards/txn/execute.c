@@ -1,7 +1,28 @@
-/* execute.c: runs a request on a shard's engine.
+/* execute.c: runs a request on a shard's engine. Read this file first.
  *
- * While no key is locked, which is the normal case, locking costs one comparison. A request for a lent key waits in
- * that key's queue. A request that may access undeclared keys waits as a barrier if any key is locked (ADR 10). */
+ * Every request that needs only this shard comes through execute_request, whether it is local, from a batch, or one
+ * part of a fan-out. While no key is locked, which is the normal case, it runs at once and locking costs one
+ * comparison.
+ *
+ * The other files of this directory are for requests that need several shards at once. They lock keys (key_locks.h),
+ * and so make other requests wait. Suppose `RENAME a b` has lent `a` to its coordinator (txn_lend.h), and three
+ * requests then arrive on the owner of `a`:
+ *
+ *   GET a      waits in the queue of `a` (lock_wait.h), and replies later
+ *   GET x      runs at once, although it arrived later
+ *   DBSIZE     may use keys that it does not name, so it waits for the shard lock (ADR 10)
+ *
+ *   execute_request --> keys locked? --yes--> lock_wait_begin ... execute_request_unlocked
+ *                           | no                                            |
+ *                           v                                               |
+ *                     maxmemory, slot  <------------------------------------+
+ *                           v
+ *                     commit_begin, call_run, wait_queue_serve, commit_end
+ *
+ *   I1  A request runs only when no other request holds a lock that it needs.
+ *   I2  Requests that use the same key run in the order of their arrival, apart from the exceptions in lock_wait.h and
+ *       incremental.c.
+ *   I3  The blocked clients that a request wakes are served before any other request, under the same LSN. */
 #include "shards/txn/execute.h"
 
 #include "cluster/replication/repl_log.h"
@@ -24,7 +45,7 @@
 
 enum { EXECUTE_HASHES = 64 };
 
-/* Must the request wait for a lent key? */
+/* True if the request must wait for a lock (I1). */
 static bool execute_must_wait(struct shard *shard, const struct request *r) {
     if (request_has_undeclared_keys(shard, r))
         return !key_locks_may_pass(&shard->locks, lock_wait_passing(r));
@@ -44,7 +65,8 @@ static bool execute_must_wait(struct shard *shard, const struct request *r) {
     return false;
 }
 
-/* Runs the call under an LSN of its own or that of the iteration, together with the blocked clients that it wakes. */
+/* Runs the call, and then serves the blocked clients that it has woken (I3). Outputs the LSN that the reply depends on
+ * (commit.h). Returns true if the reply was appended. */
 ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, uint64_t *lsn_out) {
     const struct request *r = call->request;
     uint64_t begun = shard->ticks;
@@ -71,7 +93,7 @@ static bool execute_now(struct shard *shard, const struct request *r, struct buf
     return execute_call(shard, &(struct call){.request = r, .reply = out}, lsn_out);
 }
 
-/* A blocking pop runs as if its other keys were missing. */
+/* Runs a blocking pop on one key, as if its other keys were missing (txn_pop.h). */
 ATTR_NOINLINE static bool execute_one_key(struct shard *shard, const struct request *r, struct buf *out,
                                           uint64_t *lsn_out) {
     struct lent_set one = {.only_key = txn_pop_get_key(r)};
@@ -98,6 +120,7 @@ bool execute_check_slot(struct shard *shard, const struct request *r, struct buf
     return false;
 }
 
+/* Runs the request unless it is redirected. Only requests whose slot is not stable (slot_check.h) come here. */
 ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct request *r, struct buf *out,
                                           uint64_t *lsn_out) {
     size_t before = out->len;
@@ -109,7 +132,7 @@ ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct requ
     return true;
 }
 
-/* The keys of a pop on one key have several owners, so it has no slot. */
+/* A pop that tries one key needs no slot check: its keys have several owners, so it has no slot. */
 bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
                               uint64_t *lsn_out) {
     if (r->flags & REQUEST_ONE_KEY)
@@ -144,6 +167,7 @@ ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct
            execute_request_unlocked(shard, r, out, lsn_out);
 }
 
+/* The slow path of execute_request, for when some key is locked or the request is part of a transaction. */
 ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct request *r, struct buf *out,
                                               uint64_t *lsn_out) {
     bool must_wait = !key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r);
@@ -155,9 +179,10 @@ ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct 
     return false;
 }
 
-/* Inlined into the loops over a window and over a batch, which then save their registers only once. */
+/* This function is inlined into the loops over a window and over a batch, which then save their registers only once. */
 ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request *r, struct buf *out,
                                       uint64_t *lsn_out) {
+    shard_assert_baton(shard);
     *lsn_out = 0;
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY)) || !key_locks_is_empty(&shard->locks)))
         return execute_beside_txns(shard, r, out, lsn_out);

@@ -16,9 +16,10 @@ bool execute_request(struct shard *shard, const struct request *request, struct 
 bool execute_request_unlocked(struct shard *shard, const struct request *request, struct buf *out,
                               uint64_t *lsn_out);
 
-/* Checks maxmemory again for a request that waited in the inbox or for a key lock after its admission. False: it is
- * refused, and the error is appended to `out`. One part of a multi-shard command is never refused. */
+/* Checks maxmemory again for a request that waited in the inbox or for a key lock after its admission. Returns false
+ * after appending the OOM error to `out`. One part of a multi-shard command is never refused. */
 bool execute_check_maxmemory(struct shard *shard, const struct request *request, struct buf *out);
 
-/* slot_check_allows, which appends its error to `out` and also discards the transaction of a redirected EXEC. */
+/* Calls slot_check_allows. Returns false after appending the redirection to `out`; a redirected EXEC is also unwatched
+ * and its commands are freed. */
 bool execute_check_slot(struct shard *shard, const struct request *request, struct buf *out);

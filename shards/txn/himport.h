@@ -16,7 +16,7 @@ struct himport {
     const char *error;  /* the line of the error reply; NULL: none */
 };
 
-/* Does the command need its connection's fieldsets? */
+/* True for HIMPORT SET, which needs its connection's fieldsets. */
 static inline bool himport_is_set(const struct command *command) {
     return command->id == COMMAND_HIMPORT_SET;
 }

@@ -2,12 +2,13 @@
  *
  * The command's execution time is the sum of its slices. There are two kinds of command.
  *
- * One kind keeps its key locked from its handler to its last slice. Later requests for the key wait, as for a lent key.
- * If it is a read that can resume, it *gives way* to them after each slice, by moving to the end of the queue. Should
- * they change its value, it restarts as a new request, which is possible because its connection waits for it. After
- * INCREMENTAL_RESTARTS_MAX it keeps the lock, so that it ends even under a stream of changes.
+ * A command such as KEYS scans the keyspace while other commands change it. It locks nothing (TASK_CLASS_QUERY).
  *
- * The other scans the keyspace while other commands change it (TASK_CLASS_QUERY). */
+ * A command such as VADD or VSIM keeps its key locked from its handler to its last slice. Later requests for the key
+ * wait, as for a lent key. A read that can resume *gives way* to them after each slice, by moving to the end of the
+ * key's queue. If they change its value, the read restarts as a new request, which is possible because its connection
+ * waits for it. After INCREMENTAL_RESTARTS_MAX restarts it keeps the lock, so that it ends even under a stream of
+ * changes. */
 #include "shards/txn/incremental.h"
 
 #include "core/base/attr.h"
@@ -28,10 +29,10 @@ enum { INCREMENTAL_RESTARTS_MAX = 2 };
 
 struct incremental {
     struct task task;
-    struct lock_waiter waiter; /* if it keeps a key */
+    struct lock_waiter waiter; /* in use if the command keeps its key locked */
     struct deferred *deferred;
     struct exec_task *rest;
-    uint64_t hash; /* of the key that it keeps */
+    uint64_t hash; /* the hash of the key that is kept locked */
 };
 
 static void incremental_free(struct shard *shard, struct incremental *p) {
@@ -62,7 +63,8 @@ static bool incremental_can_resume(const struct incremental *p) {
     return p->rest->resume != NULL && lock_wait_is_unordered(&p->deferred->request);
 }
 
-/* A pause, such as that of a shutdown or a failover, ends the stream of changes. */
+/* True if a read must let the requests behind it run. During a pause, such as that of a shutdown or a failover, it
+ * gives way even after its last restart, because the pause ends the stream of changes. */
 static bool incremental_must_give_way(struct shard *shard, const struct incremental *p) {
     const struct request *r = &p->deferred->request;
     return key_locks_has_ordered_follower(&shard->locks, &p->waiter) &&
@@ -70,7 +72,8 @@ static bool incremental_must_give_way(struct shard *shard, const struct incremen
             gate_request_check(shard, GATE_FOR_UNORDERED, r, NULL) != GATE_RUN);
 }
 
-/* A slice of a read that can resume. It holds its lock. */
+/* Runs one slice of a read that can resume, and that now holds its lock. Returns true if the task must stay
+ * runnable. */
 static bool incremental_read(struct shard *shard, struct incremental *p, struct budget *budget) {
     struct request *r = &p->deferred->request;
     const struct keyspace *ks = engine_find_db(&shard->engine, r->db);
@@ -117,7 +120,9 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
         task_add(shard, &p->task);
         return;
     }
-    if (shard->has_lsns) /* it takes effect now; later, a failed AOF or a demotion would not hold its reply */
+    /* The command takes effect now, so it takes its LSN now. Later, a failed AOF or a demotion would not hold its
+     * reply. */
+    if (shard->has_lsns)
         p->deferred->lsn = shard->server->hooks->await_all(shard, &p->deferred->request);
     p->waiter.on_ready = incremental_on_key;
     p->waiter.use = incremental_can_resume(p) ? LOCK_USE_READ : LOCK_USE_REARRANGE;

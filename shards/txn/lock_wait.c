@@ -77,8 +77,9 @@ void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
     effect_reservation_leave(shard);
 }
 
-/* Checks maxmemory again. Evictions of other keys follow the requests that have run meanwhile, so they stay out of the
- * reservation, unless all those wait behind it. */
+/* Checks maxmemory again, and returns false after writing the error. Evictions of other keys must follow the requests
+ * that have run meanwhile, so they stay out of the reservation. The exception is the shard lock, under which no later
+ * request has run. */
 static bool lock_wait_make_room(struct shard *shard, struct deferred *p) {
     if (!p->waiter.is_shard_lock) {
         if (request_may_write(&p->request))
@@ -91,7 +92,8 @@ static bool lock_wait_make_room(struct shard *shard, struct deferred *p) {
     return has_room;
 }
 
-/* Returns true if the reply is in p->reply. Otherwise the handler has made its own deferred copy. */
+/* Runs a request that holds its locks. Returns true if the reply is in p->reply. Otherwise the handler has made its own
+ * deferred copy. */
 static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
     bool is_answered = true;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
@@ -127,14 +129,16 @@ static void lock_wait_run(struct shard *shard, struct deferred *p) {
     deferred_reply(shard, p);
 }
 
-/* An unordered write that has its lock. It is a task, because the end of the logs is a valid place for a new write
- * between messages, but not within that of another request. */
+/* An unordered write that has got its lock. It runs as a task, because the end of the logs is a valid place for a new
+ * write between two messages, but not within the message of another request. */
 struct turn {
     struct task task;
     struct deferred *deferred;
 };
 
-/* A request that has its place must run first. And a pause or a change of role has not seen this write in the logs. */
+/* True if an unordered write may take its place in the logs now. It may not if a request that already has a place waits
+ * behind it, because that one must run first. Nor may it during a pause or a change of role, which have not seen this
+ * write in the logs. */
 static bool lock_wait_may_take_place(struct shard *shard, const struct deferred *p) {
     return (!key_locks_has_ordered_follower(&shard->locks, &p->waiter) || INJECTED(UNORDERED_FIRST)) &&
            gate_request_check(shard, GATE_FOR_UNORDERED, &p->request, NULL) == GATE_RUN;
@@ -178,6 +182,7 @@ void lock_wait_meet_condition(struct shard *shard, struct deferred *p) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
+/* Puts the request into the queues of its keys, or into that of the shard lock if it may use undeclared keys. */
 static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_use use) {
     p->owner = shard->index;
     if (use == LOCK_USE_ANY)
@@ -205,6 +210,7 @@ void lock_wait_enter(struct shard *shard, struct deferred *p) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
+/* Carries a deferred request to its owner for lock_wait_send. */
 struct arrival {
     struct callback callback;
     struct deferred *deferred;

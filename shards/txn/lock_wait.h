@@ -1,9 +1,15 @@
 /* lock_wait.h: requests that wait for keys locked by a transaction or a long command.
  *
- * A waiting write keeps its place in the AOF and the replication log, which delays the replies to all later writes of
- * the shard (ADR 10). One that waits *unordered* takes its place only when its turn comes, as if it arrived then. That
- * is possible because its connection routes nothing more until it has run. If it cannot run then, it is
- * retried (txn_retry.h). The caller holds the shard's baton. */
+ * Such a request is copied (deferred.h), joins the queues of its keys (key_locks.h), and runs and replies when it has
+ * their locks.
+ *
+ * A waiting write reserves its place in the AOF and the replication log on arrival (effect_reservation.h). That delays
+ * the replies to all later writes of the shard (ADR 10), which is too costly behind a long command. So a write with
+ * TRAIT_WAITS_UNORDERED waits *unordered*: it takes its place only when it gets its lock, as if it arrived then. That
+ * is possible because its connection routes nothing more until it has run. If it cannot take a place then, it is
+ * retried (txn_retry.h).
+ *
+ * The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -18,7 +24,8 @@ static inline bool lock_wait_is_unordered(const struct request *r) {
     return command_has(r->command, TRAIT_WAITS_UNORDERED) && !(r->flags & REQUEST_FROM_PRIMARY);
 }
 
-/* What a request with undeclared keys passes. */
+/* The older waiters that the request may pass if it waits for the shard lock. Only a read without keys, such as SCAN,
+ * passes any. */
 static inline enum lock_passing lock_wait_passing(const struct request *r) {
     bool is_keyless = r->command->scope == SCOPE_ALL || r->command->scope == SCOPE_CONN;
     return is_keyless && (r->command->flags & CMD_READONLY) ? LOCK_PASS_TO_LIST : LOCK_PASS_NONE;
@@ -44,14 +51,15 @@ void lock_wait_meet_condition(struct shard *shard, struct deferred *deferred);
  * the script's own client. */
 bool lock_wait_may_refuse(const struct shard *shard, const struct request *request);
 
-/* Replies to such a request with `error`. The caller must not run it. */
+/* Replies with `error` to a request that has not run, and counts it as rejected. The caller must not run it
+ * afterwards. */
 void lock_wait_refuse(struct shard *shard, const struct request *request, struct bytes error);
 
 /* Rejects the requests already waiting for locks when a script becomes busy. The script, or a transaction waiting
  * for it, may hold these locks. */
 void lock_wait_refuse_all(struct shard *shard);
 
-/* Evicts the keys of a write that has just got its locks, if nothing else can keep maxmemory. Under a pipeline they may
- * never be unlocked. The effects go into the write's reservation. */
+/* Evicts the keys of a write that has just got its locks, if nothing else can keep maxmemory. Eviction skips locked
+ * keys, and under a pipeline these may never be unlocked. The effects go into the write's reservation. */
 void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
                      struct effect_reservation *reservation);

@@ -2,7 +2,7 @@
  *
  *   I1  conn->multi exists exactly while MULTI is open or a key is watched. conn->multi_count and watch_count mirror
  *       it for CLIENT LIST.
- *   I2  WATCH is a pipeline barrier: later commands are routed only after the owners have registered it. An unwatch
+ *   I2  WATCH sets conn->wait_position: later commands are routed only after the owners have registered it. An unwatch
  *       message therefore cannot overtake it.
  *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages.
  *   I4  Keys of the connection's own shard are unwatched at once: the next WATCH could overtake a message. */
@@ -22,7 +22,7 @@ enum { MULTI_WATCH_BYTES = 64 }; /* approximate memory per watched key, excludin
 struct multi {
     struct multi_batch *queue; /* NULL: not between MULTI and EXEC */
     bool is_aborted;           /* a command was refused */
-    int db;                    /* selected after the queued commands */
+    int db;                    /* the database that is selected after the queued commands */
     struct key_list watched;   /* owns the key names */
 };
 
@@ -34,7 +34,7 @@ static struct multi *multi_get(struct conn *conn) {
     return conn->multi;
 }
 
-/* I1 */
+/* Copies the counts to the connection, and frees conn->multi if it is empty (I1). */
 static void multi_sync_conn(struct conn *conn) {
     struct multi *multi = conn->multi;
     conn->is_queueing = multi->queue != NULL;

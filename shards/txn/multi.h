@@ -22,7 +22,7 @@ void multi_queue(struct conn *conn, const struct command *command, int argc, con
 /* The database of the next command: that of the last queued SELECT, or the selected one. */
 int multi_db(const struct conn *conn);
 
-/* Records a rejected command. If MULTI is open, EXEC will fail with EXECABORT. */
+/* Record that a command was rejected, and ask whether one was. If MULTI is open, EXEC will then fail with EXECABORT. */
 void multi_mark_aborted(struct conn *conn);
 bool multi_is_aborted(const struct conn *conn);
 
@@ -49,7 +49,7 @@ void multi_watch(struct shard *shard, struct conn *conn, const struct request *r
 /* The commands queued so far. MULTI must be open. */
 const struct multi_batch *multi_queued(const struct conn *conn);
 
-/* Those commands if `command` is the EXEC that runs them; else NULL. */
+/* The queued commands if `command` is the EXEC that runs them; otherwise NULL. */
 const struct multi_batch *multi_executed(const struct conn *conn, const struct command *command);
 
 /* Closes the open MULTI for EXEC and gives its commands and watched keys; `db` is the selected database. Returns NULL,

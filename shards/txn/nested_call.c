@@ -1,5 +1,7 @@
 /* nested_call.c: checks what a nested command can access, and runs it.
  *
+ * What is accessible depends on where the outer command runs:
+ *
  *   - On a key owner: the outer command's keys, and any other unlocked key of that shard.
  *   - In a cross-shard transaction: the lent keys.
  *   - In a global transaction: the keys of the shards that it has stopped.
@@ -45,20 +47,21 @@ static bool nested_can_access_key(const struct shard *shard, const struct exec *
 
 /* How a call can run. */
 enum access {
-    ACCESS_HERE,
-    ACCESS_SOME_KEYS, /* it lacks the others */
-    ACCESS_NO_KEYS,
-    ACCESS_NEEDS_ALL, /* shards */
+    ACCESS_HERE,      /* the call can run here */
+    ACCESS_SOME_KEYS, /* only some of its keys are accessible */
+    ACCESS_NO_KEYS,   /* none of its keys is accessible */
+    ACCESS_NEEDS_ALL, /* the call must stop all shards */
 };
 
-/* With ACCESS_HERE, the keys of a write have been saved in the undo log. */
+/* Finds how a call with keys can run. If the result is ACCESS_HERE, the keys of a write have been saved in the undo
+ * log. */
 static enum access nested_access_keys(const struct shard *shard, const struct exec *outer,
                                       const struct nested_call *call) {
     if (request_needs_all_shards(call->command, call->argc, call->argv))
         return ACCESS_NEEDS_ALL;
     struct undo *undo = outer->undo;
     if (undo != NULL && linked_keys_find(shard, call->command, call->argc, call->argv) == LINKED_NEW)
-        return ACCESS_NEEDS_ALL; /* and holds the clients */
+        return ACCESS_NEEDS_ALL; /* linking keys also needs the clients held back */
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
@@ -71,7 +74,7 @@ static enum access nested_access_keys(const struct shard *shard, const struct ex
     enum access access = accessible == keys.count ? ACCESS_HERE
                          : accessible != 0        ? ACCESS_SOME_KEYS
                                                   : ACCESS_NO_KEYS;
-    /* PFCOUNT writes too. A script's own calls save its keys. */
+    /* command_may_write also covers PFCOUNT. A script is left out, because its own calls save its keys. */
     if (access == ACCESS_HERE && undo != NULL && command_may_write(call->command) &&
         call->command->group != GROUP_SCRIPTING)
         access = undo->has_diverged            ? ACCESS_NO_KEYS
@@ -95,7 +98,8 @@ static enum exec_reach nested_reach(struct shard *shard, struct exec *x, struct 
         is_here = is_here && (!is_write || undo_save_keys(x->undo, &(struct key_list){&ref, 1, 1}));
         return is_here ? EXEC_REACH_HERE : EXEC_REACH_RETRY;
     }
-    /* A request that has waited for single keys has an earlier AOF position than the changes to this one. */
+    /* A request that has waited for single keys has an earlier AOF position than later changes to this key, so it must
+     * not use the key. */
     if (is_here &&
         (x->lent != NULL || x->engines != NULL || shard->holder == NULL || shard->holder->is_shard_lock))
         return EXEC_REACH_HERE;
@@ -113,7 +117,7 @@ enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bo
         return slot_check_has_all_keys(shard) ? EXEC_REACH_HERE : EXEC_REACH_NEVER;
     struct key_ref ref = {key, x->db, shard_of_key(shard->server, key)};
     enum exec_reach reach = nested_reach(shard, x, ref, is_write);
-    /* A write would take the link to a key that has been migrated for stale. */
+    /* A write would conclude from a key that has been migrated that the keys are no longer linked. */
     bool is_split = reach == EXEC_REACH_HERE && is_write && !x->is_from_primary &&
                     slot_check_may_be_elsewhere(shard->server->shards[ref.owner], key);
     return is_split ? EXEC_REACH_NEVER : reach;
@@ -138,7 +142,8 @@ static enum access nested_access(const struct shard *shard, const struct exec *o
     return ACCESS_NEEDS_ALL;
 }
 
-/* Runs the call on lent keys that do not exist, and discards them. The rollback discards the rest. */
+/* Produces a guessed reply (nested_call.h): runs the call on lent keys that do not exist, and discards them. The
+ * rollback discards the rest. */
 static void nested_guess(struct shard *shard, struct call call) {
     const struct request *r = call.request;
     struct key_list keys;
@@ -162,11 +167,13 @@ static void nested_guess(struct shard *shard, struct call call) {
     key_list_deinit(&keys);
 }
 
-/* For a call that cannot run here. */
+/* Records that the attempt has failed because this call cannot run here, and decides whether a script may go on. */
 ATTR_NOINLINE static enum nested_result nested_fail(struct shard *shard, struct call call, enum access access,
                                                     bool may_guess) {
     struct undo *undo = call.outer->undo;
-    must(undo != NULL); /* without one it can access everything, or has a proof (script_keys.h) */
+    /* A command without an undo log can access everything, or is proven to use only its declared keys
+     * (script_keys.h). */
+    must(undo != NULL);
     bool may_skip =
         access == ACCESS_NO_KEYS || (access == ACCESS_SOME_KEYS && !command_may_write(call.request->command));
     if (may_skip && INJECTED(IGNORE_SKIPPED) && call.outer->engines != NULL &&
@@ -244,7 +251,7 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *nest
         return r.command->group == GROUP_SCRIPTING ? NESTED_FAILED
                                                    : nested_fail(shard, call, ACCESS_NEEDS_ALL, false);
     }
-    /* Its transaction runs on the connection's shard, which holds the fieldsets. */
+    /* A transaction with HIMPORT SET runs on the connection's shard, which holds the fieldsets. */
     struct himport import = himport_open(outer->conn, r.argc, r.argv);
     if (import.error) {
         struct resp_out out;

@@ -18,7 +18,7 @@ enum nested_result {
     NESTED_DONE, /* exactly one reply was appended */
     /* No reply was appended, because a key or shard is not accessible here. The attempt has failed (txn_retry.h). */
     NESTED_FAILED,
-    NESTED_SKIPPED, /* the same, and the command would have changed no accessible key */
+    NESTED_SKIPPED, /* like NESTED_FAILED, and the command would have changed no accessible key */
 };
 
 struct nested_call {
@@ -27,11 +27,12 @@ struct nested_call {
     const struct bytes *argv;
     int *db;        /* the selected database; SELECT changes it */
     uint8_t proto;  /* RESP version of the reply: 2 or 3 */
-    bool may_guess; /* the caller keeps nothing of a failed attempt */
+    bool may_guess; /* a guessed reply is allowed: the caller keeps nothing of a failed attempt */
 };
 
 /* Runs the call on the shard that runs `outer`, and appends its reply to `reply`. */
 enum nested_result nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply);
 
-/* engine_ops.reach_key, also for a command that is not nested. Saves a key that may be written in the undo log. */
+/* engine_ops.reach_key: tells a handler whether it can use a key that its command does not name, such as a linked key.
+ * It also serves commands that are not nested. A key that may be written is saved in the undo log. */
 enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bool is_write);

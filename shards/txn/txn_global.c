@@ -1,24 +1,26 @@
-/* txn_global.c: stops shards, runs one command and resumes them.
+/* txn_global.c: stops shards, runs one command and resumes them. txn_global.h has the steps.
  *
- *   I1  From grant to release, the transaction's barrier is first on each of its shards: no other command accesses
- *       a key there, and none is lent.
- *   I2  The coordinator's own thread holds their batons exactly while it runs the handler and finishes the parts. It
- *       sets each shard's wanted_by first. By I1 no other transaction writes that word until it is cleared.
+ *   I1  From grant to release, the transaction holds the shard lock of each of its shards: no other command accesses a
+ *       key there, and none is lent.
+ *   I2  The coordinator's own thread holds the batons of those shards exactly while it runs the handler and finishes
+ *       the parts. It sets each shard's wanted_by first. By I1 no other transaction writes that word until it is
+ *       cleared.
  *   I3  The shards and the coordinator use the latest of their clocks while the handler runs.
- *   I4  A command that may write reserves a frame on each shard on arrival. The frames are filled together, and
+ *   I4  A command that may write reserves an AOF frame on each shard on arrival. The frames are filled together, and
  *       recovery keeps all parts or none.
- *   I5  The handler delivers messages and keyspace events directly, so no older event may be in transit. With events
- *       on, one more message therefore passes through their inboxes after the grants. Events for other shards are sent.
- *   I6  No connection is in transit: moves are excluded from before the barriers are sent.
- *   I7  Transactions that hold the clients do not hold each other, and a drain does not wait for them. Each is
- *       therefore checked like a retry when it is about to run.
+ *   I5  The handler delivers Pub/Sub messages and keyspace events directly, so no older event may be in transit. With
+ *       events on, one more message therefore passes through each shard's inbox after the grants. Events for shards
+ *       that are not stopped are sent as usual.
+ *   I6  No connection is moving between shards: moves are excluded from before the shard locks are requested.
+ *   I7  Transactions that hold back the clients do not hold back each other, and a drain does not wait for them. Each
+ *       is therefore checked like a retry when it is about to run.
  *   I8  A coordinator that is not stopped works as for lent keys: it uses none of its own keys, and has no frame.
  *   I9  In a partial stop, each engine's effects buffer holds exactly the effects of the attempt, so that a rollback
  *       can truncate it.
  *
  * A thread that wakes during the handler cannot use its engine, because it must first reacquire its baton (I2).
  *
- * Fetching each key by message instead would cost a hop per key and need handlers that can be suspended. */
+ * Fetching each key by message instead would cost a round trip per key and need handlers that can be suspended. */
 #include "shards/txn/txn_global.h"
 
 #include "core/base/mem.h"
@@ -55,6 +57,7 @@ enum { TXN_GLOBAL_PATIENCE_NS = 10 * NS_PER_MS };
 /* The ticket of a transaction that has yielded. It cannot reach a safepoint, so it counts as the oldest. */
 enum { TXN_GLOBAL_RUNNING = 1 };
 
+/* The state of a transaction on one of its shards. */
 struct txn_global_part {
     struct callback arrival;
     struct message message;
@@ -62,33 +65,33 @@ struct txn_global_part {
     struct txn_global *txn;
     struct shard *owner;
     struct effect_reservation reservation; /* I4 */
-    struct buf effects;                    /* this and the next: the engine's, during a yield (I9) */
-    int effects_db;
-    int64_t clock_us;
-    uint64_t lsn;
+    struct buf effects;                    /* the engine's effects, set aside during a yield (I9) */
+    int effects_db;                        /* the selected database at the end of `effects` */
+    int64_t clock_us;                      /* the shard's time at its grant (I3) */
+    uint64_t lsn;                          /* the LSN of this shard that the reply depends on */
 };
 
 struct txn_global {
-    struct link due;        /* shard->global_txns->ready */
-    struct request request; /* its argv points to the copy below */
+    struct link due;        /* in shard->global_txns->ready */
+    struct request request; /* request.argv points to the copy in `argv` */
     struct bytes *argv;
     uint64_t id;
     uint64_t begun_ticks;
     uint64_t ticket;     /* not 0; differs between coordinators, and is lower for an older transaction */
-    int64_t next_try_ns; /* for the batons; 0: now */
+    int64_t next_try_ns; /* when to try again to take the batons; 0: now */
     struct shard_stop stop;
-    struct shard_random random; /* that the handler uses instead of the coordinator's */
+    struct shard_random random; /* the generators that the handler uses instead of the coordinator's */
     unsigned part_count;
     atomic_uint pending; /* parts without a grant */
-    bool is_flushed;     /* I5 */
+    bool is_flushed;     /* the additional messages of I5 have been sent */
     bool holds_clients;
     bool is_linking;
     bool accesses_keys;       /* false for the transaction with which a sentinel changes the role */
-    bool has_requested_locks; /* they have been sent */
+    bool has_requested_locks; /* step 1 of txn_global.h is done */
     struct txn_global_part *parts;
     struct effect_reservation no_frame; /* I8 */
     struct buf reply;
-    struct drain drain; /* with holds_clients, before the barriers */
+    struct drain drain; /* with holds_clients, precedes the requests for the shard locks */
 };
 
 /* ---- start ---- */
@@ -96,7 +99,7 @@ struct txn_global {
 static void txn_global_on_arrival(struct shard *shard, struct callback *arrival);
 
 static void txn_global_schedule(struct shard *shard, struct txn_global *txn) {
-    link_push_back(&shard->global_txns->ready, &txn->due); /* I2: for our own thread */
+    link_push_back(&shard->global_txns->ready, &txn->due); /* I2: the shard's own thread runs it */
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
@@ -158,7 +161,7 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
         txn_global_request_locks(shard, txn);
 }
 
-/* ---- on each of the shards: the barrier ---- */
+/* ---- on each of the shards: the shard lock ---- */
 
 static void txn_global_grant(struct shard *shard, struct message *message);
 
@@ -176,7 +179,8 @@ static void txn_global_on_granted(struct shard *shard, struct message *message) 
     txn_global_schedule(shard, txn);
 }
 
-/* Only the last shard tells the coordinator. Its message follows all that the others have sent before (delivery.h). */
+/* Records that this shard has granted its shard lock. Only the last shard tells the coordinator. Its message follows
+ * all that the others have sent before (delivery.h). */
 static void txn_global_grant(struct shard *shard, struct message *message) {
     struct txn_global_part *part = CONTAINER_OF(message, struct txn_global_part, message);
     part->clock_us = shard->engine.now_us;
@@ -214,6 +218,8 @@ void txn_global_safepoint(struct shard *shard) {
     baton_reacquire(&shard->baton);
 }
 
+/* Asks the transaction's shards to release their batons at their next safepoint, or withdraws that with a ticket of
+ * 0. */
 static void txn_global_want(const struct shard *shard, const struct txn_global *txn, uint64_t ticket) {
     for (unsigned i = 0; i < txn->part_count; i++)
         if (txn->parts[i].owner != shard)
@@ -244,8 +250,9 @@ static bool txn_global_has_slow_script(const struct server *server) {
            atomic_load_explicit(&server->busy_shards, memory_order_relaxed) != 0;
 }
 
-/* Returns false if the transaction must back off. Besides an older one, the reason may be a script on other keys that
- * occupies the owner's thread. It may not end before SCRIPT KILL, which the shards that wait here must receive. */
+/* Waits for one baton. Returns false if the transaction must back off, for one of two reasons. An older transaction may
+ * want this coordinator's baton. Or a script on other keys may occupy the owner's thread; it may not end before SCRIPT
+ * KILL, which the shards that wait here must be able to receive. */
 static bool txn_global_take_baton(struct shard *shard, struct txn_global *txn, struct shard *owner) {
     int64_t deadline_ns = 0;
     for (unsigned spins = 0; !baton_poll(&owner->baton, BATON_VISITOR); spins++) {
@@ -303,7 +310,8 @@ static void txn_global_set_cause(struct shard *shard, const struct txn_global *t
         txn->parts[i].owner->cause = cause;
 }
 
-/* Takes the attempt off its shards, whose threads may coordinate others meanwhile, or puts it back with its `undo`. */
+/* Swaps the attempt's effects and undo log out of its shards, or back in. During a yield, the threads of those shards
+ * may coordinate other transactions. `undo` is NULL to swap out. */
 static void txn_global_swap_attempt(const struct shard *shard, struct txn_global *txn, struct undo *undo) {
     for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
         struct engine *engine = &part->owner->engine;
@@ -344,7 +352,7 @@ void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), con
         txn_global_swap_attempt(shard, txn, shard->undo);
 }
 
-/* I3 */
+/* Sets the clocks of the coordinator and the stopped shards to the latest among them (I3). */
 static void txn_global_set_clock(struct shard *shard, const struct txn_global *txn) {
     int64_t clock_us = shard->engine.now_us;
     for (unsigned i = 0; i < txn->part_count; i++)
@@ -354,7 +362,7 @@ static void txn_global_set_clock(struct shard *shard, const struct txn_global *t
         shard_set_clock(txn->parts[i].owner, clock_us);
 }
 
-/* Calls the handler, with the random numbers of the failed attempt. */
+/* Calls the handler. A retry gets the random numbers of its failed attempt. */
 static enum call_result txn_global_replay(struct shard *shard, struct txn_global *txn,
                                           struct engine *const *engines) {
     const struct shard_random own = {shard->engine.rng, shard->script_random}, *given = &txn->random;
@@ -395,7 +403,7 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_
     return result == CALL_DONE;
 }
 
-/* Serves a shard's blocked clients, as the last that the transaction writes. */
+/* Serves the clients that the transaction has unblocked on one shard. Their effects are the last in its reservation. */
 static void txn_global_serve_blocked(struct shard *owner) {
     mem_use_heap(owner->engine.heap);
     if (wait_queue_is_due(owner->wait_queue))
@@ -403,10 +411,12 @@ static void txn_global_serve_blocked(struct shard *owner) {
     effect_reservation_leave(owner);
 }
 
-/* Finishes one shard's reservation and releases its barrier. */
+/* Finishes one shard's reservation and releases its shard lock. */
 static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part, bool has_reply) {
     mem_use_heap(owner->engine.heap);
     const struct txn_global *txn = part->txn;
+    dcheck(part->waiter.is_running); /* I1 */
+    shard_assert_baton(owner);       /* I2 */
     if (part->reservation.lsn != 0)
         part->reservation.effects = txn->parts[0].reservation.effects;
     uint64_t seen = txn->accesses_keys ? commit_read_all_lsn(owner) : 0;
@@ -424,7 +434,7 @@ static void txn_global_on_resume(struct shard *shard, struct message *message) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
-/* Tells a shard to run the requests that have queued behind the barrier. Until then they keep their locks. */
+/* Tells a shard to run the requests that have queued behind the shard lock. Until then they keep their locks. */
 static void txn_global_resume(struct shard *shard, struct shard *owner) {
     if (key_locks_is_empty(&owner->locks))
         return;
@@ -471,7 +481,7 @@ static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
     reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), sources, txn->part_count);
 }
 
-/* With the batons. Releases them, and frees the transaction. */
+/* Steps 4 and 5 of txn_global.h. The caller has taken the batons. Releases them, and frees the transaction. */
 static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     struct server *server = shard->server;
     txn_global_set_clock(shard, txn);

@@ -4,23 +4,27 @@
  * with patterns and EXEC containing FLUSHALL stop all shards. A script that uses undeclared keys stops those that it is
  * known to need, and is rolled back if it needs more (txn_retry.h). The coordinator's thread runs the command:
  *
- *   1. It queues a barrier (key_locks.h) on each of the shards, in one ordered multicast.
- *   2. It waits until all older work has finished there. Then no key is lent, and only newer commands wait.
- *   3. It takes their batons (baton.h). A shard that is awake releases its baton at a safepoint between iterations.
+ *   1. It requests the shard lock (key_locks.h) of each of the shards, in one multicast.
+ *   2. It waits until each shard has *granted* the lock. Then all older work has finished there, no key is lent, and
+ *      newer commands wait.
+ *   3. It takes the shards' batons (baton.h). A shard that is awake releases its baton at a *safepoint*, between two
+ *      iterations of its event loop.
  *   4. It runs the handler with exec.engines set, so each key is looked up on its owner.
- *   5. It appends each shard's effects to that shard's AOF, and releases the barriers and batons. Each shard runs
+ *   5. It appends each shard's effects to that shard's AOF, and releases the shard locks and batons. Each shard runs
  *      the commands that have waited on its own thread.
  *
- * Barriers have the same order everywhere, so step 2 cannot deadlock, and the transactions that reach step 3 together
- * have no shard in common. But one may need the baton of another's coordinator. The younger of the two then *backs
- * off*: it releases its batons, keeps its barriers, and tries again after its own safepoint. So the oldest always runs.
+ * The requests for the shard locks have the same order everywhere, so step 2 cannot deadlock, and the transactions that
+ * reach step 3 together have no shard in common. But one may need the baton of another's coordinator. The younger of
+ * the two then *backs off*: it releases its batons, keeps its shard locks, and tries again after its own safepoint. So
+ * the oldest always runs.
  *
- * An EXEC with administrative commands may change how commands are admitted: CLIENT PAUSE, ACL SETUSER, REPLICAOF. One
- * that was admitted under the old rules must not follow it. Before step 1, all shards therefore hold their clients
- * (client_pause.h) and drain (drain.h). The same goes for a request that links keys (linked_keys.h), or sets a
- * directive with CONFIG_ROUTING.
+ * An EXEC with administrative commands may change how commands are admitted: CLIENT PAUSE, ACL SETUSER, REPLICAOF. A
+ * command that was admitted under the old rules must not follow it. Before step 1, all shards therefore hold back their
+ * clients (client_pause.h) and drain (drain.h). They also do so for a request that links keys (linked_keys.h), or that
+ * sets a directive with CONFIG_ROUTING.
  *
- * It costs two messages per shard and one more, and pauses those shards. Prefer txn_lend.h where possible. */
+ * A global transaction costs two messages per shard and one more, and pauses those shards. Prefer txn_lend.h where
+ * possible. */
 #pragma once
 
 #include "core/base/link.h"
@@ -34,14 +38,15 @@ struct shard_set;
 
 /* The global transactions that a shard coordinates; owned by the holder of its baton. */
 struct txn_global_queue {
-    struct link ready;          /* transactions that have drained, or whose barriers are all granted */
-    struct txn_global *running; /* the one that runs; NULL: none */
+    struct link ready;          /* transactions that have drained, or that have all their shard locks */
+    struct txn_global *running; /* the transaction whose handler is running; NULL: none */
 };
 
-/* Starts a global transaction on the coordinator. Copies the request and `shards`, which must include the owners of its
- * declared keys. Unless they are all shards, the handler must use an undo log (undo_log.h). It draws from copies of
- * the generators in `random`, which may be NULL, and otherwise from the coordinator's. With is_linking, it calls
- * linked_keys_end_script after the handler. */
+/* Starts a global transaction on the coordinator. Copies the request and `shards`, which must include the owners of the
+ * request's declared keys. Unless `shards` has all shards, the handler must use an undo log (undo_log.h).
+ *
+ * The handler draws random numbers from copies of the generators in `random`, or from the coordinator's if that is
+ * NULL. With is_linking, linked_keys_end_script is called after the handler. */
 void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards,
                       const struct shard_random *random, bool is_linking);
 

@@ -56,13 +56,14 @@ struct lend {
 
     struct buf names;
     struct buf effects; /* set by the coordinator on return */
-    uint64_t dirty;
-    size_t bytes;     /* entry sizes when lent; counted in the owner's lent_bytes */
-    int64_t clock_ms; /* the owner's, when it lent */
+    uint64_t dirty;     /* the number of changes to these keys; set on return */
+    size_t bytes;       /* entry sizes when lent; counted in the owner's lent_bytes */
+    int64_t clock_ms;   /* the owner's time when it lent the keys */
     bool is_write;
     struct push_cause cause;
-    bool has_changed;                      /* a watched key has changed (EXEC) */
-    struct effect_reservation reservation; /* that of part 0 also takes the command's effects for replicas */
+    bool has_changed; /* a watched key has changed (EXEC) */
+    /* This owner's place in the logs. That of part 0 also takes the command's effects for replicas. */
+    struct effect_reservation reservation;
     /* Set on return: the client that is now, or still, blocked on these keys; or NULL. */
     struct blocked_client_part *blocked_part;
     bool wants_done; /* the coordinator holds the reply until it gets `lsn` */
@@ -70,18 +71,18 @@ struct lend {
 };
 
 struct txn_lend {
-    struct request
-        request; /* its argv points to the copy below; owners read its multi_batch while they lend */
+    /* request.argv points to the copy in `argv`. Owners read request.multi while they lend. */
+    struct request request;
     struct bytes *argv;
-    struct blob_list blobs; /* of its long arguments */
+    struct blob_list blobs; /* keeps the long arguments alive */
     uint64_t id;
     struct shard_set participants;
     unsigned lend_count;
     unsigned pending; /* lends yet to arrive; the subscribers' locks count as one more */
     struct lend **lends;
     struct buf reply;
-    size_t undelivered_bytes; /* its part of conn->undelivered_bytes */
-    struct reply_source *sources;
+    size_t undelivered_bytes;       /* what `reply` adds to conn->undelivered_bytes */
+    struct reply_source *sources;   /* per lend: the LSN that the reply depends on */
     struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
 };
 
@@ -90,7 +91,7 @@ struct txn_lend {
 static void txn_on_request(struct shard *shard, struct callback *arrival);
 static void txn_on_locked(struct shard *shard, void *ctx);
 
-/* Copies the names of the owner's keys. RENAME a a lends one key. */
+/* Copies the names of the owner's keys into its lend, without duplicates: `RENAME a a` lends one key. */
 static void txn_add_keys(const struct shard *shard, struct lend *lend, const struct key_list *keys) {
     unsigned count = 0;
     size_t name_bytes = 0;
@@ -161,7 +162,7 @@ void txn_lend_begin(struct shard *shard, const struct request *request) {
     txn_start(shard, request, NULL);
 }
 
-/* If another client was faster, the command stays blocked. */
+/* Lends the keys of each blocked command that is due. If another client was faster, the command stays blocked. */
 void txn_lend_retry_blocked(struct shard *shard) {
     struct blocked_client *retried;
     while ((retried = blocking_take_due(shard)) != NULL)
@@ -174,10 +175,11 @@ static void txn_lend_arrive(struct shard *shard, struct message *message);
 static void txn_return_arrive(struct shard *shard, struct message *message);
 static void txn_done_arrive(struct shard *shard, struct message *message);
 
-/* Moves one key's entry out of the table; an expired one is deleted first, or, for a transaction that only reads, stays
- * where it is and is not lent. */
+/* Moves one key's entry out of the table. An expired key is deleted instead, or left in the table if the transaction
+ * only reads. */
 static void txn_take_key(struct shard *shard, const struct lend *lend, struct lent_key *key) {
     struct engine *engine = &shard->engine;
+    dcheck(key_locks_is_held_by(&shard->locks, key->hash, &lend->waiter)); /* I1 */
     struct keyspace *ks = engine_find_db(engine, key->db);
     if (!ks)
         return;
@@ -188,7 +190,8 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
     if (is_expired && !lend->is_write)
         return;
     key->entry = keyspace_take(ks, key->key, key->hash); /* I2 */
-    /* The primary's commands must see it. During a pause it is left to the handler, since a script may only read. */
+    /* On a replica an expired key is lent, because the primary's commands must see it. During a pause its deletion is
+     * left to the handler, since a script may only read. */
     if (!is_expired || engine->is_replica || gate_stops_lazy_expiry(shard))
         return;
     struct exec x = {.engine = engine, .db = key->db};
@@ -201,6 +204,7 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
     key->is_ready = true;
 }
 
+/* On the owner, once it has locked the keys: takes them out of the table and sends them to the coordinator. */
 static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct lend *lend = CONTAINER_OF(waiter, struct lend, waiter);
     if (lend->is_write)
@@ -221,6 +225,7 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     shard_send(shard, lend->coordinator, &lend->message);
 }
 
+/* On the owner: reserves the transaction's place in the logs, and queues for the locks of its keys. */
 static void txn_on_request(struct shard *shard, struct callback *arrival) {
     struct lend *lend = CONTAINER_OF(arrival, struct lend, arrival);
     effect_reservation_reserve_part(shard, &lend->reservation, lend->txn->id,
@@ -236,6 +241,7 @@ static void txn_on_request(struct shard *shard, struct callback *arrival) {
 
 /* ---- coordinator: running ---- */
 
+/* Collects the keys of all lends in the set that the handler uses. */
 static void txn_gather(const struct shard *shard, struct txn_lend *txn, struct lent_set *set) {
     unsigned count = 0;
     for (unsigned i = 0; i < txn->lend_count; i++)
@@ -254,7 +260,8 @@ static void txn_return_keys(struct shard *shard, struct txn_lend *txn, struct le
                             bool wants_done) {
     unsigned at = 0;
     uint8_t effects = txn->lends[0]->reservation.effects;
-    /* Only a shard stream links lent keys. The next command may be routed before their owners have marked them. */
+    /* Only a replica's shard stream links lent keys. They are marked here (linked_keys.h), because the next command may
+     * be routed before their owners have them back. */
     bool may_link = txn->request.flags & REQUEST_IS_STREAMED;
     for (unsigned i = 0; i < txn->lend_count; i++) {
         struct lend *lend = txn->lends[i];
@@ -328,7 +335,8 @@ static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, stru
     return result;
 }
 
-/* The same for a blocked command. CALL_BLOCKED also if another shard is serving it or has done so. */
+/* Like txn_call, for a blocked command that is retried. Also returns CALL_BLOCKED if another shard is serving the
+ * client or has done so. */
 static enum call_result txn_call_again(struct shard *shard, struct txn_lend *txn, struct lent_set *set) {
     struct blocked_client *w = txn->retried;
     if (!blocked_client_claim(w))
@@ -351,6 +359,8 @@ static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source
                          source_count);
 }
 
+/* On the coordinator, once all keys have arrived: runs the handler, returns the keys, and replies unless it must wait
+ * for the owners. */
 static void txn_run(struct shard *shard, struct txn_lend *txn) {
     struct lent_set set;
     struct blocked_client *retried = txn->retried;
@@ -407,8 +417,8 @@ static void txn_lend_free(struct lend *lend) {
     mem_free(lend);
 }
 
-/* Completes this part's effects, which those of the clients that it unblocked follow. The reply also depends on the
- * earlier writes to its keys. */
+/* Finishes this owner's reservation, and finds the LSN that the reply depends on. That covers the transaction's
+ * effects, those of the clients that it has unblocked, and the earlier writes to its keys. */
 static void txn_finish_effects(struct shard *shard, struct lend *lend) {
     uint64_t own = lend->lsn = effect_reservation_finish(shard, &lend->reservation);
     for (unsigned i = 0; shard->has_lsns && i < lend->key_count; i++) {
@@ -444,6 +454,8 @@ static void txn_signal_change(const struct engine *engine, const struct lent_key
         engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash);
 }
 
+/* Repeats on the owner the reads and changes that the handler has made to a lent key, in their order, for WATCH, client
+ * tracking and other observers. */
 static void txn_repeat_uses(struct shard *shard, const struct lend *lend, const struct lent_key *key) {
     if (key->uses.is_changed_first)
         txn_signal_change(&shard->engine, key);
@@ -455,9 +467,11 @@ static void txn_repeat_uses(struct shard *shard, const struct lend *lend, const 
     }
 }
 
+/* On the owner: puts the keys back, logs their effects, serves blocked clients and unlocks the keys. */
 static void txn_return_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct engine *engine = &shard->engine;
+    dcheck(lend->owner == shard->index); /* I3 */
     struct push_cause outer = shard->cause;
     shard->cause = lend->cause;
     for (unsigned i = 0; i < lend->key_count; i++) {

@@ -1,6 +1,6 @@
-/* txn_one_phase.c: splits an multi_batch by shard, agrees on the time, and merges the replies.
+/* txn_one_phase.c: splits a multi_batch by shard, agrees on the time, and merges the replies.
  *
- *   I1  A part reports once, when its keys are available. It writes `reported_us` and `waiting` before it decrements
+*   I1  A part reports its time once, when its keys are available. It writes `reported_us` and `waiting` before it decrements
  *       `unreported`, and the part that decrements last reads them all.
  *   I2  A part that does not wait is the last, or neither reads the clock nor has a TTL, so it gives the same
  *       result at the agreed time. A part that waits holds its key locks, so nothing has expired its keys meanwhile.
@@ -25,16 +25,16 @@ struct one_phase_part {
     struct multi_batch batch; /* borrows the arguments and blobs of the whole */
     struct one_phase *txn;
     unsigned shard;
-    bool uses_time; /* it sets or returns a TTL, or reads the clock in another way */
+    bool uses_time; /* the part sets or returns a TTL, or reads the clock in another way */
     int64_t reported_us;
     struct deferred *waiting; /* the request, if it waits for the agreed time */
-    struct message message;   /* tells it that time */
-    unsigned merged_count;    /* items */
+    struct message message;   /* tells the waiting request the agreed time */
+    unsigned merged_count;    /* items whose reply has been merged */
 };
 
 struct one_phase {
     struct multi_batch *whole;
-    atomic_uint unreported;
+    atomic_uint unreported; /* parts with keys that have not reported their time */
     unsigned part_count;
     struct one_phase_part *parts;
 };
@@ -53,7 +53,8 @@ static bool take_reply(struct one_phase_part *part, struct fanout_part *from, un
     return true;
 }
 
-/* Sums the numbers of receivers. Part 0 has an error instead if the user's permissions have just changed. */
+/* Merges the replies to one PUBLISH by summing the numbers of receivers. Part 0 has an error instead if the user's
+ * permissions have just changed. */
 static void merge_publish(struct one_phase *txn, struct fanout *f, unsigned position, struct resp_out *out) {
     struct buf_span reply, error = buf_span_plain(BYTES_NONE);
     int64_t sum = 0, count;
@@ -124,9 +125,9 @@ static void add_item(struct one_phase_part *part, unsigned position, bool is_cop
 struct split {
     struct shard *shard;
     struct one_phase *txn;
-    struct fanout *fanout;        /* its key_part holds the part of each item */
-    struct shard_set shards;      /* that have a part */
-    uint16_t part_of[SHARDS_MAX]; /* valid for those */
+    struct fanout *fanout;        /* fanout->key_part holds the part of each item */
+    struct shard_set shards;      /* the shards that have a part */
+    uint16_t part_of[SHARDS_MAX]; /* the part of each shard; valid for members of `shards` */
 };
 
 static struct one_phase_part *get_part(struct split *split, unsigned shard) {
@@ -219,7 +220,7 @@ static struct one_phase_part *part_of(const struct request *r) {
     return CONTAINER_OF(r->multi, struct one_phase_part, batch);
 }
 
-/* I2 */
+/* True if the part's result may depend on the exact time, so that it must wait for the agreed one (I2). */
 static bool needs_agreed_time(const struct shard *shard, const struct one_phase_part *part) {
     if (part->uses_time)
         return true;
@@ -237,7 +238,8 @@ static void on_time_agreed(struct shard *shard, struct message *message) {
     lock_wait_meet_condition(shard, CONTAINER_OF(message, struct one_phase_part, message)->waiting);
 }
 
-/* Reports the shard's time (I1). Returns true if the part was the last to do so. */
+/* Reports the shard's time (I1). The last part to report also tells the waiting parts the agreed time. Returns true for
+ * that part. */
 static bool report(struct shard *shard, struct one_phase_part *part, struct deferred *waiting) {
     struct one_phase *txn = part->txn;
     part->reported_us = shard->engine.now_us;

@@ -27,7 +27,7 @@ struct probe {
     struct callback callback;
     struct lock_waiter waiter;
     struct message message;
-    struct deferred *pop; /* only its shard may change it */
+    struct deferred *pop; /* the request; only pop_shard may change it */
     unsigned pop_shard;
     struct bytes key; /* in the pop's arguments */
     uint64_t hash;

@@ -1,7 +1,7 @@
 /* txn_retry.c: rolls back a failed attempt and starts the next.
  *
- * The attempts end: each has more subscribers than the one before, is one of a limited number of global
- * transactions, or is of a kind that cannot fail. */
+ * A request is not retried for ever. Each attempt locks more subscribers than the one before, is one of a limited
+ * number of global transactions, or is of a kind that cannot fail. */
 #include "shards/txn/txn_retry.h"
 
 #include "core/base/mem.h"
@@ -39,8 +39,9 @@ struct shard_set txn_retry_find_shards(const struct undo *undo) {
     return shards;
 }
 
-/* The retry gets the random numbers that the attempt has drawn, and the shard continues with others. With new ones it
- * would choose other keys, and succeed more often with those of the shards that it has stopped already. */
+/* Gives the retry the random numbers that the attempt has drawn, and lets the shard continue with others. With new
+ * numbers a script would choose other keys, and would succeed more often with those of the shards that it has stopped
+ * already. Its choice would then be biased. */
 static void pass_on_random(struct shard *shard, const struct shard_random *before) {
     struct rng *rng = &shard->engine.rng;
     if (memcmp(rng, &before->commands, sizeof *rng) != 0) {
@@ -53,7 +54,8 @@ static void pass_on_random(struct shard *shard, const struct shard_random *befor
     }
 }
 
-/* A set of shards is not recorded, because the next call is likely to use others. */
+/* Rolls back a failed attempt and notes what its retry needs. A partial set of shards is not recorded as an escalation,
+ * because the next call is likely to use other shards. */
 static void roll_back(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
     undo_rollback(undo);
@@ -93,7 +95,7 @@ void txn_retry_end_attempt(struct undo *undo, struct bytes key) {
     monitor_flush(shard);
 }
 
-/* On the coordinator. This may be a visit, so routing is left to the shard's own thread. */
+/* Queues a retry on its coordinator. This may run during a visit, so routing is left to the shard's own thread. */
 static void on_retry(struct shard *shard, struct message *message) {
     link_push_back(&shard->retries, &CONTAINER_OF(message, struct txn_retry, message)->link);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
@@ -116,7 +118,8 @@ void txn_retry(struct shard *shard, const struct request *request) {
                                 .random = shard->retry_random};
     if (shard_set_is_empty(&retry->subscribers) && shard_set_is_empty(&retry->shards) &&
         !(request->flags & REQUEST_ONE_KEY) && !lock_wait_is_unordered(request))
-        retry->shards = server_all_shards(shard->server); /* it had no undo log */
+        /* the attempt had no undo log to say what it needs */
+        retry->shards = server_all_shards(shard->server);
     shard->retry_subscribers = shard->retry_shards = (struct shard_set){{0}};
     shard->retry_random = (struct shard_random){0};
     retry->deferred->request.publish = NULL;
@@ -125,8 +128,8 @@ void txn_retry(struct shard *shard, const struct request *request) {
 
 /* ---- on the coordinator ---- */
 
-/* Applies the permissions that the connection has now, which are none after CLIENT KILL. EXEC is not refused, but each
- * of its commands. */
+/* Applies the permissions that the connection has now, which are none after CLIENT KILL. Returns false after replying
+ * with the error. EXEC is not refused as a whole; each of its commands is checked when it runs. */
 static bool admit_user(struct shard *shard, struct request *r) {
     struct buf error = {0};
     bool is_killed = r->to.conn->close_reason == CONN_CLOSED_BY_KILL && !INJECTED(RETRY_AFTER_KILL);
@@ -140,7 +143,7 @@ static bool admit_user(struct shard *shard, struct request *r) {
     return is_allowed || r->multi != NULL;
 }
 
-/* As for a new command, a redirection comes before READONLY. */
+/* Replies with the gate's refusal. As for a new command, a redirection takes precedence over READONLY. */
 static void refuse(struct shard *shard, const struct request *r, struct bytes refusal) {
     struct buf error = {0};
     if (slot_check_is_served(shard, r, 0, &error))
@@ -149,7 +152,7 @@ static void refuse(struct shard *shard, const struct request *r, struct bytes re
     buf_deinit(&error);
 }
 
-/* `refusal` is the gate's error line, or empty. Returns false after replying with an error. */
+/* Admits a retry. `refusal` is the gate's error line, or empty. Returns false after replying with an error. */
 static bool admit(struct shard *shard, struct request *r, struct bytes refusal) {
     if (!admit_user(shard, r))
         return false;
@@ -159,7 +162,7 @@ static bool admit(struct shard *shard, struct request *r, struct bytes refusal) 
     }
     if (!(r->flags & REQUEST_ONE_KEY))
         return true;
-    if (r->to.conn->close_asap) { /* it would take an element that nobody receives */
+    if (r->to.conn->close_asap) { /* the pop would take an element that nobody receives */
         lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_UNBLOCKED));
         return false;
     }

@@ -17,10 +17,10 @@ struct conn;
 struct shard;
 
 struct watch {
-    struct hashtable keys; /* struct watched_key */
-    struct link_groups keys_by_db;
-    bool is_observing; /* see shard_observe_changes */
-    unsigned watching_clients;
+    struct hashtable keys;         /* struct watched_key */
+    struct link_groups keys_by_db; /* the watched keys of each database */
+    bool is_observing;             /* see shard_observe_changes */
+    unsigned watching_clients;     /* this shard's connections that watch any key, for INFO */
 };
 
 void watch_deinit(struct watch *watch);
@@ -34,7 +34,8 @@ bool watch_take(struct shard *shard, const struct conn *client, int db, struct b
 /* Marks the watchers of a created, modified or deleted key dirty. */
 void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash);
 
-/* The same for a database that was flushed or swapped. */
+/* Marks the watchers of the keys of a flushed or swapped database dirty, unless their key exists neither before nor
+ * after. */
 void watch_note_replaced(struct shard *shard, int db);
 
 /* Verifies the invariants; aborts on a violation. */
