@@ -15,7 +15,7 @@
  * event loop iteration, conn_write.c sends `out` with one send.
  *
  *   I1  A connection belongs to one shard at a time. Only the holder of that shard's baton (shards/runtime/baton.h) may
- *       x
+ *       use it. Other shards read only a few fields, such as those marked as constant or as read by any shard.
  *   I2  Functions that use the socket run on the shard's own thread (conn_host_io).
  *   I3  A connection is freed only when its socket is closed and in_flight is 0, so cross-shard messages may carry a
  *       plain pointer to it.

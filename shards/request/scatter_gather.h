@@ -10,7 +10,7 @@
  *   static const struct scatter_gather_ops len_ops = {sizeof(struct len_result), len_collect, len_finish};
  *   void cmd_example_len(struct exec *x) { scatter_gather_start(x, &len_ops, NULL); }
  *
- * Unless it is a barrier, the result is not a consistent snapshot. The only ordering guarantee is then
+ * Unless ops.is_barrier is set, the result is not a consistent snapshot. The only ordering guarantee is then
  * that what a shard did before its callback returned happens before the reply.
  *
  * Inside EXEC the handler runs in a global transaction (txn_global.h), and the reply is complete when

@@ -546,8 +546,8 @@ static bool route_is_migrate(const struct conn *conn, const struct command *comm
 /* Returns true after suspending the connection, if the gate makes its command wait. */
 static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     const struct command *command = parsed->command;
-    /* While a script delays the server (health.h), further scripts wait like writes. Read-only scripts that kept
-     * overlapping would never let the writes resume. */
+    /* While a script or file operation delays the server (health.h), further scripts wait like writes. Read-only
+     * scripts that kept overlapping would never let the writes resume. */
     bool prolongs_delay = command->group == GROUP_SCRIPTING && !(command->flags & CMD_ALLOW_BUSY) &&
                           health_delay_since_ms(shard->server) != 0;
     struct gate_request request = {

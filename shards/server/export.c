@@ -139,7 +139,7 @@ static int export_load_and_write(struct server *server, const char *path) {
     for (unsigned i = 0; i < server->shard_count; i++) {
         threads[i] = (struct export_thread){.export = &x, .shard = server->shards[i]};
         int e = pthread_create(&threads[i].thread, NULL, export_thread_main, &threads[i]);
-        if (e != 0) { /* the other threads wait at the barrier and have written nothing */
+        if (e != 0) { /* the other threads wait in pthread_barrier_wait and have written nothing */
             logger_log(&server->logger, LOGLEVEL_WARNING,
                        "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE, strerror(e));
             _exit(1);
