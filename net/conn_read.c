@@ -22,10 +22,9 @@
 enum {
     QUERY_KEEP_BYTES = 32 * 1024,
     PARSER_KEEP_ARGS = 4096,
-    /* how many receives stay short after each large argument */
     /* A short receive is enough to see the header of a large argument before most of its data is received. */
     SHORT_READ_BYTES = 4096,
-    SHORT_READS = 16,
+    SHORT_READS = 16, /* how many receives stay short after each large argument */
 };
 
 _Static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,

@@ -45,7 +45,7 @@ struct fanout {
     atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
     unsigned part_count;
     unsigned pending; /* parts whose reply has not arrived */
-    /* a copy of the arguments for the slow log, since the parts take the originals */
+    /* A copy of the arguments for the slow log, since the parts take the originals. */
     struct commandlog_args args;
     int key_count;
     struct fanout_part *parts;

@@ -174,7 +174,7 @@ void fanout_merge(struct fanout *f, struct resp_out *out, struct rng *rng) {
     int64_t now_ms = merge_split(f);
     for (unsigned i = 0; i < f->part_count; i++) {
         if (resp_reply_is_error(f->parts[i].text)) {
-            /* also counts the error */
+            /* resp_error also counts the error. */
             resp_error(out, bytes_of(f->parts[i].text.ptr + 1, f->parts[i].text.len - 3));
             return;
         }

@@ -49,7 +49,7 @@ static void add_escalations(const struct shard *shard, struct planned *p, uint64
     struct plan_needs *needs = &p->needs;
     p->subject = subject;
     needs->may_retry = true;
-    /* a primary's script may link keys without holding back the clients */
+    /* A primary's script may link keys without holding back the clients. */
     needs->may_link |= (p->request->flags & REQUEST_FROM_PRIMARY) != 0;
     needs->all_shards |= escalations_has(shard, subject, first_key);
     escalations_get_subscribers(shard, subject, first_key, &needs->subscribers);

@@ -37,11 +37,10 @@ enum request_flag {
     REQUEST_ONE_KEY = 1 << 6,      /* a blocking pop that tries only `tried_key`; see txn_pop.h */
     REQUEST_SHARES_CLOCK = 1 << 7, /* a part of EXEC that reports its time; see txn_one_phase.h */
     /* Later commands wait for the request, because it may need linked keys (linked_keys.h). */
-    /* the request changes admission or routing; see txn_global.h */
     REQUEST_MAY_RETRY = 1 << 8,
-    REQUEST_HOLDS_CLIENTS = 1 << 9,
-    REQUEST_IS_STREAMED = 1 << 10, /* sets exec.is_streamed */
-    REQUEST_IS_TIMED = 1 << 15,    /* the request is charged to its connection's turn; see turn.h */
+    REQUEST_HOLDS_CLIENTS = 1 << 9, /* the request changes admission or routing; see txn_global.h */
+    REQUEST_IS_STREAMED = 1 << 10,  /* sets exec.is_streamed */
+    REQUEST_IS_TIMED = 1 << 15,     /* the request is charged to its connection's turn; see turn.h */
 };
 
 /* The top bits of request.slot_check; the others are the hash slot. */
@@ -68,7 +67,7 @@ struct request {
     uint16_t stop_count;
     uint32_t user; /* conn->acl_user_id, for nested commands (acl_enforce.h) */
     struct reply_to to;
-    /* the queued commands of EXEC, which frees them when it runs; otherwise NULL */
+    /* The queued commands of EXEC, which frees them when it runs. NULL for any other command. */
     struct multi_batch *multi;
     struct publish_txn *publish; /* the subscribers that nested commands can reach; may be NULL */
 };

@@ -101,7 +101,7 @@ struct server {
     atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_stopping;
     atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */
-    /* the replication link to the primary is up; shard 0 writes this and is_replica */
+    /* The replication link to the primary is up. Shard 0 writes this field and is_replica. */
     atomic_bool is_link_up;
     pthread_mutex_t primary_mutex; /* guards primary_address */
     char primary_address[272];     /* "host:port"; empty on a primary */

@@ -39,7 +39,7 @@ struct effect_reservation {
     struct repl_chunk *repl;     /* NULL: the replication log was off */
     uint64_t lsn;                /* 0: the shard had no LSNs, or the request does not write */
     uint8_t effects; /* enum commit_effect: what replicas have got outside commit_begin and commit_end */
-    /* while entered: the reservation that records `effects`; may be NULL */
+    /* While entered: the reservation that records `effects`. May be NULL. */
     struct effect_reservation *noted_in;
     /* While entered: the reservation and the replication target that were in use before. */
     struct effect_reservation *outer;

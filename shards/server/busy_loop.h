@@ -32,7 +32,7 @@ struct busy_loop {
     struct link held;          /* connections whose output must not leave yet, by conn->output_link */
     struct message *postponed; /* messages that wait, oldest first */
     struct message *postponed_last;
-    /* a postponed message is from a shard, and epoch markers must not overtake it */
+    /* Some postponed message is from a shard, and epoch markers must not overtake it. */
     bool has_postponed_ordered;
     bool is_message_drained; /* the script's message has no other request left to run */
     int64_t next_marker_ns;  /* when the next epoch marker is due */

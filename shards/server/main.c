@@ -117,7 +117,7 @@ static int main_serve(struct server *server) {
     bool is_bound = listeners_bind(server);
     struct process_pid_file pid_file = {.path = process_pid_path(config, is_background)};
     server->pid_file = is_bound && pid_file.path ? &pid_file : NULL;
-    /* a PID file in use is claimed after loading */
+    /* A PID file that is in use is claimed later, when the data is loaded. */
     if (server->pid_file && !process_pid_file_is_taken(&pid_file))
         process_pid_file_claim(&pid_file, &server->logger);
     int code = is_bound ? main_run_shards(server, parent_fd) : 1;

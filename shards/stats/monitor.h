@@ -20,8 +20,8 @@ struct conn;
 struct monitor {
     struct link clients; /* connections of this shard, by monitor_link */
     struct buf lines;    /* formatted lines that have not been sent yet */
-    size_t
-        limit_bytes; /* the output size at which a monitor is closed, or SIZE_MAX; follows the configuration */
+    /* The output size at which a monitor is closed, or SIZE_MAX. It follows the configuration. */
+    size_t limit_bytes;
     bool has_dropped;  /* lines are missing, because `lines` has reached the output limit */
     atomic_uint count; /* length of `clients`; any thread may read it */
 };

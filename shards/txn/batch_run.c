@@ -167,7 +167,7 @@ ATTR_NOINLINE static uint32_t batch_time(const struct shard *shard, struct batch
         struct batch_timing *timing = &batch->timings.items[batch->timings_done];
         if (timing->item > at)
             return timing->item;
-        /* `ticks` starts at 0. The first visit of this line makes it the start time, and the second the duration. */
+        /* `ticks` starts at 0. This line runs twice per timing, and leaves first the start time, then the duration. */
         timing->ticks = shard->ticks - timing->ticks;
         if (timing->item == at)
             return at + 1;

@@ -1,6 +1,6 @@
 /* txn_one_phase.c: splits a multi_batch by shard, agrees on the time, and merges the replies.
  *
-*   I1  A part reports once, when its keys are available. It writes `reported_us` and `waiting` before it decrements
+ *   I1  A part reports once, when its keys are available. It writes `reported_us` and `waiting` before it decrements
  *       `unreported`, and the part that decrements last reads them all.
  *   I2  A part that does not wait is the last, or neither reads the clock nor has a TTL, so it gives the same
  *       result at the agreed time. A part that waits holds its key locks, so nothing has expired its keys meanwhile.

@@ -118,7 +118,7 @@ void txn_retry(struct shard *shard, const struct request *request) {
                                 .random = shard->retry_random};
     if (shard_set_is_empty(&retry->subscribers) && shard_set_is_empty(&retry->shards) &&
         !(request->flags & REQUEST_ONE_KEY) && !lock_wait_is_unordered(request))
-        /* the attempt had no undo log to say what it needs */
+        /* The attempt had no undo log to say what it needs. */
         retry->shards = server_all_shards(shard->server);
     shard->retry_subscribers = shard->retry_shards = (struct shard_set){{0}};
     shard->retry_random = (struct shard_random){0};

@@ -25,7 +25,7 @@ struct shard;
 
 enum {
     TXN_RETRY_STOPS_MAX = 4,
-    /* the global transaction in which a script gets guessed replies (nested_call.h) */
+    /* The number of the global transaction in which a script gets guessed replies (nested_call.h). */
     TXN_RETRY_GUESSING_STOP = 3,
 };
 
