@@ -6,6 +6,7 @@ get_property(layers GLOBAL PROPERTY BASALT_LAYERS)
 add_library(bench_common INTERFACE)
 target_include_directories(bench_common INTERFACE ${CMAKE_SOURCE_DIR})
 target_link_libraries(bench_common INTERFACE basalt_flags)
+target_compile_options(bench_common INTERFACE $<$<CONFIG:Debug>:-O0>) # a debug build only checks that they compile
 
 file(GLOB entries CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/bench/*)
 foreach(directory ${entries})

@@ -546,7 +546,7 @@ class Tier:
 
 
 TIERS = {
-    "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit", e2e_preset="dev",
+    "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit|quick", e2e_preset="dev",
                   e2e_tests=("test/e2e", "test/compat"), e2e_marks="not slow and not long_tools"),
     "ci": Tier(),
     # The matrix stages replace e2e.

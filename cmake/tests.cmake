@@ -55,8 +55,8 @@ function(test_program source label seconds)
     target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR})
     target_link_libraries(${target} PRIVATE test_support ${ARGN} basalt_flags)
     if(label STREQUAL unit)
-        # Criterion's macros are slow to optimise. The code under test keeps the preset's level.
-        target_compile_options(${target} PRIVATE -O0)
+        # Optimising a test takes longer than running it. The code under test keeps the preset's level.
+        target_compile_options(${target} PRIVATE -O0 -include ${CMAKE_SOURCE_DIR}/test/unit/assertions.h)
     endif()
     set(arguments "")
     if(label STREQUAL sim)
@@ -113,6 +113,8 @@ endif()
 # Criterion aborts under TSan, so that build has the plain programs only.
 if(NOT BASALT_SANITIZE MATCHES thread)
     pkg_lib(criterion criterion)
+    # data_type_test.c replaces this file at link time, which works only if the file is an object of its own.
+    set_source_files_properties(${CMAKE_SOURCE_DIR}/core/value/data_type.c PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
     file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/unit/*_test.c)
     foreach(source ${sources})
         # test/unit/core/ds/dict_test.c belongs to the layer core_ds.
@@ -134,6 +136,10 @@ if(BASALT_YIELD)
          ${CMAKE_SOURCE_DIR}/test/history/check.c)
     list(FILTER sim_harness EXCLUDE REGEX "/seeds[.]c$") # it has none of those hooks, so any simulator can use it
     add_library(sim_harness OBJECT EXCLUDE_FROM_ALL ${sim_harness})
+    compile_by_directory(sim_harness)
+    set(light_sources ${sim_harness})
+    list(FILTER light_sources EXCLUDE REGEX "/test/sim/harness/") # they include none of the server's headers
+    set_source_files_properties(${light_sources} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
     add_library(sim_seeds OBJECT EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/test/sim/harness/seeds.c)
     foreach(library sim_harness sim_seeds)
         target_include_directories(${library} PRIVATE ${CMAKE_SOURCE_DIR})
@@ -147,6 +153,10 @@ if(BASALT_YIELD)
         else()
             test_program(${source} sim 600 sim_seeds ${layers})
         endif()
+        # The quick tier runs only the first seeds.
+        cmake_path(GET source STEM stem)
+        add_test(NAME sim/${stem}_quick COMMAND sim_${stem} 10)
+        set_tests_properties(sim/${stem}_quick PROPERTIES LABELS quick TIMEOUT 600)
     endforeach()
     # Seeds that have found rare faults.
     foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down

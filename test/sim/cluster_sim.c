@@ -2,7 +2,8 @@
  *
  *   sim_cluster_sim [SEEDS [FIRST]]   6 to 9 nodes; a single seed prints their logs
  *   sim_cluster_sim --nodes N         one large cluster with default settings; reports convergence and traffic
- *   sim_cluster_sim --inject BUG N    succeeds if one of N seeds loses a write with that bug of sync_group.h
+ *   sim_cluster_sim --inject BUG N [FIRST]
+ *                                     succeeds if one of N seeds loses a write with that bug of sync_group.h
  *
  * Faults: delay, connections that silently lose their data, partitions, pauses, kills, unfit nodes, and crashes just
  * before or after a save. Meanwhile an operator moves slots and starts manual failovers.
@@ -646,11 +647,11 @@ static void run_large(struct world *w) {
 
 int main(int argc, char **argv) {
     bool is_large = argc == 3 && strcmp(argv[1], "--nodes") == 0;
-    enum sync_bug bug = argc == 4 && strcmp(argv[1], "--inject") == 0
+    enum sync_bug bug = argc >= 4 && strcmp(argv[1], "--inject") == 0
                             ? (enum sync_bug)strtol(argv[2], NULL, 10)
                             : SYNC_NO_BUG;
     uint64_t count = is_large ? 1 : argc > 1 ? strtoull(argv[bug ? 3 : 1], NULL, 10) : DEFAULT_SEEDS;
-    uint64_t first = argc == 3 ? strtoull(argv[2], NULL, 10) : 1, votes = 0;
+    uint64_t first = argc == (bug ? 5 : 3) ? strtoull(argv[argc - 1], NULL, 10) : 1, votes = 0;
     for (uint64_t i = 0; i < count; i++) {
         struct world world = {
             .seed = first + i, .count = (unsigned)first, .is_verbose = count == 1 && !is_large, .bug = bug};

@@ -1,7 +1,7 @@
 /* sentinel_sim.c: real sentinels and modelled data nodes on a simulated network.
  *
  *     sim_sentinel_sim [COUNT [FIRST_SEED]]      with COUNT 1, prints every fault and event
- *     sim_sentinel_sim --inject BUG COUNT        succeeds if a seed loses a write with that bug of sync_group.h
+ *     sim_sentinel_sim --inject BUG COUNT [FIRST] succeeds if a seed loses a write with that bug of sync_group.h
  *
  * Each seed injects partitions, pauses, kills, connection resets, disk failures and crashes right after a vote.
  * Safety: per epoch, each sentinel votes once, at most one is elected, and all name the same primary.
@@ -546,11 +546,11 @@ static void run_seed(struct world *w) {
 }
 
 int main(int argc, char **argv) {
-    enum sync_bug bug = argc == 4 && strcmp(argv[1], "--inject") == 0
+    enum sync_bug bug = argc >= 4 && strcmp(argv[1], "--inject") == 0
                             ? (enum sync_bug)strtol(argv[2], NULL, 10)
                             : SYNC_NO_BUG;
     uint64_t count = argc > 1 ? strtoull(argv[bug ? 3 : 1], NULL, 10) : DEFAULT_SEEDS;
-    uint64_t first = argc == 3 ? strtoull(argv[2], NULL, 10) : 1;
+    uint64_t first = argc == (bug ? 5 : 3) ? strtoull(argv[argc - 1], NULL, 10) : 1;
     int elections = 0;
     for (uint64_t i = 0; i < count; i++) {
         struct world world = {.seed = first + i, .is_verbose = count == 1, .bug = bug};

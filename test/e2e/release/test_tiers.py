@@ -49,6 +49,22 @@ def test_a_skipped_criterion_test_fails_the_stage(tmp_path, test):
         ci.ctest(criterion_program(tmp_path, test), "unit", ci.Tally())
 
 
+def test_each_redefined_assertion_fails_exactly_when_criterions_does(tmp_path):
+    """test/unit/assertions.h replaces these macros in every unit test."""
+    operands = {"": ["0", "1"], "_not": ["0", "1"], "_null": ["NULL", '"a"'], "_not_null": ["NULL", '"a"']}
+    operands |= {f"_{name}": ["1, 2", "2, 2", "3, 2"] for name in ("eq", "neq", "lt", "leq", "gt", "geq")}
+    calls = [f"cr_{kind}{name}({case})" for kind in ("assert", "expect") for name, cases in operands.items() for case in cases]
+    source = "#include <criterion/criterion.h>\n" + "".join(f"Test(a, t{n}) {{ {call}; }}\n" for n, call in enumerate(calls))
+    failed = []
+    for flags in ([], ["-include", ci.ROOT / "test/unit/assertions.h"]):
+        subprocess.run(["cc", "-w", "-D_GNU_SOURCE", *flags, "-x", "c", "-", "-o", tmp_path / "unit", "-lcriterion"],
+                       input=source, text=True, check=True)
+        report = subprocess.run([tmp_path / "unit", "--tap=-"], text=True, capture_output=True, check=False).stdout
+        failed.append(sorted(line.split()[3] for line in report.splitlines() if line.startswith("not ok")))
+    assert len(failed[0]) == len(calls) // 2
+    assert failed[1] == failed[0]
+
+
 def test_a_label_without_tests_fails_the_stage(tmp_path):
     with pytest.raises(ci.StageFailed):
         ci.ctest(criterion_program(tmp_path, ""), "sim", ci.Tally())

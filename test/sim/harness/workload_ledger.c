@@ -18,43 +18,43 @@ enum role {
     ROLE_OTHER_READER
 };
 
-enum form {
-    FORM_SET,
-    FORM_INCRBY,
-    FORM_MSET,
-    FORM_DEL,
-    FORM_EXEC,
-    FORM_EXEC_DATABASES,
-    FORM_EXEC_LENT,
-    FORM_EXEC_PUBLISH,
-    FORM_RENAME,
-    FORM_COPY_DATABASE,
-    FORM_STORE,
-    FORM_SCRIPT,
-    FORM_GLOBAL_SCRIPT,
-    FORM_PUBLISH,
-    FORM_FLUSHDB,
-    FORM_FLUSHALL,
+enum ledger_form {
+    LEDGER_SET,
+    LEDGER_INCRBY,
+    LEDGER_MSET,
+    LEDGER_DEL,
+    LEDGER_EXEC,
+    LEDGER_EXEC_DATABASES,
+    LEDGER_EXEC_LENT,
+    LEDGER_EXEC_PUBLISH,
+    LEDGER_RENAME,
+    LEDGER_COPY_DATABASE,
+    LEDGER_STORE,
+    LEDGER_SCRIPT,
+    LEDGER_GLOBAL_SCRIPT,
+    LEDGER_PUBLISH,
+    LEDGER_FLUSHDB,
+    LEDGER_FLUSHALL,
 };
 
 /* $a and $b are two keys, $n is the request's number and $w its writer. */
 static const char *const forms[] = {
-    [FORM_SET] = "SET $a $n",
-    [FORM_INCRBY] = "INCRBY $a $n",
-    [FORM_MSET] = "MSET $a $n $b $n",
-    [FORM_DEL] = "DEL $a $b",
-    [FORM_EXEC] = "MULTI;INCRBY $a $n;INCRBY $b $n;EXEC",
-    [FORM_EXEC_DATABASES] = "MULTI;SELECT 1;INCRBY $a $n;SELECT 0;INCRBY $b $n;EXEC",
-    [FORM_EXEC_LENT] = "MULTI;INCRBY $a $n;COPY $a $b REPLACE;INCRBY $a $n;EXEC",
-    [FORM_EXEC_PUBLISH] = "MULTI;INCRBY $a $n;PUBLISH $b $w$n;EXEC",
-    [FORM_RENAME] = "RENAME $a $b",
-    [FORM_COPY_DATABASE] = "COPY $a $b DB 1 REPLACE",
-    [FORM_STORE] = "BITOP OR $b $a",
-    [FORM_SCRIPT] = "EVAL redis.call('set',KEYS[2],redis.call('incrby',KEYS[1],$n)) 2 $a $b",
-    [FORM_GLOBAL_SCRIPT] = "EVAL redis.call('set',ARGV[2],redis.call('incrby',ARGV[1],$n)) 0 $a $b",
-    [FORM_PUBLISH] = "PUBLISH $a $w$n",
-    [FORM_FLUSHDB] = "MULTI;SELECT 2;FLUSHDB;SELECT 0;INCRBY $a $n;INCRBY $b $n;EXEC",
-    [FORM_FLUSHALL] = "FLUSHALL",
+    [LEDGER_SET] = "SET $a $n",
+    [LEDGER_INCRBY] = "INCRBY $a $n",
+    [LEDGER_MSET] = "MSET $a $n $b $n",
+    [LEDGER_DEL] = "DEL $a $b",
+    [LEDGER_EXEC] = "MULTI;INCRBY $a $n;INCRBY $b $n;EXEC",
+    [LEDGER_EXEC_DATABASES] = "MULTI;SELECT 1;INCRBY $a $n;SELECT 0;INCRBY $b $n;EXEC",
+    [LEDGER_EXEC_LENT] = "MULTI;INCRBY $a $n;COPY $a $b REPLACE;INCRBY $a $n;EXEC",
+    [LEDGER_EXEC_PUBLISH] = "MULTI;INCRBY $a $n;PUBLISH $b $w$n;EXEC",
+    [LEDGER_RENAME] = "RENAME $a $b",
+    [LEDGER_COPY_DATABASE] = "COPY $a $b DB 1 REPLACE",
+    [LEDGER_STORE] = "BITOP OR $b $a",
+    [LEDGER_SCRIPT] = "EVAL redis.call('set',KEYS[2],redis.call('incrby',KEYS[1],$n)) 2 $a $b",
+    [LEDGER_GLOBAL_SCRIPT] = "EVAL redis.call('set',ARGV[2],redis.call('incrby',ARGV[1],$n)) 0 $a $b",
+    [LEDGER_PUBLISH] = "PUBLISH $a $w$n",
+    [LEDGER_FLUSHDB] = "MULTI;SELECT 2;FLUSHDB;SELECT 0;INCRBY $a $n;INCRBY $b $n;EXEC",
+    [LEDGER_FLUSHALL] = "FLUSHALL",
 };
 
 /* The keys in database 0, and then those in database 1. */
@@ -63,7 +63,7 @@ struct state {
 };
 
 struct write {
-    enum form form;
+    enum ledger_form form;
     unsigned a, b;
     struct state after;
 };
@@ -88,22 +88,22 @@ struct reader {
 static void apply(const struct write *write, int64_t n, struct state *state) {
     int64_t *a = &state->values[write->a], *b = &state->values[write->b];
     switch (write->form) {
-    case FORM_SET: *a = n; break;
-    case FORM_INCRBY:
-    case FORM_EXEC_PUBLISH: *a += n; break;
-    case FORM_MSET: *a = *b = n; break;
-    case FORM_DEL: *a = *b = 0; break;
-    case FORM_EXEC:
-    case FORM_FLUSHDB: *a += n, *b += n; break;
-    case FORM_EXEC_DATABASES: a[HARNESS_KEYS] += n, *b += n; break;
-    case FORM_EXEC_LENT: *b = *a + n, *a += 2 * n; break;
-    case FORM_RENAME: *b = *a ? *a : *b, *a = 0; break;
-    case FORM_COPY_DATABASE: b[HARNESS_KEYS] = *a ? *a : b[HARNESS_KEYS]; break;
-    case FORM_STORE: *b = *a; break;
-    case FORM_SCRIPT:
-    case FORM_GLOBAL_SCRIPT: *b = *a += n; break;
-    case FORM_PUBLISH: break;
-    case FORM_FLUSHALL: *state = (struct state){{0}}; break;
+    case LEDGER_SET: *a = n; break;
+    case LEDGER_INCRBY:
+    case LEDGER_EXEC_PUBLISH: *a += n; break;
+    case LEDGER_MSET: *a = *b = n; break;
+    case LEDGER_DEL: *a = *b = 0; break;
+    case LEDGER_EXEC:
+    case LEDGER_FLUSHDB: *a += n, *b += n; break;
+    case LEDGER_EXEC_DATABASES: a[HARNESS_KEYS] += n, *b += n; break;
+    case LEDGER_EXEC_LENT: *b = *a + n, *a += 2 * n; break;
+    case LEDGER_RENAME: *b = *a ? *a : *b, *a = 0; break;
+    case LEDGER_COPY_DATABASE: b[HARNESS_KEYS] = *a ? *a : b[HARNESS_KEYS]; break;
+    case LEDGER_STORE: *b = *a; break;
+    case LEDGER_SCRIPT:
+    case LEDGER_GLOBAL_SCRIPT: *b = *a += n; break;
+    case LEDGER_PUBLISH: break;
+    case LEDGER_FLUSHALL: *state = (struct state){{0}}; break;
     }
 }
 
@@ -129,10 +129,11 @@ static void put_write(struct client *c, const struct write *write, unsigned n) {
 static void request_writes(struct client *c) {
     struct ledger *ledger = c->shared;
     struct writer *writer = &ledger->writers[c->role];
-    unsigned form_count = (unsigned)FORM_FLUSHDB + ledger->options.has_keyless + ledger->options.has_flushall;
+    unsigned form_count =
+        (unsigned)LEDGER_FLUSHDB + ledger->options.has_keyless + ledger->options.has_flushall;
     for (unsigned count = 1 + client_pick(c, 2) * client_pick(c, PIPELINE_MAX); count > 0; count--) {
         struct write *write = &writer->writes[++writer->sent];
-        write->form = client_pick(c, client_pick(c, 3) ? form_count : FORM_DEL);
+        write->form = client_pick(c, client_pick(c, 3) ? form_count : LEDGER_DEL);
         write->a = client_pick(c, HARNESS_KEYS);
         write->b = (write->a + 1 + client_pick(c, HARNESS_KEYS - 1)) % HARNESS_KEYS;
         write->after = write[-1].after;

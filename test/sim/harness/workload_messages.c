@@ -9,8 +9,8 @@
 
 enum { MESSAGES_SUBSCRIBERS = 2, MESSAGES_TXNS_MAX = 8192, MESSAGES_STYLES = 9 };
 
-static const char script[] = "local\tn=redis.call('incr',KEYS[1])\tredis.call('incr',ARGV[2])\t"
-                             "return\t{n,redis.call('publish','txn',ARGV[1])}";
+static const char message_script[] = "local\tn=redis.call('incr',KEYS[1])\tredis.call('incr',ARGV[2])\t"
+                                     "return\t{n,redis.call('publish','txn',ARGV[1])}";
 
 struct messages_txn {
     int64_t counter; /* what the increment of a returned; 0: unknown */
@@ -54,9 +54,9 @@ static void messages_write(struct client *c, unsigned id, unsigned style) {
     if (is_multi)
         client_command(c, "MULTI");
     if (style == 0) {
-        client_command(c, "EVAL %s 2 %s %s %u %s", script, k.a, second, id, second);
+        client_command(c, "EVAL %s 2 %s %s %u %s", message_script, k.a, second, id, second);
     } else if (style < 4) {
-        client_command(c, "EVAL %s 1 %s %u %s", script, k.a, id, client_pick(c, 4) ? k.c : k.b);
+        client_command(c, "EVAL %s 1 %s %u %s", message_script, k.a, id, client_pick(c, 4) ? k.c : k.b);
     } else {
         client_command(c, "INCR %s", k.a);
         client_command(c, "INCR %s", second);

@@ -6,7 +6,7 @@
 
 enum { WRITERS = 2, WRITES_MAX = 4096 };
 
-enum write_form { FORM_SET, FORM_MSET, FORM_EXEC, FORM_GLOBAL_EXEC, FORM_COUNT };
+enum write_form { WRITE_SET, WRITE_MSET, WRITE_EXEC, WRITE_GLOBAL_EXEC, WRITE_COUNT };
 
 struct sequence {
     int sent;
@@ -27,20 +27,20 @@ static void put_two_writes(struct client *c, enum write_form form) {
     int n = shared->sent + 1;
     must(n + 1 < WRITES_MAX);
     shared->sent += 2;
-    shared->is_mid_transaction[n] = form != FORM_SET;
+    shared->is_mid_transaction[n] = form != WRITE_SET;
     harness_key(c->harness, "seq", (unsigned)n % HARNESS_KEYS, first);
     harness_key(c->harness, "seq", (unsigned)(n + 1) % HARNESS_KEYS, second);
-    if (form == FORM_MSET) {
+    if (form == WRITE_MSET) {
         client_command(c, "MSET %s %d %s %d", first, n, second, n + 1);
         return;
     }
-    if (form != FORM_SET)
+    if (form != WRITE_SET)
         client_command(c, "MULTI");
     client_command(c, "SET %s %d", first, n);
-    if (form == FORM_GLOBAL_EXEC)
+    if (form == WRITE_GLOBAL_EXEC)
         client_command(c, "WAIT 1 0");
     client_command(c, "SET %s %d", second, n + 1);
-    if (form != FORM_SET)
+    if (form != WRITE_SET)
         client_command(c, "EXEC");
 }
 
@@ -53,7 +53,7 @@ static void request_write(struct client *c) {
     }
     shared->is_writing = true;
     for (unsigned count = 1 + client_pick(c, 3); count > 0; count--)
-        put_two_writes(c, client_pick(c, 2) ? FORM_SET : client_pick(c, FORM_COUNT));
+        put_two_writes(c, client_pick(c, 2) ? WRITE_SET : client_pick(c, WRITE_COUNT));
     own->has_wait = client_pick(c, 3) == 0;
     if (own->has_wait)
         client_command(c, "WAIT 1 0");

@@ -7,7 +7,7 @@
 
 enum { WALKS_COUNTERS = 16, WALKS_STEPS_MAX = 7 };
 
-static const char script[] =
+static const char walk_script[] =
     "local\tat=ARGV[1]\tredis.call('incrby','walk:total',ARGV[2])\t"
     "for\ti=1,ARGV[2]\tdo\tat=(at+redis.call('incr','walk:'..at))%16\tend\treturn\t1";
 
@@ -40,7 +40,7 @@ static void walks_request(struct client *c) {
     if (own->steps != 0 && style <= 1)
         client_command(c, "MULTI");
     if (own->steps != 0) /* a key of its own avoids the escalations of others */
-        client_command(c, "EVAL %s 1 walk%u %u %u", script, client_pick(c, 1000), first,
+        client_command(c, "EVAL %s 1 walk%u %u %u", walk_script, client_pick(c, 1000), first,
                        (unsigned)own->steps);
     if (own->steps != 0 && style <= 1)
         client_command(c, "EXEC");
