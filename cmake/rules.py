@@ -281,6 +281,15 @@ def rule_markers(tree):
             yield source.path, source.line_of(match.start()), f"{match[1]}: finish it or open an issue"
 
 
+def rule_sleeps(tree):
+    """Python tests sleep only through test/support/wait.py. The programs in test/e2e/jobs run outside pytest and cannot import it."""
+    for source in tree:
+        is_exempt = source.path.startswith(("test/support/wait.py", "test/e2e/jobs/"))
+        if source.suffix == ".py" and source.path.startswith("test/") and not is_exempt:
+            for match in re.finditer(r"\btime\.sleep\b|\bfrom time import\b.*\bsleep\b", source.text):
+                yield source.path, source.line_of(match.start()), "sleeps: use wait_until, or let_time_pass if time is the input"
+
+
 def rule_paths(tree, checkout=None):
     """No machine-specific paths: home directories or the location of this checkout.
 
@@ -342,7 +351,7 @@ def rule_dead_headers(tree):
 
 RULES = [rule_top_level,
          rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch, rule_nested_loops,
-         rule_markers, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
+         rule_markers, rule_sleeps, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
 RULES += rules_structure.RULES + rules_commands.RULES + rules_docs.RULES + rules_gate.RULES
 
 

@@ -16,7 +16,7 @@ from pipeline_replies import CLOSED, invalidated_keys, is_invalidation, reduce_r
 from support.placement import client_on, keys_of
 from support.resp import Closed, Error, ProtocolError, encode, info_dict
 from support.server import Server
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 REDIS_ARGS = {"hz": 500}  # Redis checks timeouts that often
 ADMIN = ("admin", "secret")  # the runner's own user, which no template touches
@@ -149,7 +149,7 @@ class Runner:
             if at := int(command.cut * len(data)):
                 connection.send(unsent + data[:at])
                 unsent = b""
-                time.sleep(CUT_SECONDS)
+                let_time_pass(CUT_SECONDS, "the rest of the command arrives later")
             unsent += data[at:]
         connection.send(unsent)
 
@@ -323,7 +323,7 @@ class BasaltRunner(Runner):
             return result, None
         except FAILURES as error:
             problem = f"{type(error).__name__}: {error}\n{''.join(traceback.format_tb(error.__traceback__, -4))}"
-        time.sleep(0.2)  # a crashing server is still writing its report
+        let_time_pass(0.2, "a crashing server may still be writing its report")
         for server in self.servers:
             if not server.is_alive() or server.error_reports():
                 problem = f"the server crashed: {server.error_reports()}\n{server.log(25)}"

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from extension import extension
 from support.resp import Client, Closed, Error, Map, SetReply, Status, encode, show, split_line
+from support.wait import let_time_pass
 
 SILENCE_SECONDS = 0.02
 PAYLOAD_FOOTER_BYTES = 10  # RDB version and checksum
@@ -164,7 +165,7 @@ class SectionRunner:
             self.current = line.args[1].decode()
             return None
         if word == b"@sleep":
-            time.sleep(float(line.args[1]) / 1000)
+            let_time_pass(float(line.args[1]) / 1000, "the script asks for it")
             return None
         client = self.client()
         if word == b"@read":

@@ -13,7 +13,7 @@ from support.placement import client_on, keys_of
 from support.preload import build_library
 from support.resp import info_dict
 from support.server import tool
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 DAY = 86400
 
@@ -60,7 +60,7 @@ def test_a_command_that_waited_for_a_busy_shard_runs_at_the_current_time(new_ser
     for day in (1, 2, 3):
         assert reader("SET", key, 0, "EX", 3600) == "OK"
         sleeper.send("EVAL", "for i = 1, 3e7 do end", 1, key)
-        time.sleep(0.02)  # makes it likely that the script is running; the result is the same if it is not
+        let_time_pass(0.02, "the script probably runs by then; the result is the same if it does not")
         set_clock(day * DAY)
         assert reader("GET", key) is None
         assert sleeper.read() is None

@@ -5,11 +5,12 @@ After damage that a power cut can do, it serves a prefix of the writes. It never
 
 import random
 import shutil
-import time
 
 import pytest
 
 from write_model import Model, contents, prefix_length, random_command
+
+from support.wait import let_time_pass
 
 
 def make_aof(new_server, seed, commands=120, policy="always", shards=2):
@@ -25,7 +26,7 @@ def make_aof(new_server, seed, commands=120, policy="always", shards=2):
     for number, command in enumerate(sent):
         client(*command)
         if policy == "everysec" and number % (commands // 3) == 0:
-            time.sleep(1.1)
+            let_time_pass(1.1, "everysec ends an epoch each second")
     server.kill()
     for path in aof_files(server.data_dir):
         path.write_bytes(path.read_bytes().rstrip(b"\0"))

@@ -9,7 +9,6 @@ import shutil
 import signal
 import subprocess
 import threading
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -21,7 +20,7 @@ from support.mounts import mounted
 from support.preload import build_library
 from support.resp import Error, info_dict
 from support.server import tool
-from support.wait import wait_for_info, wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 SHARD_COUNTS = [1, 4, 16]
 KEYS = 1000
@@ -438,7 +437,7 @@ def test_random_changes_under_load_lose_no_write(start, tmp_path, seed, long):
     try:
         for _ in range(int(20 * long)):
             rng.choice(changes)()
-            time.sleep(rng.random() * 0.1)
+            let_time_pass(rng.random() * 0.1, "the next change comes at a random moment")
     finally:
         done.set()
         for writer in writers:

@@ -4,10 +4,11 @@ The replies and status fields are those that Redis 8.8 uses for a failed write.
 """
 
 import pytest
-from test_failpoints import persistence_info, wait_until
+from test_failpoints import persistence_info
 
 from support.failpoints import failpoint_program
 from support.resp import Error
+from support.wait import wait_until
 
 AOF = ({"appendonly": "yes"}, "AOF", "aof_last_write_status", "aof_pending_io_ms")
 RDB = ({"save": "3600 1"}, "Snapshot", "rdb_last_bgsave_status", "rdb_pending_io_ms")

@@ -7,7 +7,6 @@ BASALT_FAILPOINT_SERVER. Each test runs in one fixed server configuration; BASAL
 import itertools
 import os
 import subprocess
-import time
 import zlib
 from pathlib import Path
 
@@ -15,6 +14,7 @@ import pytest
 
 from support.failpoints import failpoint_program
 from support.resp import Closed, Error, info_dict
+from support.wait import wait_until
 
 CONFIGURATIONS = list(itertools.product((2, 7, 1), ("io_uring", "epoll")))
 EXIT_STATUS = 86
@@ -46,13 +46,6 @@ def start_with_rounds(failpoint_server, count, **args):
 
 def persistence_info(client):
     return info_dict(client("INFO", "persistence"))
-
-
-def wait_until(condition, seconds=30):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def rewrite(client):
@@ -111,7 +104,7 @@ def test_aof_write_error_rejects_writes_until_it_clears(failpoint_server, action
     client("DEBUG", "FAILPOINT", "aof_write", "off")
     wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "ok")
     reached = put_rounds(client, check_rounds(client, reached), reached + 20)
-    time.sleep(1.5)  # everysec
+    assert client("WAITAOF", 1, 0, 0) == [1, 0]
     server.kill()
     server.start()
     check_rounds(server.client(), reached)

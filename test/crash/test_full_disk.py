@@ -4,14 +4,13 @@ Mounting requires root; the tests are skipped otherwise.
 """
 
 import subprocess
-import time
 
 import pytest
 
 from support.mounts import mounted
 from support.placement import keys_of
 from support.resp import info_dict
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 SPARE_BYTES = 4 << 20
 VALUE = "v" * 20000
@@ -33,7 +32,7 @@ def fill(client, begin):
     Throttled, because the data that everysec buffers must also fit on the disk later.
     """
     for number in range(begin, begin + 10000):
-        time.sleep(0.002)
+        let_time_pass(0.002, "the load is paced")
         client.send("SET", f"key{number}", VALUE)
         if client.is_silent(2) or client.reply() != "OK":
             return number

@@ -14,7 +14,6 @@ import shlex
 import shutil
 import subprocess
 import threading
-import time
 
 import pytest
 
@@ -22,7 +21,7 @@ from support.failpoints import failpoint_program
 from support.guides import code_blocks
 from support.placement import keys_of
 from support.server import Server, tool
-from support.wait import wait_for_info, wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 SHARD_COUNTS = [1, 4, 16]
 AOF = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
@@ -58,7 +57,7 @@ class Writer(threading.Thread):
             while not self.is_stopping:
                 self.write(self.acked)
                 self.acked += 1
-                time.sleep(0.002)
+                let_time_pass(0.002, "the load is paced")
         except Exception as error:  # reported by `writing`
             self.error = error
 
@@ -95,10 +94,10 @@ def copy_slowly(writers, source, target, rng, seconds):
     pauses = iter([0] + [b - a for a, b in itertools.pairwise(times)])
     for path in paths:
         with open(path, "rb", buffering=0) as old, open(target / "appendonlydir" / path.name, "wb") as new:
-            time.sleep(next(pauses))
+            let_time_pass(next(pauses), "the copy is slow")
             size = len(path.read_bytes().rstrip(b"\0")) + rng.randrange(512)  # just beyond the writer's position
             new.write(old.read(size))
-            time.sleep(next(pauses))
+            let_time_pass(next(pauses), "the copy is slow")
             new.write(old.read())
     return acked
 

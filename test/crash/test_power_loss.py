@@ -22,7 +22,7 @@ import pytest
 
 from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
 from support.resp import Status
-from support.wait import suspend
+from support.wait import let_time_pass, suspend, wait_until
 
 SHUTDOWN = 0x8004587D  # EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32)
 NO_LOG_FLUSH = 2
@@ -73,13 +73,9 @@ class Disk:
 
     def unmount(self):
         """Unmounts the image. io_uring workers may keep files open briefly after their process exits."""
-        deadline = time.monotonic() + 20
-        while self.is_mounted:
-            done = subprocess.run(["umount", str(self.data_dir)], capture_output=True, text=True, check=False)
-            self.is_mounted = done.returncode != 0
-            assert not self.is_mounted or time.monotonic() < deadline, done.stderr
-            if self.is_mounted:
-                time.sleep(0.05)
+        if self.is_mounted:
+            wait_until(lambda: subprocess.run(["umount", str(self.data_dir)], check=False).returncode == 0)
+            self.is_mounted = False
 
 
 class FsyncProbe(threading.Thread):
@@ -100,7 +96,7 @@ class FsyncProbe(threading.Thread):
                 os.fsync(self.file.fileno())
                 self.slowest = max(self.slowest, time.monotonic() - self.started_at)
                 self.started_at = None
-                time.sleep(0.05)
+                let_time_pass(0.05, "the probe is paced")
         except OSError:
             pass
         self.file.close()
@@ -173,7 +169,7 @@ def test_state_after_a_power_cut_is_consistent_with_the_history(history_program,
         with CrashCheck(history_program, server, load, rng.getrandbits(30)) as crash_check:
             probe = FsyncProbe(disk.data_dir)
             probe.start()
-            time.sleep(rng.uniform(0.1, seconds_max))
+            let_time_pass(rng.uniform(0.1, seconds_max), "the power cut comes at a random moment")
             cut_at = time.monotonic()
             loss_seconds = EVERYSEC_LOSS_SECONDS + 2 * probe.seconds()
             cut_power(disk, server, probe)

@@ -3,11 +3,12 @@ under load). A loss of the page cache leaves an exact prefix. See ADR 40."""
 
 import os
 import random
-import time
 
 import pytest
 
 from write_model import Model, contents, prefix_length, random_command
+
+from support.wait import wait_until
 
 
 def start(new_server, shards=4, policy="everysec", **options):
@@ -97,7 +98,4 @@ def test_a_failed_store_to_the_tail_table_is_a_write_error(new_server, crash_log
     for keys in ((), ("k", "a", "b")):  # scripts that only read are answered, as in Redis
         assert client("EVAL", "redis.call('MGET', 'a', 'b') return redis.call('GET', 'k')", len(keys), *keys) == b"old"
     os.truncate(table, size)
-    deadline = time.monotonic() + 30
-    while client("SET", "k", "new") != "OK":
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
+    wait_until(lambda: client("SET", "k", "new") == "OK")

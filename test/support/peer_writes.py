@@ -1,8 +1,7 @@
 """Writes that Redis 8.8 or Valkey 9.1 rewrite, or keep in an unusual form, when they append them to the AOF."""
 
-import time
-
 from support.resp import Error
+from support.wait import wait_until
 
 TTL_SECONDS = 2_000_000_000
 EXPIRY_MS = 8_000_000_000_000
@@ -91,10 +90,7 @@ def run_scenarios(client, scenarios):
         assert client("DEBUG", "SET-ACTIVE-EXPIRE", 0) == "OK"
         for line in scenario.format(k=f"key{number}", s=TTL_SECONDS, t=EXPIRY_MS).split("; "):
             if line.startswith("until-expired "):
-                deadline = time.monotonic() + 30
-                while client.do(line.split(" ", 1)[1]) not in (-2, [-2]):
-                    assert time.monotonic() < deadline, line
-                    time.sleep(0.001)
+                wait_until(lambda: client.do(line.split(" ", 1)[1]) in (-2, [-2]))
             else:
                 reply = client.do(line)
                 assert not isinstance(reply, Error), f"{line}: {reply}"

@@ -1,7 +1,8 @@
 """A write workload whose data shows whether a snapshot or a recovered AOF is point-in-time consistent."""
 
 import threading
-import time
+
+from support.wait import wait_until
 
 
 class Writer(threading.Thread):
@@ -42,10 +43,8 @@ class Writer(threading.Thread):
             self.failure = failure
 
     def wait_for_round(self, number, seconds=30):
-        deadline = time.monotonic() + seconds
-        while self.round_number < number:
-            assert self.failure is None and time.monotonic() < deadline, self.failure
-            time.sleep(0.001)
+        wait_until(lambda: self.round_number >= number or self.failure, seconds)
+        assert self.round_number >= number, self.failure
 
 
 def check_rounds(reader, name):

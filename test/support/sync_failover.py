@@ -22,7 +22,7 @@ from pathlib import Path
 
 from support.resp import Client, Closed, Error, info_dict
 from support.sentinel import FAST, fields
-from support.wait import suspend
+from support.wait import WAIT_SECONDS_MAX, let_time_pass, suspend
 
 DATA, SENTINEL = 6379, 26379
 REGISTERS, UNANSWERED, WAIT_SECONDS_MAX = 4, 2**63 - 1, 180
@@ -155,7 +155,7 @@ class Group:
             with contextlib.suppress(OSError, Closed):
                 if value := condition():
                     return value
-            time.sleep(0.2)
+            let_time_pass(0.2, "each attempt opens connections, so poll less often")
         raise AssertionError(f"timed out, or a server exited, while waiting for {what}; the logs are in {self.directory}")
 
     def agreed_primary(self):
@@ -212,9 +212,9 @@ class Group:
         writers = [Writer(self, self.outside, self.nodes), Writer(self, old, [old])]
         try:
             self.wait_for("an acknowledged write", lambda: any(txn.seen for txn in self.history))
-            time.sleep(random.random() / 2)
+            let_time_pass(random.random() / 2, "the partition comes at a random moment")
             self.network.partition([old], [random.choice([host for host in self.nodes if host is not old])])
-            time.sleep(0.1 + random.random() / 4)
+            let_time_pass(0.1 + random.random() / 4, "the fault comes at a random moment")
             repair = self.inject(fault, old)
             began = time.monotonic_ns()
             if fault == "restart":

@@ -1,4 +1,7 @@
-"""Waiting for conditions. A time limit here only turns a hang into a failure; it is never the behaviour under test."""
+"""Waiting for conditions, and the only place where tests sleep (cmake/rules.py checks that).
+
+A time limit here only turns a hang into a failure; it is never the behaviour under test.
+"""
 
 import signal
 import time
@@ -9,19 +12,34 @@ from support.resp import info_dict
 WAIT_SECONDS_MAX = 30
 
 
+def let_time_pass(seconds, reason):
+    """Sleeps where time is an input of the test: a TTL or a timeout runs out, a load is paced, a fault comes at a random moment.
+
+    `reason` tells the reader which. The test must also pass if the sleep takes much longer, or if the server makes no progress
+    during it. To establish an order, use wait_until, stall.py or a failpoint instead."""
+    assert reason
+    time.sleep(seconds)
+
+
 def wait_until(condition, seconds=WAIT_SECONDS_MAX):
     """Polls condition() until it returns a true value, and returns that value. Fails the test after `seconds`."""
     started = time.monotonic()
     while not (value := condition()):
         waited = time.monotonic() - started
         assert waited < seconds, f"the condition was still false after {seconds} s"
-        time.sleep(min(0.005 + waited / 20, 0.025))  # polling costs both sides CPU time
+        time.sleep(min(0.002 + waited / 8, 0.05))  # polling costs both sides CPU time
     return value
 
 
 def wait_for_info(client, section, field, value):
     """Waits until a field of INFO has the given value."""
     wait_until(lambda: info_dict(client("INFO", section))[field] == str(value))
+
+
+def wait_for_blocked(server, count):
+    """Waits until exactly `count` clients are blocked or paused."""
+    with server.client() as watcher:
+        wait_for_info(watcher, "clients", "blocked_clients", count)
 
 
 def is_stopped(thread):

@@ -9,19 +9,9 @@ import pytest
 from support import stall
 from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
+from support.wait import wait_for_blocked
 
 KEYS = [f"key:{i}" for i in range(12)]
-
-
-def wait_for_blocked(server, count, timeout=30.0):
-    """Waits until the given number of clients are blocked."""
-    with server.client() as watcher:
-        deadline = time.monotonic() + timeout
-        while time.monotonic() < deadline:
-            if int(info_dict(watcher("INFO", "clients"))["blocked_clients"]) == count:
-                return True
-            time.sleep(0.002)
-    return False
 
 
 def start_blocked(server, *command, resp=2):
@@ -29,7 +19,7 @@ def start_blocked(server, *command, resp=2):
     client = server.client(resp)
     before = blocked(server)
     client.send(*command)
-    assert wait_for_blocked(server, before + 1), command
+    wait_for_blocked(server, before + 1)
     return client
 
 
@@ -131,7 +121,7 @@ def test_a_blocked_command_delays_the_rest_of_its_pipeline(server, client):
         for command in (("SET", "seen", "1"), ("BLPOP", key, KEYS[0], "0"), ("SET", "seen", "2"), ("GET", "seen"), ("LLEN", key)):
             other.send(*command)
         assert other.reply() == "OK"
-        assert wait_for_blocked(server, 1)
+        wait_for_blocked(server, 1)
         assert client("GET", "seen") == b"1"
         client("RPUSH", key, "a", "b")
         assert other.reply() == [key.encode(), b"a"]
@@ -147,7 +137,7 @@ def test_two_blocking_commands_in_one_pipeline(server, client):
     other.send("BLPOP", KEYS[1], KEYS[2], "0")
     other.send("PING")
     for key in (KEYS[0], KEYS[2]):
-        assert wait_for_blocked(server, 1)
+        wait_for_blocked(server, 1)
         assert other.is_silent()
         client("RPUSH", key, "v")
         assert other.reply() == [key.encode(), b"v"]
@@ -162,7 +152,7 @@ def test_client_unblock(server, client, resp):
             number = other("CLIENT", "ID")
             assert client("CLIENT", "UNBLOCK", number, *how) == 0
             other.send("BLPOP", *keys, "0")
-            assert wait_for_blocked(server, 1)
+            wait_for_blocked(server, 1)
             assert client("CLIENT", "UNBLOCK", number, *how) == 1
             assert other.reply() == reply
             assert client("CLIENT", "UNBLOCK", number, *how) == 0
@@ -176,7 +166,7 @@ def test_a_disconnected_client_consumes_no_element(server, client):
     for keys in ([KEYS[0]], KEYS[:5]):
         other = start_blocked(server, "BLPOP", *keys, "0")
         other.close()
-        assert wait_for_blocked(server, 0)
+        wait_for_blocked(server, 0)
         assert client("RPUSH", keys[0], "v") == 1
         assert client("LPOP", keys[0]) == b"v"
 
@@ -185,9 +175,9 @@ def test_disconnect_is_detected_with_commands_queued_behind_a_blocked_one(server
     other = server.client()
     other.send("BLPOP", KEYS[0], KEYS[1], "0")
     other.send("SET", "never", "1")
-    assert wait_for_blocked(server, 1)
+    wait_for_blocked(server, 1)
     other.close()
-    assert wait_for_blocked(server, 0)
+    wait_for_blocked(server, 0)
     assert client("EXISTS", "never") == 0
 
 
@@ -196,10 +186,10 @@ def test_client_kill_removes_a_blocked_client(server, client):
         other = server.client()
         number = other("CLIENT", "ID")
         other.send("BLPOP", *keys, "0")
-        assert wait_for_blocked(server, 1)
+        wait_for_blocked(server, 1)
         assert client("CLIENT", "KILL", "ID", number) == 1
         assert other.is_closed()
-        assert wait_for_blocked(server, 0)
+        wait_for_blocked(server, 0)
         assert client("RPUSH", keys[0], "v") == 1
         assert client("LPOP", keys[0]) == b"v"
 
@@ -208,7 +198,7 @@ def test_client_list_and_info_show_blocked_clients(server, client):
     other = server.client()
     number = other("CLIENT", "ID")
     other.send("BLPOP", KEYS[0], KEYS[1], "100")
-    assert wait_for_blocked(server, 1)
+    wait_for_blocked(server, 1)
     line = client("CLIENT", "LIST", "ID", number).decode()
     assert " flags=b " in line and " cmd=blpop " in line
     info = info_dict(client("INFO", "clients"))
@@ -237,7 +227,7 @@ def test_a_blocking_command_always_counts_as_one_call(server, client):
         assert calls()[0][0] == "calls=2"
         number = other("CLIENT", "ID")
         other.send("BLPOP", *keys, "0")
-        assert wait_for_blocked(server, 1)
+        wait_for_blocked(server, 1)
         client("CLIENT", "UNBLOCK", number, "ERROR")
         assert other.reply().code == "UNBLOCKED"
         assert calls()[0][0] == "calls=3" and calls()[0][-1] == "failed_calls=1"
@@ -323,13 +313,13 @@ def test_move_and_swapdb_unblock_in_the_destination_database(server, client):
     one("SELECT", "1")
     for key in KEYS[:4]:
         one.send("BLPOP", key, KEYS[11], "0")
-        assert wait_for_blocked(server, 1)
+        wait_for_blocked(server, 1)
         client("RPUSH", key, "v")
         assert one.is_silent()
         assert client("MOVE", key, "1") == 1
         assert one.reply() == [key.encode(), b"v"]
         one.send("BLPOP", key, KEYS[11], "0")
-        assert wait_for_blocked(server, 1)
+        wait_for_blocked(server, 1)
         client("RPUSH", key, "v")
         assert client("SWAPDB", "0", "1") == "OK"
         assert one.reply() == [key.encode(), b"v"]

@@ -1,10 +1,9 @@
 """CLIENT KILL across shards."""
 
-import time
-
 import pytest
 
 from support.resp import Closed, Error
+from support.wait import let_time_pass
 
 
 def address(client):
@@ -77,7 +76,7 @@ def test_all_filters_must_match(server):
 def test_old_connections_can_be_killed_by_age(server):
     old = server.client()
     number = old("CLIENT", "ID")
-    time.sleep(2.1)
+    let_time_pass(2.1, "the connection becomes older than MAXAGE")
     young = server.client()
     assert young("CLIENT", "KILL", "MAXAGE", "2", "ID", number) == 1
     assert old.is_closed()

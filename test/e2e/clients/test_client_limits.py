@@ -10,7 +10,7 @@ import pytest
 from support import stall
 from support.placement import client_on, keys_of
 from support.resp import Client, Closed, Error, encode, info_dict
-from support.wait import wait_for_info, wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 
 def flood(client, command, count):
@@ -94,7 +94,7 @@ def test_a_client_that_reads_in_time_survives_a_soft_limit(server):
     client = server.client()
     for _ in range(3):
         flood(client, b"GET big\r\n", 20)
-        time.sleep(1.2)
+        let_time_pass(1.2, "the client stays above the soft limit, but not for too long")
         for _ in range(20):
             assert len(client.read()) == 1_000_000
     assert client("PING") == "PONG"
@@ -110,9 +110,7 @@ def test_a_client_may_write_everything_before_it_reads(server):
     requests = b"".join(encode("GET", keys[i % 8]) + encode("ECHO", f"{i}:" + "y" * 20_000) for i in range(8 * rounds))
     client.send_raw(requests)  # about 20 MB; the replies are 115 MB
     other = server.client()
-    deadline = time.monotonic() + 20
-    while "omem=0 " in next(line for line in other("CLIENT", "LIST").decode().splitlines() if "cmd=echo" in line or "cmd=get" in line):
-        assert time.monotonic() < deadline
+    wait_until(lambda: re.search(rb" omem=[1-9].* cmd=(echo|get) ", other("CLIENT", "LIST")))
     for i in range(8 * rounds):
         assert client.reply() == str(i % 8).encode() * 100_000
         assert client.reply() == f"{i}:".encode() + b"y" * 20_000

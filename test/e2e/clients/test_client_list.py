@@ -1,10 +1,9 @@
 """CLIENT LIST, CLIENT INFO and per-connection settings."""
 
-import time
-
 import pytest
 
 from support.resp import Error, Status, Verbatim
+from support.wait import wait_until
 
 FIELDS = ("id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem multi-mem rbs rbp "
           "obl oll omem omem-shared omem-unshared tot-mem events cmd user redir resp lib-name lib-ver io-thread tot-net-in tot-net-out tot-cmds "
@@ -87,9 +86,8 @@ def test_fields_report_query_buffer_usage(server):
     assert rows(client("CLIENT", "INFO"))[0]["qbuf"] == "26"
     assert rows(client("CLIENT", "LIST", "ID", number))[0]["qbuf"] == "0"
     other.send_raw(b"*2\r\n$4\r\nECHO\r\n$5000\r\n" + b"x" * 3000)
-    deadline = time.monotonic() + 30
-    while (row := rows(client("CLIENT", "LIST", "ID", number))[0])["qbuf"] != "3000":  # parsed arguments count in argv-mem
-        assert time.monotonic() < deadline
+    wait_until(lambda: rows(client("CLIENT", "LIST", "ID", number))[0]["qbuf"] == "3000")  # parsed arguments count in argv-mem
+    row = rows(client("CLIENT", "LIST", "ID", number))[0]
     assert int(row["argv-mem"]) >= 21 and int(row["tot-mem"]) > 3000
 
 

@@ -4,6 +4,7 @@ import re
 import time
 
 from support.resp import Closed, Error, Status
+from support.wait import wait_until
 
 LINE = re.compile(r"^(\d+)\.(\d{6}) \[(\d+) ([^\]]+)\] (.*)$")
 
@@ -139,9 +140,7 @@ def test_a_monitor_is_listed_until_it_disconnects(server):
     watcher.close()
     for _ in range(100):
         client("PING")
-    deadline = time.monotonic() + 30
-    while b" flags=O " in client("CLIENT", "LIST"):
-        assert time.monotonic() < deadline
+    wait_until(lambda: b" flags=O " not in client("CLIENT", "LIST"))
 
 
 def test_a_unix_socket_is_shown_by_its_path(server):

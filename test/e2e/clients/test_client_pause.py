@@ -5,12 +5,13 @@ import time
 import pytest
 
 from support.replication import DEBUG
-from support.resp import Error, info_dict
-from support.wait import wait_until
+from support.resp import Error
+from support.wait import let_time_pass, wait_for_blocked, wait_until
 
 KEYS = [f"key:{i}" for i in range(24)]
 
 
+@pytest.mark.smoke
 def test_pause_write_blocks_writes_on_all_shards_but_not_reads(server):
     control = server.client()
     control("MSET", *[x for k in KEYS for x in (k, "old")])
@@ -18,7 +19,7 @@ def test_pause_write_blocks_writes_on_all_shards_but_not_reads(server):
     writers = [server.client() for _ in KEYS]
     for writer, key in zip(writers, KEYS):
         writer.send("SET", key, "new")
-    assert all(w.is_silent(0.01) for w in writers)
+    wait_for_blocked(server, len(writers))
     assert control("MGET", *KEYS) == [b"old"] * len(KEYS)
     assert server.client()("GET", KEYS[0]) == b"old"
     assert control("CLIENT", "UNPAUSE") == "OK"
@@ -30,7 +31,7 @@ def test_cross_shard_writes_are_paused(server):
     control, writer = server.client(), server.client()
     assert control("CLIENT", "PAUSE", "60000", "write") == "OK"
     writer.send("MSET", *[x for k in KEYS for x in (k, "v")])
-    assert writer.is_silent()
+    wait_for_blocked(server, 1)
     assert control("EXISTS", *KEYS) == 0
     control("CLIENT", "UNPAUSE")
     assert writer.reply() == "OK"
@@ -42,7 +43,7 @@ def test_may_replicate_commands_are_paused(server):
     assert control("CLIENT", "PAUSE", "60000", "WRITE") == "OK"
     publisher.send("PUBLISH", "channel", "text")
     counter.send("PFCOUNT", "hll")
-    assert publisher.is_silent() and counter.is_silent()
+    wait_for_blocked(server, 2)
     control("CLIENT", "UNPAUSE")
     assert (publisher.reply(), counter.reply()) == (0, 1)
 
@@ -59,11 +60,12 @@ def test_scripts_are_paused_unless_declared_read_only(server):
     assert client("FCALL", "f", 0) == b"f"
     assert client.pipeline("MULTI", f"EVALSHA {sha.decode()} 1 other", "FCALL f 0", "EXEC")[-1] == [b"w", b"f"]
     writer.send("EVAL", "return 1", 0)
-    assert writer.is_silent()
+    wait_for_blocked(server, 1)
     control("CLIENT", "UNPAUSE")
     assert writer.reply() == 1
 
 
+@pytest.mark.smoke
 def test_pause_times_out(server):
     control, writer = server.client(), server.client()
     started_at = time.monotonic()
@@ -102,7 +104,8 @@ def test_pipeline_order_is_preserved_across_a_pause(server):
     for i in range(200):
         client.send("INCR", f"n{i % 5}")
         client.send("GET", f"n{i % 5}")
-    assert client.is_silent()
+    wait_for_blocked(server, 1)
+    assert client.is_silent(0.001)
     control("CLIENT", "UNPAUSE")
     for i in range(200):
         assert client.reply() == i // 5 + 1
@@ -113,7 +116,7 @@ def test_a_second_pause_does_not_shorten_the_first(server):
     control, client = server.client(), server.client()
     control("CLIENT", "PAUSE", "60000", "WRITE")
     client.send("SET", "k", "v")
-    assert client.is_silent()
+    wait_for_blocked(server, 1)
     control("CLIENT", "PAUSE", "1", "WRITE")
     assert client.is_silent()
     control("CLIENT", "UNPAUSE")
@@ -125,13 +128,10 @@ def test_keys_are_not_deleted_during_a_pause(server):
     for key in KEYS:
         control("SET", key, "v", "PX", "50")
     control("CLIENT", "PAUSE", "60000", "WRITE")
-    time.sleep(0.4)
+    let_time_pass(0.4, "the TTLs run out, and several cycles of active expiry are due")
     assert control("GET", KEYS[0]) is None
     control("CLIENT", "UNPAUSE")
-    deadline = time.monotonic() + 30
-    while control("DBSIZE") > 0:
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: control("DBSIZE") == 0)
 
 
 @pytest.mark.parametrize("names, count", [("KEYS", len(KEYS)), ("ARGV", 0)], ids=["lent", "global"])
@@ -152,9 +152,8 @@ def test_paused_clients_can_be_killed_or_disconnect(server):
     control("CLIENT", "PAUSE", "60000", "WRITE")
     killed.send("SET", "a", "1")
     leaving.send("SET", "b", "1")
-    assert killed.is_silent() and leaving.is_silent()
+    wait_for_blocked(server, 2)
     assert b"flags=b" in control("CLIENT", "LIST", "ID", number)
-    assert info_dict(control("INFO", "clients"))["blocked_clients"] == "2"
     assert control("CLIENT", "KILL", "ID", number) == 1
     assert killed.is_closed()
     leaving.close()

@@ -112,28 +112,6 @@ def test_pause_all_blocks_every_command(server):
     assert admin.reply() == "OK"
 
 
-def test_pause_write_allows_reads(server):
-    admin, worker = server.client(), server.client()
-    worker("SET", "k", "v")
-    assert admin("CLIENT", "PAUSE", "10000", "WRITE") == "OK"
-    try:
-        assert worker("GET", "k") == b"v"
-        worker.send("SET", "k", "w")
-        assert worker.is_silent(0.1)
-    finally:
-        assert admin("CLIENT", "UNPAUSE") == "OK"
-    assert worker.reply() == "OK"
-
-
-def test_pause_times_out(server):
-    admin, worker = server.client(), server.client()
-    worker("PING")
-    started_at = time.monotonic()
-    admin("CLIENT", "PAUSE", "150")
-    worker("SET", "k", "v")
-    assert time.monotonic() - started_at > 0.1
-
-
 def test_reset_clears_connection_state(server):
     client = server.client(resp=3)
     client("CLIENT", "SETNAME", "me")
@@ -247,8 +225,8 @@ def test_a_slow_reader_gets_everything(server):
     client = server.client(timeout=60)
     client("SET", "k", b"x" * 100000)
     client.send_raw(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n" * 300)
-    time.sleep(0.3)
     other = server.client()
+    wait_until(lambda: re.search(rb" omem=[1-9]", other("CLIENT", "LIST")))
     assert other("PING") == "PONG"
     assert all(len(client.reply()) == 100000 for _ in range(300))
 

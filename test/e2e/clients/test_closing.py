@@ -9,6 +9,7 @@ import time
 import pytest
 
 from support.resp import Closed, encode, info_dict
+from support.wait import let_time_pass, wait_until
 
 pytestmark = pytest.mark.parametrize("server", [(n, io) for n in (1, 4, 16) for io in ("io_uring", "epoll")],
                                      indirect=True, ids=lambda pair: f"{pair[0]}-{pair[1]}")
@@ -23,13 +24,6 @@ def admin(server):
 
 def sets(count):
     return b"".join(encode("SET", f"k{i}", "v") for i in range(count))
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + 30
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
 
 
 def wait_for_clients(admin, field, count):
@@ -214,5 +208,5 @@ def test_the_idle_timeout_spares_slow_readers_and_unblocked_clients(server, admi
         assert data
         left -= len(data)
         if time.monotonic() < slow_until:
-            time.sleep(0.02)
+            let_time_pass(0.02, "the client reads slowly")
     assert [client.read() for client in blocked] == [None] * 20

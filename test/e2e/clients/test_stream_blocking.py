@@ -5,6 +5,7 @@ import time
 import pytest
 
 from support.resp import Map, info_dict
+from support.wait import wait_for_blocked
 
 pytestmark = pytest.mark.smoke
 
@@ -21,10 +22,7 @@ def start_blocked(server, *command, resp=2):
     client = server.client(resp)
     before = blocked(server)
     client.send(*command)
-    deadline = time.monotonic() + 30
-    while blocked(server) != before + 1:
-        assert time.monotonic() < deadline, command
-        time.sleep(0.002)
+    wait_for_blocked(server, before + 1)
     return client
 
 

@@ -13,7 +13,7 @@ from support.cluster import Node, create_cluster, wait_for_agreement
 from support.replication import NEWER_PEERS, info
 from support.resp import Client, Error
 from support.sample_data import describe, pairs
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -49,7 +49,7 @@ class Router:
             if error.code == "MOVED":
                 self.port = int(error.rsplit(":", 1)[1])
             port, prefix = (int(error.rsplit(":", 1)[1]), ["ASKING"]) if error.code == "ASK" else (self.port, [])
-            time.sleep(0.002)
+            let_time_pass(0.002, "the client backs off before it retries")
 
 
 def run_commands(nodes, model, tag, rng, done):
@@ -92,7 +92,7 @@ def move_atomically(nodes, rng):
     if isinstance(task := dest("CLUSTER", "MIGRATION", "IMPORT", slot, slot), Error):
         assert "unknown subcommand" in task
         return
-    time.sleep(rng.random() / 50)
+    let_time_pass(rng.random() / 50, "the cancellation comes at a random moment")
     if rng.random() < 0.3 or isinstance(source("CLUSTER", "MIGRATION", "STATUS", "ALL"), Error):
         dest("CLUSTER", "MIGRATION", "CANCEL", "ALL")
     wait_until(lambda: pairs(dest("CLUSTER", "MIGRATION", "STATUS", "ID", task)[0])[b"state"] in (b"completed", b"canceled"))

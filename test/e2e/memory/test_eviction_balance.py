@@ -1,7 +1,8 @@
 """Eviction is balanced: the shard that serves the only client keeps as many keys as the others."""
 
 import re
-import time
+
+from support.wait import wait_until
 
 
 def assert_even(client):
@@ -21,8 +22,5 @@ def test_a_much_lower_limit_is_reached_without_traffic(new_server):
     client = new_server(shards=4, args={"enable-debug-command": "yes", "maxmemory-policy": "allkeys-lru"}).client()
     client("DEBUG", "POPULATE", 300000, "key", 100)
     client("CONFIG", "SET", "maxmemory", "10mb")
-    deadline = time.monotonic() + 30
-    while client("DBSIZE") > 100000:
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    wait_until(lambda: client("DBSIZE") <= 100000)
     assert_even(client)

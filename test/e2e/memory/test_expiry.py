@@ -5,14 +5,14 @@ import time
 import pytest
 
 from support.resp import info_dict
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 pytestmark = pytest.mark.smoke
 
 
 def test_key_expires_at_its_deadline(client):
     assert client.pipeline("MULTI", "SET k v PX 30", "GET k", "EXEC")[-1] == ["OK", b"v"]
-    time.sleep(0.04)
+    let_time_pass(0.04, "the TTL runs out")
     assert client("GET", "k") is None
     assert client("EXISTS", "k") == 0
     assert client("TTL", "k") == -2
@@ -33,7 +33,7 @@ def test_lazy_expiry_deletes_a_key(client):
     client("DEBUG", "SET-ACTIVE-EXPIRE", "0")
     try:
         client("SET", "k", "v", "PX", 1)
-        time.sleep(0.01)
+        let_time_pass(0.01, "the TTL runs out")
         assert client("DBSIZE") == 1
         assert client("GET", "k") is None
         assert client("DBSIZE") == 0
@@ -55,13 +55,13 @@ def test_info_counts_keys_with_a_ttl(client):
 def test_overwriting_clears_the_ttl(client):
     client("SET", "k", "v", "PX", 20)
     client("SET", "k", "w")
-    time.sleep(0.03)
+    let_time_pass(0.03, "the former TTL runs out")
     assert client("GET", "k") == b"w"
 
 
 def test_persist_prevents_expiry(client):
     assert client.pipeline("MULTI", "SET k v PX 40", "PERSIST k", "EXEC")[-1] == ["OK", 1]
-    time.sleep(0.05)
+    let_time_pass(0.05, "the former TTL runs out")
     assert client("GET", "k") == b"v"
 
 
@@ -85,7 +85,7 @@ def test_reading_an_expired_key_deletes_it(server):
     try:
         for i in range(8):
             client("SET", f"k{i}", "v", "PX", 5)
-        time.sleep(0.02)
+        let_time_pass(0.02, "the TTLs run out")
         assert client("DBSIZE") == 8
         assert client("GET", "k0") is None
         assert client("TTL", "k1") == -2

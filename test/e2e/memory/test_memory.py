@@ -1,10 +1,9 @@
 """maxmemory: OOM errors, eviction and command atomicity."""
 
-import time
-
 import pytest
 
 from support.resp import Error, info_dict
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 # These tests are slow, so cover each shard count and backend without the full matrix.
 pytestmark = pytest.mark.parametrize("server", [(1, "io_uring"), (2, "epoll"), (7, "io_uring")], indirect=True,
@@ -101,7 +100,7 @@ def test_lru_evicts_idle_keys_first(client):
     for i in range(3000):
         client("SET", f"cold:{i}", VALUE)
     limit_near_usage(client, 2 << 20)
-    time.sleep(2.1)  # the LRU clock has a resolution of one second
+    let_time_pass(2.1, "the LRU clock has a resolution of one second")
     client("MGET", *hot)
     for i in range(3000):
         assert client("SET", f"new:{i}", VALUE) == "OK"
@@ -132,10 +131,7 @@ def test_a_new_limit_evicts_without_waiting_for_a_write(client):
     client("SET", "k", VALUE)
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     client("CONFIG", "SET", "maxmemory", "1")
-    deadline = time.monotonic() + 30
-    while client("DBSIZE") and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert client("DBSIZE") == 0
+    wait_until(lambda: client("DBSIZE") == 0)
 
 
 def test_a_new_limit_is_enforced_before_the_next_command(client):
@@ -154,10 +150,7 @@ def test_lazy_free_is_counted(client):
     client("SADD", "small", "a")
     client("SADD", "large", *(f"member:{i}" for i in range(1000)))
     client("UNLINK", "small", "large")
-    deadline = time.monotonic() + 30
-    while info_dict(client("INFO", "memory"))["lazyfreed_objects"] == "0":
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: info_dict(client("INFO", "memory"))["lazyfreed_objects"] != "0")
 
 
 def flood(server, client):
@@ -165,10 +158,7 @@ def flood(server, client):
     non_reading = [server.client() for _ in range(4)]
     for c in non_reading:
         c.send_raw(b"LINDEX big 0\r\n" * 60)
-    deadline = time.monotonic() + 30
-    while int(info_dict(client("INFO", "memory"))["mem_clients_normal"]) < 20_000_000:
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: int(info_dict(client("INFO", "memory"))["mem_clients_normal"]) >= 20_000_000)
     return non_reading
 
 
@@ -179,10 +169,7 @@ def test_output_buffers_cause_key_eviction(server, client):
     client("CONFIG", "SET", "maxmemory-policy", "volatile-random")
     limit_near_usage(client, 5_000_000)
     non_reading = flood(server, client)
-    deadline = time.monotonic() + 30
-    while info_dict(client("INFO", "stats"))["evicted_keys"] == "0":
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: info_dict(client("INFO", "stats"))["evicted_keys"] != "0")
     for c in non_reading:
         c.close()
 
@@ -195,10 +182,7 @@ def test_disconnect_releases_client_memory_immediately(server, client):
     try:
         for c in non_reading:
             c.close()
-        deadline = time.monotonic() + 30
-        while info_dict(client("INFO", "clients"))["connected_clients"] != "1":
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
+        wait_for_info(client, "clients", "connected_clients", 1)
         assert used_memory(client) < before + 5_000_000
     finally:
         client("DEBUG", "PAUSE-CRON", 0)

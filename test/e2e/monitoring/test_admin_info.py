@@ -7,7 +7,7 @@ import pytest
 
 from support.placement import keys_of
 from support.resp import Error, Map, Verbatim, info_dict
-from support.wait import wait_until
+from support.wait import wait_for_info, wait_until
 
 DEFAULT = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats", "Replication", "CPU", "Hotkeys", "Modules",
            "Search", "Errorstats", "Cluster", "Keyspace", "Keysizes"]
@@ -175,10 +175,7 @@ def test_clients_are_counted(server, client):
     others = [server.client() for _ in range(5)]
     for other in others:
         other("PING")
-    deadline = time.monotonic() + 5  # earlier tests' connections may still be closing
-    while (count := int(info(client, "clients")["Clients"]["connected_clients"])) != 6 and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert count == 6
+    wait_for_info(client, "clients", "connected_clients", 6)  # earlier tests' connections may still be closing
 
 
 def test_threads_section_lists_each_shard(server, client):

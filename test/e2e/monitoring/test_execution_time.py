@@ -9,7 +9,7 @@ import pytest
 
 from support.resp import Error, info_dict, split_line
 from support.server import Server
-from support.wait import wait_for_info
+from support.wait import let_time_pass, wait_for_info
 
 KEYS = " ".join(f"k{i}" for i in range(12))
 
@@ -138,7 +138,7 @@ def test_migrate_includes_the_transfer(node, admin, new_server):
     line = f"MIGRATE 127.0.0.1 {target.port} a 0 60000"
     client.send(*line.split())
     wait_for_info(other, "clients", "blocked_clients", "1")
-    time.sleep(0.05)
+    let_time_pass(0.05, "the transfer takes this long")
     other("CLIENT", "UNPAUSE")
     assert client.reply() == "OK"
     assert check_once(admin, "migrate", line, address) >= 49000
@@ -148,7 +148,7 @@ def test_time_spent_blocked_is_not_counted(node, admin):
     client, address = new_client(node, admin)
     client.send("BLPOP", "x", "y", 0)
     wait_for_info(admin, "clients", "blocked_clients", "1")
-    time.sleep(0.05)
+    let_time_pass(0.05, "the client is blocked for this long")
     begun = time.monotonic()
     admin("RPUSH", "y", "v")
     assert client.reply() == [b"y", b"v"]

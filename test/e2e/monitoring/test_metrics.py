@@ -19,7 +19,7 @@ from support.metrics import get, metrics_text, scrape, start_with_metrics
 from support.monitored import exercise, families, start_all_kinds
 from support.resp import info_dict
 from support.server import ROOT, ServerDied, free_port
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 
 def wait_for_readiness(server, status, text):
@@ -184,7 +184,7 @@ def test_a_request_has_a_deadline(new_server, long):
         sock = connect(stack, server, "127.0.0.1", b"GET /")
         for _ in range(300):
             sock.sendall(b"x")
-            time.sleep(0.1)
+            let_time_pass(0.1, "the request arrives slowly")
 
 
 def test_scrapes_share_a_report_and_do_not_delay_a_liveness_probe(new_server):

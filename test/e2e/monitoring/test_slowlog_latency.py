@@ -5,6 +5,7 @@ import time
 import pytest
 
 from support.resp import Error, Map
+from support.wait import let_time_pass
 
 
 def pairs(reply):
@@ -98,7 +99,7 @@ def test_latency_records_spikes(client):
     started = time.time()
     client("CONFIG", "SET", "latency-monitor-threshold", "5")
     client("DEBUG", "SLEEP", "0.01")
-    time.sleep(1.1)  # there is one sample per second
+    let_time_pass(1.1, "there is one sample per second")
     client("DEBUG", "SLEEP", "0.02")
     client("CONFIG", "SET", "latency-monitor-threshold", "60000")
     events = {name: rest for name, *rest in client("LATENCY", "LATEST")}  # preemption may add events and samples

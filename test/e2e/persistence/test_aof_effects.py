@@ -3,13 +3,13 @@ the same data."""
 
 import random
 import re
-import time
 
 import pytest
 
 from support.resp import Error, encode, info_dict, parse, split_line
 from support.sample_data import describe
 from support.server import redis_server
+from support.wait import wait_until
 
 DEBUG = {"enable-debug-command": "yes"}
 AOF = {"appendonly": "yes", **DEBUG}
@@ -51,8 +51,7 @@ def wait_for_expiry(client):
     """Waits until every TTL of 1 ms has passed, without accessing the keys."""
     for tag in "abcd":
         client("SET", f"{{{tag}}}clock", 1, "PX", 2)
-        while client("EXISTS", f"{{{tag}}}clock"):
-            time.sleep(0.001)
+        wait_until(lambda: not client("EXISTS", f"{{{tag}}}clock"))
 
 
 @pytest.mark.parametrize("context", CONTEXTS)

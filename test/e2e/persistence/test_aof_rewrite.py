@@ -1,13 +1,13 @@
 """Rewriting, enabling and disabling the AOF under write load."""
 
 import random
-import time
 
 import pytest
 
 from random_data import data_commands
 from support.resp import info_dict
 from support.rounds import Writer, check_rounds
+from support.wait import let_time_pass, wait_until
 
 
 def persistence(client):
@@ -15,14 +15,10 @@ def persistence(client):
 
 
 def wait_for_rewrite(client, seconds=30):
-    deadline = time.monotonic() + seconds
-    while True:
-        info = persistence(client)
-        if info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0":
-            assert info["aof_last_bgrewrite_status"] == "ok"
-            return info
-        assert time.monotonic() < deadline, info
-        time.sleep(0.005)
+    wait_until(lambda: (info := persistence(client))["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0", seconds)
+    info = persistence(client)
+    assert info["aof_last_bgrewrite_status"] == "ok"
+    return info
 
 
 def files(server):
@@ -65,7 +61,7 @@ def test_killed_at_any_step_of_a_rewrite(new_server, seed, policy):
         writer.start()
         writer.wait_for_round(now + 2)
         client("BGREWRITEAOF")
-        time.sleep(rng.uniform(0, 0.08))
+        let_time_pass(rng.uniform(0, 0.08), "the kill comes at a random moment")
         server.kill()
         writer.join(30)
         server.start(shards=rng.choice((1, 2, 3)))
@@ -108,9 +104,9 @@ def test_aof_is_disabled_and_enabled_under_load(new_server, seed):
     for _ in range(5):
         assert client("CONFIG", "SET", "appendonly", "yes") == "OK"
         wait_for_rewrite(client)
-        time.sleep(rng.uniform(0, 0.05))
+        let_time_pass(rng.uniform(0, 0.05), "the AOF is disabled at a random moment")
         assert client("CONFIG", "SET", "appendonly", "no") == "OK"
-        time.sleep(rng.uniform(0, 0.15))
+        let_time_pass(rng.uniform(0, 0.15), "the AOF stays disabled for a random time")
         for writer in writers:  # replies must not wait for a disabled AOF
             writer.wait_for_round(writer.round_number + 2, 10)
     client("CONFIG", "SET", "appendonly", "yes")
@@ -132,9 +128,6 @@ def test_growth_triggers_an_automatic_rewrite(new_server):
     client = server.client()
     for _ in range(40):
         client("SET", "k", "x" * 1000)
-    deadline = time.monotonic() + 20
-    while persistence(client)["aof_rewrites"] == "0":
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: persistence(client)["aof_rewrites"] != "0")
     info = wait_for_rewrite(client)
     assert int(info["aof_current_size"]) < 20000

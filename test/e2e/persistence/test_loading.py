@@ -1,12 +1,13 @@
 """Behaviour while the server accepts connections but is still loading."""
 
+import contextlib
 import os
 import time
 
 import pytest
 
 from support.resp import info_dict
-from support.wait import wait_for_info
+from support.wait import wait_for_info, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -29,20 +30,17 @@ def fill(server):
 def start_without_waiting(server, **changes):
     """Starts the server and connects while it is loading."""
     server.start(wait=False, **changes)
-    deadline = time.monotonic() + 20
-    while True:
-        try:
+
+    def connect():
+        assert server.is_alive(), server.log()
+        with contextlib.suppress(OSError):
             return server.client(timeout=20)
-        except OSError:
-            assert time.monotonic() < deadline and server.is_alive(), server.log()
-            time.sleep(0.001)
+
+    return wait_until(connect)
 
 
 def wait_until_loaded(client):
-    deadline = time.monotonic() + 60
-    while client("PING") == LOADING:
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: client("PING") != LOADING, 60)
 
 
 def check_data(client):

@@ -7,7 +7,6 @@ with live servers: those installed by cmake/setup.sh, or BASALT_PEERS=/path/redi
 
 import shutil
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -17,8 +16,9 @@ if __name__ == "__main__":
 
 from support.data_types import unknown_module_file
 from support.sample_data import commands_of, describe, fill  # noqa: E402
-from support.resp import encode, info_dict  # noqa: E402
+from support.resp import encode  # noqa: E402
 from support.server import NEWER_PEERS, Server, tool  # noqa: E402
+from support.wait import wait_for_info
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 DEBUG = {"enable-debug-command": "yes"}
@@ -40,10 +40,8 @@ def rewrite(client):
     """Rewrites the AOF without an RDB preamble."""
     client("CONFIG", "SET", "aof-use-rdb-preamble", "no")
     client("BGREWRITEAOF")
-    deadline = time.monotonic() + 30
-    while any(info_dict(client("INFO", "persistence"))[f"aof_rewrite_{word}"] != "0" for word in ("in_progress", "scheduled")):
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_for_info(client, "persistence", "aof_rewrite_scheduled", 0)
+    wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
 
 
 # ---- recorded fixtures ----

@@ -1,7 +1,6 @@
 """RDB and AOF exchange with Redis in both directions, compared by DEBUG DIGEST."""
 
 import shutil
-import time
 from pathlib import Path
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 from random_data import data_commands
 from support.resp import info_dict
 from support.server import redis_server, tool
+from support.wait import wait_for_info
 
 CORPUS = Path(__file__).parents[2] / "fuzz" / "corpus"
 DEBUG = {"enable-debug-command": "yes", "enable-protected-configs": "yes"}
@@ -47,10 +47,7 @@ class Files:
             fill(client, seed)
             assert client("FUNCTION", "LOAD", LIBRARY.format("older")) == b"older"
             assert client("BGREWRITEAOF")
-            deadline = time.monotonic() + 30
-            while info_dict(client("INFO", "persistence"))["aof_rewrite_in_progress"] != "0":
-                assert time.monotonic() < deadline
-                time.sleep(0.01)
+            wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
             fill(client, seed + 1)
             assert client("FUNCTION", "LOAD", LIBRARY.format("newer")) == b"newer"
             client("MULTI")
@@ -209,10 +206,7 @@ def test_functions_survive_a_snapshot_and_a_rewrite(new_server):
     assert client("SAVE") == "OK"
     load_in_redis(server.data_dir / "dump.rdb", ("kept",))
     assert client("BGREWRITEAOF")
-    deadline = time.monotonic() + 30
-    while info_dict(client("INFO", "persistence"))["aof_rewrite_in_progress"] != "0":
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
     assert server.terminate() == 0
     assert list(server.data_dir.glob("appendonlydir/*.base.rdb"))
     server.start()

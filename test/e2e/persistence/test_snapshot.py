@@ -11,7 +11,7 @@ from random_data import data_commands
 from support.resp import Error, info_dict
 from support.rounds import Writer, check_rounds
 from support.server import redis_server
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 
 class RdbReader:
@@ -53,10 +53,7 @@ def persistence(client):
 
 
 def wait_for_save(client, seconds=30):
-    deadline = time.monotonic() + seconds
-    while persistence(client)["rdb_bgsave_in_progress"] == "1":
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
+    wait_until(lambda: persistence(client)["rdb_bgsave_in_progress"] == "0", seconds)
 
 
 def dump(server):
@@ -149,10 +146,7 @@ def test_save_points_trigger_a_snapshot(pair):
     assert client("CONFIG", "SET", "save", "1 3") == "OK"
     client("MSET", "a", 1, "b", 2)
     client("SET", "c", 3)
-    deadline = time.monotonic() + 15
-    while persistence(client)["rdb_saves"] == "0":
-        assert time.monotonic() < deadline, pair.log()
-        time.sleep(0.02)
+    wait_until(lambda: persistence(client)["rdb_saves"] != "0")
     assert dump(pair).exists()
 
 
@@ -243,7 +237,7 @@ def test_a_killed_server_leaves_a_complete_snapshot(new_server, rdb_reader, seed
         writer.start()
         writer.wait_for_round(now + 2)
         server.client()("BGSAVE")
-        time.sleep(rng.uniform(0, 0.06))
+        let_time_pass(rng.uniform(0, 0.06), "the kill comes at a random moment")
         server.kill()
         writer.join(30)
         reader = rdb_reader.read(dump(server))

@@ -8,7 +8,6 @@ import os
 import re
 import shutil
 import subprocess
-import time
 import unittest.mock
 from pathlib import Path
 
@@ -19,7 +18,7 @@ from support import network, tls
 from support.pods import Cluster
 from support.resp import Closed, Error, info_dict
 from support.server import ROOT, tool
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 CHART = ROOT / "cmake/package/helm"
 HELM = shutil.which("helm", path=f"{ROOT}/build/peers/helm/bin:{os.environ['PATH']}")
@@ -108,7 +107,7 @@ def eventually(condition):
         with contextlib.suppress(OSError, Closed):
             if value := condition():
                 return value
-        time.sleep(0.1)
+        let_time_pass(0.1, "each attempt opens connections, so poll less often")
     return wait_until(attempt, SECONDS_MAX)
 
 
@@ -227,8 +226,8 @@ def write_until(release, is_done):
         with contextlib.suppress(OSError, Closed, AttributeError, AssertionError), release.connect(release.primary()) as client:
             while not is_done() and client("SADD", "numbers", number := number + 1) == 1:
                 acknowledged.add(b"%d" % number)
-                time.sleep(0.002)
-        time.sleep(0.05)
+                let_time_pass(0.002, "the load is paced")
+        let_time_pass(0.05, "the client backs off before it reconnects")
     return acknowledged
 
 

@@ -15,7 +15,7 @@ from support.fake_primary import REPLID, make_rdb
 from support.replication import PEERS, info
 from support.resp import Error, info_dict
 from support.server import REDIS
-from support.wait import wait_for_info, wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 SHARD_COUNTS = [1, 4, 16]
 SMALL_IS_LARGE = {"loading_process_events_interval_bytes": 1024}
@@ -262,7 +262,7 @@ def test_a_crash_during_a_full_sync_restores_the_old_or_the_new_data(node, persi
         replica.pipeline("REPLICAOF NO ONE", "FLUSHALL", ("MSET", *[f"old{i // 2}" for i in range(200)]))
         wait_until(lambda: replica("SAVE") == "OK" and info(replica, "aof_rewrite_in_progress") == "0")
         replica("REPLICAOF", "127.0.0.1", primary.server.port)
-        time.sleep(rng.uniform(0, 1.5 * seconds))
+        let_time_pass(rng.uniform(0, 1.5 * seconds), "the kill comes at a random moment")
         replica = restart(replica)
         keys = replica("KEYS", "*")
         assert (len(keys), {key[:3] for key in keys}) in [(100, {b"old"}), (3000, {b"new"})]

@@ -9,7 +9,7 @@ import pytest
 from support.placement import client_on, keys_of, shard_of
 from support.replication import DEBUG, RawReplica, info, wait_for_replicas
 from support.server import REDIS
-from support.wait import suspend, wait_for_info, wait_until
+from support.wait import let_time_pass, suspend, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "save": ""}
 WINDOW_SECONDS = 0.005  # twice this is the promised bound
@@ -33,7 +33,7 @@ def count_acknowledged(writers, keys):
     for _ in range(20):
         for i in active:
             writers[i].send("INCR", keys[i])
-        time.sleep(WINDOW_SECONDS)
+        let_time_pass(WINDOW_SECONDS, "the lag is measured in time")
         deadline = time.monotonic() + 0.05
         for i in list(active):
             if writers[i].is_silent(max(0.001, deadline - time.monotonic())) or not isinstance(reply := writers[i].reply(), int):
@@ -94,7 +94,7 @@ def test_a_replica_in_a_full_sync_holds_no_reply(new_server):
     stuck.send("EVAL", SCRIPT, 1, keys_of(1, 4)[0])
     for count in range(1, 10):
         assert client("INCR", key) == count
-        time.sleep(WINDOW_SECONDS)
+        let_time_pass(WINDOW_SECONDS, "the lag is measured in time")
     syncing.close()
     server.kill()
 

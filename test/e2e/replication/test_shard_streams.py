@@ -19,7 +19,7 @@ from support.resp import Error, encode
 from support.sentinel import Deployment
 from support.server import program_under_test
 from support.stream_proxy import LINK, StreamProxy, edit_reference
-from support.wait import suspend, wait_for_info, wait_until
+from support.wait import let_time_pass, suspend, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb", "hz": 100}
 LAYOUTS = [(1, 4), (4, 1), (16, 3)]  # shards of the primary and of the replica
@@ -110,7 +110,7 @@ def increment_until_held(writers, keys, turns=30):
     for _ in range(turns):
         for i in active:
             writers[i].send("INCR", keys[i])
-        time.sleep(0.005)
+        let_time_pass(0.005, "the load is paced")
         deadline = time.monotonic() + 0.1
         for i in list(active):
             if writers[i].is_silent(max(0.001, deadline - time.monotonic())) or not isinstance(reply := writers[i].reply(), int):
@@ -157,7 +157,7 @@ def test_other_shards_acknowledge_and_replicate_during_a_long_command(node, layo
     stuck.send("SSCAN", name, 0, "MATCH", pattern)
     for count in range(1, 31):
         assert [writer("INCR", key) for writer, key in zip(writers, keys)] == [count] * 2
-        time.sleep(0.002)
+        let_time_pass(0.002, "the load is paced")
     assert stuck.is_silent(0.001)
     server.kill()
     promote(replica)

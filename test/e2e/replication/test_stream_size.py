@@ -3,7 +3,6 @@
 import contextlib
 import random
 import signal
-import time
 
 import pytest
 
@@ -13,7 +12,7 @@ from support.reference import find_peer
 from support.replication import DEBUG, PEERS, RawReplica, assert_equal_data, info, start_replica, wait_for_replicas
 from support.resp import Error, encode, split_line
 from support.server import NEWER_PEERS
-from support.wait import suspend, wait_for_info, wait_until
+from support.wait import let_time_pass, suspend, wait_for_info, wait_until
 
 REDIS_8 = find_peer("Redis server v=8.8.")
 ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-diskless-sync-delay": 0}
@@ -188,7 +187,7 @@ def test_hpersist_sends_no_value_and_works_on_a_replica_that_is_late(new_server,
     before = int(info(client, "master_repl_offset"))
     assert client.pipeline("MULTI", "HPEXPIRE h 50 FIELDS 1 f", "HPERSIST h FIELDS 1 f", "EXEC")[-1] == [[1], [1]]
     assert int(info(client, "master_repl_offset")) - before < 300
-    time.sleep(0.06)
+    let_time_pass(0.06, "the former TTL runs out")
     process.send_signal(signal.SIGCONT)
     wait_for_replicas(client)
     assert replica.do("HTTL h FIELDS 1 f") == [-1]

@@ -37,10 +37,7 @@ def await_busy(client, *command):
 
 
 def await_log(server, words):
-    deadline = time.monotonic() + 30
-    while words not in server.log():
-        assert time.monotonic() < deadline, f"not found in the server log: {words}"
-        time.sleep(0.01)
+    wait_until(lambda: words in server.log())
 
 
 @pytest.mark.parametrize("text, keys", [

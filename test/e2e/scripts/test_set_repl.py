@@ -1,11 +1,10 @@
 """redis.set_repl selects who gets a script's writes, however the script runs. The results are those of Redis 8.8.0."""
 
-import time
-
 import pytest
 
 from support.replication import DEBUG, RawReplica
 from support.resp import Error
+from support.wait import let_time_pass
 
 KEYS = list("abcdefgh")
 AOF, REPLICA = 1, 2
@@ -70,7 +69,7 @@ def test_commands_without_keys_follow_the_setting(primary, setting):
 def test_expiry_is_propagated_whatever_the_setting(primary):
     client = primary.client()
     client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", "SET {k} 1 PX 1", "HSET {k}h f 1 g 1", "HPEXPIRE {k}h 1 FIELDS 1 f")
-    time.sleep(0.002)
+    let_time_pass(0.002, "the TTLs run out")
     replica = RawReplica(primary, options=("capa", "rdb-channel-repl"))
     script = "redis.set_repl(redis.REPL_NONE) redis.call('INCR', KEYS[1]) return redis.call('HINCRBY', KEYS[2], 'f', 1)"
     assert client("EVAL", script, 2, "{k}", "{k}h") == 1

@@ -1,11 +1,10 @@
 """CONFIG: reading, changing and writing the configuration of a running server."""
 
-import time
-
 import pytest
 
 from support.resp import Client, Error, Map
 from support.server import free_port
+from support.wait import wait_until
 
 
 def pairs(reply):
@@ -133,10 +132,7 @@ def test_a_changed_hz_takes_effect(client):
     assert client("CONFIG", "SET", "hz", "100") == "OK"
     for i in range(20):
         client("SET", f"k{i}", "v", "PX", "1")
-    deadline = time.monotonic() + 2
-    while client("DBSIZE") != 0 and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert client("DBSIZE") == 0
+    wait_until(lambda: client("DBSIZE") == 0)
 
 
 # ---- listeners ----

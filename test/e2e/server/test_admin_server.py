@@ -10,7 +10,7 @@ import pytest
 
 from support.data_types import module_names
 from support.resp import Closed, Error, Status, info_dict
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 
 # ---- DEBUG ----
@@ -77,7 +77,7 @@ def test_active_expiry_can_be_turned_off(client):
     assert client("DEBUG", "SET-ACTIVE-EXPIRE", "0") == "OK"
     for i in range(20):
         client("SET", f"k{i}", "v", "PX", "1")
-    time.sleep(0.4)
+    let_time_pass(0.4, "several cycles of active expiry are due")
     assert client("DBSIZE") == 20
     assert client("DEBUG", "SET-ACTIVE-EXPIRE", "1") == "OK"
     wait_until(lambda: client("DBSIZE") == 0)

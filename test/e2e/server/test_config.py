@@ -1,5 +1,6 @@
 """CONFIG and the effects of directives."""
 
+import contextlib
 import time
 
 import pytest
@@ -107,17 +108,12 @@ def test_maxclients_rejects_with_an_error(new_server):
     assert extra.reply() == "ERR max number of clients reached"
     assert extra.is_closed()
     crowd.pop().close()
-    deadline = time.monotonic() + 30
-    while time.monotonic() < deadline:
-        late = server.client()
-        try:
-            if late("PING") == "PONG":
-                break
-        except (Closed, OSError):
-            pass
-        time.sleep(0.02)
-    else:
-        pytest.fail("no client slot became free")
+
+    def is_admitted():
+        with contextlib.suppress(Closed, OSError):
+            return server.client()("PING") == "PONG"
+
+    wait_until(is_admitted)
 
 
 def test_maxclients_counts_over_all_shards(new_server):

@@ -2,14 +2,13 @@
 
 import re
 import threading
-import time
 
 import pytest
 
 from support import stall
 from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 LOADING = "LOADING Redis is loading the dataset in memory"
 DEBUG = {"enable-debug-command": "yes"}
@@ -239,7 +238,7 @@ def test_loadaof_under_load_loses_nothing_that_was_acknowledged(aof_server):
     done = 0
     for _ in range(8):
         done += client("DEBUG", "LOADAOF") == "OK"
-        time.sleep(0.05)
+        let_time_pass(0.05, "the writers run between two reloads")
     stop.set()
     for thread in threads:
         thread.join()
@@ -256,7 +255,7 @@ def test_shutdown_during_loadaof_keeps_the_data(aof_server):
         client.pipeline(*[("SET", f"k{i % 1000}", i) for i in range(first, first + 10_000)])
     digest = client("DEBUG", "DIGEST")
     client.send("DEBUG", "LOADAOF")
-    time.sleep(0.005)
+    let_time_pass(0.005, "the load probably runs by then; the result is the same if it does not")
     assert aof_server.terminate() == 0
     aof_server.start()
     assert aof_server.client()("DEBUG", "DIGEST") == digest
@@ -310,7 +309,7 @@ def test_replybuffer_resizing_decides_whether_an_idle_client_keeps_its_buffers(n
 
     assert client.pipeline("DEBUG REPLYBUFFER RESIZING 0", "DEBUG REPLYBUFFER OTHER 1") == ["OK", "ERR syntax error"]
     number, _ = idle.pipeline("CLIENT ID", ("ECHO", "x" * 8000))
-    time.sleep(2.3)  # buffers are freed after two seconds
+    let_time_pass(2.3, "buffers are freed after two seconds")
     kept = idle_field(b"tot-mem")
     assert client.do("DEBUG REPLYBUFFER RESIZING 1") == "OK"
     wait_until(lambda: idle_field(b"tot-mem") <= kept - 8000)
@@ -348,13 +347,10 @@ def test_pause_cron_stops_active_expiry(new_server):
     assert client("DEBUG", "PAUSE-CRON", 1) == "OK"
     for i in range(10):
         client("SET", f"k{i}", "v", "PX", 1)
-    time.sleep(0.4)
+    let_time_pass(0.4, "several cycles of active expiry are due")
     assert info_dict(client("INFO", "keyspace"))["db0"].startswith("keys=10,")
     assert client("DEBUG", "PAUSE-CRON", 0) == "OK"
-    deadline = time.monotonic() + 30
-    while client("DBSIZE"):
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: client("DBSIZE") == 0)
 
 
 def test_random_patterns_do_not_crash(new_server):

@@ -1,12 +1,11 @@
 """A name server that does not answer. Redis 8.8.0 blocks altogether; the expected behaviour is from HOSTS.md."""
 
-import time
 from pathlib import Path
 
 import pytest
 
 from support.preload import build_library
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 
 @pytest.fixture
@@ -23,7 +22,7 @@ def test_a_slow_lookup_is_not_a_stalled_disk(new_server, held):
     assert client("REPLICAOF", "held.test", 6379) == "OK"
     wait_until(held.exists)
     assert client.pipeline("REPLICAOF NO ONE", "SET k v", "SAVE") == ["OK"] * 3
-    time.sleep(2)  # the age from which a lookup is logged
+    let_time_pass(2, "a lookup is logged from this age")
     held.unlink()
     wait_until(lambda: "DNS is slow: looking up 'held.test' took" in server.log())
 

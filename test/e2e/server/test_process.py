@@ -8,14 +8,13 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 import pytest
 
 from support.resp import Client, Closed, Error
 from support.server import free_port, program_under_test
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
@@ -251,7 +250,7 @@ def test_clients_wait_in_the_backlog_when_descriptors_run_out(new_server, backen
     for c in clients:
         c.send("PING")
     wait_until(lambda: "Accepting client connection: Too many open files" in server.log_since_start())
-    time.sleep(0.3)
+    let_time_pass(0.3, "the server retries accept several times, but logs only once")
     assert control("PING") == "PONG"
     served = wait_until(lambda: [c for c in clients if not c.is_silent(0.001)])
     waiting = [c for c in clients if c not in served]
@@ -269,7 +268,7 @@ def test_clients_wait_in_the_backlog_when_descriptors_run_out(new_server, backen
 def test_idle_shards_do_not_count_as_waiting_for_a_disk(new_server, shard_count):
     """Redis 8.8 has no blocked task. The count is that of the whole machine, so only one for each shard is ruled out."""
     def count_blocked():
-        time.sleep(0.005)
+        let_time_pass(0.005, "the samples are spread over time")
         return int(re.search(r"procs_blocked (\d+)", Path("/proc/stat").read_text())[1])
 
     assert new_server(shards=shard_count, backend="io_uring").client()("PING") == "PONG"

@@ -7,13 +7,13 @@ and saves on SIGTERM.
 import os
 import random
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
 
 from support.resp import info_dict
 from support.restricted import debian_unit_filter, restrict
+from support.wait import wait_for_info
 
 CPUS = sorted(os.sched_getaffinity(0))
 IS_ROOT = os.getuid() == 0
@@ -32,13 +32,9 @@ def fill(client, prefix):
 
 
 def wait_for_background_jobs(client):
-    deadline = time.monotonic() + 30
-    while True:
-        info = info_dict(client("INFO", "persistence"))
-        if info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == info["rdb_bgsave_in_progress"] == "0":
-            break
-        assert time.monotonic() < deadline, info
-        time.sleep(0.01)
+    for field in ("aof_rewrite_scheduled", "aof_rewrite_in_progress", "rdb_bgsave_in_progress"):
+        wait_for_info(client, "persistence", field, 0)
+    info = info_dict(client("INFO", "persistence"))
     assert info["aof_last_bgrewrite_status"] == info["rdb_last_bgsave_status"] == "ok"
 
 

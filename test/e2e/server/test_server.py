@@ -7,6 +7,7 @@ import pytest
 
 from support.resp import Error, Map, info_dict
 from support.server import is_redis
+from support.wait import let_time_pass
 
 SECTIONS = ("Server", "Clients", "Memory", "Persistence", "Stats", "Replication", "CPU", "Errorstats", "Cluster", "Keyspace")
 
@@ -176,7 +177,7 @@ def test_idle_server_uses_no_cpu(new_server):
     server = new_server(shards=7)
     client = server.client()
     client("SET", "k", "v")
-    time.sleep(0.3)
+    let_time_pass(0.3, "the work of starting is not measured")
 
     def cpu_seconds():
         with open(f"/proc/{server.process.pid}/stat", encoding="ascii") as stat:
@@ -184,7 +185,7 @@ def test_idle_server_uses_no_cpu(new_server):
         return (int(words[11]) + int(words[12])) / 100
 
     before = cpu_seconds()
-    time.sleep(2)
+    let_time_pass(2, "the CPU time is measured over this period")
     assert cpu_seconds() - before <= 0.2
 
 

@@ -1,9 +1,9 @@
 """Directives whose effect is visible only in the server's behaviour."""
 
 import signal
-import time
 
 from support.resp import Error, info_dict
+from support.wait import wait_until
 
 
 
@@ -11,11 +11,8 @@ def stat(client, name):
     return int(info_dict(client("INFO", "everything"))[name])
 
 
-def wait_for_line(server, text, seconds=10):
-    deadline = time.monotonic() + seconds
-    while text not in server.log_since_start():
-        assert time.monotonic() < deadline, f"no line {text!r} in:\n{server.log()}"
-        time.sleep(0.01)
+def wait_for_line(server, text, seconds=30):
+    wait_until(lambda: text in server.log_since_start(), seconds)
 
 
 def test_a_signal_uses_its_configured_shutdown_options(new_server):
@@ -68,10 +65,7 @@ def slices_to_expire_many(client, effort):
         client("EVAL", "for i = 1, 30000 do redis.call('SET', ARGV[1] .. i, 'v', 'PX', 1) end", 0, batch)
     client("CONFIG", "RESETSTAT")
     client("DEBUG", "SET-ACTIVE-EXPIRE", "1")
-    deadline = time.monotonic() + 30
-    while client("DBSIZE") > 0:
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    wait_until(lambda: client("DBSIZE") == 0)
     assert stat(client, "expire_cycle_cpu_milliseconds") > 0
     return stat(client, "expired_time_cap_reached_count")
 

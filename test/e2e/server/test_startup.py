@@ -7,7 +7,7 @@ import time
 import pytest
 
 from support.resp import Closed, Error, info_dict
-from support.wait import wait_until
+from support.wait import wait_for_info, wait_until
 
 DEBUG = {"enable-debug-command": "yes"}
 
@@ -121,10 +121,7 @@ def test_rdb_key_save_delay(new_server, shards):
     client("BGSAVE")
     assert info_dict(client("INFO", "persistence"))["rdb_bgsave_in_progress"] == "1"
     client("CONFIG", "SET", "rdb-key-save-delay", 0)
-    deadline = time.monotonic() + 30
-    while info_dict(client("INFO", "persistence"))["rdb_bgsave_in_progress"] == "1":
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
     assert info_dict(client("INFO", "persistence"))["rdb_last_bgsave_status"] == "ok"
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from support.replication import DEBUG
 from support.resp import Error
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -78,7 +78,7 @@ def test_an_expired_field_is_hidden_before_it_is_deleted(hashes):
     try:
         hashes("HSET", "h", "a", "1", "b", "2", "c", "3")
         hashes("HPEXPIRE", "h", "5", "FIELDS", "2", "a", "b")
-        time.sleep(0.02)
+        let_time_pass(0.02, "the TTLs run out")
         assert hashes("HLEN", "h") == 3
         assert hashes("HKEYS", "h") == [b"c"]
         assert hashes("HMGET", "h", "b", "c") == [None, b"3"]
@@ -171,7 +171,7 @@ def test_cross_shard_reads_skip_expired_fields(new_server):
     for i in range(8):
         client("HSET", f"h{i}", "a", "1", "b", "2")
         client("HPEXPIRE", f"h{i}", "1", "FIELDS", "1", "a")
-    time.sleep(0.02)
+    let_time_pass(0.02, "the TTLs run out")
     for i in range(8):
         client("COPY", f"h{i}", f"copy{i}")
         client("RENAME", f"h{i}", f"renamed{i}")

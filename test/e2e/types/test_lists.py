@@ -1,25 +1,15 @@
 """List commands that the reference Redis 7.0 lacks, and long lists."""
 
 import random
-import time
 
 import pytest
 
-from support.resp import Error, info_dict
+from support.resp import Error
+from support.wait import wait_for_blocked
 
 pytestmark = pytest.mark.smoke
 
 PAIRS = [(f"from:{i}", f"to:{i}") for i in range(8)]  # spread over the shards
-
-
-def wait_for_blocked(server, count=1, timeout=30.0):
-    with server.client() as watcher:
-        deadline = time.monotonic() + timeout
-        while time.monotonic() < deadline:
-            if int(info_dict(watcher("INFO", "clients"))["blocked_clients"]) == count:
-                return True
-            time.sleep(0.002)
-    return False
 
 
 def test_several_elements_move_at_once(client):
@@ -55,7 +45,7 @@ def test_blmovem_blocks_until_enough_elements_exist(server, client):
     for source, destination in PAIRS:
         blocked_client = server.client()
         blocked_client.send("BLMOVEM", source, destination, "LEFT", "RIGHT", "0", "EXACTLY", "3", "BULK")
-        assert wait_for_blocked(server)
+        wait_for_blocked(server, 1)
         for element in "ab":
             client("RPUSH", source, element)
             assert client("LLEN", source) >= 1
