@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from support import history
-from support.matrix import BACKENDS, select
+from support.matrix import BACKENDS, reduce_cases
 from support.pool import Pool
 from support.reference import Reference, find_peer
 from support.server import REDIS, Server, program_under_test, redis_server
@@ -73,20 +73,29 @@ def pytest_itemcollected(item):
             item.add_marker(marker)
 
 
-def keep(config, items, selected):
-    config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in selected])
-    items[:] = [item for item in items if item.nodeid in selected]
+@pytest.hookimpl(hookwrapper=True)
+def pytest_generate_tests(metafunc):
+    """Applies --matrix and --record, unless the command line names single cases of this function."""
+    yield
+    config = metafunc.config
+    if any(f"::{metafunc.definition.name}[" in argument for argument in config.args):
+        return
+    if config.getoption("record"):
+        reduce_cases(metafunc, 1, "0", axes=("shards", "backend"))
+    elif config.getoption("matrix"):
+        reduce_cases(metafunc, config.getoption("matrix"), os.environ.get("BASALT_ROTATION", "0"))
+
+
+def keep(config, items, is_wanted):
+    config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
+    items[:] = filter(is_wanted, items)
 
 
 def pytest_collection_modifyitems(config, items):
     if module := config.getoption("module"):
-        keep(config, items, {item.nodeid for item in items if hasattr(item, "callspec") and item.callspec.params.get("peer_module") == module})
-    if config.getoption("record") or config.getoption("matrix"):
-        if config.getoption("record"):
-            selected = select([item for item in items if "reference" in item.fixturenames], 1, "0", axes=("shards", "backend"))
-        else:
-            selected = select(items, config.getoption("matrix"), os.environ.get("BASALT_ROTATION", "0"))
-        keep(config, items, selected)
+        keep(config, items, lambda item: hasattr(item, "callspec") and item.callspec.params.get("peer_module") == module)
+    if config.getoption("record"):
+        keep(config, items, lambda item: "reference" in item.fixturenames)
     if program_under_test() is None:
         reason = pytest.mark.skip(reason="no server: build it or set BASALT_SERVER")
         for item in items:
@@ -101,10 +110,24 @@ def long(request):
 
 
 @pytest.fixture(scope="session")
-def pool():
+def tiered(request):
+    """tiered(ci, full) chooses a count, size or duration: `ci` with --matrix, and `full` without it or with BASALT_LONG above 1."""
+    is_reduced = request.config.getoption("matrix") and request.config.long <= 1 and not request.config.getoption("record")
+    return lambda ci, full: ci if is_reduced else full
+
+
+@pytest.fixture(scope="session")
+def worker_pool():
     pool = Pool()
     yield pool
     pool.stop()
+
+
+@pytest.fixture(scope="module")
+def pool(worker_pool):
+    """The shared servers. Each idle shard uses some CPU time, so the large servers that few files need end with the file."""
+    yield worker_pool
+    worker_pool.stop(shards_kept=max(SHARDS))
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -30,45 +30,45 @@ def test_checker_self_test(history_program):
 
 
 @pytest.mark.parametrize("load", LOADS)
-def test_histories_are_consistent(history_program, server, load, long, seed):
-    result = run_load(history_program, server, load, 1.2 * long, seed)
+def test_histories_are_consistent(history_program, server, load, long, tiered, seed):
+    result = run_load(history_program, server, load, tiered(0.3, 1.2) * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
-def test_keys_that_expire_together_are_seen_together(history_program, server, long, seed):
+def test_keys_that_expire_together_are_seen_together(history_program, server, long, tiered, seed):
     """Each shard has its own clock. Not run against the reference Redis, which lacks MSETEX."""
-    result = run_load(history_program, server, "expiring", 1.2 * long, seed)
+    result = run_load(history_program, server, "expiring", tiered(0.3, 1.2) * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
 @pytest.mark.parametrize("programs", [(None, None), (None, REDIS), (REDIS, None)], ids=["3-to-7-shards", "to-redis", "from-redis"])
-def test_a_replica_shows_a_growing_prefix(history_program, new_server, programs, long, seed):
+def test_a_replica_shows_a_growing_prefix(history_program, new_server, programs, long, tiered, seed):
     primary = new_server(program=programs[0], shards=3, args={"repl-diskless-sync": "no"})
     replica = new_server(program=programs[1], shards=7, args={"replicaof": ["127.0.0.1", primary.port]})
     wait_for_info(replica.client(), "replication", "master_link_status", "up")
     for load in ("registers", "registers-calls", "registers-multi"):
-        result = run_load(history_program, primary, load, 0.3 * long, seed, more=["--replica-port", str(replica.port)])
+        result = run_load(history_program, primary, load, tiered(0.15, 0.3) * long, seed, more=["--replica-port", str(replica.port)])
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 
 @pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [1, 4])
 @pytest.mark.parametrize("load", ADMIN_LOADS)
-def test_administrative_commands_have_a_place_in_the_order(history_program, new_server, load, shard_count, long, seed):
+def test_administrative_commands_have_a_place_in_the_order(history_program, new_server, load, shard_count, long, tiered, seed):
     """The replica makes the replication offset advance. Redis 8.8.0 passes each workload."""
     primary = new_server(shards=shard_count, args={**ADMIN_ARGS, "repl-diskless-sync": "no"})
     replica = new_server(shards=2, args={"replicaof": ["127.0.0.1", primary.port]})
     wait_for_info(replica.client(), "replication", "master_link_status", "up")
-    result = run_load(history_program, primary, load, 0.8 * long, seed)
+    result = run_load(history_program, primary, load, tiered(0.4, 0.8) * long, seed)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
-def test_histories_are_consistent_beside_administrative_commands(history_program, new_server, long, seed):
+def test_histories_are_consistent_beside_administrative_commands(history_program, new_server, long, tiered, seed):
     server = new_server(shards=3, args={**ADMIN_ARGS, "appendonly": "yes"})
     for load in LOADS:
-        result = run_load(history_program, server, load, 0.15 * long, seed, more=["--noise"])
+        result = run_load(history_program, server, load, tiered(0.1, 0.15) * long, seed, more=["--noise"])
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 

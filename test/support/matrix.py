@@ -13,12 +13,12 @@ AXES = ("shards", "backend", "resp")
 BACKENDS = ("io_uring", "epoll")
 
 
-def split_parameters(item, axes):
+def split_parameters(parameters, axes):
     """Returns a case's position in the matrix as {axis: value}, and a hashable key of its other parameters.
 
     A parameter belongs to the matrix if it is named after an axis or if its value is a (shards, backend) pair."""
     position, others = {}, []
-    for name, value in item.callspec.params.items() if hasattr(item, "callspec") else ():
+    for name, value in parameters.items():
         if name in axes:
             position[name] = value
         elif isinstance(value, tuple) and len(value) == 2 and isinstance(value[0], int) and value[1] in BACKENDS:
@@ -39,11 +39,19 @@ def choose(positions, count, rotation):
     return chosen
 
 
-def select(items, count, rotation, axes=AXES):
-    """Returns the ids of the pytest items to run: `count` per group, or one if the test is marked slow or starts its own servers."""
+def reduce_cases(metafunc, count, rotation, axes=AXES):
+    """Keeps `count` cases per group of a test function, or one if the case is marked slow or starts its own servers.
+
+    This runs before pytest makes an item of each case, which is the main cost of collection. pytest has no public interface
+    for that, so the function edits its list of calls."""
+    test = metafunc.definition
+    axes += tuple(name for mark in test.iter_markers("axes") for name in mark.args)
+    is_costly = test.get_closest_marker("slow") or "new_server" in metafunc.fixturenames
+    calls = {f"{test.nodeid}[{call.id}]": call for call in metafunc._calls}
     groups = defaultdict(dict)
-    for item in items:
-        position, others = split_parameters(item, axes + tuple(name for mark in item.iter_markers("axes") for name in mark.args))
-        limit = 1 if item.get_closest_marker("slow") or "new_server" in item.fixturenames else count
-        groups[item.nodeid.partition("[")[0], others, limit][item.nodeid] = position
-    return {case for (_, _, limit), positions in groups.items() for case in choose(positions, limit, rotation)}
+    for case, call in calls.items():
+        position, others = split_parameters(call.params | getattr(call, "funcargs", {}), axes)  # pytest 8 has only `params`
+        limit = 1 if is_costly or any(mark.name == "slow" for mark in call.marks) else count
+        groups[others, limit][case] = position
+    kept = {case for (_, limit), positions in groups.items() for case in choose(positions, limit, rotation)}
+    metafunc._calls = [call for call in metafunc._calls if f"{test.nodeid}[{call.id}]" in kept]

@@ -29,6 +29,7 @@ class Pool:
             self.servers[key] = server
             with server.client() as client:
                 server.defaults = config_of(client)
+                server.defaults_reply = client.raw
         return server
 
     def lend(self, shards, backend):
@@ -42,10 +43,11 @@ class Pool:
         with server.client() as client:
             restore_config(server, client)
 
-    def stop(self):
+    def stop(self, shards_kept=0):
+        """Stops the servers that have more than `shards_kept` shards."""
         with ExitStack() as stack:
-            for server in self.servers.values():
-                stack.callback(retire, server)
+            for key in [key for key in self.servers if key[0] > shards_kept]:
+                stack.callback(retire, self.servers.pop(key))
 
 
 def retire(server):
@@ -66,6 +68,9 @@ def config_of(client):
 
 
 def restore_config(server, client):
+    client.send("CONFIG", "GET", "*")
+    if client.skip_reply(server.defaults_reply):
+        return
     changed = {name: value for name, value in config_of(client).items() if server.defaults.get(name) != value}
     for name in changed:
         client("CONFIG", "SET", name, server.defaults[name])
@@ -74,8 +79,6 @@ def restore_config(server, client):
 def reset_server(server):
     """Flushes the server and restores its initial configuration."""
     with server.client() as client:
-        client("CLIENT", "UNPAUSE")
-        client("FLUSHALL")
-        client("FUNCTION", "FLUSH")
+        client.pipeline("CLIENT UNPAUSE", "FLUSHALL", "FUNCTION FLUSH")
         wait_for_info(client, "memory", "lazyfree_pending_objects", 0)
         restore_config(server, client)

@@ -9,6 +9,8 @@ import shlex
 import socket
 import time
 
+STATUS, ERROR, INTEGER, BULK, ARRAY = b"+-:$*"
+
 
 class Status(str):
     """A simple string such as +OK."""
@@ -57,13 +59,6 @@ class Closed(Exception):
     """The server has closed the connection."""
 
 
-def _line(buffer, at):
-    end = buffer.find(b"\r\n", at)
-    if end < 0:
-        raise Incomplete
-    return bytes(buffer[at:end]), end + 2
-
-
 def _sized(buffer, at, size):
     end = at + size
     if len(buffer) < end + 2:
@@ -74,8 +69,15 @@ def _sized(buffer, at, size):
 
 
 def _items(buffer, at, count):
-    items = []
+    items, find = [], buffer.find
     for _ in range(count):
+        start = find(b"\r\n", at) + 2
+        if start > 1 and buffer[at] == BULK and (size := int(buffer[at + 1:start - 2])) >= 0:  # the common case, without a call
+            end = start + size
+            if buffer[end:end + 2] == b"\r\n":
+                items.append(bytes(buffer[start:end]))
+                at = end + 2
+                continue
         item, at = parse(buffer, at)
         items.append(item)
     return items, at
@@ -88,23 +90,21 @@ def _pairs(buffer, at, count):
 
 def parse(buffer, at=0):
     """Returns (reply, offset after it); raises Incomplete or ProtocolError."""
-    if len(buffer) <= at:
+    end = buffer.find(b"\r\n", at + 1)
+    if end < 0:
         raise Incomplete
-    kind = buffer[at:at + 1]
-    line, at = _line(buffer, at + 1)
-    if kind == b"+":
-        return Status(line.decode("latin-1")), at
-    if kind == b"-":
-        return Error(line.decode("latin-1")), at
-    if kind == b":":
+    kind, line, at = buffer[at], buffer[at + 1:end], end + 2
+    if kind == INTEGER:
         return int(line), at
-    if kind in (b"$", b"*") and line == b"-1":
-        return None, at
-    if kind == b"$":
-        return _sized(buffer, at, int(line))
-    if kind == b"*":
-        return _items(buffer, at, int(line))
-    return _parse_resp3(kind, line, buffer, at)
+    if kind == STATUS:
+        return Status(line, "latin-1"), at
+    if kind == BULK:
+        return (None, at) if line == b"-1" else _sized(buffer, at, int(line))
+    if kind == ARRAY:
+        return (None, at) if line == b"-1" else _items(buffer, at, int(line))
+    if kind == ERROR:
+        return Error(line, "latin-1"), at
+    return _parse_resp3(bytes([kind]), bytes(line), buffer, at)
 
 
 def _parse_resp3(kind, line, buffer, at):
@@ -238,13 +238,27 @@ class Client:
                     self.raw = bytes(self.buffer[:end])
                     del self.buffer[:end]
                     return reply
-            try:
-                more = self.sock.recv(max(1 << 16, 8 * len(self.buffer)))  # parsing restarts after every read
-            except ConnectionResetError:
-                more = b""
-            if not more:
-                raise Closed(f"closed with {bytes(self.buffer)!r} unread")
-            self.buffer += more
+            self.receive()
+
+    def receive(self):
+        """Waits for more data and appends it to `buffer`."""
+        try:
+            more = self.sock.recv(max(1 << 16, 8 * len(self.buffer)))  # parsing restarts after every read
+        except ConnectionResetError:
+            more = b""
+        if not more:
+            raise Closed(f"closed with {bytes(self.buffer)!r} unread")
+        self.buffer += more
+
+    def skip_reply(self, expected):
+        """Discards the next reply and returns whether it was exactly these bytes. Such a reply is not parsed, which saves time."""
+        while len(self.buffer) < len(expected) and expected.startswith(self.buffer):
+            self.receive()
+        if not self.buffer.startswith(expected):
+            self.reply()
+            return False
+        del self.buffer[:len(expected)]
+        return True
 
     def reply(self, timeout=None):
         """Returns the next reply, appending any push messages before it to `pushes`."""

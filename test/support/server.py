@@ -1,13 +1,12 @@
 """Runs a server process for a test: starts it on a random loopback port, monitors, kills and restarts it.
 
-BASALT_SERVER names the binary; the default is the one in build/release, else build/dev. Redis and Valkey binaries are started
-without Basalt's own options, so the tests can also run against them.
+BASALT_SERVER names the binary; the default is the newer one of build/release and build/dev. Redis and Valkey binaries are
+started without Basalt's own options, so the tests can also run against them.
 """
 
 import itertools
 import os
 import random
-import re
 import shutil
 import signal
 import socket
@@ -18,6 +17,7 @@ from pathlib import Path
 
 from support import tls as certificates
 from support.resp import Client, Closed, Error
+from support.wait import let_time_pass
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 # The oldest peer is Redis 7.0; cmake/setup.sh unpacks it into build/ where the system has another version.
@@ -30,9 +30,9 @@ CLUSTER_PORT_OFFSET = 10000
 START_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 20
 
-# Log lines that fail a test: sanitizer reports, failed assertions and crash reports.
-FATAL_LOG_PATTERN = re.compile(r"AddressSanitizer|LeakSanitizer|ThreadSanitizer|UndefinedBehaviorSanitizer|runtime error:"
-                               r"|must\(|dcheck\(|Assertion|=== REDIS BUG REPORT|crash report", re.IGNORECASE)
+# A log line that contains one of these in any case fails a test: sanitizer reports, failed assertions and crash reports.
+FATAL_LOG_TEXTS = ("addresssanitizer", "leaksanitizer", "threadsanitizer", "undefinedbehaviorsanitizer", "runtime error:",
+                   "must(", "dcheck(", "assertion", "=== redis bug report", "crash report")
 
 
 class ServerDied(AssertionError):
@@ -43,11 +43,13 @@ def program_under_test():
     named = os.environ.get("BASALT_SERVER")
     if named:
         return str(Path(named).absolute())
-    for preset in ("release", "dev"):
-        path = ROOT / "build" / preset / "basalt-server"
-        if path.exists():
-            return str(path)
-    return None
+    built = [path for preset in ("release", "dev") if (path := ROOT / "build" / preset / "basalt-server").exists()]
+    return str(max(built, key=os.path.getmtime)) if built else None
+
+
+def has_fatal_text(text):
+    text = text.lower()
+    return any(fatal in text for fatal in FATAL_LOG_TEXTS)
 
 
 def is_redis(program):
@@ -173,7 +175,7 @@ class Server:
                         return True
             except (OSError, Closed):
                 pass
-            time.sleep(0.005)
+            let_time_pass(0.005, "the interval of polling")
         self.process.kill()
         self.process.wait()
         return False
@@ -235,9 +237,8 @@ class Server:
     def error_reports(self):
         """Returns sanitizer reports and failed assertions as text; empty if there are none."""
         found = []
-        if self.log_path.exists():
-            text = self.log_path.read_text(errors="replace")
-            found += [line for line in text.splitlines() if FATAL_LOG_PATTERN.search(line)]
+        if self.log_path.exists() and has_fatal_text(text := self.log_path.read_text(errors="replace")):
+            found += filter(has_fatal_text, text.splitlines())
         for report in self.data_dir.glob("sanitizer.*"):
             found.append(report.read_text(errors="replace")[:4000])
         return "\n".join(found)
