@@ -169,6 +169,23 @@ if(BASALT_YIELD)
     endforeach()
 endif()
 
+# The search for an injected bug starts at seed 1, or at the seed given here, which is known to find it. If a change to the
+# server makes that seed miss the bug, the search continues with the following seeds.
+set(first_seeds
+    injected_20=50 injected_22=12 injected_23=12 injected_28=14 injected_43=37 injected_48=16 injected_50=22
+    cluster_injected_7=40 cluster_injected_8=83 cluster_injected_9=11
+    sentinel_injected_4=24 sentinel_injected_7=11 sentinel_injected_8=29 sentinel_injected_9=24 sentinel_injected_10=36)
+
+# injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
+function(injected_test name label program bug seeds)
+    set(first 1)
+    if(";${first_seeds}" MATCHES ";${name}=([0-9]+)")
+        set(first ${CMAKE_MATCH_1})
+    endif()
+    add_test(NAME sim/${name} COMMAND sim_${program} --inject ${bug} ${seeds} ${first})
+    set_tests_properties(sim/${name} PROPERTIES LABELS ${label} TIMEOUT 600)
+endfunction()
+
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55) # these take seconds to find
@@ -182,24 +199,21 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
         if(bug EQUAL 10 OR bug EQUAL 11) # only the history checker knows the order in which clients blocked
             continue()
         endif()
-        add_test(NAME sim/injected_${bug} COMMAND sim_${program} --inject ${bug} 3000)
         set(label sim)
         if(bug IN_LIST rare_bugs)
             set(label long)
         endif()
-        set_tests_properties(sim/injected_${bug} PROPERTIES LABELS ${label} TIMEOUT 600)
+        injected_test(injected_${bug} ${label} ${program} ${bug} 3000)
     endforeach()
 endif()
 
 # The same for test/sim/sync_group.h. The last two bugs need faults that are rare in cluster_sim.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     foreach(bug RANGE 1 11)
-        add_test(NAME sim/sentinel_injected_${bug} COMMAND sim_sentinel_sim --inject ${bug} 2000)
-        set_tests_properties(sim/sentinel_injected_${bug} PROPERTIES LABELS sim TIMEOUT 600)
+        injected_test(sentinel_injected_${bug} sim sentinel_sim ${bug} 2000)
     endforeach()
     foreach(bug RANGE 1 9)
-        add_test(NAME sim/cluster_injected_${bug} COMMAND sim_cluster_sim --inject ${bug} 2000)
-        set_tests_properties(sim/cluster_injected_${bug} PROPERTIES LABELS sim TIMEOUT 600)
+        injected_test(cluster_injected_${bug} sim cluster_sim ${bug} 2000)
     endforeach()
 endif()
 
