@@ -404,7 +404,7 @@ def check_objects(objects, allowed):
                 else:
                     yield path, 1, f"{plain} is a mutable global ({section})"
             is_wrapper = plain.startswith("__wrap_")  # the linker prescribes the name (ld --wrap)
-            if binding.isupper() and not is_wrapper and not has_prefix(plain, prefixes):
+            if binding.isupper() and not is_wrapper and not has_prefix(plain.lower(), prefixes):
                 yield path, 1, f"{plain} is exported but does not begin with the name of its file or directory"
     for path, name in sorted(allowed - used):
         yield MUTABLE_SYMBOLS, 1, f"{path} has no mutable symbol {name}: delete the line"

@@ -3,7 +3,7 @@
 import re
 
 # Each comparison is a fact that the command table does not show. Lower this limit when some are removed.
-ID_COMPARISONS_MAX = 56
+ID_COMPARISONS_MAX = 54
 COMMAND_ID = r"COMMAND_(?!NONE\b|COUNT\b)[A-Z][A-Z_]*\b"
 ID_COMPARISON = re.compile(rf"(?:[=!]=|\bcase)\s*{COMMAND_ID}|\b{COMMAND_ID}\s*[=!]=")
 

@@ -8,6 +8,7 @@
 #include "cluster/gossip/nodes_file.h"
 #include "cluster/gossip/ownership.h"
 #include "core/base/min_max.h"
+#include "core/command/command_id.h"
 
 #include <arpa/inet.h>
 #include <inttypes.h>

@@ -124,7 +124,7 @@ void gossip_adopt_keys(struct gossip *g, const struct slot_set *with_keys);
 
 /* A subcommand of CLUSTER with valid arity. */
 struct gossip_request {
-    enum command_id id;
+    unsigned id; /* enum command_id */
     int argc;
     const struct bytes *argv;
     struct resp_out *out;

@@ -21,6 +21,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/command/command_id.h"
 #include "core/resp/resp_read.h"
 
 #include <stdio.h>

@@ -1,6 +1,8 @@
 /* repl_names.c: applies repl-command-names. */
 #include "cluster/replication/repl_names.h"
 
+#include "core/command/command_id.h"
+
 static struct bytes original_name(const struct command *command) {
     return bytes_of(command->fullname, strcspn(command->fullname, "|"));
 }

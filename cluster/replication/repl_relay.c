@@ -2,6 +2,7 @@
 #include "cluster/replication/repl_relay.h"
 
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 #include "core/rdb/rdb_format.h"
 
 /* Sets of excluded levels. */

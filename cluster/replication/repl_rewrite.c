@@ -11,6 +11,7 @@
 #include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/value/hash.h"
 #include "core/value/str.h"

@@ -7,6 +7,7 @@
 #include "cluster/replication/repl_types.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 #include "core/exec/exec.h"
 #include "core/resp/reply_err.h"
 #include "core/resp/resp_parse_fast.h"

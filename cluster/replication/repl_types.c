@@ -1,6 +1,7 @@
 /* repl_types.c: repl-redis-modules has a few words, so it is searched for each effect on a module type. */
 #include "cluster/replication/repl_types.h"
 
+#include "core/command/command_id.h"
 #include "core/config/config.h"
 #include "core/rdb/rdb_module.h"
 

@@ -13,6 +13,7 @@
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/replicas.h"
 #include "cluster/sentinel/state_file.h"
+#include "core/command/command_id.h"
 #include "core/ds/glob.h"
 
 #include <inttypes.h>

@@ -92,7 +92,7 @@ void sentinel_link_close(struct sentinel_link *link);
 
 /* A client's command, with valid arity: PUBLISH, ROLE or a subcommand of SENTINEL other than HELP. */
 struct sentinel_request {
-    enum command_id id;
+    unsigned id; /* enum command_id */
     int argc;
     const struct bytes *argv;
     struct resp_out *out;

@@ -54,7 +54,7 @@ static const char *endpoint_of(const struct cluster_view_node *node, const struc
 
 void redirect_put_error(const struct cluster_view *view, const struct config *config, enum redirect redirect,
                         const struct redirect_query *q, struct buf *error) {
-    static const enum reply_err texts[] = {
+    static const struct reply_err *const texts[] = {
         [REDIRECT_TRYAGAIN] = REPLY_ERR_TRYAGAIN,
         [REDIRECT_CROSSSLOT] = REPLY_ERR_CROSSSLOT,
         [REDIRECT_UNASSIGNED] = REPLY_ERR_CLUSTERDOWN_SLOT,

@@ -19,6 +19,7 @@
 #include "core/acl/acl_check.h"
 
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 #include "core/ds/glob.h"
 
 /* The call being checked. */

@@ -26,8 +26,8 @@ struct acl_commands acl_commands_all(bool is_in) {
 
 void acl_catalog_init(struct acl_catalog *catalog, bool is_sentinel) {
     memset(catalog, 0, sizeof *catalog);
-    for (unsigned id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
-        const struct command *c = command_get((enum command_id)id);
+    for (unsigned id = COMMAND_NONE + 1; id < command_id_end; id++) {
+        const struct command *c = command_get(id);
         if ((c->flags & CMD_INTERNAL) || !command_is_available(c, is_sentinel))
             continue;
         uint32_t bits = command_category_bits(c), implied_bits = command_category_implied_bits(c);

@@ -8,7 +8,7 @@
 
 #include "core/command/command_category.h"
 
-enum { ACL_WORDS = (COMMAND_COUNT + 63) / 64 };
+enum { ACL_WORDS = (COMMAND_IDS_MAX + 63) / 64 };
 
 struct acl_commands {
     uint64_t words[ACL_WORDS];

@@ -20,6 +20,7 @@
 #include "core/base/num.h"
 #include "core/command/command_category.h"
 #include "core/command/command_hash.h"
+#include "core/command/command_id.h"
 
 /* Expand the `keys` column of commands.def into initializers of struct command. */
 #define NO_KEYS .keyspec_count = 0
@@ -106,7 +107,10 @@ static const struct command table[COMMAND_COUNT] = {
 #undef COMMAND
 #undef SUBCOMMAND
 
-const struct command *command_get(enum command_id id) {
+const uint16_t command_id_end = COMMAND_COUNT;
+_Static_assert((int)COMMAND_COUNT <= (int)COMMAND_IDS_MAX, "raise COMMAND_IDS_MAX");
+
+const struct command *command_get(unsigned id) {
     must(id > COMMAND_NONE && id < COMMAND_COUNT);
     dcheck(table[id].id == id); /* I1 */
     return &table[id];

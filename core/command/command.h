@@ -116,8 +116,10 @@ enum command_trait {
     TRAIT_SETS_DIRECTIVES = 1 << 21, /* has pairs of a directive and its value from argv[2] on */
     /* Is fast whatever the data, so the router need not time it to share a shard fairly among connections (ADR 189). */
     TRAIT_CONSTANT_COST = 1 << 22,
-    TRAIT_STOPS_SERVER = 1 << 23, /* has the options of SHUTDOWN */
-    TRAIT_LOGS_IN = 1 << 24,      /* the arguments are an optional user name and a password */
+    TRAIT_STOPS_SERVER = 1 << 23,  /* has the options of SHUTDOWN */
+    TRAIT_LOGS_IN = 1 << 24,       /* the arguments are an optional user name and a password */
+    TRAIT_PROBES_HEALTH = 1 << 25, /* fails while the server cannot serve, which sentinels watch for */
+    TRAIT_USES_FIELDSET = 1 << 26, /* takes its field names from a fieldset of the connection */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */
@@ -206,15 +208,12 @@ struct command_keyspec {
     const char *word;
 };
 
-enum command_id {
-    COMMAND_NONE,
-#define COMMAND(id, ...)            COMMAND_##id,
-#define SUBCOMMAND(parent, id, ...) COMMAND_##parent##_##id,
-#include "core/command/commands.def"
-#undef COMMAND
-#undef SUBCOMMAND
-    COMMAND_COUNT
-};
+/* Each row has an ID from 1 up to, but not including, command_id_end. Their names are in command_id.h. */
+#define COMMAND_NONE 0
+extern const uint16_t command_id_end;
+
+/* An upper bound of command_id_end, for arrays whose size must be a constant. */
+enum { COMMAND_IDS_MAX = 768 };
 
 enum { COMMAND_KEYSPECS_MAX = 3 };
 
@@ -246,7 +245,7 @@ struct command {
 };
 
 /* The row with this id; id must be valid. */
-const struct command *command_get(enum command_id id);
+const struct command *command_get(unsigned id);
 
 /* Iterates over the subcommands of `container`. Pass previous == NULL to start; returns NULL at the end. */
 const struct command *command_sub_next(const struct command *container, const struct command *previous);

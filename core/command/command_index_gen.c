@@ -4,6 +4,7 @@
  * (linear probing, at most a quarter full) and prints it as a constant C array, which command.c includes. */
 #include "core/command/command.h"
 #include "core/command/command_hash.h"
+#include "core/command/command_id.h"
 
 #include <stdio.h>
 #include <stdlib.h>

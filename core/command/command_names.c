@@ -8,6 +8,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/command/command_absent.h"
+#include "core/command/command_id.h"
 
 struct added_name {
     char *name;

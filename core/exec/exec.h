@@ -262,7 +262,7 @@ struct engine {
     unsigned shard_index;
     unsigned shard_count;
     struct placement placement;        /* engine_placement, unless recovery has replaced it */
-    exec_handler *const *handlers;     /* indexed by enum command_id */
+    exec_handler *const *handlers;     /* indexed by command ID */
     const struct command_names *names; /* rename-command mapping; NULL if nothing is renamed */
     /* The server-wide function libraries, for the FUNCTION handlers. Borrowed. */
     struct function_store *functions;
@@ -278,7 +278,7 @@ struct engine {
 /* Returns the rule that assigns keys to shards in a server with this configuration. */
 struct placement engine_placement(const struct config *config, unsigned shard_count);
 
-/* Initializes an empty engine. Borrows `config` and `handlers` (COMMAND_COUNT entries). */
+/* Initializes an empty engine. Borrows `config` and `handlers` (command_id_end entries). */
 void engine_init(struct engine *e, const struct config *config, uint64_t hash_seed, unsigned shard_index,
                  unsigned shard_count, exec_handler *const *handlers);
 void engine_deinit(struct engine *e);

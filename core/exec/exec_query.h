@@ -40,8 +40,8 @@ struct exec_query_ops {
     /* Appends to the same reply in each step. On failure it puts the error line in `why` and returns true; the caller
      * then discards what has been written. */
     bool (*step_reply)(void *query, struct resp_out *out, struct budget *budget, struct buf *why);
-    void (*free)(void *query);    /* may be called at any point between steps */
-    enum reply_err cluster_error; /* the reply if other nodes of a cluster have keys too */
+    void (*free)(void *query);             /* may be called at any point between steps */
+    const struct reply_err *cluster_error; /* the reply if other nodes of a cluster have keys too */
 };
 
 /* The whole handler of a query command. Borrows `ops` until the reply is written, which may be after this function

@@ -12,7 +12,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, enum reply_err err) {
+bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, const struct reply_err *err) {
     if (LIKELY(num_parse_int(x->argv[i], value_out)))
         return true;
     *value_out = 0;

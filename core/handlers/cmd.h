@@ -39,14 +39,14 @@ static inline struct value_elements cmd_arg_elements(const struct exec *x, int f
 }
 
 /* Returns `is_valid`, and replies with `err` if it is false. */
-static inline bool cmd_require(struct exec *x, bool is_valid, enum reply_err err) {
+static inline bool cmd_require(struct exec *x, bool is_valid, const struct reply_err *err) {
     if (UNLIKELY(!is_valid))
         resp_err(x->out, err);
     return is_valid;
 }
 
 /* Parses argv[i] as a 64-bit integer; replies with `err` on failure. */
-bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, enum reply_err err) ATTR_MUST_USE;
+bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, const struct reply_err *err) ATTR_MUST_USE;
 
 /* Like cmd_arg_int_or, with the error "value is not an integer or out of range". */
 bool cmd_arg_int(struct exec *x, int i, int64_t *value_out) ATTR_MUST_USE;

@@ -11,14 +11,15 @@ enum { CHUNK_BYTES_MAX = 16 << 20 }; /* as in Redis */
 
 /* ---- reading ---- */
 
-static void *object_or_reply(struct key_view *kv, enum value_type type, enum reply_err missing) {
+static void *object_or_reply(struct key_view *kv, enum value_type type, const struct reply_err *missing) {
     if (kv->entry != NULL)
         return key_check_type(kv, type) ? entry_object(kv->entry) : NULL;
     resp_err(kv->x->out, missing);
     return NULL;
 }
 
-const void *cmd_sketch_read(struct exec *x, struct bytes key, enum value_type type, enum reply_err missing) {
+const void *cmd_sketch_read(struct exec *x, struct bytes key, enum value_type type,
+                            const struct reply_err *missing) {
     struct key_view kv;
     (void)key_open_read(x, key, &kv);
     return object_or_reply(&kv, type, missing);
@@ -50,7 +51,7 @@ bool cmd_sketch_open(struct exec *x, enum value_type type, struct cmd_sketch *c_
     return cmd_sketch_try_open_new(x, type, c_out) || key_check_type(&c_out->kv, type);
 }
 
-void *cmd_sketch_open_existing(struct exec *x, enum value_type type, enum reply_err missing,
+void *cmd_sketch_open_existing(struct exec *x, enum value_type type, const struct reply_err *missing,
                                struct cmd_sketch *c_out) {
     (void)cmd_sketch_try_open_new(x, type, c_out);
     return object_or_reply(&c_out->kv, type, missing);
@@ -79,7 +80,7 @@ void cmd_sketch_refuse(struct cmd_sketch *c) {
     resp_err(c->kv.x->out, c->refusal);
 }
 
-void cmd_sketch_reply_item_error(struct exec *x, enum reply_err err) {
+void cmd_sketch_reply_item_error(struct exec *x, const struct reply_err *err) {
     if (exec_is_replay(x) && err != REPLY_ERR_OOM && err != REPLY_ERR_SKETCH_TOO_LARGE)
         resp_null(x->out);
     else
@@ -117,7 +118,8 @@ const char *cmd_sketch_find_excess(const void *object, const struct config *conf
     return s->depth > CMD_SKETCH_DEPTH_MAX ? "depth" : NULL;
 }
 
-bool cmd_sketch_arg_count(struct exec *x, int i, int64_t max, enum reply_err err, int64_t *value_out) {
+bool cmd_sketch_arg_count(struct exec *x, int i, int64_t max, const struct reply_err *err,
+                          int64_t *value_out) {
     return cmd_arg_int_or(x, i, value_out, err) && cmd_require(x, *value_out > 0 && *value_out <= max, err);
 }
 
@@ -154,8 +156,8 @@ void cmd_sketch_reply_header(struct exec *x, struct bytes header) {
     reply_chunk(x, 1, header);
 }
 
-void cmd_sketch_load_chunk(struct cmd_sketch *c, int64_t iterator, enum reply_err outside,
-                           enum reply_err too_long) {
+void cmd_sketch_load_chunk(struct cmd_sketch *c, int64_t iterator, const struct reply_err *outside,
+                           const struct reply_err *too_long) {
     struct sketch *s = c->object;
     struct bytes chunk = c->kv.x->argv[3];
     /* A negative offset wraps around, and is then past the end. */

@@ -13,7 +13,8 @@
 /* ---- reading ---- */
 
 /* Opens a key for reading and borrows its object. `missing` is the error if there is no such key. */
-const void *cmd_sketch_read(struct exec *x, struct bytes key, enum value_type type, enum reply_err missing);
+const void *cmd_sketch_read(struct exec *x, struct bytes key, enum value_type type,
+                            const struct reply_err *missing);
 
 /* Opens the key for reading and borrows its object. Returns NULL, without a reply, if the key is missing or has another
  * type. */
@@ -28,17 +29,17 @@ void cmd_sketch_reply_field(struct exec *x, const char *name, uint64_t value);
 struct cmd_sketch {
     struct key_view kv;
     enum value_type type;
-    void *object;           /* NULL: no such key. Set it to a new object to create the key. */
-    uint64_t held_bytes;    /* size of the value when it was opened */
-    uint64_t added_bytes;   /* allocated by cmd_sketch_alloc since then */
-    enum reply_err refusal; /* why cmd_sketch_alloc has failed */
+    void *object;                    /* NULL: no such key. Set it to a new object to create the key. */
+    uint64_t held_bytes;             /* size of the value when it was opened */
+    uint64_t added_bytes;            /* allocated by cmd_sketch_alloc since then */
+    const struct reply_err *refusal; /* why cmd_sketch_alloc has failed */
 };
 
 /* Opens the key for writing. It may be missing. */
 bool cmd_sketch_open(struct exec *x, enum value_type type, struct cmd_sketch *c_out) ATTR_MUST_USE;
 
 /* Opens a key that must exist for writing, and borrows its object. `missing` is the error if there is no such key. */
-void *cmd_sketch_open_existing(struct exec *x, enum value_type type, enum reply_err missing,
+void *cmd_sketch_open_existing(struct exec *x, enum value_type type, const struct reply_err *missing,
                                struct cmd_sketch *c_out);
 
 /* Opens a key that must not exist for writing. Returns false, without replying, if it exists, whatever its type. */
@@ -54,7 +55,7 @@ void cmd_sketch_refuse(struct cmd_sketch *c);
 
 /* Replies `err` for one item of a write that is propagated all the same, at least by Redis. A replay gets a null
  * instead of the error, unless this server lacks memory. */
-void cmd_sketch_reply_item_error(struct exec *x, enum reply_err err);
+void cmd_sketch_reply_item_error(struct exec *x, const struct reply_err *err);
 
 /* Stores c->object in the key after a change. A new object then belongs to the key. */
 void cmd_sketch_commit(struct cmd_sketch *c);
@@ -84,7 +85,7 @@ static inline int64_t cmd_sketch_limit(const struct exec *x, int64_t max) {
 const char *cmd_sketch_find_excess(const void *object, const struct config *config);
 
 /* Parses argv[i] as an integer from 1 to `max`. */
-bool cmd_sketch_arg_count(struct exec *x, int i, int64_t max, enum reply_err err,
+bool cmd_sketch_arg_count(struct exec *x, int i, int64_t max, const struct reply_err *err,
                           int64_t *value_out) ATTR_MUST_USE;
 
 /* The index of the first argument from argv[from] on that is `word`, or 0. */
@@ -105,5 +106,5 @@ void cmd_sketch_reply_header(struct exec *x, struct bytes header);
 /* Copies the chunk argv[3] into the arrays so that it ends just before `iterator`, and finishes as cmd_sketch_commit_ok
  * does. Replies `outside` if the chunk does not begin inside an array, and `too_long` if it does not end in the same
  * array. */
-void cmd_sketch_load_chunk(struct cmd_sketch *c, int64_t iterator, enum reply_err outside,
-                           enum reply_err too_long);
+void cmd_sketch_load_chunk(struct cmd_sketch *c, int64_t iterator, const struct reply_err *outside,
+                           const struct reply_err *too_long);

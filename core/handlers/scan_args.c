@@ -4,6 +4,7 @@
  * precedence over a later unknown option. */
 #include "core/handlers/scan_args.h"
 
+#include "core/command/command_id.h"
 #include "core/ds/glob.h"
 
 #include <ctype.h>

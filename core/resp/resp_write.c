@@ -115,7 +115,7 @@ void resp_errorf(struct resp_out *o, const char *format, ...) {
     buf_deinit(&text);
 }
 
-void resp_err(struct resp_out *o, enum reply_err e) {
+void resp_err(struct resp_out *o, const struct reply_err *e) {
     resp_error(o, reply_err_text(e));
 }
 

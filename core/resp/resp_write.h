@@ -277,4 +277,4 @@ void resp_error(struct resp_out *o, struct bytes text);
 void resp_errorf(struct resp_out *o, const char *format, ...) ATTR_PRINTF(2, 3);
 
 /* Writes an error from reply_err.def. */
-void resp_err(struct resp_out *o, enum reply_err e);
+void resp_err(struct resp_out *o, const struct reply_err *e);

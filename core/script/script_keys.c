@@ -14,6 +14,7 @@
  *       raises a doubt that nothing removes. */
 #include "core/script/script_keys.h"
 
+#include "core/command/command_id.h"
 #include "core/command/command_names.h"
 #include "core/script/lua_translate.h"
 

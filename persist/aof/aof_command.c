@@ -7,6 +7,7 @@
 #include "persist/aof/aof_command.h"
 
 #include "core/base/min_max.h"
+#include "core/command/command_id.h"
 #include "core/rdb/rdb_file_reader.h"
 
 #include <inttypes.h>

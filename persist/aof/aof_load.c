@@ -9,6 +9,7 @@
 #include "persist/aof/aof_load.h"
 
 #include "core/base/keyhash.h"
+#include "core/command/command_id.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -137,10 +137,10 @@ void cmd_acl_cat(struct exec *x) {
     const struct acl_commands *members = &shard->server->acl->catalog.members[category];
     size_t mark = resp_defer(x->out);
     size_t count = 0;
-    for (unsigned id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
+    for (unsigned id = COMMAND_NONE + 1; id < command_id_end; id++) {
         if (!acl_commands_has(members, id))
             continue;
-        resp_bulk_cstr(x->out, command_get((enum command_id)id)->fullname);
+        resp_bulk_cstr(x->out, command_get(id)->fullname);
         count++;
     }
     resp_defer_array(x->out, mark, count);

@@ -4,6 +4,7 @@
  * the same limit to the result. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"

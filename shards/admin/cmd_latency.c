@@ -2,6 +2,7 @@
 #include "core/base/histogram.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "shards/admin/latency_graph.h"
 #include "shards/request/scatter_gather.h"

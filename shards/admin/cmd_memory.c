@@ -1,5 +1,6 @@
 /* cmd_memory.c: MEMORY STATS, DOCTOR and MALLOC-STATS. USAGE and PURGE need no shard state and are in core/handlers. */
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "shards/admin/info.h"
 #include "shards/gossip/gossip_host.h"

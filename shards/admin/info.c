@@ -20,6 +20,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/command/command_id.h"
 #include "core/os/os_memory.h"
 #include "core/script/script_vm.h"
 #include "core/value/entry_length.h"

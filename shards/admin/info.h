@@ -87,7 +87,7 @@ struct info_shard {
     struct error_stats *errors;
     unsigned error_count;
     struct info_db *dbs;            /* one per configured database; NULL with omits_databases */
-    struct command_stats *commands; /* COMMAND_COUNT items; NULL without wants_commands */
+    struct command_stats *commands; /* command_id_end items; NULL without wants_commands */
 };
 
 /* What the expressions in stats.def read. */

@@ -76,7 +76,7 @@ static double info_ticks_us(const struct info *info, uint64_t ticks) {
 }
 
 void info_put_commandstats(const struct info *info, struct buf *text) {
-    for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
+    for (unsigned c = COMMAND_NONE + 1; c < command_id_end; c++) {
         const struct command_stats *stats = &info->sum.commands[c];
         if (stats->calls == 0 && stats->rejected == 0 && stats->failed == 0)
             continue;
@@ -84,8 +84,8 @@ void info_put_commandstats(const struct info *info, struct buf *text) {
         buf_printf(text,
                    "cmdstat_%s:calls=%" PRIu64 ",usec=%.0f,usec_per_call=%.2f,rejected_calls=%" PRIu64
                    ",failed_calls=%" PRIu64 "\r\n",
-                   command_get((enum command_id)c)->fullname, stats->calls, us,
-                   stats->calls ? us / (double)stats->calls : 0, stats->rejected, stats->failed);
+                   command_get(c)->fullname, stats->calls, us, stats->calls ? us / (double)stats->calls : 0,
+                   stats->rejected, stats->failed);
     }
 }
 
@@ -130,11 +130,11 @@ void info_put_latencystats(const struct info *info, struct buf *text) {
     char(*labels)[32] = mem_alloc((wanted->count + 1) * sizeof *labels);
     for (size_t p = 0; p < wanted->count; p++)
         snprintf(labels[p], sizeof labels[p], "%sp%.10g", p ? "," : "", wanted->values[p]);
-    for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
+    for (unsigned c = COMMAND_NONE + 1; c < command_id_end; c++) {
         const struct command_stats *stats = &info->sum.commands[c];
         if (!stats->times || stats->calls == 0 || wanted->count == 0)
             continue;
-        buf_printf(text, "latency_percentiles_usec_%s:", command_get((enum command_id)c)->fullname);
+        buf_printf(text, "latency_percentiles_usec_%s:", command_get(c)->fullname);
         for (size_t p = 0; p < wanted->count; p++) {
             double us = info_ticks_us(info, histogram_percentile(stats->times, wanted->values[p]));
             buf_printf(text, "%s=%.3f", labels[p], us);

@@ -12,6 +12,7 @@
  * compete; for other types it stops when the key is gone. While any client is blocked, a push costs one extra hash
  * lookup. */
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "core/exec/lent.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"

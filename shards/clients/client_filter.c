@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/command/command_id.h"
 #include "core/exec/exec.h"
 #include "net/conn_describe.h"
 

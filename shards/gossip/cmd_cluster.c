@@ -4,6 +4,7 @@
  * Queries run on the client's shard. Changes run on shard 0, after each shard has reported whether it has keys that
  * forbid the change. */
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/cmd.h"
 #include "shards/gossip/gossip_internal.h"

@@ -2,6 +2,7 @@
  * side waits for the other: beyond QUEUE_BYTES_MAX in either direction, messages are dropped with a warning. */
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/delivery.h"

@@ -95,7 +95,7 @@ void health_end_script(struct shard *shard);
 
 /* True for the command whose reply tells sentinels whether the server can serve. */
 static inline bool health_is_probe(const struct command *command) {
-    return command->id == COMMAND_PING;
+    return command_has(command, TRAIT_PROBES_HEALTH);
 }
 
 /* Returns false, and appends the error line without CR LF, if PING must fail. The caller holds the shard's baton. */

@@ -29,7 +29,7 @@ struct metrics_source {
 void metrics_report_free(struct metrics_report *report) {
     if (!report)
         return;
-    for (unsigned c = 0; report->commands && c < COMMAND_COUNT; c++)
+    for (unsigned c = 0; report->commands && c < command_id_end; c++)
         mem_free(report->commands[c].times);
     mem_free(report->commands);
     mem_free(report->errors);

@@ -16,7 +16,7 @@ struct metrics_report {
     const char *not_ready; /* why clients should go elsewhere, as static text; NULL if the server is ready */
     bool is_full;          /* the remaining fields are filled in; never true once the server is stopping */
     struct buf lines;      /* `name:value` lines of INFO and CLUSTER INFO, and a few more like them */
-    struct command_stats *commands; /* COMMAND_COUNT sums over the shards */
+    struct command_stats *commands; /* command_id_end sums over the shards */
     struct error_stats *errors;
     unsigned error_count;
     double ticks_per_s;

@@ -211,7 +211,7 @@ static void put_fields(struct buf *text, struct bytes lines) {
 /* ---- commands and errors ---- */
 
 static const char *command_name(unsigned id) {
-    return command_get((enum command_id)id)->fullname;
+    return command_get(id)->fullname;
 }
 
 static void put_commands(struct buf *text, const struct metrics_report *report) {
@@ -223,7 +223,7 @@ static void put_commands(struct buf *text, const struct metrics_report *report) 
     };
     for (size_t i = 0; i < COUNT_OF(counters); i++) {
         put_header(text, counters[i][0], COUNTER, counters[i][1]);
-        for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
+        for (unsigned c = COMMAND_NONE + 1; c < command_id_end; c++) {
             const struct command_stats *s = &report->commands[c];
             double values[] = {(double)s->calls, (double)s->ticks / report->ticks_per_s, (double)s->rejected,
                                (double)s->failed};
@@ -246,7 +246,7 @@ static void put_distribution(struct buf *text, const struct metrics_report *repo
                              const struct distribution *d) {
     double ticks_per_unit = report->ticks_per_s / d->units_per_s;
     put_header(text, d->name, d->kind, d->help);
-    for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
+    for (unsigned c = COMMAND_NONE + 1; c < command_id_end; c++) {
         const struct command_stats *s = &report->commands[c];
         if (!s->times)
             continue;

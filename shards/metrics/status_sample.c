@@ -49,10 +49,10 @@ static void show_top(struct command_change *changes, unsigned count, bool is_by_
 
 static void put_command_rates(const struct metrics_report *before, const struct metrics_report *now,
                               double seconds, struct buf *json) {
-    struct command_change *changes = mem_alloc(COMMAND_COUNT * sizeof *changes);
+    struct command_change *changes = mem_alloc(command_id_end * sizeof *changes);
     struct histogram *all = histogram_new(STATS_PRECISION);
     unsigned count = 0;
-    for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
+    for (unsigned c = COMMAND_NONE + 1; c < command_id_end; c++) {
         const struct command_stats *a = &before->commands[c], *b = &now->commands[c];
         /* A command that runs on several shards is counted when its first part runs, and timed when its last part has
          * run. So an interval may have its time without its call. */
@@ -73,8 +73,8 @@ static void put_command_rates(const struct metrics_report *before, const struct 
     for (const struct command_change *c = changes; c < changes + count; c++) {
         if (!c->is_shown)
             continue;
-        buf_printf(json, "%s\"%s\":[%.6g,%.3g,%.3g]", comma, command_get((enum command_id)c->id)->fullname,
-                   c->rate, c->mean_s, c->longest_s); /* I1 */
+        buf_printf(json, "%s\"%s\":[%.6g,%.3g,%.3g]", comma, command_get(c->id)->fullname, c->rate, c->mean_s,
+                   c->longest_s); /* I1 */
         comma = ",";
     }
     buf_put_char(json, '}');

@@ -5,6 +5,7 @@
  *
  *   I1  conn->migrate_job changes only while no command is in flight, so the handler may read it on any shard. */
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
 #include "shards/migration/migrate_internal.h"

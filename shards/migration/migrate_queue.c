@@ -214,8 +214,8 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
 /* Checks the user's permissions, and has the values serialized. The check is needed here because the keys leave before
  * the command runs, and the job may have waited in MULTI or behind other jobs. */
 static enum migrate_step read_keys(struct shard *shard, struct migrate_job *job) {
-    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(COMMAND_MIGRATE), job->argc, job->argv,
-                                  job->db};
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_find_name(BYTES_LIT("migrate")), job->argc,
+                                  job->argv, job->db};
     if (!acl_enforce_is_allowed(shard, job->user, &request)) {
         /* The client gets NOPERM when the command is checked again. */
         key_transfer_fail(&job->transfer, false);

@@ -4,6 +4,7 @@
  * that may have subscribers, and the receiver counts are summed (shards/route/route.c). PUBSUB queries all shards. */
 #include "core/base/dynarray.h"
 #include "core/base/keyhash.h"
+#include "core/command/command_id.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "shards/pubsub/notify.h"

@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
+#include "core/command/command_id.h"
 #include "core/exec/field_event.h"
 #include "net/conn.h"
 #include "shards/pubsub/publish_txn.h"

@@ -17,6 +17,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/runtime/server.h"

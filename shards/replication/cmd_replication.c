@@ -1,6 +1,7 @@
 /* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"

@@ -9,6 +9,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_enforce.h"

@@ -3,6 +3,7 @@
  * The router spreads them over the shards, and gives them the order and atomicity of any pipeline. The client has its
  * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
 #include "cluster/replication/repl_names.h"
+#include "core/command/command_id.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"

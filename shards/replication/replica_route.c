@@ -13,6 +13,7 @@
 #include "cluster/replication/repl_relay.h"
 #include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "core/command/command_names.h"
 #include "core/resp/resp_parse_fast.h"
 #include "shards/memory/eviction.h"

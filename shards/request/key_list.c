@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 #include "shards/runtime/server.h"
 
 void key_list_init(struct key_list *list) {

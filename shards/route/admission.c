@@ -2,6 +2,7 @@
  * Once admitted, a part of the command on another shard cannot fail for these reasons. */
 #include "shards/route/admission.h"
 #include "cluster/migration/slot_task.h"
+#include "core/command/command_id.h"
 
 #include "core/base/min_max.h"
 #include "core/command/command_absent.h"

@@ -29,6 +29,7 @@
  *   I4  The fast path takes only commands that the slow path would route in the same way.
  *   I5  Only the shard's own thread routes, never a visitor (baton.h). */
 #include "shards/route/route.h"
+#include "core/command/command_id.h"
 #include "shards/acl/acl_enforce.h"
 
 #include "cluster/replication/repl_log.h"

@@ -1,4 +1,5 @@
 /* route_multi.c: routes WATCH and EXEC. */
+#include "core/command/command_id.h"
 #include "shards/route/route.h"
 
 #include "shards/pubsub/tracking.h"

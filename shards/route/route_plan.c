@@ -1,4 +1,5 @@
 /* route_plan.c: finds what a multi-key command, script or EXEC needs, and starts it the way that plan.h chooses. */
+#include "core/command/command_id.h"
 #include "shards/route/route.h"
 
 #include "core/base/keyhash.h"

@@ -254,7 +254,7 @@ static bool check_creator(struct shard *shard, const struct search_handle *handl
     const struct search_schema *schema = search_index_schema(search_catalog_index(handle));
     struct bytes name = search_schema_creator(schema), argv[] = {BYTES_LIT("FT.DROPINDEX"), schema->name};
     const struct acl_user *user = name.len != 0 ? acl_users_find(shard->server->acl->users, name) : NULL;
-    struct acl_call call = {command_get(COMMAND_FT_DROPINDEX), COUNT_OF(argv), argv, 0,
+    struct acl_call call = {command_find_name(BYTES_LIT("ft.dropindex")), COUNT_OF(argv), argv, 0,
                             shard->engine.db_count};
     bool is_allowed = user != NULL && user->is_on;
     for (unsigned i = 0; is_allowed && i < schema->prefix_count; i++)
@@ -281,10 +281,10 @@ static void send_drop(struct shard *shard, const struct search_handle *handle, b
     struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), buf_bytes(&name),
                            keeps_keys ? BYTES_LIT("_FORCEKEEPDOCS") : BYTES_LIT("DD"),
                            bytes_of(id, num_from_uint(id, search_catalog_id(handle)))};
-    shard->server->hooks->route_streamed(indexing->conn,
-                                         &(struct conn_request){.command = command_get(COMMAND_FT_DROPINDEX),
-                                                                .argc = COUNT_OF(argv),
-                                                                .argv = argv});
+    shard->server->hooks->route_streamed(
+        indexing->conn, &(struct conn_request){.command = command_find_name(BYTES_LIT("ft.dropindex")),
+                                               .argc = COUNT_OF(argv),
+                                               .argv = argv});
     buf_deinit(&name);
 }
 

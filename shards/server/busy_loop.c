@@ -7,6 +7,7 @@
 #include "shards/server/busy_loop.h"
 
 #include "core/base/time_units.h"
+#include "core/command/command_id.h"
 #include "core/exec/exec.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/conn_move.h"

@@ -2,6 +2,8 @@
  * does not exist does not link. */
 #include "shards/server/dispatch.h"
 
+#include "core/command/command_id.h"
+
 #define COMMAND(id, name, handler, ...)            exec_handler handler;
 #define SUBCOMMAND(parent, id, name, handler, ...) exec_handler handler;
 #include "core/command/commands.def"

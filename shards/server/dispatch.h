@@ -3,7 +3,7 @@
 
 #include "core/exec/exec.h"
 
-/* COMMAND_COUNT handlers, by command id; constant. */
+/* command_id_end handlers, by command id; constant. */
 exec_handler *const *dispatch_handlers(void);
 
 /* The handlers for Sentinel mode, where the sentinel itself handles PUBLISH (hello messages) and ROLE. */

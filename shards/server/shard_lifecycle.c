@@ -2,6 +2,7 @@
 #include "shards/server/shard_lifecycle.h"
 
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "core/handlers/generic/sort_plan.h"
 #include "core/log/logger.h"
 #include "core/script/script_vm.h"

@@ -1,5 +1,6 @@
 /* cmd_slots.c: ASKING, READONLY, READWRITE, and the CLUSTER subcommands about keys. */
 #include "core/base/min_max.h"
+#include "core/command/command_id.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/cmd.h"
 #include "core/keyspace/keyspace_slots.h"

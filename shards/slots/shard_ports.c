@@ -4,6 +4,7 @@
  * is reachable whatever `bind` says. */
 #include "shards/slots/shard_ports.h"
 
+#include "core/command/command_id.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/server.h"
 

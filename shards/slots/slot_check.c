@@ -4,6 +4,7 @@
 #include "shards/slots/slot_check.h"
 
 #include "cluster/view/redirect.h"
+#include "core/command/command_id.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/shard_ports.h"
 #include "shards/stats/stats.h"

@@ -3,6 +3,8 @@
  *   I1  A foreign code is added only if all own codes and the overflow entry would still fit after it. */
 #include "shards/stats/error_codes.h"
 
+#include "core/resp/reply_err.h"
+
 #define OVERFLOW_CODE "ERRORSTATS_OVERFLOW"
 
 /* clang-format off */
@@ -12,8 +14,12 @@ static const char *const own_codes[] = {
     "NOGOODSLAVE", "NOMASTERLINK", "NOPERM", "NOPROTO", "NOQUORUM", "NOREPLICAS", "NOSCRIPT", "NOTBUSY",
     "NOTREADY", "OOM", "READONLY", "REDIRECT", "TRYAGAIN", "UNBLOCKED", "UNCONFIRMED", "UNKILLABLE", "WRONGPASS",
     "WRONGTYPE",
+#undef REPLY_ERR_ROW
+#undef REPLY_ERR_CODE
+#define REPLY_ERR_ROW(name, text)
 #define REPLY_ERR_CODE(code) code,
 #include "core/resp/reply_err.def"
+#include "types_errors.inc"
 };
 /* clang-format on */
 

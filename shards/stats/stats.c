@@ -26,13 +26,13 @@
 enum { STATS_JOURNAL_ENTRIES_MAX = 1 << 19 }; /* the counts of later commands cannot be rolled back */
 
 void stats_init(struct shard *shard) {
-    shard->stats->commands = mem_zalloc(COMMAND_COUNT * sizeof *shard->stats->commands);
+    shard->stats->commands = mem_zalloc(command_id_end * sizeof *shard->stats->commands);
     shard->stats->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *shard->stats->errors);
     stats_configure(shard);
 }
 
 void stats_deinit(struct shard *shard) {
-    for (unsigned i = 0; i < COMMAND_COUNT; i++)
+    for (unsigned i = 0; i < command_id_end; i++)
         mem_free(shard->stats->commands[i].times);
     mem_free(shard->stats->commands);
     mem_free(shard->stats->errors);
@@ -81,7 +81,7 @@ ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command
 /* Appends an entry to the journal (I2), after adding the command, which may be NULL, and its duration. */
 ATTR_COLD static void stats_journal_append(struct stats *stats, const struct command *command, uint64_t ticks,
                                            struct stats_journal_entry entry) {
-    entry.command = command ? command->id : COMMAND_COUNT;
+    entry.command = command ? command->id : command_id_end;
     entry.ticks = (uint32_t)MIN_OF(ticks, UINT32_MAX);
     if (stats->journal->count < STATS_JOURNAL_ENTRIES_MAX)
         DYNARRAY_PUSH(stats->journal, entry);
@@ -98,7 +98,7 @@ void stats_rollback(struct shard *shard, const struct stats_journal *journal) {
         struct stats_journal_entry entry = journal->items[i];
         if (entry.error)
             stats->errors[entry.error - 1].count--;
-        if (entry.command == COMMAND_COUNT)
+        if (entry.command == command_id_end)
             continue;
         struct command_stats *command = &shard->stats->commands[entry.command];
         if (entry.is_rejected) {
@@ -313,7 +313,7 @@ void stats_tick_server(struct shard *shard, const struct stats_server_sample *no
 
 void stats_reset(struct shard *shard) {
     struct stats *stats = shard->stats;
-    for (unsigned i = 0; i < COMMAND_COUNT; i++) {
+    for (unsigned i = 0; i < command_id_end; i++) {
         mem_free(shard->stats->commands[i].times);
         shard->stats->commands[i] = (struct command_stats){0};
     }

@@ -97,7 +97,7 @@ struct stats {
     struct stats_client_scan walk;
     size_t recent_max_input_bytes; /* largest client buffers in the last scan */
     size_t recent_max_output_bytes;
-    struct command_stats *commands; /* COMMAND_COUNT entries, by command ID */
+    struct command_stats *commands; /* command_id_end entries, by command ID */
     struct hotkeys *hotkeys;
     /* The CPU times of the shard's thread as of its last tick. They are stored because a visitor cannot measure
      * them. */

@@ -43,7 +43,7 @@ bool busy_is_caller(const struct server *server, const struct conn *conn) {
     return false;
 }
 
-enum reply_err busy_word_error(uint64_t word) {
+const struct reply_err *busy_word_error(uint64_t word) {
     if (word & BUSY_IS_COMMAND)
         return REPLY_ERR_BUSY_COMMAND;
     return word & BUSY_IS_FUNCTION ? REPLY_ERR_BUSY_FUNCTION : REPLY_ERR_BUSY_SCRIPT;

@@ -61,5 +61,5 @@ uint64_t busy_word(const struct server *server, unsigned index);
 uint64_t busy_any_word(const struct server *server);
 
 /* Return the -BUSY error that belongs to a busy.word, or append its text. */
-enum reply_err busy_word_error(uint64_t word);
+const struct reply_err *busy_word_error(uint64_t word);
 void busy_put_word_error(uint64_t word, struct buf *error);

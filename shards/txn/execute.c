@@ -27,6 +27,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
+#include "core/command/command_id.h"
 #include "core/exec/lent.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/call/call.h"

@@ -18,7 +18,7 @@ struct himport {
 
 /* True for HIMPORT SET, which needs its connection's fieldsets. */
 static inline bool himport_is_set(const struct command *command) {
-    return command->id == COMMAND_HIMPORT_SET;
+    return command_has(command, TRAIT_USES_FIELDSET);
 }
 
 /* Expands a command on the connection's shard. Call himport_close afterwards, even if `error` is set. */

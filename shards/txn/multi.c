@@ -11,6 +11,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 #include "shards/request/key_list.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"

@@ -6,6 +6,7 @@
  * Checked: no crash or leak; the node sends only valid packets; the file that it would save loads again. */
 #include "cluster/gossip/node.h"
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 
 enum { OPERATIONS_MAX = 64, START_MS = 1000000 };
 

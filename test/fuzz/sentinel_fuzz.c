@@ -7,6 +7,7 @@
  *   xN    socket N fails              eN X    raw bytes X, once for each pending command */
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/parse.h"
+#include "core/command/command_id.h"
 #include "core/resp/resp_read.h"
 
 #include <stdio.h>

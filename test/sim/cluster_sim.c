@@ -15,6 +15,7 @@
 #include "cluster/gossip/ownership.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/command/command_id.h"
 #include "test/sim/sync_group.h"
 
 #include <inttypes.h>

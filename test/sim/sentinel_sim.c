@@ -10,6 +10,7 @@
  * Even seeds run the data nodes with min-replicas-to-ack (sync_group.h), and must lose no acknowledged write. */
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/parse.h"
+#include "core/command/command_id.h"
 #include "test/sim/sync_group.h"
 
 #include <inttypes.h>

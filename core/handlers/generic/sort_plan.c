@@ -6,6 +6,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 
 static const char *find_byte(struct bytes text, char c) {
     return text.len == 0 ? NULL : memchr(text.ptr, c, text.len);

@@ -4,6 +4,7 @@
  * (CMD_INTERNAL) are hidden. */
 #include "core/command/command_category.h"
 #include "core/command/command_docs.h"
+#include "core/command/command_id.h"
 #include "core/ds/glob.h"
 #include "core/exec/modules.h"
 #include "core/handlers/server/cmd_docs.h"

@@ -4,6 +4,7 @@
 #include "core/handlers/zset/cmd_geo.h"
 
 #include "core/base/num_fixed.h"
+#include "core/command/command_id.h"
 
 #include <math.h>
 

@@ -14,6 +14,7 @@
  * The errors "Index already exists" and "Unknown Index name" have no error code, because clients compare the whole
  * text. */
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"

@@ -306,7 +306,7 @@ void search_definitions_describe_schema(const struct search_schema *schema, sear
     struct bytes *argv = arena_alloc(&arena, (1 + (size_t)count) * sizeof *argv);
     argv[0] = BYTES_LIT("FT.CREATE");
     memcpy(argv + 1, arguments, (size_t)count * sizeof *argv);
-    sink(ctx, command_get(COMMAND_FT_CREATE), 1 + count, argv);
+    sink(ctx, command_find_name(BYTES_LIT("ft.create")), 1 + count, argv);
     arena_deinit(&arena);
 }
 
@@ -316,7 +316,7 @@ void search_definitions_describe(const struct search_definition *definition, sea
     schema.flags &= ~(unsigned)SEARCH_SKIPINITIALSCAN;
     search_definitions_describe_schema(&schema, sink, ctx);
     LINK_FOR_EACH (const struct search_alias, alias, &definition->aliases, link)
-        sink(ctx, command_get(COMMAND_FT_ALIASUPDATE), 3,
+        sink(ctx, command_find_name(BYTES_LIT("ft.aliasupdate")), 3,
              (struct bytes[]){BYTES_LIT("FT.ALIASUPDATE"), alias->name, schema.name});
 }
 

@@ -5,6 +5,8 @@
 
 #include "core/base/min_max.h"
 
+#include "core/types/array/errors.def"
+
 enum {
     RANGE_COUNT_MAX = 1000000, /* ARGETRANGE replies even for empty positions */
     PREFETCH_COUNT_MIN = 1024, /* a smaller array has only a few leaves */

@@ -6,6 +6,8 @@
 #include "core/ds/regex.h"
 #include "core/types/array/cmd_array.h"
 
+#include "core/types/array/errors.def"
+
 enum {
     PREDICATE_COUNT_MAX = 250,
     REGEX_BYTES_MAX = 2048,

@@ -1,6 +1,8 @@
 /* cmd_array_op.c: AROP, which aggregates a range. Elements that an operation cannot use are skipped. */
 #include "core/types/array/cmd_array.h"
 
+#include "core/types/array/errors.def"
+
 #include <math.h>
 #include <stdio.h>
 

@@ -5,6 +5,8 @@
 #include "core/base/min_max.h"
 #include "core/types/array/cmd_array.h"
 
+#include "core/types/array/errors.def"
+
 /* ARINSERT key value [value ...] */
 void cmd_arinsert(struct exec *x) {
     struct cmd_array_write w;

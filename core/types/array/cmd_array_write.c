@@ -2,6 +2,8 @@
 #include "core/base/min_max.h"
 #include "core/types/array/cmd_array.h"
 
+#include "core/types/array/errors.def"
+
 /* ARSET key index value [value ...] */
 void cmd_arset(struct exec *x) {
     struct cmd_array_write w;

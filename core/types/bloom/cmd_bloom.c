@@ -5,6 +5,8 @@
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/bloom/bloom.h"
 
+#include "core/types/bloom/errors.def"
+
 #include <inttypes.h>
 #include <math.h>
 

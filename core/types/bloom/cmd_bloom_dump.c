@@ -6,6 +6,8 @@
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/bloom/bloom.h"
 
+#include "core/types/bloom/errors.def"
+
 struct __attribute__((packed)) chain_header {
     uint64_t items;
     uint32_t filters, options, expansion;

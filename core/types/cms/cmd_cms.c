@@ -3,6 +3,8 @@
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/cms/cms.h"
 
+#include "core/types/cms/errors.def"
+
 #include <math.h>
 
 /* ---- creating ---- */
@@ -180,7 +182,7 @@ void cmd_cms_merge(struct exec *x) {
         !cmd_require(x, count > 0, REPLY_ERR_CMS_NO_KEYS))
         return;
     int weights = cmd_sketch_find_word(x, 3, "weights");
-    enum reply_err mismatch = weights != 0 ? REPLY_ERR_CMS_WEIGHT_COUNT : REPLY_ERR_CMS_KEY_COUNT;
+    const struct reply_err *mismatch = weights != 0 ? REPLY_ERR_CMS_WEIGHT_COUNT : REPLY_ERR_CMS_KEY_COUNT;
     if (!cmd_require(x, count <= x->argc - 3, mismatch) ||
         cmd_sketch_open_existing(x, VALUE_CMS, REPLY_ERR_CMS_MISSING, &c) == NULL ||
         !cmd_require(x,

@@ -6,6 +6,8 @@
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/cuckoo/cuckoo.h"
 
+#include "core/types/cuckoo/errors.def"
+
 #include <inttypes.h>
 
 enum {
@@ -252,7 +254,7 @@ void cmd_cf_insertnx(struct exec *x) {
 
 /* Opens an existing filter for CF.DEL or CF.COMPACT, which reply `missing` both to a missing key and to another
  * type. */
-static bool open_filter(struct exec *x, enum reply_err missing, struct cmd_sketch *c_out) {
+static bool open_filter(struct exec *x, const struct reply_err *missing, struct cmd_sketch *c_out) {
     (void)cmd_sketch_try_open_new(x, VALUE_CUCKOO, c_out);
     return cmd_require(x, c_out->object != NULL, missing);
 }

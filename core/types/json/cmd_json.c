@@ -21,9 +21,11 @@
 #include "core/handlers/cmd_memory.h"
 #include "core/json/json_string.h"
 
+#include "core/types/json/errors.def"
+
 enum { STEPS_PER_MATCH = 32 }; /* a command may have one match for this many of its steps */
 
-bool json_reply_error(struct exec *x, enum reply_err error) {
+bool json_reply_error(struct exec *x, const struct reply_err *error) {
     if (error == JSON_REPLY_NIL)
         resp_null(x->out);
     else

@@ -19,8 +19,8 @@ enum {
     JSON_TEXT_GROWTH_MAX = 6,
 };
 
-/* In place of an enum reply_err: the reply is nil. */
-#define JSON_REPLY_NIL REPLY_ERR_COUNT
+/* In place of an error: the reply is nil. */
+#define JSON_REPLY_NIL NULL
 
 #define JSON_KIND(name) (1u << JSON_##name)
 #define JSON_KINDS_ALL  (~0u)
@@ -93,7 +93,7 @@ bool json_arg_format(struct exec *x, int i, const char *text_word,
                      enum json_reply_format *format_out) ATTR_MUST_USE;
 
 /* Replies with the error, or with nil for JSON_REPLY_NIL. Always returns false. */
-bool json_reply_error(struct exec *x, enum reply_err error);
+bool json_reply_error(struct exec *x, const struct reply_err *error);
 
 /* Replies with a value in the form `as`. `format` is the white space of text, or NULL. Returns false, without a reply,
  * if a text is longer than `len_max`. */

@@ -10,6 +10,8 @@
 #include "core/handlers/cmd_memory.h"
 #include "core/types/json/cmd_json.h"
 
+#include "core/types/json/errors.def"
+
 #include <stdlib.h>
 
 enum { COPIED_BYTES_PER_STEP = 2 }; /* of a value that is added in several places */

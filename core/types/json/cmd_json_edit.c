@@ -7,6 +7,8 @@
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 
+#include "core/types/json/errors.def"
+
 #include <math.h>
 
 enum arithmetic { ARITHMETIC_ADD, ARITHMETIC_MULTIPLY, ARITHMETIC_POWER };
@@ -15,7 +17,7 @@ enum arithmetic { ARITHMETIC_ADD, ARITHMETIC_MULTIPLY, ARITHMETIC_POWER };
 struct edit {
     const char *event;
     unsigned kinds;
-    enum reply_err no_match; /* the error if a legacy path matches nothing of these kinds */
+    const struct reply_err *no_match; /* the error if a legacy path matches nothing of these kinds */
     int path_at;
     bool moves_elements; /* the change shifts the later elements of an array */
     /* The most bytes by which the text of a match can grow, apart from the values that are added. */

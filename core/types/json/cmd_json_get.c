@@ -3,6 +3,8 @@
 #include "core/json/json_string.h"
 #include "core/types/json/cmd_json.h"
 
+#include "core/types/json/errors.def"
+
 enum {
     PATHS_MAX = 1024,
     BRACKET_BYTES = 2,
@@ -73,7 +75,7 @@ static void reply_expanded(struct get *get) {
     struct json_call *call = &get->call;
     struct resp_out *out = call->x->out;
     size_t mark = resp_defer(out);
-    enum reply_err error = REPLY_ERR_JSON_STEPS;
+    const struct reply_err *error = REPLY_ERR_JSON_STEPS;
     bool is_ok = true;
     resp_array(out, get->path_count);
     for (size_t i = 0; is_ok && i < get->path_count; i++) {

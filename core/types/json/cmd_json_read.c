@@ -5,12 +5,14 @@
 #include "core/base/min_max.h"
 #include "core/types/json/cmd_json.h"
 
+#include "core/types/json/errors.def"
+
 struct reading {
     void (*reply)(const struct reading *how, struct json_call *call, const struct json_value *v);
-    unsigned kinds;        /* the kinds of value (JSON_KIND) that `reply` accepts */
-    enum reply_err no_key; /* the reply to a missing key, unless the path is a legacy path */
+    unsigned kinds;                 /* the kinds of value (JSON_KIND) that `reply` accepts */
+    const struct reply_err *no_key; /* the reply to a missing key, unless the path is a legacy path */
     /* The errors with a legacy path. If `no_match` is JSON_REPLY_NIL, an invalid path also gets nil. */
-    enum reply_err legacy_no_key, no_match, wrong_kind;
+    const struct reply_err *legacy_no_key, *no_match, *wrong_kind;
     /* JSON.ARRINDEX */
     const struct json_value *wanted;
     int64_t start, stop;

@@ -2,6 +2,8 @@
 #include "core/base/min_max.h"
 #include "core/types/json/cmd_json.h"
 
+#include "core/types/json/errors.def"
+
 #include <math.h>
 
 struct set_options {

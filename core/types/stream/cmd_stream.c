@@ -9,6 +9,8 @@
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 
+#include "core/types/stream/errors.def"
+
 /* ---- lists of IDs ---- */
 
 void cmd_stream_ids_init(struct stream_ids *list) {

@@ -6,6 +6,8 @@
 #include "core/types/stream/cmd_stream.h"
 #include "core/types/stream/stream_idmp.h"
 
+#include "core/types/stream/errors.def"
+
 enum {
     LIMIT_NODES = 100, /* default LIMIT of approximate trimming, in full nodes */
     LIMIT_DEFAULT = 10000,

@@ -3,6 +3,8 @@
  * Destroying a group wakes the clients blocked on it in XREADGROUP; their retry fails with NOGROUP. */
 #include "core/types/stream/cmd_stream.h"
 
+#include "core/types/stream/errors.def"
+
 /* ---- options ---- */
 
 struct group_args {

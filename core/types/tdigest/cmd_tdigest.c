@@ -3,6 +3,8 @@
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/tdigest/tdigest_query.h"
 
+#include "core/types/tdigest/errors.def"
+
 #include <math.h>
 
 enum {

@@ -4,6 +4,8 @@
 #include "core/types/timeseries/ts_rule.h"
 #include "core/types/timeseries/ts_value.h"
 
+#include "core/types/timeseries/errors.def"
+
 static const char *const duplicates_names[] = {
     [TS_DUPLICATES_BLOCK] = "block", [TS_DUPLICATES_LAST] = "last", [TS_DUPLICATES_FIRST] = "first",
     [TS_DUPLICATES_MIN] = "min",     [TS_DUPLICATES_MAX] = "max",   [TS_DUPLICATES_SUM] = "sum",
@@ -18,7 +20,7 @@ int cmd_ts_find(struct cmd_ts_args args, const char *word) {
     return 0;
 }
 
-bool cmd_ts_fail(struct exec *x, enum reply_err error) {
+bool cmd_ts_fail(struct exec *x, const struct reply_err *error) {
     resp_err(x->out, error);
     return false;
 }

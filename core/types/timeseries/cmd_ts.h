@@ -26,7 +26,7 @@ static inline struct bytes cmd_ts_arg(struct cmd_ts_args args, int at) {
 }
 
 /* Writes the error and returns false. */
-bool cmd_ts_fail(struct exec *x, enum reply_err error);
+bool cmd_ts_fail(struct exec *x, const struct reply_err *error);
 
 /* Replies with the error for a wrong number of arguments, and returns false. */
 bool cmd_ts_fail_arity(struct exec *x);

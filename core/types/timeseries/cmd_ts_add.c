@@ -13,6 +13,8 @@
 #include "core/types/timeseries/ts_rule.h"
 #include "core/types/timeseries/ts_value.h"
 
+#include "core/types/timeseries/errors.def"
+
 #include <math.h>
 
 /* A sample to be added to an open series. */
@@ -184,12 +186,12 @@ static void add(struct addition *a) {
     resp_int(x->out, a->sample.time);
 }
 
-/* Parses a time or "*". Returns the error, or REPLY_ERR_COUNT if there is none. */
-static enum reply_err parse_time(const struct exec *x, struct bytes text, int64_t *time_out) {
+/* Parses a time or "*". Returns the error, or NULL if there is none. */
+static const struct reply_err *parse_time(const struct exec *x, struct bytes text, int64_t *time_out) {
     if (num_parse_int(text, time_out))
-        return *time_out < 0 ? REPLY_ERR_TS_TIME_NEGATIVE : REPLY_ERR_COUNT;
+        return *time_out < 0 ? REPLY_ERR_TS_TIME_NEGATIVE : NULL;
     *time_out = exec_now_ms(x);
-    return bytes_equal(text, BYTES_LIT("*")) ? REPLY_ERR_COUNT : REPLY_ERR_TS_TIME;
+    return bytes_equal(text, BYTES_LIT("*")) ? NULL : REPLY_ERR_TS_TIME;
 }
 
 /* Parses the time and value after the key at argv[at]. A replay also accepts an infinite value, because the aggregate
@@ -200,8 +202,8 @@ static bool parse_addition(struct exec *x, int at, struct key_view *kv, struct a
     if (!ts_value_parse(a->text, &a->sample.value) &&
         !(exec_is_replay(x) && num_parse_double(a->text, &a->sample.value)))
         return cmd_ts_fail(x, REPLY_ERR_TS_VALUE);
-    enum reply_err error = parse_time(x, x->argv[at + 1], &a->sample.time);
-    return error == REPLY_ERR_COUNT || cmd_ts_fail(x, error);
+    const struct reply_err *error = parse_time(x, x->argv[at + 1], &a->sample.time);
+    return error == NULL || cmd_ts_fail(x, error);
 }
 
 static bool check_series(struct key_view *kv) {
@@ -239,7 +241,7 @@ static bool reach_madd_dests(struct exec *x) {
         struct key_view kv;
         int64_t time;
         if (key_open_no_effects(x, x->argv[at], &kv) && entry_type(kv.entry) == VALUE_TIMESERIES &&
-            parse_time(x, x->argv[at + 1], &time) == REPLY_ERR_COUNT &&
+            parse_time(x, x->argv[at + 1], &time) == NULL &&
             may_leave_open_bucket(entry_object(kv.entry), time))
             (void)!key_links_reach_all(&kv, true);
     }
@@ -282,9 +284,9 @@ static bool parse_increment(struct exec *x, struct addition *a, double *incremen
     if (!num_parse_double(a->text, increment_out))
         return cmd_ts_fail(x, REPLY_ERR_TS_INCREMENT);
     int at = cmd_ts_find(args, "timestamp");
-    enum reply_err error =
+    const struct reply_err *error =
         parse_time(x, at != 0 ? cmd_ts_arg(args, at + 1) : BYTES_LIT("*"), &a->sample.time);
-    if (error != REPLY_ERR_COUNT)
+    if (error != NULL)
         return cmd_ts_fail(x, error);
     /* Redis propagates TS.INCRBY without the time that it used. This server's clock may be behind the primary's, so the
      * time is raised to that of the newest sample. */

@@ -8,6 +8,8 @@
 #include "core/types/timeseries/ts_policy.h"
 #include "core/types/timeseries/ts_rule.h"
 
+#include "core/types/timeseries/errors.def"
+
 #include <inttypes.h>
 
 struct settings {

@@ -3,16 +3,19 @@
  * These commands name no key, and may read any number of series on all shards. They therefore run in steps, between
  * other commands, as described in core/exec/exec_query.h. This file parses them. The shards then find and copy the
  * series (ts_lookup.h), and the connection's shard writes the reply (cmd_ts_report.h). */
+#include "core/command/command_id.h"
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/types/timeseries/cmd_ts_report.h"
 
+#include "core/types/timeseries/errors.def"
+
 /* ---- arguments ---- */
 
 static bool parse_filter(struct cmd_ts_args args, struct ts_lookup_request *r) {
-    enum reply_err error =
+    const struct reply_err *error =
         ts_filter_parse(&r->filter, args.x->argv + args.begin, (size_t)(args.end - args.begin));
-    return error == REPLY_ERR_COUNT || cmd_ts_fail(args.x, error);
+    return error == NULL || cmd_ts_fail(args.x, error);
 }
 
 static bool ends_selection(struct bytes arg) {

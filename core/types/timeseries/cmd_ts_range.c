@@ -4,6 +4,8 @@
 #include "core/base/dynarray.h"
 #include "core/types/timeseries/ts_policy.h"
 
+#include "core/types/timeseries/errors.def"
+
 #include <stdlib.h>
 
 bool cmd_ts_parse_aggregation(struct cmd_ts_args args, int at, struct ts_query *query) {

@@ -18,6 +18,8 @@
 #include "core/types/timeseries/cmd_ts.h"
 #include "core/types/timeseries/ts_merge.h"
 
+#include "core/types/timeseries/errors.def"
+
 #include <math.h>
 
 enum { COMPARE_WORK = 40, ITEM_WORK = 200, VALUE_WORK = 80, REDUCE_WORK = 40, REPLY_BYTES_PER_WORK = 4 };

@@ -6,6 +6,8 @@
 #include "core/handlers/cmd_memory.h"
 #include "core/types/timeseries/ts_rule.h"
 
+#include "core/types/timeseries/errors.def"
+
 static bool is_series(const struct key_view *kv) {
     return kv->entry != NULL && entry_type(kv->entry) == VALUE_TIMESERIES;
 }

@@ -1,5 +1,6 @@
 /* timeseries.c: the value_ops of a series. It has no digest, like Redis's. */
 #include "core/command/command.h"
+#include "core/command/command_id.h"
 #include "core/types/timeseries/ts_series.h"
 
 static bool free_blocks(struct ts_blocks *list, struct budget *budget) {

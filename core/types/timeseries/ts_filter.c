@@ -9,6 +9,8 @@
 #include "core/types/timeseries/ts_policy.h"
 #include "core/types/timeseries/ts_series.h"
 
+#include "core/types/timeseries/errors.def"
+
 #include <stdlib.h>
 
 struct ts_matcher {
@@ -56,7 +58,7 @@ static bool parse_matcher(struct ts_filter *filter, struct bytes text, struct ts
     return true;
 }
 
-enum reply_err ts_filter_parse(struct ts_filter *filter, const struct bytes *args, size_t count) {
+const struct reply_err *ts_filter_parse(struct ts_filter *filter, const struct bytes *args, size_t count) {
     bool has_source = false;
     if (count > TS_FILTER_MATCHERS_MAX)
         return REPLY_ERR_TS_FILTER_LIMIT;
@@ -67,7 +69,7 @@ enum reply_err ts_filter_parse(struct ts_filter *filter, const struct bytes *arg
         DYNARRAY_PUSH(&filter->matchers, matcher);
         has_source |= matcher.has_values && matcher.is_wanted;
     }
-    return has_source ? REPLY_ERR_COUNT : REPLY_ERR_TS_FILTER_MATCHER;
+    return has_source ? NULL : REPLY_ERR_TS_FILTER_MATCHER;
 }
 
 void ts_filter_deinit(struct ts_filter *filter) {

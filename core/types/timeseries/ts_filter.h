@@ -23,9 +23,9 @@ struct ts_filter {
     struct DYNARRAY(struct bytes) values;
 };
 
-/* Returns the error, or REPLY_ERR_COUNT. Call ts_filter_deinit in either case. */
-enum reply_err ts_filter_parse(struct ts_filter *filter, const struct bytes *args,
-                               size_t count) ATTR_MUST_USE;
+/* Returns the error, or NULL. Call ts_filter_deinit in either case. */
+const struct reply_err *ts_filter_parse(struct ts_filter *filter, const struct bytes *args,
+                                        size_t count) ATTR_MUST_USE;
 void ts_filter_deinit(struct ts_filter *filter);
 
 /* True if the entry is a series whose labels match. Charges the budget, but does not pause. */

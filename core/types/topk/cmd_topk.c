@@ -4,6 +4,8 @@
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/topk/topk.h"
 
+#include "core/types/topk/errors.def"
+
 #include <stdlib.h>
 
 #define DEFAULT_DECAY 0.9

@@ -4,6 +4,8 @@
 #include "core/base/digest/crc64.h"
 #include "core/base/min_max.h"
 
+#include "core/types/vectorset/errors.def"
+
 #include <math.h>
 
 static const char *const kind_names[VECTOR_KIND_COUNT] = {
@@ -31,7 +33,7 @@ static const struct vectorset_element *find_element(const struct exec *x, const 
 
 /* ---- arguments ---- */
 
-bool cmd_vectorset_parse_int(struct exec *x, int i, int64_t min, int64_t max, enum reply_err err,
+bool cmd_vectorset_parse_int(struct exec *x, int i, int64_t min, int64_t max, const struct reply_err *err,
                              int64_t *value_out) {
     if (num_parse_int(x->argv[i], value_out) && *value_out >= min && *value_out <= max)
         return true;
@@ -298,7 +300,7 @@ struct bound {
     struct bytes name;
 };
 
-static bool parse_bound(struct exec *x, int i, enum reply_err err, struct bound *bound_out) {
+static bool parse_bound(struct exec *x, int i, const struct reply_err *err, struct bound *bound_out) {
     struct bytes text = x->argv[i];
     *bound_out =
         text.len != 0 ? (struct bound){text.ptr[0], bytes_of(text.ptr + 1, text.len - 1)} : (struct bound){0};

@@ -38,7 +38,7 @@ void cmd_vectorset_reply_dimension(struct exec *x, const struct vectorset *set, 
 void cmd_vectorset_reply_input_dimension(struct exec *x, const struct vectorset *set, uint32_t count);
 
 /* Parses argv[i] as an integer from `min` to `max`. */
-bool cmd_vectorset_parse_int(struct exec *x, int i, int64_t min, int64_t max, enum reply_err err,
+bool cmd_vectorset_parse_int(struct exec *x, int i, int64_t min, int64_t max, const struct reply_err *err,
                              int64_t *value_out) ATTR_MUST_USE;
 
 /* The score of a distance, from 1 for the same direction to 0 for the opposite one. */

@@ -7,6 +7,8 @@
 #include "core/types/vectorset/cmd_vectorset.h"
 #include "core/types/vectorset/vectorset_filter.h"
 
+#include "core/types/vectorset/errors.def"
+
 enum { COUNT_DEFAULT = 10, SEARCH_BREADTH_DEFAULT = 100, EXPANSIONS_PER_RESULT = 100, RESULT_WORK = 200 };
 /* A version ends with the index of the shard that assigned it, so it stays unique when a set moves to another shard. */
 enum { SHARD_INDEX_BITS = 10 };
@@ -150,7 +152,7 @@ static bool parse_search_option(struct exec *x, int *at, struct search_task *t) 
         bool *flag;
         int64_t *number;
         int64_t max;
-        enum reply_err err;
+        const struct reply_err *err;
     } options[] = {
         {"withscores", .flag = &args->has_scores},
         {"withattribs", .flag = &args->has_attributes},

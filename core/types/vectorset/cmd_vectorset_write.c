@@ -9,6 +9,8 @@
 #include "core/handlers/cmd_memory.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 
+#include "core/types/vectorset/errors.def"
+
 enum { DEGREE_DEFAULT = 16, BUILD_BREADTH_DEFAULT = 200 };
 
 struct update_task {

@@ -12,7 +12,7 @@ PROGRAM = r"""
 #include "core/base/bytes.c"
 #include "core/command/command_category.c"
 #include <stdio.h>
-const struct command *command_get(enum command_id id) { return NULL; }
+const struct command *command_get(unsigned id) { return NULL; }
 bool command_is_container(const struct command *c) { return false; }
 int main(void) {
     uint32_t bits = command_category_bits(&(struct command){.flags = CMD_WRITE, .group = GROUP_T0});
@@ -25,7 +25,6 @@ int main(void) {
 def compile_with_rows(directory, source, categories, *options):
     rows = [f'MODULE_TYPE(T{i}, t{i}, "type-{i:04}", M, {category})\n' for i, category in enumerate(categories)]
     (directory / "types_for_tests.inc").write_text('MODULE(M, "m", 1, "m.so")\n' + "".join(rows))
-    (directory / "types_commands.inc").touch()
     compiler = shutil.which("cc") or pytest.skip("no C compiler is installed")
     command = [compiler, "-std=c11", "-D_GNU_SOURCE", f"-I{ROOT}", f"-I{directory}", "-x", "c", "-", *options]
     return subprocess.run(command, input=source, text=True, capture_output=True, check=False).stderr

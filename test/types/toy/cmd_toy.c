@@ -2,6 +2,8 @@
 #include "core/handlers/cmd.h"
 #include "test/types/toy/toy.h"
 
+#include "test/types/toy/errors.def"
+
 /* Returns the open key's value if argv[2] is one of its indexes. Otherwise replies with an error. */
 static struct toy *find_counter(struct key_view *kv, uint64_t *index_out) {
     *index_out = 0;

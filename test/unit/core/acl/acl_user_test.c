@@ -6,7 +6,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-enum { WORDS_MAX = COMMAND_COUNT + 8 };
+enum { WORDS_MAX = COMMAND_IDS_MAX + 8 };
 
 #define SECRET_DIGEST "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b"
 
@@ -162,7 +162,7 @@ static struct bytes random_rule(struct rng *rng, char *scratch, size_t scratch_s
     if (rng_below(rng, 3)) {
         const struct command *c;
         do
-            c = command_get((enum command_id)(1 + rng_below(rng, COMMAND_COUNT - 1)));
+            c = command_get((unsigned)(1 + rng_below(rng, command_id_end - 1U)));
         while (c->flags & CMD_INTERNAL);
         len = snprintf(scratch, scratch_size, "%s%s", sign, c->fullname);
     } else {

@@ -17,10 +17,9 @@ static const char *rename_to(struct command_names *names, const char *from, cons
 
 Test(command_names, lookup_without_renames_is_unchanged) {
     struct command_names *names = command_names_new();
-    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
-        const struct command *c = command_get((enum command_id)id);
-        const struct command *parent =
-            c->parent == COMMAND_NONE ? NULL : command_get((enum command_id)c->parent);
+    for (unsigned id = COMMAND_NONE + 1; id < command_id_end; id++) {
+        const struct command *c = command_get(id);
+        const struct command *parent = c->parent == COMMAND_NONE ? NULL : command_get(c->parent);
         const struct command *expected = command_is_available(c, false) ? c : NULL;
         cr_assert_eq(find(names, parent ? parent->name : c->name, parent ? c->name : NULL), expected);
         cr_assert_eq(find(NULL, parent ? parent->name : c->name, parent ? c->name : NULL), expected);
@@ -33,8 +32,8 @@ Test(command_names, a_renamed_command_is_found_by_its_new_name_in_any_case_and_n
     struct command_names *names = command_names_new();
     cr_assert_str_eq(rename_to(names, "Get", "fetch-it"), "");
     cr_assert_null(find(names, "get", "k"));
-    cr_assert_eq(find(names, "FETCH-it", "k")->id, COMMAND_GET);
-    cr_assert_eq(find(names, "set", "k")->id, COMMAND_SET);
+    cr_assert_str_eq(find(names, "FETCH-it", "k")->fullname, "get");
+    cr_assert_str_eq(find(names, "set", "k")->fullname, "set");
     command_names_free(names);
 }
 
@@ -49,7 +48,7 @@ Test(command_names, an_empty_name_disables_the_command) {
 Test(command_names, subcommands_follow_their_container) {
     struct command_names *names = command_names_new();
     cr_assert_str_eq(rename_to(names, "object", "thing"), "");
-    cr_assert_eq(find(names, "thing", "Encoding")->id, COMMAND_OBJECT_ENCODING);
+    cr_assert_str_eq(find(names, "thing", "Encoding")->fullname, "object|encoding");
     cr_assert_null(find(names, "thing", "nosuch"));
     cr_assert_null(find(names, "object", "encoding"));
     command_names_free(names);
@@ -60,14 +59,14 @@ Test(command_names, freed_names_can_be_reused_and_renames_can_be_chained) {
     cr_assert_str_eq(rename_to(names, "set", "put"), "");
     cr_assert_str_eq(rename_to(names, "get", "set"), "");
     cr_assert_str_eq(rename_to(names, "put", "store"), "");
-    cr_assert_eq(find(names, "set", NULL)->id, COMMAND_GET);
-    cr_assert_eq(find(names, "store", NULL)->id, COMMAND_SET);
+    cr_assert_str_eq(find(names, "set", NULL)->fullname, "get");
+    cr_assert_str_eq(find(names, "store", NULL)->fullname, "set");
     cr_assert_null(find(names, "put", NULL));
     cr_assert_str_eq(rename_to(names, "set", "get"), "");
-    cr_assert_eq(find(names, "get", NULL)->id, COMMAND_GET);
+    cr_assert_str_eq(find(names, "get", NULL)->fullname, "get");
     cr_assert_null(find(names, "set", NULL));
     cr_assert_str_eq(rename_to(names, "get", "GET"), "");
-    cr_assert_eq(find(names, "get", NULL)->id, COMMAND_GET);
+    cr_assert_str_eq(find(names, "get", NULL)->fullname, "get");
     command_names_free(names);
 }
 
@@ -78,6 +77,6 @@ Test(command_names, unknown_sources_and_existing_targets_are_rejected) {
     cr_assert_str_eq(rename_to(names, "get", "x"), "");
     cr_assert_str_eq(rename_to(names, "get", "y"), "No such command in rename-command");
     cr_assert_str_eq(rename_to(names, "set", "X"), "Target command name already exists");
-    cr_assert_eq(find(names, "set", NULL)->id, COMMAND_SET);
+    cr_assert_str_eq(find(names, "set", NULL)->fullname, "set");
     command_names_free(names);
 }

@@ -14,8 +14,8 @@ static struct bytes upper(struct bytes name, char *scratch) {
 
 Test(command, every_row_is_found_by_its_name_in_any_case) {
     char scratch[64];
-    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
-        const struct command *c = command_get((enum command_id)id);
+    for (unsigned id = COMMAND_NONE + 1; id < command_id_end; id++) {
+        const struct command *c = command_get(id);
         cr_assert_eq(c->id, id);
         cr_assert_eq(command_find_name(bytes_cstr(c->fullname)), c, "%s", c->fullname);
         cr_assert_eq(command_find_name(upper(bytes_cstr(c->fullname), scratch)), c, "%s", c->fullname);
@@ -23,13 +23,13 @@ Test(command, every_row_is_found_by_its_name_in_any_case) {
 }
 
 Test(command, subcommand_rows_follow_their_container) {
-    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
-        const struct command *c = command_get((enum command_id)id);
+    for (unsigned id = COMMAND_NONE + 1; id < command_id_end; id++) {
+        const struct command *c = command_get(id);
         if (c->parent == COMMAND_NONE) {
             cr_assert_eq(c->name, c->fullname);
             continue;
         }
-        const struct command *parent = command_get((enum command_id)c->parent);
+        const struct command *parent = command_get(c->parent);
         char full[64];
         snprintf(full, sizeof(full), "%s|%s", parent->name, c->name);
         cr_assert_str_eq(c->fullname, full);
@@ -42,14 +42,14 @@ Test(command, subcommand_rows_follow_their_container) {
 }
 
 Test(command, rows_are_consistent) {
-    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
-        const struct command *c = command_get((enum command_id)id);
+    for (unsigned id = COMMAND_NONE + 1; id < command_id_end; id++) {
+        const struct command *c = command_get(id);
         bool has_keys = c->keyspec_count > 0;
         bool is_keyed = c->scope == SCOPE_KEY || c->scope == SCOPE_SPLIT || c->scope == SCOPE_LEND;
         cr_assert_neq(c->arity, 0, "%s", c->fullname);
         cr_assert(!is_keyed || has_keys || command_has(c, TRAIT_FINDS_KEYS), "%s", c->fullname);
         bool has_parts = c->scope == SCOPE_SPLIT || c->scope == SCOPE_ALL || c->scope == SCOPE_SUBSCRIBERS ||
-                         c->id == COMMAND_WATCH;
+                         strcmp(c->fullname, "watch") == 0;
         cr_assert(has_parts == (c->merge != MERGE_NONE), "%s", c->fullname);
         cr_assert((c->flags & (CMD_WRITE | CMD_READONLY)) != (CMD_WRITE | CMD_READONLY), "%s", c->fullname);
         cr_assert(strlen(c->summary) > 0 && strlen(c->since) >= 5 && strlen(c->complexity) > 0, "%s",
@@ -87,10 +87,10 @@ Test(command, unknown_names_are_not_found) {
 
 Test(command, an_unknown_subcommand_resolves_to_its_container) {
     struct bytes argv[] = {BYTES_LIT("Object"), BYTES_LIT("FREQ"), BYTES_LIT("k")};
-    cr_assert_eq(command_find(3, argv)->id, COMMAND_OBJECT_FREQ);
+    cr_assert_str_eq(command_find(3, argv)->fullname, "object|freq");
     argv[1] = BYTES_LIT("none");
     cr_assert_null(command_find(3, argv));
-    cr_assert_eq(command_find(1, argv)->id, COMMAND_OBJECT);
+    cr_assert_str_eq(command_find(1, argv)->fullname, "object");
 }
 
 /* Each case has arguments ("a b c") and the expected key indexes ("1 3"), or "no" if extraction fails. */

@@ -1,16 +1,23 @@
 /* COMMAND INFO, DOCS, LIST and GETKEYS. */
 #include "core/command/command.h"
+#include "core/command/command_id.h"
 #include "core/exec/exec.h"
 
 exec_handler cmd_command, cmd_command_info, cmd_command_docs, cmd_command_list, cmd_command_count,
     cmd_command_getkeys, cmd_command_getkeysandflags, cmd_command_help;
 
-#define HARNESS_HANDLERS                                                                                     \
-    [COMMAND_COMMAND] = cmd_command, [COMMAND_COMMAND_INFO] = cmd_command_info,                              \
-    [COMMAND_COMMAND_DOCS] = cmd_command_docs, [COMMAND_COMMAND_LIST] = cmd_command_list,                    \
-    [COMMAND_COMMAND_COUNT] = cmd_command_count, [COMMAND_COMMAND_GETKEYS] = cmd_command_getkeys,            \
-    [COMMAND_COMMAND_GETKEYSANDFLAGS] = cmd_command_getkeysandflags,                                         \
+static exec_handler *const handlers[COMMAND_COUNT] = {
+    [COMMAND_COMMAND] = cmd_command,
+    [COMMAND_COMMAND_INFO] = cmd_command_info,
+    [COMMAND_COMMAND_DOCS] = cmd_command_docs,
+    [COMMAND_COMMAND_LIST] = cmd_command_list,
+    [COMMAND_COMMAND_COUNT] = cmd_command_count,
+    [COMMAND_COMMAND_GETKEYS] = cmd_command_getkeys,
+    [COMMAND_COMMAND_GETKEYSANDFLAGS] = cmd_command_getkeysandflags,
     [COMMAND_COMMAND_HELP] = cmd_command_help,
+};
+
+#define HARNESS_HANDLERS handlers
 #include "core/resp/resp_read.h"
 #include "test/unit/core/handlers/cmd_harness.h"
 

@@ -24,58 +24,12 @@
 /* A step may omit the fields it does not check. */
 #pragma GCC diagnostic ignored "-Wmissing-field-initializers"
 
-/* A test may define its own HARNESS_HANDLERS. By default all handlers are listed. Connection and server handlers are
- * mostly in upper layers, so they are declared weak and tests link without them. */
+/* The handlers by command ID, from test/support/harness_handlers.c. A test may define HARNESS_HANDLERS as the name of
+ * its own table. */
 #ifndef HARNESS_HANDLERS
-#define HARNESS_SCOPE_KEY
-#define HARNESS_SCOPE_SPLIT
-#define HARNESS_SCOPE_LEND
-#define HARNESS_SCOPE_ALL
-#define HARNESS_SCOPE_CONN        __attribute__((weak))
-#define HARNESS_SCOPE_SUBSCRIBERS __attribute__((weak))
-#define HARNESS_SCOPE_NODE        __attribute__((weak))
-#define HARNESS_SCOPE_MULTI       __attribute__((weak))
-/* These handlers are in upper layers too, despite their scope. */
-#pragma weak cmd_cluster_countkeysinslot
-#pragma weak cmd_cluster_getkeysinslot
-#pragma weak cmd_debug_reload
-#pragma weak cmd_eval
-#pragma weak cmd_eval_ro
-#pragma weak cmd_evalsha
-#pragma weak cmd_evalsha_ro
-#pragma weak cmd_fcall
-#pragma weak cmd_fcall_ro
-#pragma weak cmd_ft_aliasadd
-#pragma weak cmd_ft_aliasdel
-#pragma weak cmd_ft_aliasupdate
-#pragma weak cmd_ft_alter
-#pragma weak cmd_ft_create
-#pragma weak cmd_ft_drop
-#pragma weak cmd_ft_dropindex
-#pragma weak cmd_ft_info
-#pragma weak cmd_ft_list
-#pragma weak cmd_ft_restoreifnx
-#pragma weak cmd_ft_synupdate
-#define COMMAND(id, name, handler, arity, flags, scope, ...)            HARNESS_##scope exec_handler handler;
-#define SUBCOMMAND(parent, id, name, handler, arity, flags, scope, ...) HARNESS_##scope exec_handler handler;
-#include "core/command/commands.def"
-#undef COMMAND
-#undef SUBCOMMAND
-__attribute__((weak)) exec_handler cmd_debug_reload, cmd_migrate, cmd_trimslots, cmd_cluster_flushslot,
-    cmd_eval, cmd_eval_ro, cmd_evalsha, cmd_evalsha_ro, cmd_fcall, cmd_fcall_ro;
-#define COMMAND(id, name, handler, ...)            [COMMAND_##id] = handler,
-#define SUBCOMMAND(parent, id, name, handler, ...) [COMMAND_##parent##_##id] = handler,
+#define HARNESS_HANDLERS harness_handlers
+extern exec_handler *const harness_handlers[];
 #endif
-
-static exec_handler *const harness_handlers[COMMAND_COUNT] = {
-#ifdef HARNESS_HANDLERS
-    HARNESS_HANDLERS
-#else
-#include "core/command/commands.def"
-#endif
-};
-#undef COMMAND
-#undef SUBCOMMAND
 
 enum { HARNESS_START_MS = 1000000 };
 
@@ -110,8 +64,8 @@ static void harness_on_event(void *ctx, const struct key_event *event) {
 static inline void harness_init(struct harness *h) {
     memset(h, 0, sizeof(*h));
     config_init_defaults(&h->config);
-    engine_init(&h->engine, &h->config, 1, 0, 1, harness_handlers);
-    engine_init(&h->twin, &h->config, 1, 0, 1, harness_handlers);
+    engine_init(&h->engine, &h->config, 1, 0, 1, HARNESS_HANDLERS);
+    engine_init(&h->twin, &h->config, 1, 0, 1, HARNESS_HANDLERS);
     h->engine.effects_on = true;
     h->engine.ops = (struct engine_ops){.ctx = h, .on_event = harness_on_event};
     h->twin.is_replaying = true;

@@ -172,14 +172,22 @@ Test(resp_write, long_formatted_errors_are_not_truncated) {
     page_close(&page);
 }
 
+#include "types_errors.inc"
+
 Test(resp_write, every_fixed_error_is_one_line_with_a_code) {
-    for (int e = 0; e < REPLY_ERR_COUNT; e++) {
+    static const struct reply_err *const errors[] = {
+#undef REPLY_ERR_ROW
+#define REPLY_ERR_ROW(name, text) REPLY_ERR_##name,
+#include "core/resp/reply_err.def"
+#include "types_errors.inc"
+    };
+    for (int e = 0; e < (int)COUNT_OF(errors); e++) {
         struct page page;
         page_open(&page, 2);
-        resp_err(&page.out, (enum reply_err)e);
+        resp_err(&page.out, errors[e]);
         size_t code_len = strlen(page.out.error_code);
         cr_assert_geq(code_len, 2, "row %d", e);
-        cr_assert_eq(page.buf.len, reply_err_text((enum reply_err)e).len + 3, "row %d", e);
+        cr_assert_eq(page.buf.len, reply_err_text(errors[e]).len + 3, "row %d", e);
         cr_assert_eq(resp_reply_skip(buf_bytes(&page.buf)), page.buf.len);
         page_close(&page);
     }

@@ -25,10 +25,10 @@ static inline bool fixture_call(void *ctx, struct script_run *run, const struct 
                                 const struct bytes *argv, struct buf *reply) {
     (void)run;
     struct script_fixture *fixture = ctx;
-    if (command->id == COMMAND_GET)
+    if (strcmp(command->fullname, "get") == 0)
         return false;
     fixture->calls++;
-    if (command->id == COMMAND_ECHO && argc == 2)
+    if (strcmp(command->fullname, "echo") == 0 && argc == 2)
         buf_put_bytes(reply, argv[1]);
     else
         BUF_PUT_LIT(reply, "+OK\r\n");
@@ -41,7 +41,7 @@ static inline bool fixture_may_call(void *ctx, struct script_run *run, const str
     (void)run;
     (void)argc;
     (void)argv;
-    return command->id != COMMAND_SET;
+    return strcmp(command->fullname, "set") != 0;
 }
 
 static inline void fixture_log(void *ctx, int level, struct bytes text) {

@@ -173,9 +173,9 @@ static const char *const command_forms[] = {
     (forms)[rng_below(rng, (depth) < RANDOM_DEPTH_MAX ? COUNT_OF(forms) : ALWAYS_FINITE)]
 
 static void put_command_name(struct rng *rng, struct buf *text) {
-    const struct command *command = command_get((enum command_id)(1 + rng_below(rng, COMMAND_COUNT - 1)));
+    const struct command *command = command_get((unsigned)(1 + rng_below(rng, command_id_end - 1U)));
     if (command->parent != COMMAND_NONE)
-        buf_printf(text, "%s', '", command_get((enum command_id)command->parent)->name);
+        buf_printf(text, "%s', '", command_get(command->parent)->name);
     buf_printf(text, "%s", command->name);
 }
 
@@ -197,9 +197,9 @@ static bool call_if_declared(void *ctx, struct script_run *run, const struct com
                              const struct bytes *argv, struct buf *reply) {
     (void)run;
     ((struct script_fixture *)ctx)->calls++;
-    bool is_declared =
-        command->scope <= SCOPE_LEND || (command->scope == SCOPE_CONN && command->id != COMMAND_SELECT &&
-                                         !command_queries_all_shards(command));
+    bool is_declared = command->scope <= SCOPE_LEND ||
+                       (command->scope == SCOPE_CONN && strcmp(command->fullname, "select") != 0 &&
+                        !command_queries_all_shards(command));
     struct command_keys keys;
     command_keys_init(&keys);
     if (command_keys_find(command, argc, argv, &keys))

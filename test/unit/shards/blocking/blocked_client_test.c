@@ -23,8 +23,10 @@ static void begin(struct made *m, int argc, const char *const *words) {
     *m = (struct made){.engine.hash_seed = 1};
     for (int i = 0; i < argc; i++)
         m->argv[i] = bytes_cstr(words[i]);
-    m->x = (struct exec){
-        .engine = &m->engine, .command = command_get(COMMAND_BLPOP), .argc = argc, .argv = m->argv};
+    m->x = (struct exec){.engine = &m->engine,
+                         .command = command_find_name(BYTES_LIT("blpop")),
+                         .argc = argc,
+                         .argv = m->argv};
     m->r = (struct request){.command = m->x.command, .argc = argc, .argv = m->argv};
 }
 

@@ -151,7 +151,8 @@ static void push(struct model *t, int key) {
     struct shard *owner = t->server->shards[shard_of_key(t->server, key_name(key))];
     struct bytes argv[3] = {BYTES_LIT("RPUSH"), key_name(key),
                             bytes_of(text, (size_t)snprintf(text, sizeof text, "%d", item))};
-    struct request r = {.command = command_get(COMMAND_RPUSH), .argv = argv, .argc = 3, .proto = 2};
+    struct request r = {
+        .command = command_find_name(BYTES_LIT("rpush")), .argv = argv, .argc = 3, .proto = 2};
     struct buf out;
     uint64_t lsn;
     buf_init(&out);
@@ -180,7 +181,7 @@ static void wait_for_keys(struct model *t, struct model_client *c) {
         if (t->item_count[c->keys[k]])
             expect_item(t, c, c->keys[k]);
     struct request r = {
-        .command = command_get(COMMAND_BLPOP), .argv = argv, .argc = c->key_count + 2, .proto = 2};
+        .command = command_find_name(BYTES_LIT("blpop")), .argv = argv, .argc = c->key_count + 2, .proto = 2};
     unsigned owner = shard_of_key(t->server, argv[1]);
     bool is_one = true;
     for (int k = 1; k < c->key_count; k++)

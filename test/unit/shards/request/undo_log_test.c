@@ -50,7 +50,7 @@ static void stage_begin(struct stage *s) {
     topics_subscribe(channels, topics_get(channels, publish[1], keyhash_hash(publish[1], 0)), &s->conn);
     s->x = (struct exec){.engine = &s->shard->engine, .out = &s->out, .host = s->shard};
     undo_begin(&s->undo, &s->x, 1);
-    notify_hold_message(&s->undo, command_get(COMMAND_PUBLISH), publish);
+    notify_hold_message(&s->undo, command_find_name(BYTES_LIT("publish")), publish);
     cr_expect_eq(s->conn.out.len, 0);
 }
 
