@@ -9,8 +9,8 @@ void cmd_client_id(struct exec *x) {
 }
 
 void cmd_client_getname(struct exec *x) {
-    if (x->conn->name)
-        resp_bulk_cstr(x->out, x->conn->name);
+    if (x->conn->labels.name)
+        resp_bulk_cstr(x->out, x->conn->labels.name);
     else
         resp_null(x->out);
 }
@@ -20,7 +20,7 @@ void cmd_client_setname(struct exec *x) {
         resp_errorf(x->out, "ERR Client names cannot contain spaces, newlines or special characters.");
         return;
     }
-    conn_set_text(&x->conn->name, x->argv[2]);
+    conn_set_text(&x->conn->labels.name, x->argv[2]);
     resp_ok(x->out);
 }
 
@@ -28,9 +28,9 @@ void cmd_client_setinfo(struct exec *x) {
     struct bytes what = x->argv[2];
     char **field;
     if (bytes_is_word(what, "lib-name")) {
-        field = &x->conn->lib_name;
+        field = &x->conn->labels.lib_name;
     } else if (bytes_is_word(what, "lib-ver")) {
-        field = &x->conn->lib_ver;
+        field = &x->conn->labels.lib_ver;
     } else {
         resp_errorf(x->out, "ERR Unrecognized option '%.*s'", (int)what.len, what.ptr);
         return;
@@ -56,7 +56,7 @@ void cmd_client_info(struct exec *x) {
 /* Unknown capabilities are ignored. As in Valkey, RESET keeps the known ones. */
 void cmd_client_capa(struct exec *x) {
     for (int i = 2; i < x->argc; i++)
-        x->conn->follows_redirects |= bytes_is_word(x->argv[i], "redirect");
+        x->conn->options.follows_redirects |= bytes_is_word(x->argv[i], "redirect");
     resp_ok(x->out);
 }
 
@@ -82,13 +82,13 @@ static void client_switch(struct exec *x, bool *is_on) {
 }
 
 void cmd_client_no_evict(struct exec *x) {
-    bool is_on = x->conn->is_no_evict;
+    bool is_on = x->conn->options.is_no_evict;
     client_switch(x, &is_on);
-    x->conn->is_no_evict = is_on;
+    x->conn->options.is_no_evict = is_on;
 }
 
 void cmd_client_no_touch(struct exec *x) {
-    client_switch(x, &x->conn->is_no_touch);
+    client_switch(x, &x->conn->options.is_no_touch);
 }
 
 /* The router applies the new mode, including to this reply. SKIP has no effect while replies are off. */

@@ -57,19 +57,19 @@ void cmd_quit(struct exec *x) {
 
 void cmd_reset(struct exec *x) {
     struct conn *conn = x->conn;
-    conn->has_logged_out |= conn->is_authenticated;
+    conn->login.has_logged_out |= conn->is_authenticated;
     conn->db = 0;
     conn->proto = x->out->proto = 2;
     if (conn->reply_mode != CONN_REPLY_SKIP) /* that applies to RESET itself */
         conn->reply_mode = CONN_REPLY_ON;
-    conn->is_no_touch = conn->is_readonly = false;
-    conn->is_no_evict = false;
+    conn->options.is_no_touch = conn->options.is_readonly = false;
+    conn->options.is_no_evict = false;
     conn_user_begin(conn);
     conn_leave_monitor(conn);
     (void)fieldsets_drop_all(conn);
     if (conn->host->on_reset)
         conn->host->on_reset(conn);
-    conn_set_text(&conn->name, BYTES_NONE);
+    conn_set_text(&conn->labels.name, BYTES_NONE);
     RESP_SIMPLE_LIT(x->out, "RESET");
 }
 
@@ -158,7 +158,7 @@ void cmd_hello(struct exec *x) {
         return;
     }
     if (h.has_name)
-        conn_set_text(&conn->name, h.name);
+        conn_set_text(&conn->labels.name, h.name);
     conn->proto = x->out->proto = (uint8_t)h.proto;
     bool is_sentinel = x->engine->config->is_sentinel;
     const char *zone = x->engine->config->availability_zone;

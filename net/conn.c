@@ -2,7 +2,7 @@
  *
  * After conn_close, the socket's on_closed and the last conn_release can come in either order; each calls
  * conn_check_gone.
- *   I1  on_gone is called exactly once, when is_socket_gone and in_flight == 0.
+ *   I1  on_gone is called exactly once, when the socket is gone and in_flight == 0.
  *   I2  After conn_close, on_commands is not called and replies are dropped.
  *   I3  The peer's FIN or reset closes the connection only after every complete command received has run and, unless
  *       the socket is broken, every reply is sent. As in Redis, a command that blocks (BLPOP, WAIT, CLIENT PAUSE) is
@@ -64,7 +64,7 @@ static void conn_init_addresses(struct conn *conn, int fd) {
 }
 
 void conn_check_gone(struct conn *conn) {
-    if (conn->is_socket_gone && conn->in_flight == 0 && !conn->is_reading)
+    if (conn->socket_state == CONN_SOCKET_GONE && conn->in_flight == 0 && !conn->is_reading)
         conn->host->on_gone(conn); /* I1 */
 }
 
@@ -105,10 +105,10 @@ static void conn_on_drained(struct io_stream *stream) {
 
 /* Records that the socket is closed, or now belongs to `sender`. May free the connection. */
 static void conn_end_socket(struct conn *conn, struct io_sender *sender) {
-    void (*on_sender)(void *, struct io_sender *) = conn->on_sender;
-    void *ctx = conn->on_sender_ctx;
-    conn->on_sender = NULL;
-    conn->is_socket_gone = true;
+    void (*on_sender)(void *, struct io_sender *) = conn->taker.on_sender;
+    void *ctx = conn->taker.ctx;
+    conn->taker.on_sender = NULL;
+    conn->socket_state = CONN_SOCKET_GONE;
     conn_check_gone(conn);
     if (on_sender)
         on_sender(ctx, sender);
@@ -127,7 +127,7 @@ static void conn_on_secured(struct io_stream *stream) {
 static void conn_on_lookahead(struct io_stream *stream, struct bytes data) {
     const struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     prefetch_line(conn->out.ptr ? (const void *)conn->out.ptr : conn);
-    if (conn->host->on_lookahead && conn->query.len == 0)
+    if (conn->host->on_lookahead && conn->input.query.len == 0)
         conn->host->on_lookahead(conn, data);
 }
 
@@ -141,17 +141,16 @@ static const struct io_stream_ops conn_stream_ops = {
 };
 
 struct conn *conn_new(struct conn_host *host, uint64_t id) {
-    struct conn *conn = mem_zalloc(sizeof *conn);
+    struct conn *conn = mem_zalloc(sizeof *conn + host->extra_bytes);
     conn->host = host;
     conn->id = id;
     conn->proto = 2;
-    conn->routed_first = -1;
     conn->reply_bytes_estimate = CONN_REPLY_INITIAL_ESTIMATE_BYTES;
-    conn->created_ms = conn->last_ms = host->now_ms;
-    conn->last_command = "NULL";
-    resp_parser_init(&conn->parser);
-    buf_init(&conn->query);
-    buf_init(&conn->deferred_input);
+    conn->activity.created_ms = conn->activity.last_ms = host->now_ms;
+    conn->activity.last_command = "NULL";
+    resp_parser_init(&conn->input.parser);
+    buf_init(&conn->input.query);
+    buf_init(&conn->input.deferred);
     buf_init(&conn->out);
     buf_init(&conn->sending);
     reply_order_init(&conn->order);
@@ -174,8 +173,10 @@ void conn_secure(struct conn *conn) {
 }
 
 bool conn_detach(struct conn *conn) {
-    conn->is_detached = io_stream_detach(conn_host_io(conn->host), &conn->stream);
-    return conn->is_detached;
+    if (!io_stream_detach(conn_host_io(conn->host), &conn->stream))
+        return false;
+    conn->socket_state = CONN_SOCKET_DETACHED;
+    return true;
 }
 
 void conn_set_host(struct conn *conn, struct conn_host *host) {
@@ -193,7 +194,7 @@ bool conn_attach(struct conn *conn) {
         conn_on_closed(&conn->stream);
         return false;
     }
-    conn->is_detached = false;
+    conn->socket_state = CONN_SOCKET_ATTACHED;
     if (conn->close_asap)
         io_stream_close(conn_host_io(conn->host), &conn->stream);
     return !conn->close_asap;
@@ -204,8 +205,8 @@ void conn_hand_over(struct conn *conn, void (*on_sender)(void *ctx, struct io_se
         on_sender(ctx, NULL);
         return;
     }
-    conn->on_sender = on_sender;
-    conn->on_sender_ctx = ctx;
+    conn->taker.on_sender = on_sender;
+    conn->taker.ctx = ctx;
     conn->reply_mode = CONN_REPLY_OFF;
     conn->close_after_reply = true;
     conn->close_reason = CONN_CLOSED_BY_HAND_OVER;
@@ -222,7 +223,7 @@ bool conn_try_close(struct conn *conn) {
     struct io_sender *sender = io_sender_open(io, &conn->stream);
     if (!sender)
         return false;
-    conn->is_detached = true;
+    conn->socket_state = CONN_SOCKET_DETACHED;
     conn_close(conn, CONN_CLOSED_BY_HAND_OVER);
     conn_end_socket(conn, sender);
     return true;
@@ -235,18 +236,18 @@ void conn_free(struct conn *conn) {
     mem_adjust_count(-(int64_t)conn->counted.held_bytes);
     link_remove(&conn->paused_link);
     link_remove(&conn->all_link);
-    resp_parser_deinit(&conn->parser);
-    buf_deinit(&conn->query);
-    large_args_free(conn->large_args);
-    buf_deinit(&conn->deferred_input);
+    resp_parser_deinit(&conn->input.parser);
+    buf_deinit(&conn->input.query);
+    large_args_free(conn->input.large_args);
+    buf_deinit(&conn->input.deferred);
     buf_deinit(&conn->out);
     buf_deinit(&conn->sending);
     reply_order_deinit(&conn->order);
     out_queue_deinit(&conn->waiting);
     (void)fieldsets_drop_all(conn);
-    mem_free(conn->name);
-    mem_free(conn->lib_name);
-    mem_free(conn->lib_ver);
+    mem_free(conn->labels.name);
+    mem_free(conn->labels.lib_name);
+    mem_free(conn->labels.lib_ver);
     mem_free(conn);
 }
 
@@ -260,7 +261,7 @@ void conn_close(struct conn *conn, enum conn_close_reason why) {
     link_remove(&conn->output_link);
     link_remove(&conn->paused_link);
     conn_leave_monitor(conn);
-    if (!conn->is_detached)
+    if (conn->socket_state == CONN_SOCKET_ATTACHED)
         io_stream_close(conn_host_io(conn->host), &conn->stream);
     if (conn->host->on_closing)
         conn->host->on_closing(conn);
@@ -275,9 +276,9 @@ void conn_release(struct conn *conn, uint32_t count) {
 }
 
 void conn_trim(struct conn *conn) {
-    resp_parser_trim(&conn->parser);
-    if (conn->query.len == 0)
-        buf_deinit(&conn->query);
+    resp_parser_trim(&conn->input.parser);
+    if (conn->input.query.len == 0)
+        buf_deinit(&conn->input.query);
     if (conn->out.len == 0)
         buf_deinit(&conn->out);
     buf_deinit(&conn->sending);

@@ -37,7 +37,6 @@ struct conn;
 struct entry;
 struct fieldset;
 struct io_sender;
-struct subscriptions;
 struct blocked_client;
 struct tls_context;
 
@@ -76,12 +75,29 @@ enum conn_error {
     CONN_ERROR_QUERY_LIMIT, /* client-query-buffer-limit exceeded */
 };
 
+/* The fields of CLIENT LIST that only the host knows. All zero describes a connection that uses none of these
+ * features. */
+struct conn_features {
+    bool is_in_multi;         /* flag x */
+    bool is_tracking;         /* flag t */
+    bool is_redirect_broken;  /* flag R */
+    bool is_broadcast;        /* flag B */
+    unsigned channels;        /* sub */
+    unsigned patterns;        /* psub */
+    unsigned shard_channels;  /* ssub */
+    unsigned queued_commands; /* multi, if is_in_multi */
+    unsigned watched_keys;    /* watch */
+    uint64_t redirect;        /* redir, if is_tracking */
+};
+
 enum { CONN_SPARES_MAX = 8 };
 
 /* Per-shard state shared by its connections, and callbacks into the shard. Callbacks run on the shard's thread. */
 struct conn_host {
     void *ctx;
     unsigned index; /* shard index */
+    /* How many zeroed bytes follow each struct conn in its allocation. The host keeps its own state there. */
+    size_t extra_bytes;
     struct io *io;
     struct tls_context *tls;
     struct conn_window window; /* commands of the connection being read */
@@ -123,6 +139,8 @@ struct conn_host {
     /* Updates the maxmemory-clients accounting after a read or send; NULL if disabled. Returns true if the limit is
      * exceeded and clients will be evicted at the end of the iteration. */
     bool (*on_memory_change)(struct conn *conn);
+    /* Reports the host's part of the connection's line in CLIENT LIST. May be NULL. */
+    struct conn_features (*get_features)(const struct conn *conn);
     /* The blobs of the arguments being routed or run, or NULL. Whoever sets it restores the previous value. */
     const struct blob_list *arg_blobs;
     struct buf spares[CONN_SPARES_MAX]; /* cache-warm output buffers freed by early sends */
@@ -167,24 +185,11 @@ enum conn_close_reason {
     CONN_CLOSED_BY_HAND_OVER,
 };
 
-/* Subscription types. */
-enum conn_topic_kind {
-    CONN_CHANNELS,
-    CONN_PATTERNS,
-    CONN_SHARD_CHANNELS,
-    CONN_PREFIXES, /* key prefixes of CLIENT TRACKING BCAST */
-    CONN_TOPIC_KINDS
-};
-
-/* CLIENT TRACKING flags; 0: off. */
-enum conn_tracking {
-    CONN_TRACKING_ON = 1 << 0,
-    CONN_TRACKING_BROADCAST = 1 << 1, /* track prefixes instead of keys read */
-    CONN_TRACKING_OPTIN = 1 << 2,     /* track only after CLIENT CACHING YES */
-    CONN_TRACKING_OPTOUT = 1 << 3,    /* do not track after CLIENT CACHING NO */
-    CONN_TRACKING_NOLOOP = 1 << 4,    /* ignore the client's own writes */
-    CONN_TRACKING_CACHING = 1 << 5,   /* CLIENT CACHING was the last command */
-    CONN_TRACKING_BROKEN = 1 << 6,    /* the redirect target has disconnected */
+/* Who has the connection's socket. */
+enum conn_socket_state {
+    CONN_SOCKET_ATTACHED, /* the host's event loop has it; also the state of a connection that never had a socket */
+    CONN_SOCKET_DETACHED, /* no event loop has it: the connection is between conn_detach and conn_attach */
+    CONN_SOCKET_GONE,     /* it is closed or handed over */
 };
 
 /* CLIENT REPLY. The mode is SKIP_NEXT while CLIENT REPLY SKIP itself runs, and SKIP for the command that follows it. */
@@ -210,57 +215,89 @@ struct conn_counted {
     bool has_input; /* the total includes a query buffer or queued MULTI commands */
 };
 
-/* Where a connection's recent commands went (shards/clients/conn_move.h). */
-struct conn_votes {
-    uint32_t local;  /* commands for the connection's own shard */
-    uint32_t remote; /* commands for other shards */
-    uint32_t lead;   /* the lead of `shard` over all other remote shards together */
-    uint32_t shard;
+/* Input that has been received and has not run yet. Only conn_read.c changes it. */
+struct conn_input {
+    struct resp_parser parser;
+    struct buf query;     /* unprocessed input */
+    size_t query_start;   /* leading bytes of `query` that were already executed; 0 unless conn->is_blocked */
+    size_t taken_bytes;   /* size of the last command offered to the host */
+    uint32_t read_period; /* host->period at the last read */
+    uint8_t short_reads;  /* receives left that stay short, because a large argument may follow */
+    struct buf deferred;  /* input received while conn->is_reading */
+    struct large_args *large_args; /* the large arguments of the first command in `query`; NULL: none */
 };
 
-/* Private to conn_user.c. */
+/* Output that is kept back briefly, so that it shares a send with later replies. Private to conn_write.c. */
+struct conn_delay {
+    uint64_t until_position; /* the output waits for the replies before this position; 0: it is not waiting */
+    int64_t deadline_ns;     /* the output is sent at this time even if those replies are missing */
+};
+
+/* Who takes the socket after conn_hand_over. Only conn.c changes it. */
+struct conn_taker {
+    void (*on_sender)(void *ctx, struct io_sender *sender); /* NULL unless a hand-over is pending */
+    void *ctx;                                              /* the first argument of on_sender */
+};
+
+/* The details of a connection's login. conn_user.c maintains them, except that RESET sets has_logged_out. */
 struct conn_login {
     struct link link;    /* in conn_host.conns_by_user */
     bool is_provisional; /* the client is authenticated only while `default` needs no password */
+    bool has_logged_out; /* RESET has ended a login, whose replies may be unsent */
 };
 
-enum { CONN_TURN_ESTIMATES = 32 };
-
-/* What a connection's commands cost, and its place in the queue for a turn (shards/runtime/turn.h). */
-struct conn_turn {
-    bool is_waiting;       /* is_blocked only because its turn is over; cleared by conn_resume */
-    bool has_filled_owner; /* a command of the connection has left no room on shard `owner` */
-    uint16_t owner;
-    /* The estimated work of the connection's commands in batches that have not returned. Unless it is 0, it holds one
-     * in_flight reference. */
-    int64_t work_in_flight;
-    int64_t txn_work; /* the estimated work of cross-shard transactions since the last wait for them */
-    uint64_t ticket;  /* the connection's order of arrival in the queue */
-    uint16_t estimates[CONN_TURN_ESTIMATES]; /* recent durations, by a hash of the command; 0: unknown */
+/* The switches that a client sets for its own connection. */
+struct conn_options {
+    atomic_bool is_no_evict; /* CLIENT NO-EVICT; any shard reads it */
+    bool is_no_touch;        /* CLIENT NO-TOUCH */
+    bool is_readonly;        /* READONLY, in cluster mode or with follows_redirects */
+    bool follows_redirects;  /* CLIENT CAPA redirect */
 };
 
+/* What a client says about itself (conn_name.h). Each text is NULL while it is unset. */
+struct conn_labels {
+    char *name;     /* CLIENT SETNAME */
+    char *lib_name; /* CLIENT SETINFO LIB-NAME */
+    char *lib_ver;  /* CLIENT SETINFO LIB-VER */
+};
+
+/* What a connection has done so far, for CLIENT LIST and the idle timeout. The host counts the commands. */
+struct conn_activity {
+    int64_t created_ms;       /* Unix time at which the connection was created */
+    int64_t last_ms;          /* Unix time of the last interaction */
+    uint64_t commands;        /* commands accepted, including one that is still running */
+    uint64_t reads;           /* reads from the socket */
+    uint64_t empty_reads;     /* reads that completed no command */
+    uint64_t net_in_bytes;    /* bytes received */
+    uint64_t net_out_bytes;   /* bytes sent */
+    const char *last_command; /* full name of the last command, such as "client|list" */
+};
+
+/* A field belongs here only if this layer uses it. Routing, transactions, Pub/Sub and the other features keep their
+ * state in the host's part of the allocation (conn_host.extra_bytes, shards/runtime/shard_conn.h). */
 struct conn {
     struct io_stream stream;
     struct conn_host *host;
-    struct link all_link;          /* the shard's list of connections */
-    struct hashtable_node id_node; /* the shard's index by ID, until conn_close */
-    struct link output_link;       /* host->with_output */
-    struct link paused_link;       /* in a list of shards/suspend/conn_suspend.h or of turn.h */
-    struct link monitor_link;      /* the shard's MONITOR list */
+    struct link all_link;    /* in the shard's list of connections */
+    struct link output_link; /* in host->with_output */
+    struct link paused_link; /* in a list of shards/suspend/conn_suspend.h or of turn.h */
 
     /* input */
-    struct resp_parser parser;
-    struct buf query;     /* unprocessed input */
-    size_t query_start;   /* leading bytes of `query` that were already executed; 0 unless is_blocked */
-    size_t taken_bytes;   /* size of the last command offered */
-    bool is_blocked;      /* parsing is suspended until conn_resume */
-    bool is_reading;      /* inside conn_read: conn_resume must not re-enter */
-    bool is_postponed;    /* is_blocked because of CLIENT PAUSE; set by the host, cleared by conn_resume */
-    bool is_input_ended;  /* FIN or a socket error: no more bytes will arrive */
-    uint32_t read_period; /* host->period at the last read */
-    struct buf deferred_input;     /* input received while is_reading */
-    struct large_args *large_args; /* the large arguments of the first command in `query`; NULL: none */
-    uint8_t short_reads;           /* receives left that stay short, because a large argument may follow */
+    struct conn_input input;
+    bool is_blocked; /* parsing is suspended until conn_resume */
+    bool is_reading; /* inside conn_read: conn_resume must not re-enter */
+    /* Two reasons for is_blocked, which can apply together. The host sets them, and conn_resume clears them. */
+    bool is_postponed;        /* CLIENT PAUSE has suspended the connection */
+    bool is_waiting_for_turn; /* the connection is queued behind the others (shards/runtime/turn.h) */
+    bool is_input_ended;      /* FIN or a socket error: no more bytes will arrive */
+
+    /* closing */
+    bool close_after_reply;   /* no more commands run; close once the output is sent */
+    bool close_asap;          /* conn_close has been called; output is dropped */
+    atomic_bool is_abandoned; /* the connection is closed, or its peer has left; any shard reads it */
+    uint8_t close_reason;     /* enum conn_close_reason */
+    uint8_t socket_state;     /* enum conn_socket_state */
+    struct conn_taker taker;
 
     /* output */
     struct reply_order order;
@@ -269,104 +306,45 @@ struct conn {
     struct buf sending;            /* passed to io; reusable after the next io_poll */
     uint32_t reply_bytes_estimate; /* estimated size of the next cross-shard reply, or of its request */
     uint32_t in_flight;            /* references held by commands and messages */
-    uint64_t delay_until_position; /* output waits for the replies before this one; 0: it is not waiting */
-    int64_t delay_deadline_ns;     /* the end of the wait for delay_until_position */
-    bool is_socket_gone;           /* the socket is closed or handed over */
-    bool is_detached;              /* between conn_detach and conn_attach, or handed over */
-    bool close_after_reply;        /* no more commands run; close once the output is sent */
-    bool close_asap;               /* conn_close has been called; output is dropped */
-    atomic_bool is_abandoned;      /* the connection is closed, or its peer has left; any shard reads it */
-    uint8_t close_reason;          /* enum conn_close_reason */
-    _Atomic uint8_t
-        client_class; /* enum config_client_class: selects the output limits; any shard reads it */
-    atomic_size_t undelivered_bytes; /* the size of large replies on their way here; any shard adds to it */
-    int64_t soft_limit_since_ms;     /* since when the output has exceeded the soft limit; 0: it does not */
-    size_t last_unsent_bytes;        /* stream.unsent_bytes at the last idle check */
-    size_t eviction_bytes;           /* size last counted for maxmemory-clients */
-    uint64_t reclaim_command;        /* number of the last command that waited for key eviction */
+    struct conn_delay delay;
+    int64_t soft_limit_since_ms; /* since when the output has exceeded the soft limit; 0: it does not */
     struct conn_counted counted;
 
-    /* routing; maintained by shards/ */
-    uint64_t routed_iteration; /* the last iteration in which a command went into a batch */
-    int routed_first;          /* the destination shard in routed_iteration; -1: several */
-    struct conn_votes votes;
-    struct conn_turn turn;
-    bool is_pinned; /* another shard has recorded the connection's shard, so it must not move */
+    /* The host sets these fields. They tell this layer how far to read ahead, where pushes go and what to count. */
+
     /* The *wait position*: no further command is routed until all replies before this reply position have left `order`.
      * The router sets it to order.next after a command that later ones must not overtake, such as BLPOP. */
     uint64_t wait_position;
-    /* If this equals wait_position, it is enough that the last command before that position has run. Its reply may
-     * still be held until its effects are committed. */
-    uint64_t run_wait_position;
-    /* Commands up to this position may emit keyspace events; set only if there are subscribers. */
-    uint64_t events_until;
-    uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */
-    struct blocked_client *blocked_client; /* the blocked command, or NULL */
-    bool is_served;       /* the blocked command has run; pushes may no longer overtake its reply */
-    struct multi *multi;  /* queued commands and watched keys, or NULL */
-    int multi_count;      /* queued commands */
-    bool is_queueing;     /* between MULTI and EXEC */
-    int watch_count;      /* watched keys */
-    size_t multi_bytes;   /* memory of the queued commands */
-    size_t watched_bytes; /* memory of the watched keys */
-    size_t blocked_bytes; /* memory of the blocked command */
-
-    /* Pub/Sub and tracking; maintained by shards/ */
-    struct subscriptions *subscriptions; /* NULL: none since the last RESET */
-    uint64_t redirect;                   /* client ID that receives invalidations; 0: no redirect */
-    uint16_t redirect_shard;
-    uint8_t tracking;                      /* enum conn_tracking */
-    size_t subscribed_bytes;               /* memory of the subscriptions */
-    uint32_t subscribed[CONN_TOPIC_KINDS]; /* subscription count per type */
-
-    struct fieldset *fieldsets; /* fieldsets.h; NULL: none */
-    size_t fieldset_bytes;
-
-    struct repl_link *repl_link;     /* set by REPLCONF, SYNC and PSYNC; the host frees it */
-    struct migrate_job *migrate_job; /* the MIGRATE in progress, or NULL; maintained by shards/ */
-
-    /* The callback of conn_hand_over, until it has been called; otherwise NULL. */
-    void (*on_sender)(void *ctx, struct io_sender *sender);
-    void *on_sender_ctx;
+    struct blocked_client *blocked_client; /* the blocked command, or NULL; opaque in this layer */
+    size_t multi_bytes;                    /* memory of the commands queued by MULTI, which counts as input */
+    /* Memory of the watched keys, subscriptions, fieldsets and blocked command. Each feature adds its own part, and
+     * subtracts it again. */
+    size_t feature_bytes;
+    bool is_served; /* the blocked command has run; pushes may no longer overtake its reply */
+    /* The enum config_client_class that selects the output limits. Any shard reads it. */
+    _Atomic uint8_t client_class;
 
     /* client state */
-    uint64_t id;
-    int db;
-    uint8_t proto;               /* 2 or 3 */
+    uint8_t proto;               /* the RESP version: 2 or 3 */
     uint8_t reply_mode;          /* enum conn_reply_mode */
+    int db;                      /* the selected database */
+    uint64_t id;                 /* CLIENT ID; constant */
     const struct acl_user *user; /* maintained by conn_user.h */
     uint32_t acl_user_id;        /* user ID for ACL checks; 0: unrestricted */
-    bool can_receive_pushes;     /* it is subscribed or tracks keys */
     bool is_authenticated;
-    bool has_logged_out; /* RESET has ended a login, whose replies may be unsent */
+    bool is_internal;   /* the peer is another cluster node; no ACL applies */
+    bool is_monitor;    /* the client has sent MONITOR */
+    bool is_primary;    /* the connection runs a replication stream, and has no socket and no user */
+    bool is_shard_port; /* accepted on the port of its shard; constant */
+    bool is_unix;       /* accepted on a UNIX socket; constant */
+    bool is_tls;        /* accepted on a TLS port; constant */
+    struct conn_options options;
+    struct conn_activity activity;
     struct conn_login login;
-    bool is_internal;      /* another cluster node; no ACL applies */
-    char peer_node_id[41]; /* from the peer's CLUSTER SYNCSLOTS CONF NODE-ID */
-    bool is_peer_basalt;   /* from the peer's CLUSTER SYNCSLOTS CONF CAPA */
-    bool is_monitor;
-    bool is_primary;         /* the connection runs a replication stream, and has no socket and no user */
-    atomic_bool is_no_evict; /* CLIENT NO-EVICT; any shard reads it */
-    bool is_no_touch;
-    bool is_asking;         /* ASKING applies to the next command or transaction */
-    bool is_readonly;       /* READONLY, in cluster mode or with follows_redirects */
-    bool follows_redirects; /* CLIENT CAPA redirect */
-    bool is_shard_port;     /* accepted on the port of its shard; constant */
-    bool is_unix;
-    bool is_tls; /* constant */
-    bool is_exempt_from_pause;
-    int64_t created_ms;
-    int64_t last_ms;   /* last interaction */
-    uint64_t commands; /* commands accepted, including one that is still running */
-    uint64_t reads;
-    uint64_t empty_reads; /* reads that completed no command */
-    uint64_t net_in_bytes;
-    uint64_t net_out_bytes;
-    const char *last_command; /* full name of the last command, e.g. "client|list", for CLIENT LIST */
-    char *name;               /* CLIENT SETNAME, NULL when unset */
-    char *lib_name;
-    char *lib_ver;
-    char addr[CONN_ADDR_MAX]; /* "127.0.0.1:5000", "[::1]:5000" or "/path:0" */
-    char laddr[CONN_ADDR_MAX];
+    struct conn_labels labels;
+    struct fieldset *fieldsets; /* the list of fieldsets.h; NULL: none */
+    char addr[CONN_ADDR_MAX];   /* the peer's address: "127.0.0.1:5000", "[::1]:5000" or "/path:0" */
+    char laddr[CONN_ADDR_MAX];  /* the local address, in the same form */
 };
 
 /* Creates a connection for an accepted socket and starts reading. Takes fd; on failure closes it and returns NULL.
@@ -399,7 +377,7 @@ bool conn_attach(struct conn *conn);
  * busy script, and runs within this call if the connection is already closing or has no socket. */
 void conn_hand_over(struct conn *conn, void (*on_sender)(void *ctx, struct io_sender *sender), void *ctx);
 
-/* Resumes processing `query` after on_commands refused a command. May free the connection. */
+/* Resumes processing input.query after on_commands refused a command. May free the connection. */
 void conn_resume(struct conn *conn);
 
 /* ---- output (conn_write.c) ---- */
@@ -479,11 +457,6 @@ static inline bool conn_is_subscribed(const struct conn *conn) {
     return conn->client_class == CONFIG_CLASS_PUBSUB;
 }
 
-/* The CLIENT GETREDIR value: -1 without tracking, 0 without a redirect. */
-static inline int64_t conn_redirect(const struct conn *conn) {
-    return conn->tracking ? (int64_t)conn->redirect : -1;
-}
-
 /* True while a reply before the wait position is outstanding, so that later commands must wait. */
 static inline bool conn_is_before_wait_position(const struct conn *conn) {
     return conn->order.head < conn->wait_position;
@@ -494,7 +467,7 @@ void conn_release(struct conn *conn, uint32_t count);
 
 /* Bytes received for the large arguments of an incomplete or waiting command. */
 static inline size_t conn_large_arg_bytes(const struct conn *conn) {
-    return conn->large_args ? conn->large_args->bytes : 0;
+    return conn->input.large_args ? conn->input.large_args->bytes : 0;
 }
 
 /* Bytes of memory that the connection occupies or keeps alive: struct, input, output. */
@@ -509,12 +482,6 @@ void conn_recount_all(struct conn *conn);
 /* Output not yet taken by the socket, for client-output-buffer-limit. */
 static inline size_t conn_output_bytes(const struct conn *conn) {
     return conn->waiting.bytes + buf_size(&conn->out) + conn->stream.unsent_bytes + conn->order.stored_bytes;
-}
-
-/* Takes `bytes`, usually 0, off undelivered_bytes. */
-static inline void conn_note_delivered(struct conn *conn, size_t bytes) {
-    if (UNLIKELY(bytes != 0))
-        atomic_fetch_sub_explicit(&conn->undelivered_bytes, bytes, memory_order_relaxed);
 }
 
 /* True when no reply is outstanding, queued or partly sent. */

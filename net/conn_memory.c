@@ -15,7 +15,7 @@
 #include "core/base/min_max.h"
 
 static size_t conn_input_memory(const struct conn *conn) {
-    return conn->query.cap + conn_large_arg_bytes(conn);
+    return conn->input.query.cap + conn_large_arg_bytes(conn);
 }
 
 /* The size of the output. A reference to a blob counts as much as a copy would. */
@@ -36,9 +36,9 @@ static size_t conn_text_memory(const char *text) {
 }
 
 static size_t conn_state_memory(const struct conn *conn) {
-    return sizeof *conn + resp_parser_memory(&conn->parser) + conn->multi_bytes + conn->watched_bytes +
-           conn->blocked_bytes + conn->subscribed_bytes + conn->fieldset_bytes +
-           conn_text_memory(conn->name) + conn_text_memory(conn->lib_name) + conn_text_memory(conn->lib_ver) +
+    return sizeof *conn + conn->host->extra_bytes + resp_parser_memory(&conn->input.parser) +
+           conn->multi_bytes + conn->feature_bytes + conn_text_memory(conn->labels.name) +
+           conn_text_memory(conn->labels.lib_name) + conn_text_memory(conn->labels.lib_ver) +
            (conn->stream.tls ? io_stream_tls_bytes(&conn->stream) : 0);
 }
 

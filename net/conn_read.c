@@ -1,6 +1,6 @@
 /* conn_read.c: parses a connection's input into commands.
  *
- * Input is parsed in the receive buffer. Only the unprocessed remainder is copied to conn->query, and parsing
+ * Input is parsed in the receive buffer. Only the unprocessed remainder is copied to conn->input.query, and parsing
  * continues there until it is empty. Complete commands are parsed a window at a time (struct conn_window),
  * prefetched and then run, so that the cache misses of a pipeline overlap.
  *
@@ -46,20 +46,20 @@ static bool conn_is_over_query_limit(const struct conn *conn) {
     size_t limit = conn->host->query_max_bytes;
     if (!conn->is_authenticated)
         limit = MIN_OF(limit, CONN_UNAUTH_QUERY_MAX_BYTES);
-    return conn->query.len + conn_large_arg_bytes(conn) + conn->multi_bytes > limit;
+    return conn->input.query.len + conn_large_arg_bytes(conn) + conn->multi_bytes > limit;
 }
 
 static void conn_read_protocol_error(struct conn *conn) {
-    if (conn->parser.is_silent) {
+    if (conn->input.parser.is_silent) {
         conn_close_over_query_limit(conn);
         return;
     }
     conn->host->protocol_errors++;
     if (conn->host->on_client_error)
-        conn->host->on_client_error(conn, CONN_ERROR_PROTOCOL, conn->parser.error);
+        conn->host->on_client_error(conn, CONN_ERROR_PROTOCOL, conn->input.parser.error);
     struct buf text;
     buf_init(&text);
-    buf_printf(&text, "-ERR %s\r\n", conn->parser.error);
+    buf_printf(&text, "-ERR %s\r\n", conn->input.parser.error);
     uint64_t position = reply_order_open(&conn->order, false);
     if (reply_order_fill(&conn->order, position, buf_span_all(&text), 0, &conn->out))
         conn_schedule_flush(conn);
@@ -71,10 +71,10 @@ static void conn_read_protocol_error(struct conn *conn) {
  * arguments keep the parser's argv, which is valid only until the next parse. */
 static enum resp_status conn_parse_slow(struct conn *conn, struct bytes data, struct bytes *args,
                                         struct conn_request *r, size_t *used_out) {
-    const struct resp_parser *p = &conn->parser;
+    const struct resp_parser *p = &conn->input.parser;
     conn->host->limits.authenticated = conn->is_authenticated;
     conn->host->window.has_slow_parse = true;
-    enum resp_status status = resp_parse(&conn->parser, &conn->host->limits, data, used_out);
+    enum resp_status status = resp_parse(&conn->input.parser, &conn->host->limits, data, used_out);
     if (status != RESP_COMMAND)
         return status;
     conn->host->window.may_be_large |= *used_out >= CONN_LARGE_REQUEST_BYTES;
@@ -85,7 +85,7 @@ static enum resp_status conn_parse_slow(struct conn *conn, struct bytes data, st
     for (int i = 0; i < p->argc; i++) {
         args[i] = p->argv[i];
         if (args[i].len >= LARGE_ARGS_MIN_BYTES)
-            conn->short_reads = SHORT_READS;
+            conn->input.short_reads = SHORT_READS;
     }
     r->argv = args;
     return status;
@@ -131,7 +131,7 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
     w->count = w->arg_count = 0;
     w->has_slow_parse = false;
     for (;;) {
-        if (!resp_parser_is_midway(&conn->parser))
+        if (!resp_parser_is_midway(&conn->input.parser))
             *at_out = conn_parse_fast(w, data, *at_out);
         struct conn_request *r = &w->requests[w->count];
         struct bytes *args = &w->args[w->arg_count];
@@ -155,8 +155,8 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
 
 /* Forgets a partly parsed command. The caller offers its input again. */
 static void conn_restart_parser(struct conn *conn) {
-    resp_parser_deinit(&conn->parser);
-    resp_parser_init(&conn->parser);
+    resp_parser_deinit(&conn->input.parser);
+    resp_parser_init(&conn->input.parser);
 }
 
 /* Raises reply_bytes_estimate to the size of the window's largest command. A command is copied while it waits for
@@ -179,7 +179,7 @@ ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at
     bool was_authenticated = conn->is_authenticated;
     conn->host->on_prefetch(conn, w);
     for (int i = 0; i < w->count && !conn_is_closing(conn);) {
-        conn->taken_bytes = w->requests[i].end - from;
+        conn->input.taken_bytes = w->requests[i].end - from;
         int accepted = conn->host->on_commands(conn, &w->requests[i], w->count - i);
         if (accepted == 0) {
             conn->is_blocked = true; /* I2 */
@@ -189,7 +189,7 @@ ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at
         i += accepted;
         from = w->requests[i - 1].end;
         if (accepted > 1)
-            conn->taken_bytes = from - w->requests[i - 2].end;
+            conn->input.taken_bytes = from - w->requests[i - 2].end;
         if (UNLIKELY(conn->is_authenticated != was_authenticated ||
                      (*status == RESP_ERROR && i == w->count))) {
             conn_restart_parser(conn);
@@ -206,17 +206,18 @@ ATTR_NOINLINE static size_t conn_run_slow_window(struct conn *conn, size_t from,
     struct conn_host *host = conn->host;
     struct conn_window *w = &host->window;
     conn_note_request_sizes(conn, from);
-    if (!conn->large_args)
+    if (!conn->input.large_args)
         return conn_run_window(conn, from, at, status);
     w->may_be_large = true;
-    large_args_resolve(conn->large_args, w->requests[0].argv == w->args ? w->args : conn->parser.argv);
+    large_args_resolve(conn->input.large_args,
+                       w->requests[0].argv == w->args ? w->args : conn->input.parser.argv);
     const struct blob_list *outer = host->arg_blobs;
-    host->arg_blobs = &conn->large_args->blobs;
+    host->arg_blobs = &conn->input.large_args->blobs;
     at = conn_run_window(conn, from, at, status);
     host->arg_blobs = outer;
     if (at != from) {
-        large_args_free(conn->large_args);
-        conn->large_args = NULL;
+        large_args_free(conn->input.large_args);
+        conn->input.large_args = NULL;
     }
     return at;
 }
@@ -229,7 +230,7 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
         size_t from = at;
         enum resp_status status = conn_read_window(conn, data, &at);
         if (w->count != 0)
-            at = LIKELY(!w->has_slow_parse && !conn->large_args)
+            at = LIKELY(!w->has_slow_parse && !conn->input.large_args)
                      ? conn_run_window(conn, from, at, &status)
                      : conn_run_slow_window(conn, from, at, &status);
         if (conn_is_closing(conn))
@@ -254,39 +255,39 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
 
 /* Drops executed input. A short remainder does not keep a large buffer alive. */
 static void conn_consume_query(struct conn *conn, size_t used) {
-    struct buf old = conn->query;
+    struct buf old = conn->input.query;
     if (used == 0 || old.cap <= QUERY_KEEP_BYTES || old.len - used > old.cap / 4) {
-        buf_consume(&conn->query, used);
+        buf_consume(&conn->input.query, used);
         return;
     }
-    buf_init(&conn->query);
-    buf_put(&conn->query, old.ptr + used, old.len - used);
+    buf_init(&conn->input.query);
+    buf_put(&conn->input.query, old.ptr + used, old.len - used);
     buf_deinit(&old);
 }
 
 /* Buffers input. A large argument that is being received takes its part first. */
 static void conn_keep_input(struct conn *conn, struct bytes data) {
-    struct large_args *args = conn->large_args;
+    struct large_args *args = conn->input.large_args;
     if (UNLIKELY(args != NULL) && args->missing_bytes != 0) {
         if (!large_args_feed(args, &data) || conn_is_over_query_limit(conn))
             conn_close_over_query_limit(conn);
         else if (args->missing_bytes == 0)
-            BUF_PUT_LIT(&conn->query, "$0\r\n\r\n");
+            BUF_PUT_LIT(&conn->input.query, "$0\r\n\r\n");
     }
-    buf_put_bytes(&conn->query, data);
+    buf_put_bytes(&conn->input.query, data);
 }
 
 static bool conn_is_at_large_arg(const struct conn *conn) {
-    return resp_parser_pending_bytes(&conn->parser) >= LARGE_ARGS_MIN_BYTES && !conn_is_closing(conn);
+    return resp_parser_pending_bytes(&conn->input.parser) >= LARGE_ARGS_MIN_BYTES && !conn_is_closing(conn);
 }
 
 /* Moves the pending argument of the incomplete `command` to a blob. Returns the length of the text before it. */
 static size_t conn_begin_large_arg(struct conn *conn, struct bytes command) {
-    struct resp_pending_arg arg = resp_parser_unread_arg(&conn->parser, command);
-    large_args_begin(&conn->large_args, arg);
-    conn->short_reads = SHORT_READS;
+    struct resp_pending_arg arg = resp_parser_unread_arg(&conn->input.parser, command);
+    large_args_begin(&conn->input.large_args, arg);
+    conn->input.short_reads = SHORT_READS;
     struct bytes received = bytes_of(command.ptr + arg.data_at, command.len - arg.data_at);
-    if (!large_args_feed(conn->large_args, &received))
+    if (!large_args_feed(conn->input.large_args, &received))
         conn_close_over_query_limit(conn);
     return arg.header_at;
 }
@@ -294,27 +295,28 @@ static size_t conn_begin_large_arg(struct conn *conn, struct bytes command) {
 /* Lets the kernel write a large argument straight to its blob. A client that has sent one is likely to send more. */
 ATTR_NOINLINE static void conn_plan_receive(struct conn *conn) {
     size_t bytes = SHORT_READ_BYTES;
-    if (conn->is_blocked || conn->close_asap || conn->deferred_input.len != 0)
+    if (conn->is_blocked || conn->close_asap || conn->input.deferred.len != 0)
         return;
-    char *to = conn->large_args ? large_args_room(conn->large_args, &bytes) : NULL;
+    char *to = conn->input.large_args ? large_args_room(conn->input.large_args, &bytes) : NULL;
     if (to == NULL)
-        conn->short_reads--;
+        conn->input.short_reads--;
     io_stream_plan_receive(&conn->stream, to, bytes);
 }
 
-/* Parses and routes the commands in conn->query, and drops the input that they have used. */
+/* Parses and routes the commands in conn->input.query, and drops the input that they have used. */
 static void conn_read_query(struct conn *conn) {
-    size_t used = conn->query_start;
-    if (used < conn->query.len)
-        used += conn_read_commands(conn, bytes_of(conn->query.ptr + used, conn->query.len - used));
-    conn->query_start = 0;
+    size_t used = conn->input.query_start;
+    if (used < conn->input.query.len)
+        used +=
+            conn_read_commands(conn, bytes_of(conn->input.query.ptr + used, conn->input.query.len - used));
+    conn->input.query_start = 0;
     if (UNLIKELY(conn_is_at_large_arg(conn)))
-        conn->query.len =
-            used + conn_begin_large_arg(conn, bytes_of(conn->query.ptr + used, conn->query.len - used));
-    if (used == conn->query.len)
-        buf_clear(&conn->query, QUERY_KEEP_BYTES);
-    else if (conn->is_blocked && used < conn->query.len / 2)
-        conn->query_start = used; /* moving a long backlog at every resume would take quadratic time */
+        conn->input.query.len = used + conn_begin_large_arg(conn, bytes_of(conn->input.query.ptr + used,
+                                                                           conn->input.query.len - used));
+    if (used == conn->input.query.len)
+        buf_clear(&conn->input.query, QUERY_KEEP_BYTES);
+    else if (conn->is_blocked && used < conn->input.query.len / 2)
+        conn->input.query_start = used; /* moving a long backlog at every resume would take quadratic time */
     else
         conn_consume_query(conn, used);
     if (conn_is_over_query_limit(conn) && !conn->is_blocked)
@@ -335,7 +337,7 @@ static bool conn_defer_for_eviction(struct conn *conn) {
 static size_t conn_read_ahead_bytes(const struct conn *conn) {
     if (conn->blocked_client)
         return conn->host->query_max_bytes;
-    if (conn->turn.is_waiting)
+    if (conn->is_waiting_for_turn)
         return CONN_TURN_READ_AHEAD_BYTES;
     return conn->is_postponed || conn_is_before_wait_position(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
 }
@@ -343,8 +345,8 @@ static size_t conn_read_ahead_bytes(const struct conn *conn) {
 void conn_apply_backpressure(struct conn *conn) {
     if (conn->is_blocked)
         io_stream_expect_backlog(&conn->stream);
-    if (conn->is_blocked &&
-        conn->query.len - conn->query_start + conn_large_arg_bytes(conn) >= conn_read_ahead_bytes(conn))
+    if (conn->is_blocked && conn->input.query.len - conn->input.query_start + conn_large_arg_bytes(conn) >=
+                                conn_read_ahead_bytes(conn))
         io_stream_pause(conn_host_io(conn->host), &conn->stream);
     else
         io_stream_resume(conn_host_io(conn->host), &conn->stream);
@@ -354,30 +356,30 @@ void conn_apply_backpressure(struct conn *conn) {
 static void conn_take_data(struct conn *conn, struct bytes data) {
     if (conn_is_closing(conn))
         return;
-    conn->last_ms = conn->host->now_ms;
+    conn->activity.last_ms = conn->host->now_ms;
     conn->is_reading = true;
     if (conn->out.cap == 0 && conn->host->spare_count) {
         conn->out = conn->host->spares[--conn->host->spare_count];
         conn->host->spare_bytes -= conn->out.cap;
     }
-    if (conn->query.len == 0 && !conn->is_blocked) {
+    if (conn->input.query.len == 0 && !conn->is_blocked) {
         size_t used = conn_read_commands(conn, data);
         struct bytes rest = bytes_of(data.ptr + used, data.len - used);
         if (rest.len != 0) { /* I1 */
-            conn->empty_reads += used == 0;
-            buf_put(&conn->query, rest.ptr,
+            conn->activity.empty_reads += used == 0;
+            buf_put(&conn->input.query, rest.ptr,
                     conn_is_at_large_arg(conn) ? conn_begin_large_arg(conn, rest) : rest.len);
         }
     } else {
-        uint64_t commands = conn->commands;
+        uint64_t commands = conn->activity.commands;
         conn_keep_input(conn, data);
-        if (!conn->is_blocked && conn->query.len >= conn->parser.need_bytes) {
+        if (!conn->is_blocked && conn->input.query.len >= conn->input.parser.need_bytes) {
             if (!conn_defer_for_eviction(conn))
                 conn_read_query(conn);
         } else if (conn_is_over_query_limit(conn) && !conn->is_blocked) {
             conn_close_over_query_limit(conn);
         }
-        conn->empty_reads += conn->commands == commands;
+        conn->activity.empty_reads += conn->activity.commands == commands;
     }
     conn->is_reading = false;
     if (UNLIKELY(conn->is_blocked))
@@ -392,8 +394,8 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
  * messages that preceded it. */
 static void conn_queue_deferred_input(struct conn *conn) {
     if (!conn_is_closing(conn)) {
-        conn_keep_input(conn, buf_bytes(&conn->deferred_input));
-        buf_deinit(&conn->deferred_input);
+        conn_keep_input(conn, buf_bytes(&conn->input.deferred));
+        buf_deinit(&conn->input.deferred);
         conn->is_blocked = true;
         conn->host->on_deferred(conn);
     }
@@ -401,11 +403,11 @@ static void conn_queue_deferred_input(struct conn *conn) {
 
 /* Handles what happened to the connection while its commands ran. It may be freed afterwards. */
 static inline void conn_end_reading(struct conn *conn) {
-    if (UNLIKELY(conn->deferred_input.len))
+    if (UNLIKELY(conn->input.deferred.len))
         conn_queue_deferred_input(conn);
-    if (UNLIKELY(conn->parser.args_cap > PARSER_KEEP_ARGS))
-        resp_parser_trim(&conn->parser);
-    if (UNLIKELY(conn->query.cap != 0 || conn->multi_bytes != 0 || conn->counted.has_input)) {
+    if (UNLIKELY(conn->input.parser.args_cap > PARSER_KEEP_ARGS))
+        resp_parser_trim(&conn->input.parser);
+    if (UNLIKELY(conn->input.query.cap != 0 || conn->multi_bytes != 0 || conn->counted.has_input)) {
         conn_recount(conn);
         if (conn->multi_bytes > conn->host->query_max_bytes)
             conn_close_over_query_limit(conn);
@@ -418,19 +420,19 @@ static inline void conn_end_reading(struct conn *conn) {
 void conn_read_data(struct io_stream *stream, struct bytes data) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     conn->host->reads++;
-    conn->reads++;
-    conn->host->senders += conn->read_period != conn->host->period;
-    conn->read_period = conn->host->period;
+    conn->activity.reads++;
+    conn->host->senders += conn->input.read_period != conn->host->period;
+    conn->input.read_period = conn->host->period;
     conn->host->net_in_bytes += data.len;
-    conn->net_in_bytes += data.len;
+    conn->activity.net_in_bytes += data.len;
     if (UNLIKELY(conn->is_reading)) {
-        buf_put_bytes(&conn->deferred_input, data);
-        if (conn->deferred_input.len > CONN_READ_AHEAD_MAX_BYTES)
+        buf_put_bytes(&conn->input.deferred, data);
+        if (conn->input.deferred.len > CONN_READ_AHEAD_MAX_BYTES)
             io_stream_pause(conn_host_io(conn->host), stream);
         return;
     }
     conn_take_data(conn, data);
-    if (UNLIKELY(conn->short_reads != 0))
+    if (UNLIKELY(conn->input.short_reads != 0))
         conn_plan_receive(conn);
     conn_end_reading(conn);
 }
@@ -438,8 +440,8 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
 void conn_resume(struct conn *conn) {
     if (!conn->is_blocked || conn->is_reading || conn->close_asap)
         return;
-    conn->is_blocked = conn->is_postponed = conn->turn.is_waiting = false;
-    conn->last_ms = conn->host->now_ms;
+    conn->is_blocked = conn->is_postponed = conn->is_waiting_for_turn = false;
+    conn->activity.last_ms = conn->host->now_ms;
     conn->is_reading = true;
     conn_read_query(conn);
     conn->is_reading = false;

@@ -38,10 +38,10 @@ void conn_queue_output(struct conn *conn) {
 }
 
 static void conn_count_send(struct conn *conn, size_t bytes) {
-    conn->last_ms = conn->host->now_ms;
+    conn->activity.last_ms = conn->host->now_ms;
     conn->host->writes++;
     conn->host->net_out_bytes += bytes;
-    conn->net_out_bytes += bytes;
+    conn->activity.net_out_bytes += bytes;
 }
 
 /* Sends from the queue. Returns false if the socket is full and a send must be queued to learn when it has room. */
@@ -91,15 +91,15 @@ static void conn_take_output(struct conn *conn) {
 /* True if output should wait for the rest of a pipeline's replies, to save a send. It does not wait for commands that
  * arrive later, so a client that sends continuously is not held up. */
 static bool conn_should_delay_send(struct conn *conn) {
-    if ((reply_order_is_idle(&conn->order) && !conn->turn.is_waiting) || conn->blocked_client != NULL ||
+    if ((reply_order_is_idle(&conn->order) && !conn->is_waiting_for_turn) || conn->blocked_client != NULL ||
         conn->close_after_reply || conn->waiting.count != 0 || conn->out.len >= CONN_LONG_OUTPUT_BYTES)
         return false;
     int64_t now_ns = io_now_ns(conn->host->io);
-    if (conn->delay_until_position == 0) {
-        conn->delay_until_position = conn->turn.is_waiting ? UINT64_MAX : conn->order.next;
-        conn->delay_deadline_ns = now_ns + OUTPUT_DELAY_NS;
+    if (conn->delay.until_position == 0) {
+        conn->delay.until_position = conn->is_waiting_for_turn ? UINT64_MAX : conn->order.next;
+        conn->delay.deadline_ns = now_ns + OUTPUT_DELAY_NS;
     }
-    return conn->order.head < conn->delay_until_position && now_ns < conn->delay_deadline_ns;
+    return conn->order.head < conn->delay.until_position && now_ns < conn->delay.deadline_ns;
 }
 
 /* The socket is broken: the remaining commands run, but nobody can receive their replies. */
@@ -157,7 +157,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         return conn->close_after_reply && reply_order_is_idle(&conn->order) && !conn_try_close(conn);
     if (may_wait && conn_should_delay_send(conn))
         return true;
-    conn->delay_until_position = 0;
+    conn->delay.until_position = 0;
     if (UNLIKELY(conn->waiting.count) && conn_send_queue(conn))
         return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn);
     conn_take_output(conn);

@@ -39,7 +39,7 @@ bool fieldsets_drop(struct conn *conn, struct bytes name) {
         if (!bytes_equal(set->name, name))
             continue;
         *at = set->next;
-        conn->fieldset_bytes -= mem_usable(set);
+        conn->feature_bytes -= mem_usable(set);
         mem_free(set);
         return true;
     }
@@ -51,10 +51,10 @@ int fieldsets_drop_all(struct conn *conn) {
     while (conn->fieldsets != NULL) {
         struct fieldset *set = conn->fieldsets;
         conn->fieldsets = set->next;
+        conn->feature_bytes -= mem_usable(set);
         mem_free(set);
         count++;
     }
-    conn->fieldset_bytes = 0;
     return count;
 }
 
@@ -63,5 +63,5 @@ void fieldsets_put(struct conn *conn, struct bytes name, int count, const struct
     struct fieldset *set = fieldset_new(name, count, fields);
     set->next = conn->fieldsets;
     conn->fieldsets = set;
-    conn->fieldset_bytes += mem_usable(set);
+    conn->feature_bytes += mem_usable(set);
 }

@@ -258,13 +258,13 @@ void acl_enforce_on_secured(struct conn *conn) {
  * Redis, they are checked only if the user may have lost a channel. A subscription that was made as another user,
  * before AUTH, lasts until then. */
 static bool acl_enforce_allows_subscriptions(const struct conn *conn, const struct acl_user *before) {
-    static const enum conn_topic_kind kinds[] = {CONN_CHANNELS, CONN_PATTERNS, CONN_SHARD_CHANNELS};
+    static const enum topic_kind kinds[] = {TOPIC_CHANNELS, TOPIC_PATTERNS, TOPIC_SHARD_CHANNELS};
     if (before == conn->user || acl_keeps_channels(before, conn->user))
         return true;
     for (size_t k = 0; k < COUNT_OF(kinds) && conn->acl_user_id; k++) {
-        for (uint32_t i = 0; i < conn->subscribed[kinds[k]]; i++) {
-            const struct topic *topic = conn->subscriptions->of[kinds[k]][i].topic;
-            if (!acl_may_subscribe(conn->user, topic_name(topic), kinds[k] == CONN_PATTERNS))
+        for (uint32_t i = 0; i < topics_count(conn, kinds[k]); i++) {
+            const struct topic *topic = topics_at(conn, kinds[k], i);
+            if (!acl_may_subscribe(conn->user, topic_name(topic), kinds[k] == TOPIC_PATTERNS))
                 return false;
         }
     }

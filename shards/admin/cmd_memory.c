@@ -63,7 +63,7 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     struct replication_info replication = replication_info(shard->server);
 #define PUT_INT(name, value)                (memory_put_int(out, name, value), count++)
 #define PUT_RATIO(name, part, whole, times) (memory_put_ratio(out, name, part, whole, times), count++)
-    PUT_INT("peak.allocated", info->server->used_peak_bytes);
+    PUT_INT("peak.allocated", info->server->used_peak.bytes);
     PUT_INT("total.allocated", info->used_bytes);
     PUT_INT("startup.allocated", info->server->base_bytes);
     PUT_INT("replication.backlog", (uint64_t)(replication.backlog_bytes - replication.lagging_bytes));
@@ -80,7 +80,7 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_INT("keys.bytes-per-key", info->sum.keys ? sums.since_start / info->sum.keys : 0);
     PUT_INT("dataset.bytes", sums.dataset);
     PUT_RATIO("dataset.percentage", sums.dataset, sums.since_start, 100);
-    PUT_RATIO("peak.percentage", info->used_bytes, info->server->used_peak_bytes, 100);
+    PUT_RATIO("peak.percentage", info->used_bytes, info->server->used_peak.bytes, 100);
     const struct heap_stats *heap = &info->sum.heap;
     PUT_INT("allocator.allocated", heap->allocated);
     PUT_INT("allocator.active", heap->active);
@@ -114,7 +114,7 @@ static void memory_doctor_put(struct shard *shard, const struct info *info, stru
     if (sums.since_start < DOCTOR_SMALL_BYTES) {
         BUF_PUT_LIT(&text, "There is too little data to analyze.\n");
     } else {
-        if (info->server->used_peak_bytes > info->used_bytes / 2 * 3)
+        if (info->server->used_peak.bytes > info->used_bytes / 2 * 3)
             BUF_PUT_LIT(&text,
                         "* Peak: memory was in use in the past that is free now. Partly used pages stay "
                         "resident unless activedefrag is on.\n");

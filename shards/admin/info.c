@@ -187,8 +187,10 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->tracking_clients = shard->tracking->clients;
     a->tracked_keys = shard->tracking->table.keys.count;
     a->tracked_items = shard->tracking->table.items;
-    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
-        a->topics[kind] = pubsub_count_home_topics(shard->pubsub, (enum conn_topic_kind)kind);
+    a->channels = pubsub_count_home_topics(shard->pubsub, TOPIC_CHANNELS);
+    a->patterns = pubsub_count_home_topics(shard->pubsub, TOPIC_PATTERNS);
+    a->shard_channels = pubsub_count_home_topics(shard->pubsub, TOPIC_SHARD_CHANNELS);
+    a->tracking_prefixes = pubsub_count_home_topics(shard->pubsub, TOPIC_PREFIXES);
     a->held_replies = pending_replies_count(shard);
     a->waiting_clients = conn_suspend_count(shard, SUSPEND_PAUSE) + shard->blocking->count;
     a->timed_clients = shard->blocking->timed_count;
@@ -301,8 +303,10 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->tracking_clients += a->tracking_clients;
     sum->tracked_keys += a->tracked_keys;
     sum->tracked_items += a->tracked_items;
-    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
-        sum->topics[kind] += a->topics[kind];
+    sum->channels += a->channels;
+    sum->patterns += a->patterns;
+    sum->shard_channels += a->shard_channels;
+    sum->tracking_prefixes += a->tracking_prefixes;
     sum->held_replies += a->held_replies;
     sum->waiting_clients += a->waiting_clients;
     sum->timed_clients += a->timed_clients;

@@ -55,8 +55,11 @@ struct info_shard {
     uint64_t clients;
     uint64_t watching_clients;
     uint64_t watched_keys;
-    /* Topics with subscribers, each counted by its home shard (pubsub.h). */
-    uint64_t topics[CONN_TOPIC_KINDS];
+    /* The next four count topics with subscribers. Each topic is counted by its home shard (pubsub.h). */
+    uint64_t channels;
+    uint64_t patterns;
+    uint64_t shard_channels;
+    uint64_t tracking_prefixes;
     uint64_t pubsub_clients;
     uint64_t tracking_clients;
     uint64_t tracked_keys;

@@ -141,6 +141,7 @@ struct blocked_client {
     bool is_timed;           /* the client has a deadline */
     bool is_closing;         /* the client's connection is closed */
     bool is_running;         /* a transaction is running the command again */
+    size_t counted_bytes;    /* what this command has added to conn->feature_bytes */
     unsigned parts_out;      /* parts not yet returned by their owners */
 };
 

@@ -66,7 +66,7 @@ static void detach(struct shard *shard, struct blocked_client *w, unsigned excep
     struct blocking *blocking = shard->blocking;
     must(w->request.to.conn->blocked_client == w); /* I1 */
     w->request.to.conn->blocked_client = NULL;
-    w->request.to.conn->blocked_bytes = 0;
+    w->request.to.conn->feature_bytes -= w->counted_bytes;
     w->request.to.conn->is_served = false;
     blocking->count--;
     blocking->timed_count -= w->is_timed;
@@ -167,8 +167,9 @@ static void begin(struct shard *shard, struct blocked_client *w) {
         link_push_back(&blocking->timed_retries, &w->link);
     if (w->is_timed)
         set_timer(shard, w, w->deadline_ms);
+    w->counted_bytes = blocked_client_bytes(w);
+    conn->feature_bytes += w->counted_bytes;
     conn_mark_blocked(conn, w->request.to.position);
-    conn->blocked_bytes = blocked_client_bytes(w);
     if (conn->host->on_memory_change != NULL)
         conn_schedule_flush(conn); /* the flush applies maxmemory-clients */
     /* While the connection is being read, the reply position is not open yet; on_abandoned follows the read. */

@@ -71,8 +71,8 @@ static bool accept_is_protected(const struct shard *shard, const struct conn *co
 
 void accept_add_conn(struct shard *shard, struct conn *conn) {
     link_push_back(&shard->conns, &conn->all_link);
-    conn->id_node.hash = conn->id;
-    hashtable_add(&shard->conns_by_id, &conn->id_node);
+    shard_conn_of(conn)->id_node.hash = conn->id;
+    hashtable_add(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
     conn_user_list(conn);
     shard->conn_count++;
     if (shard->host.on_memory_change != NULL)
@@ -88,6 +88,7 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
         atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
         return;
     }
+    shard_conn_init(conn);
     conn->is_shard_port = socket.is_shard_port;
     if (socket.is_tls)
         conn_secure(conn);

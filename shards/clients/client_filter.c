@@ -156,15 +156,15 @@ static bool has_laddr(const struct condition *c, const struct conn *conn) {
 }
 
 static bool has_name(const struct condition *c, const struct conn *conn) {
-    return has_text(c, conn->name);
+    return has_text(c, conn->labels.name);
 }
 
 static bool has_lib_name(const struct condition *c, const struct conn *conn) {
-    return has_text(c, conn->lib_name);
+    return has_text(c, conn->labels.lib_name);
 }
 
 static bool has_lib_ver(const struct condition *c, const struct conn *conn) {
-    return has_text(c, conn->lib_ver);
+    return has_text(c, conn->labels.lib_ver);
 }
 
 static bool has_user(const struct condition *c, const struct conn *conn) {
@@ -200,15 +200,15 @@ static bool has_flags(const struct condition *c, const struct conn *conn) {
 }
 
 static bool has_capa(const struct condition *c, const struct conn *conn) {
-    return c->text.len == 0 || conn->follows_redirects;
+    return c->text.len == 0 || conn->options.follows_redirects;
 }
 
 static bool is_old(const struct condition *c, const struct conn *conn) {
-    return (conn->host->now_ms - conn->created_ms) / MS_PER_S >= c->number;
+    return (conn->host->now_ms - conn->activity.created_ms) / MS_PER_S >= c->number;
 }
 
 static bool is_idle(const struct condition *c, const struct conn *conn) {
-    return (conn->host->now_ms - conn->last_ms) / MS_PER_S >= c->number;
+    return (conn->host->now_ms - conn->activity.last_ms) / MS_PER_S >= c->number;
 }
 
 static bool is_not_skipped(const struct condition *c, const struct conn *conn) {

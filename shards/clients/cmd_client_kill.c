@@ -22,7 +22,7 @@ struct kill_result {
 
 static bool is_closing(const struct conn *conn) {
     return conn->close_asap ||
-           (conn->close_after_reply && conn_is_drained(conn) && conn->on_sender == NULL) ||
+           (conn->close_after_reply && conn_is_drained(conn) && conn->taker.on_sender == NULL) ||
            (conn->is_primary && conn->close_reason != CONN_OPEN);
 }
 

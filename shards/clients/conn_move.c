@@ -85,11 +85,12 @@ void conn_move_tick(struct shard *shard) {
 
 /* True if nothing but its shard's lists refers to the connection. */
 static bool can_move(const struct conn *conn) {
-    return !conn->is_pinned && !conn->is_shard_port && !conn->is_tls && !conn->is_internal &&
-           !conn->is_monitor && !conn->can_receive_pushes && conn->client_class == CONFIG_CLASS_NORMAL &&
-           conn->repl_link == NULL && conn->migrate_job == NULL && conn->watch_count == 0 &&
-           !conn->is_queueing && conn->large_args == NULL && !conn->close_asap && !conn->close_after_reply &&
-           !conn_has_peer_left(conn) && !conn->is_detached;
+    const struct shard_conn *state = shard_conn_of(conn);
+    return !state->is_pinned && !conn->is_shard_port && !conn->is_tls && !conn->is_internal &&
+           !conn->is_monitor && !state->can_receive_pushes && conn->client_class == CONFIG_CLASS_NORMAL &&
+           state->repl_link == NULL && state->migrate_job == NULL && state->multi == NULL &&
+           conn->input.large_args == NULL && !conn->close_asap && !conn->close_after_reply &&
+           !conn_has_peer_left(conn) && conn->socket_state == CONN_SOCKET_ATTACHED;
 }
 
 /* A shard with this many connections takes no more by moves. */
@@ -110,11 +111,11 @@ static bool reserve_target(struct shard *shard, unsigned to) {
 }
 
 void conn_move_consider(struct shard *shard, struct conn *conn) {
-    struct conn_votes votes = conn->votes;
+    struct shard_conn_votes votes = shard_conn_of(conn)->votes;
     uint64_t count = (uint64_t)votes.local + votes.remote;
     if (count < (YIELD_IS_ON ? SIMULATED_MOVE_VOTES_MIN : MOVE_VOTES_MIN))
         return;
-    conn->votes = (struct conn_votes){0};
+    shard_conn_of(conn)->votes = (struct shard_conn_votes){0};
     bool has_majority = votes.lead >= votes.local + count / 2; /* three quarters of the commands */
     if (has_majority && shard->engine.config->move_clients && shard->conn_move->conn_id == 0 &&
         can_move(conn) && reserve_target(shard, votes.shard)) {
@@ -129,8 +130,9 @@ static void on_arrival(struct shard *shard, struct message *message) {
     struct moved_conn *moved = CONTAINER_OF(message, struct moved_conn, message);
     struct conn *conn = moved->conn;
     conn_set_host(conn, &shard->host);
-    conn->routed_iteration = 0;
-    conn->votes = (struct conn_votes){0}; /* the old votes count this shard as a remote one */
+    shard_conn_of(conn)->route.iteration = 0;
+    shard_conn_of(conn)->votes =
+        (struct shard_conn_votes){0}; /* the old votes count this shard as a remote one */
     if (!INJECTED(MOVE_LISTED_LATE))
         accept_add_conn(shard, conn); /* I1 */
     shard->counters.moved_clients++;
@@ -191,7 +193,7 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
                                  .conn = conn};
     client_eviction_remove(conn);
     link_remove(&conn->all_link);
-    hashtable_remove(&shard->conns_by_id, &conn->id_node);
+    hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
     conn_user_unlist(conn);
     shard->conn_count--;
     conn_set_host(conn, NULL);

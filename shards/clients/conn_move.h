@@ -7,6 +7,7 @@
 #pragma once
 
 #include "net/conn.h"
+#include "shards/runtime/shard_conn.h"
 
 struct shard;
 
@@ -30,7 +31,7 @@ void conn_move_init(struct conn_move *move);
 /* Counts a command that shard `self` routes to shard `owner`. The Boyer-Moore majority vote finds the other shard that
  * gets most of the connection's commands, without a counter per shard. */
 static inline void conn_move_vote(struct conn *conn, unsigned self, unsigned owner) {
-    struct conn_votes *votes = &conn->votes;
+    struct shard_conn_votes *votes = &shard_conn_of(conn)->votes;
     if (owner == self) {
         votes->local++;
         return;

@@ -91,7 +91,8 @@ static enum suspend_reason choose_list(uint32_t waits) {
 }
 
 bool gate_request_postpone(struct shard *shard, struct conn *conn, const struct gate_request *request) {
-    uint32_t exempt = conn->is_exempt_from_pause ? GATE_CLIENT_PAUSES | GATE_BIT(GATE_HOLD) : 0;
+    uint32_t exempt =
+        shard_conn_of(conn)->is_exempt_from_pause ? GATE_CLIENT_PAUSES | GATE_BIT(GATE_HOLD) : 0;
     /* The server's pauses and a hold may last as long as a busy script does. Clients get BUSY instead of waiting, and
      * must be able to kill the script. */
     if (busy_is_any(shard->server))
@@ -125,9 +126,9 @@ static uint32_t find_retry_exemptions(const struct shard *shard, const struct re
         (conn->close_asap && atomic_load(&shard->server->is_stopping)))
         return exempt | ~GATE_BIT(GATE_HOLD);
     /* A transaction with MIGRATE has paused its keys itself, until it has run. */
-    if (conn->migrate_job != NULL)
+    if (shard_conn_of(conn)->migrate_job != NULL)
         exempt |= GATE_BIT(GATE_KEYS_MOVING);
-    return conn->is_exempt_from_pause ? exempt | GATE_CLIENT_PAUSES : exempt;
+    return shard_conn_of(conn)->is_exempt_from_pause ? exempt | GATE_CLIENT_PAUSES : exempt;
 }
 
 enum gate_verdict gate_request_check(struct shard *shard, enum gate_asker asker, const struct request *r,

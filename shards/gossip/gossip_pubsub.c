@@ -77,7 +77,7 @@ static void on_delivery(struct shard *shard, struct message *message) {
     struct delivery *delivery = CONTAINER_OF(message, struct delivery, message);
     for (size_t at = 0; at < delivery->records.len;) {
         struct gossip_message m = read_record(&delivery->records, &at);
-        pubsub_deliver(shard, m.is_sharded ? CONN_SHARD_CHANNELS : CONN_CHANNELS, m.channel, m.payload);
+        pubsub_deliver(shard, m.is_sharded ? TOPIC_SHARD_CHANNELS : TOPIC_CHANNELS, m.channel, m.payload);
     }
     atomic_fetch_sub(&shard->server->gossip->undelivered_bytes, delivery->records.len);
     buf_deinit(&delivery->records);

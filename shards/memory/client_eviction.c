@@ -3,7 +3,7 @@
  * Each shard publishes the usage of its largest client. A shard can close only its own connections, so if another shard
  * has a larger client, it asks that shard to evict.
  *
- *   I1  server->client_bytes plus all shards' unpublished_bytes is the sum of conn->eviction_bytes over all
+ *   I1  server->client_bytes plus all shards' unpublished_bytes is the sum of shard_conn.eviction_bytes over all
  *       connections. Together the shards leave at most 1/CLIENT_EVICTION_SLACK_DIVISOR of the limit unpublished.
  *   I2  largest_bytes is an upper bound on the usage of each evictable connection of the shard. A scan makes it exact
  *       before an eviction. */
@@ -39,7 +39,7 @@ static bool client_eviction_is_over(const struct shard *shard) {
 }
 
 static bool client_eviction_may_close(const struct conn *conn) {
-    return !conn->is_no_evict && !conn->is_internal && !conn->close_asap &&
+    return !conn->options.is_no_evict && !conn->is_internal && !conn->close_asap &&
            conn->client_class != CONFIG_CLASS_REPLICA;
 }
 
@@ -52,10 +52,10 @@ static void client_eviction_publish(struct shard *shard) {
 static void client_eviction_set(struct conn *conn, size_t bytes) {
     struct shard *shard = conn->host->ctx;
     struct client_eviction *state = shard->client_eviction;
-    state->unpublished_bytes += bytes - conn->eviction_bytes;
+    state->unpublished_bytes += bytes - shard_conn_of(conn)->eviction_bytes;
     if (state->unpublished_bytes + state->slack_bytes > 2 * state->slack_bytes)
         client_eviction_publish(shard);
-    conn->eviction_bytes = bytes;
+    shard_conn_of(conn)->eviction_bytes = bytes;
     if (bytes > atomic_load_explicit(&shard->client_eviction->largest_bytes, memory_order_relaxed))
         atomic_store_explicit(&shard->client_eviction->largest_bytes, bytes, memory_order_relaxed); /* I2 */
 }
@@ -67,7 +67,7 @@ bool client_eviction_update_usage(struct conn *conn) {
         /* The connection is about to close, and counting it would make another shard evict a client meanwhile. */
         output_limit_is_exceeded(shard, conn))
         return false;
-    bool is_new = bytes != conn->eviction_bytes;
+    bool is_new = bytes != shard_conn_of(conn)->eviction_bytes;
     if (is_new)
         client_eviction_set(conn, bytes);
     bool is_over = client_eviction_is_over(shard);
@@ -77,7 +77,7 @@ bool client_eviction_update_usage(struct conn *conn) {
 }
 
 void client_eviction_remove(struct conn *conn) {
-    if (conn->eviction_bytes)
+    if (shard_conn_of(conn)->eviction_bytes)
         client_eviction_set(conn, 0);
 }
 
@@ -102,12 +102,12 @@ void client_eviction_configure(struct shard *shard) {
 static struct conn *client_eviction_find(struct shard *shard) {
     struct conn *largest = NULL;
     LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
-        if (client_eviction_may_close(conn) && conn->eviction_bytes &&
-            (!largest || conn->eviction_bytes > largest->eviction_bytes))
+        if (client_eviction_may_close(conn) && shard_conn_of(conn)->eviction_bytes &&
+            (!largest || shard_conn_of(conn)->eviction_bytes > shard_conn_of(largest)->eviction_bytes))
             largest = conn;
     }
-    atomic_store_explicit(&shard->client_eviction->largest_bytes, largest ? largest->eviction_bytes : 0,
-                          memory_order_relaxed);
+    atomic_store_explicit(&shard->client_eviction->largest_bytes,
+                          largest ? shard_conn_of(largest)->eviction_bytes : 0, memory_order_relaxed);
     return largest;
 }
 

@@ -180,13 +180,14 @@ bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const stru
     if (eviction_fits(shard, 0) || !eviction_is_allowed(shard) || busy_is_any(shard->server))
         return false;
     (void)memory_reclaim_start(shard);
-    bool is_observer =
-        conn->can_receive_pushes || command->scope == SCOPE_NODE || command->scope == SCOPE_ALL;
-    bool is_first_wait = reclaim->state == RECLAIM_RUNNING && conn->reclaim_command != conn->commands + 1;
+    bool is_observer = shard_conn_of(conn)->can_receive_pushes || command->scope == SCOPE_NODE ||
+                       command->scope == SCOPE_ALL;
+    bool is_first_wait = reclaim->state == RECLAIM_RUNNING &&
+                         shard_conn_of(conn)->reclaim_command != conn->activity.commands + 1;
     if (!reclaim_is_active(reclaim) ||
         !((is_observer && is_first_wait) || (may_grow && eviction_is_behind(shard))))
         return false;
-    conn->reclaim_command = conn->commands + 1;
+    shard_conn_of(conn)->reclaim_command = conn->activity.commands + 1;
     conn_suspend(conn, SUSPEND_RECLAIM);
     return true;
 }

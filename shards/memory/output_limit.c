@@ -5,7 +5,7 @@
  * iteration.
  *
  * Replies that other shards have built are not in the connection's buffers yet. Large ones are counted in
- * conn->undelivered_bytes as soon as they exist, so that a pipeline cannot pile them up beyond the limit. */
+ * shard_conn.undelivered_bytes as soon as they exist, so that a pipeline cannot pile them up beyond the limit. */
 #include "shards/memory/output_limit.h"
 
 #include "core/base/min_max.h"
@@ -53,7 +53,7 @@ void output_limit_check(struct conn *conn) {
         (conn->client_class == CONFIG_CLASS_REPLICA && conn->reply_mode == CONN_REPLY_OFF))
         bytes = 0;
     bool is_over_unauth_limit =
-        !conn->is_authenticated && !conn->has_logged_out && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;
+        !conn->is_authenticated && !conn->login.has_logged_out && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;
     if (!is_over_unauth_limit &&
         !output_limit_is_over(&config->client_output_buffer_limit.of[conn->client_class], bytes,
                               conn->host->now_ms, &conn->soft_limit_since_ms))
@@ -70,7 +70,7 @@ void output_limit_check(struct conn *conn) {
 
 size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn) {
     size_t bytes = shard->client_eviction->limit_bytes;
-    return bytes == 0 || conn == NULL || conn->is_primary || conn->is_no_evict ? SIZE_MAX : bytes;
+    return bytes == 0 || conn == NULL || conn->is_primary || conn->options.is_no_evict ? SIZE_MAX : bytes;
 }
 
 /* The lower of the class's hard limit and `clients_bytes`. */
@@ -115,7 +115,8 @@ size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, st
     size_t bytes = reply->len == begin ? 0 : output_limit_counted_bytes(buf_span_from(reply, begin), is_part);
     if (LIKELY(bytes == 0))
         return 0;
-    size_t total = bytes + atomic_fetch_add_explicit(&conn->undelivered_bytes, bytes, memory_order_relaxed);
+    size_t total = bytes + atomic_fetch_add_explicit(&shard_conn_of(conn)->undelivered_bytes, bytes,
+                                                     memory_order_relaxed);
     /* conn_output_bytes is not used, because during a visit the socket belongs to another thread. */
     if (conn->host == &shard->host)
         total += conn->waiting.bytes + buf_size(&conn->out) + conn->order.stored_bytes;

@@ -3,7 +3,7 @@
  * The command is admitted again before it deletes anything, so it respects a CLIENT PAUSE or a failover that began
  * during the transfer.
  *
- *   I1  conn->migrate_job changes only while no command is in flight, so the handler may read it on any shard. */
+ *   I1  shard_conn.migrate_job changes only while no command is in flight, so the handler may read it on any shard. */
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
@@ -16,8 +16,8 @@
 enum { EXEC_COMMANDS_MAX = 1024 };
 
 static void detach(struct conn *conn) {
-    conn->migrate_job->conn = NULL;
-    conn->migrate_job = NULL;
+    shard_conn_of(conn)->migrate_job->conn = NULL;
+    shard_conn_of(conn)->migrate_job = NULL;
 }
 
 /* Creates the job for one MIGRATE and appends it after `last`, which may be NULL. Returns the new last job. Invalid
@@ -39,7 +39,7 @@ static struct migrate_job *add_job(struct shard *shard, struct conn *conn, struc
         .db = conn->db,
         .first = last ? last->first : job,
         .previous = last,
-        .queued_argv = conn->is_queueing ? argv : NULL,
+        .queued_argv = shard_conn_of(conn)->is_queueing ? argv : NULL,
     };
     key_transfer_init(&job->transfer, &options, shard->engine.hash_seed);
     job->transfer.is_asking = shard->engine.config->cluster_enabled;
@@ -49,14 +49,14 @@ static struct migrate_job *add_job(struct shard *shard, struct conn *conn, struc
 }
 
 static void start_job(struct shard *shard, struct conn *conn, const struct conn_request *request) {
-    const struct multi_batch *queue = conn->is_queueing ? multi_queued(conn) : NULL;
+    const struct multi_batch *queue = shard_conn_of(conn)->is_queueing ? multi_queued(conn) : NULL;
     struct migrate_job *last = queue ? NULL : add_job(shard, conn, NULL, request->argc, request->argv);
     for (unsigned i = 0; queue != NULL && i < queue->count; i++)
         if (queue->items[i].command->id == COMMAND_MIGRATE)
             last = add_job(shard, conn, last, queue->items[i].argc, queue->items[i].argv);
     if (last == NULL)
         return;
-    struct migrate_job *job = conn->migrate_job = last->first;
+    struct migrate_job *job = shard_conn_of(conn)->migrate_job = last->first;
     job->conn = conn;
     job->message.run = migrate_queue__add;
     link_push_back(&shard->migration->jobs, &job->home_link);
@@ -73,7 +73,7 @@ bool migration_is_migrate_exec(const struct conn *conn) {
         if (command->id != COMMAND_MIGRATE && (command_may_write(command) || command->id == COMMAND_SELECT))
             return false;
     }
-    return conn->watch_count == 0 && !multi_is_aborted(conn);
+    return multi_watch_count(conn) == 0 && !multi_is_aborted(conn);
 }
 
 bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const struct conn_request *request) {
@@ -81,9 +81,9 @@ bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const st
         conn->wait_position = conn->order.next;
         return true;
     }
-    if (conn->migrate_job == NULL)
+    if (shard_conn_of(conn)->migrate_job == NULL)
         start_job(shard, conn, request);
-    return conn->migrate_job != NULL && !conn->migrate_job->is_sent;
+    return shard_conn_of(conn)->migrate_job != NULL && !shard_conn_of(conn)->migrate_job->is_sent;
 }
 
 void cmd_migrate__on_sent(struct shard *shard, struct message *message) {
@@ -95,18 +95,20 @@ void cmd_migrate__on_sent(struct shard *shard, struct message *message) {
 }
 
 void migration_forget_finished(struct conn *conn) {
-    if (conn->migrate_job != NULL && conn->migrate_job->is_routed && !conn_is_before_wait_position(conn))
+    if (shard_conn_of(conn)->migrate_job != NULL && shard_conn_of(conn)->migrate_job->is_routed &&
+        !conn_is_before_wait_position(conn))
         detach(conn);
 }
 
 void migration_note_routed(struct conn *conn) {
-    conn->migrate_job->is_routed = true;
+    shard_conn_of(conn)->migrate_job->is_routed = true;
     conn->wait_position = conn->order.next; /* I1 */
 }
 
 void migration_conn_gone(struct conn *conn) {
-    if (conn->migrate_job != NULL)
+    if (shard_conn_of(conn)->migrate_job != NULL)
         detach(conn);
+    mem_free(shard_conn_of(conn)->slot_peer);
 }
 
 void cmd_migrate__run(struct shard *shard) {
@@ -125,7 +127,8 @@ void cmd_migrate__run(struct shard *shard) {
 /* Returns the job of the running MIGRATE, or NULL if its keys have not been sent. */
 static const struct migrate_job *find_job(const struct exec *x) {
     const struct shard *shard = x->host;
-    const struct migrate_job *job = exec_is_replay(x) ? NULL : shard->current->to.conn->migrate_job; /* I1 */
+    const struct migrate_job *job =
+        exec_is_replay(x) ? NULL : shard_conn_of(shard->current->to.conn)->migrate_job; /* I1 */
     while (job != NULL && x->is_nested && job->queued_argv != x->argv)
         job = job->next;
     return job;

@@ -1,4 +1,5 @@
 /* cmd_slot_migration.c: CLUSTER MIGRATION for operators, and CLUSTER SYNCSLOTS from other nodes. On shard 0. */
+#include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/request/deferred.h"
@@ -111,13 +112,16 @@ static const struct request *request_of(const struct exec *x) {
 }
 
 /* SYNCSLOTS CONF stores the peer's options in its connection, which may belong to another shard. That shard does not
- * access these fields meanwhile, because the connection's later commands wait for this reply. */
+ * access the options meanwhile, because the connection's later commands wait for this reply. */
 static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
+    struct shard_conn *state = shard_conn_of(request_of(x)->to.conn);
+    if (state->slot_peer == NULL)
+        state->slot_peer = mem_zalloc(sizeof *state->slot_peer);
     for (int i = 3; i + 1 < x->argc; i += 2) {
         if (bytes_is_word(x->argv[i], "capa") && bytes_is_word(x->argv[i + 1], "basalt"))
-            request_of(x)->to.conn->is_peer_basalt = true;
+            state->slot_peer->is_basalt = true;
         if (bytes_is_word(x->argv[i], "node-id") &&
-            !slot_task_parse_id(x->argv[i + 1], request_of(x)->to.conn->peer_node_id)) {
+            !slot_task_parse_id(x->argv[i + 1], state->slot_peer->node_id)) {
             resp_errorf(x->out, "ERR Invalid node id");
             return;
         }
@@ -130,8 +134,9 @@ static void on_sync(struct exec *x, struct slot_tasks *tasks) {
     unsigned owner = read_slots(x, 4, &task);
     if (owner == CLUSTER_VIEW_NONE)
         return;
-    if (!slot_task_parse_id(x->argv[3], task.id) ||
-        !slot_task_parse_id(bytes_cstr(request_of(x)->to.conn->peer_node_id), task.dest)) {
+    const struct slot_peer *peer = shard_conn_of(request_of(x)->to.conn)->slot_peer;
+    if (!slot_task_parse_id(x->argv[3], task.id) || peer == NULL ||
+        !slot_task_parse_id(bytes_cstr(peer->node_id), task.dest)) {
         resp_errorf(x->out, "ERR Invalid task id, or no SYNCSLOTS CONF NODE-ID");
     } else if (owner != CLUSTER_VIEW_MYSELF) {
         resp_errorf(x->out, "ERR This node is not the owner of the slots");

@@ -68,7 +68,8 @@ bool migration_is_migrate_exec(const struct conn *conn);
  * sent. */
 bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const struct conn_request *request);
 
-/* Clears conn->migrate_job if its command has ended. Call before each command of a connection that has such a job. */
+/* Clears shard_conn.migrate_job if its command has ended. Call before each command of a connection that has such a
+ * job. */
 void migration_forget_finished(struct conn *conn);
 
 /* Call when a connection that has a migrate_job has consumed a command, whether that was routed or rejected. */
@@ -76,6 +77,7 @@ void migration_note_routed(struct conn *conn);
 
 /* ---- notifications; the caller holds the baton ---- */
 
+/* Frees the connection's migration state, just before the connection itself is freed. */
 void migration_conn_gone(struct conn *conn);
 
 /* For hooks.on_key_changed. */

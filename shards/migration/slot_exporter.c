@@ -130,7 +130,7 @@ struct slot_exporter *slot_exporter__new(struct slot_task *task, const struct re
     struct slot_exporter *exporter = mem_alloc(sizeof *exporter);
     *exporter = (struct slot_exporter){.task = task,
                                        .main = channel_of(request),
-                                       .is_to_basalt = request->to.conn->is_peer_basalt,
+                                       .is_to_basalt = shard_conn_of(request->to.conn)->slot_peer->is_basalt,
                                        .acked_bytes = -1,
                                        .pause.has_key = export_has_key,
                                        .has_new_ack = true};

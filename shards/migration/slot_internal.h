@@ -9,6 +9,13 @@
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
 
+/* What another node has said about itself with CLUSTER SYNCSLOTS CONF. It belongs to that node's connection
+ * (shard_conn.slot_peer). */
+struct slot_peer {
+    char node_id[SLOT_TASK_ID_CHARS + 1]; /* from NODE-ID; empty until then */
+    bool is_basalt;                       /* from CAPA */
+};
+
 struct slot_tasks {
     /* The running task, from its creation until its last attempt has been cleaned up; else NULL. During an attempt,
      * either `importer` or `exporter` is set. */

@@ -15,7 +15,7 @@ enum { REDIRECT_NONE = -1, REDIRECT_MISSING = -2 }; /* special values for the re
 
 /* Parsed options. The prefixes stay in argv. */
 struct tracking_options {
-    uint8_t mode; /* enum conn_tracking */
+    uint8_t mode; /* a mask of enum tracking_flag */
     bool is_off;
     int64_t redirect; /* the client ID after REDIRECT; 0: none */
     int prefix_count;
@@ -54,11 +54,11 @@ static bool parse_options(const struct request *r, int found, struct tracking_op
     static const struct {
         const char *word;
         uint8_t mode;
-    } words[] = {{"bcast", CONN_TRACKING_BROADCAST},
-                 {"optin", CONN_TRACKING_OPTIN},
-                 {"optout", CONN_TRACKING_OPTOUT},
-                 {"noloop", CONN_TRACKING_NOLOOP}};
-    *w = (struct tracking_options){.mode = CONN_TRACKING_ON};
+    } words[] = {{"bcast", TRACKING_BROADCAST},
+                 {"optin", TRACKING_OPTIN},
+                 {"optout", TRACKING_OPTOUT},
+                 {"noloop", TRACKING_NOLOOP}};
+    *w = (struct tracking_options){.mode = TRACKING_ON};
     for (int i = 3; i < r->argc; i++) {
         bool has_more = i + 1 < r->argc;
         size_t k = 0;
@@ -89,19 +89,19 @@ static bool parse_options(const struct request *r, int found, struct tracking_op
 
 /* Checks that the options are compatible with each other and with the connection's current mode. */
 static bool check_modes(const struct conn *conn, const struct tracking_options *w, struct resp_out *out) {
-    uint8_t had = conn->tracking;
-    if (!(w->mode & CONN_TRACKING_BROADCAST) && w->prefix_count)
+    uint8_t had = tracking_mode(conn);
+    if (!(w->mode & TRACKING_BROADCAST) && w->prefix_count)
         return refuse(out, "ERR PREFIX option requires BCAST mode to be enabled");
-    if (had && ((had ^ w->mode) & CONN_TRACKING_BROADCAST))
+    if (had && ((had ^ w->mode) & TRACKING_BROADCAST))
         return refuse(out,
                       "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and "
                       "then re-enabling it with a different mode.");
-    if ((w->mode & CONN_TRACKING_BROADCAST) && (w->mode & (CONN_TRACKING_OPTIN | CONN_TRACKING_OPTOUT)))
+    if ((w->mode & TRACKING_BROADCAST) && (w->mode & (TRACKING_OPTIN | TRACKING_OPTOUT)))
         return refuse(out, "ERR OPTIN and OPTOUT are not compatible with BCAST");
-    if ((w->mode & CONN_TRACKING_OPTIN) && (w->mode & CONN_TRACKING_OPTOUT))
+    if ((w->mode & TRACKING_OPTIN) && (w->mode & TRACKING_OPTOUT))
         return refuse(out, "ERR You can't specify both OPTIN mode and OPTOUT mode");
-    if (((w->mode & CONN_TRACKING_OPTIN) && (had & CONN_TRACKING_OPTOUT)) ||
-        ((w->mode & CONN_TRACKING_OPTOUT) && (had & CONN_TRACKING_OPTIN)))
+    if (((w->mode & TRACKING_OPTIN) && (had & TRACKING_OPTOUT)) ||
+        ((w->mode & TRACKING_OPTOUT) && (had & TRACKING_OPTIN)))
         return refuse(out,
                       "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and "
                       "then re-enabling it with a different mode.");
@@ -117,8 +117,8 @@ static bool overlap(struct bytes a, struct bytes b) {
 static bool find_overlap(const struct conn *conn, struct bytes prefix, struct bytes *first_out) {
     bool is_found = false;
     *first_out = BYTES_NONE;
-    for (uint32_t i = 0; i < conn->subscribed[CONN_PREFIXES]; i++) {
-        struct bytes had = topic_name(conn->subscriptions->of[CONN_PREFIXES][i].topic);
+    for (uint32_t i = 0; i < topics_count(conn, TOPIC_PREFIXES); i++) {
+        struct bytes had = topic_name(topics_at(conn, TOPIC_PREFIXES, i));
         if (overlap(had, prefix) && (!is_found || bytes_compare(had, *first_out) < 0)) {
             *first_out = had;
             is_found = true;
@@ -167,20 +167,18 @@ static void tracking_change(struct shard *shard, const struct request *r, int fo
         resp_ok(out);
         return;
     }
-    bool is_broadcast = (w.mode & CONN_TRACKING_BROADCAST) != 0;
+    bool is_broadcast = (w.mode & TRACKING_BROADCAST) != 0;
     if (!check_modes(conn, &w, out) || (is_broadcast && !check_prefixes(conn, r, out)))
         return;
     if (!conn->close_asap) { /* a closing connection was already cleaned up */
-        shard->tracking->clients += conn->tracking == 0;
-        conn->tracking = w.mode;
-        conn->redirect = (uint64_t)w.redirect;
-        conn->redirect_shard = (uint16_t)MAX_OF(found, 0);
-        conn->can_receive_pushes = true;
+        tracking_start(conn, (struct tracking_client){.redirect = (uint64_t)w.redirect,
+                                                      .redirect_shard = (uint16_t)MAX_OF(found, 0),
+                                                      .mode = w.mode});
         int at = 3;
         for (const struct bytes *p; is_broadcast && (p = next_prefix(r->argc, r->argv, &at)) != NULL;)
-            pubsub_subscribe(shard, conn, CONN_PREFIXES, *p);
+            pubsub_subscribe(shard, conn, TOPIC_PREFIXES, *p);
         if (is_broadcast && w.prefix_count == 0)
-            pubsub_subscribe(shard, conn, CONN_PREFIXES, BYTES_NONE);
+            pubsub_subscribe(shard, conn, TOPIC_PREFIXES, BYTES_NONE);
     }
     resp_ok(out);
 }
@@ -210,7 +208,7 @@ static void tracking_collect(struct shard *shard, const void *input, void *resul
     struct conn *target = shard_find_conn(shard, redirect_id(r));
     *(bool *)result = target != NULL;
     if (target != NULL)
-        target->is_pinned = true; /* the target must not move, because the caller remembers its shard */
+        shard_conn_of(target)->is_pinned = true; /* the caller remembers the target's shard */
     if (has_word(r, "bcast"))
         tracking_begin_broadcast(shard);
 }
@@ -221,7 +219,7 @@ static void tracking_finish(struct shard *shard, struct scatter_gather *gather, 
         if (*(const bool *)scatter_gather_result(gather, i))
             found = (int)i;
     tracking_change(shard, scatter_gather_request(gather), found, out);
-    subscriber_index_remove(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, shard->index);
+    subscriber_index_remove(shard->server->subscribers, TOPIC_PREFIXES, BYTES_NONE, shard->index);
 }
 
 static const struct scatter_gather_ops tracking_ops = {
@@ -235,14 +233,14 @@ void cmd_client_tracking(struct exec *x) {
     }
     /* Count as a BCAST client until all shards have answered. A shard that found no such client in the index would stop
      * reporting its changes. */
-    subscriber_index_add(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, shard->index);
+    subscriber_index_add(shard->server->subscribers, TOPIC_PREFIXES, BYTES_NONE, shard->index);
     scatter_gather_start_with_request(x, &tracking_ops);
 }
 
 /* ---- other subcommands ---- */
 
 void cmd_client_caching(struct exec *x) {
-    uint8_t mode = x->conn->tracking;
+    uint8_t mode = tracking_mode(x->conn);
     bool is_yes = bytes_is_word(x->argv[2], "yes");
     if (!mode) {
         refuse(
@@ -251,35 +249,41 @@ void cmd_client_caching(struct exec *x) {
             "mode enabled");
     } else if (!is_yes && !bytes_is_word(x->argv[2], "no")) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
-    } else if (is_yes && !(mode & CONN_TRACKING_OPTIN)) {
+    } else if (is_yes && !(mode & TRACKING_OPTIN)) {
         refuse(x->out, "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.");
-    } else if (!is_yes && !(mode & CONN_TRACKING_OPTOUT)) {
+    } else if (!is_yes && !(mode & TRACKING_OPTOUT)) {
         refuse(x->out, "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.");
     } else {
-        x->conn->tracking |= CONN_TRACKING_CACHING;
+        shard_conn_of(x->conn)->tracking->mode |= TRACKING_CACHING;
         resp_ok(x->out);
     }
 }
 
+/* The redirect target as clients see it: -1 without tracking, and 0 without a redirect. */
+static int64_t shown_redirect(const struct conn *conn) {
+    return tracking_mode(conn) != 0 ? (int64_t)tracking_redirect_id(conn) : -1;
+}
+
 void cmd_client_getredir(struct exec *x) {
-    resp_int(x->out, conn_redirect(x->conn));
+    resp_int(x->out, shown_redirect(x->conn));
 }
 
 void cmd_client_trackinginfo(struct exec *x) {
     const struct conn *conn = x->conn;
+    uint8_t mode = tracking_mode(conn);
     const struct {
         const char *word;
         bool is_shown;
     } flags[] = {
-        {"off", !conn->tracking},
-        {"on", conn->tracking},
-        {"bcast", conn->tracking & CONN_TRACKING_BROADCAST},
-        {"optin", conn->tracking & CONN_TRACKING_OPTIN},
-        {"caching-yes", (conn->tracking & CONN_TRACKING_OPTIN) && (conn->tracking & CONN_TRACKING_CACHING)},
-        {"optout", conn->tracking & CONN_TRACKING_OPTOUT},
-        {"caching-no", (conn->tracking & CONN_TRACKING_OPTOUT) && (conn->tracking & CONN_TRACKING_CACHING)},
-        {"noloop", conn->tracking & CONN_TRACKING_NOLOOP},
-        {"broken_redirect", conn->tracking & CONN_TRACKING_BROKEN},
+        {"off", !mode},
+        {"on", mode},
+        {"bcast", mode & TRACKING_BROADCAST},
+        {"optin", mode & TRACKING_OPTIN},
+        {"caching-yes", (mode & TRACKING_OPTIN) && (mode & TRACKING_CACHING)},
+        {"optout", mode & TRACKING_OPTOUT},
+        {"caching-no", (mode & TRACKING_OPTOUT) && (mode & TRACKING_CACHING)},
+        {"noloop", mode & TRACKING_NOLOOP},
+        {"broken_redirect", mode & TRACKING_BROKEN},
     };
     resp_map(x->out, 3);
     resp_bulk_cstr(x->out, "flags");
@@ -292,9 +296,9 @@ void cmd_client_trackinginfo(struct exec *x) {
         }
     resp_defer_set(x->out, mark, count);
     resp_bulk_cstr(x->out, "redirect");
-    resp_int(x->out, conn_redirect(conn));
+    resp_int(x->out, shown_redirect(conn));
     resp_bulk_cstr(x->out, "prefixes");
-    resp_array(x->out, conn->subscribed[CONN_PREFIXES]);
-    for (uint32_t i = 0; i < conn->subscribed[CONN_PREFIXES]; i++)
-        resp_bulk(x->out, topic_name(conn->subscriptions->of[CONN_PREFIXES][i].topic));
+    resp_array(x->out, topics_count(conn, TOPIC_PREFIXES));
+    for (uint32_t i = 0; i < topics_count(conn, TOPIC_PREFIXES); i++)
+        resp_bulk(x->out, topic_name(topics_at(conn, TOPIC_PREFIXES, i)));
 }

@@ -24,18 +24,18 @@
 static const struct {
     const char *subscribe;
     const char *unsubscribe;
-} words[CONN_TOPIC_KINDS] = {
-    [CONN_CHANNELS] = {"subscribe", "unsubscribe"},
-    [CONN_PATTERNS] = {"psubscribe", "punsubscribe"},
-    [CONN_SHARD_CHANNELS] = {"ssubscribe", "sunsubscribe"},
+} words[TOPIC_KINDS] = {
+    [TOPIC_CHANNELS] = {"subscribe", "unsubscribe"},
+    [TOPIC_PATTERNS] = {"psubscribe", "punsubscribe"},
+    [TOPIC_SHARD_CHANNELS] = {"ssubscribe", "sunsubscribe"},
 };
 
 /* Returns the subscription count for the reply to a SUBSCRIBE or UNSUBSCRIBE. Channels and patterns count together, and
  * shard channels separately. */
-static int64_t topics_left(const struct conn *conn, enum conn_topic_kind kind) {
-    if (kind == CONN_SHARD_CHANNELS)
-        return conn->subscribed[CONN_SHARD_CHANNELS];
-    return (int64_t)conn->subscribed[CONN_CHANNELS] + conn->subscribed[CONN_PATTERNS];
+static int64_t topics_left(const struct conn *conn, enum topic_kind kind) {
+    if (kind == TOPIC_SHARD_CHANNELS)
+        return topics_count(conn, TOPIC_SHARD_CHANNELS);
+    return (int64_t)topics_count(conn, TOPIC_CHANNELS) + topics_count(conn, TOPIC_PATTERNS);
 }
 
 static void reply_change(struct resp_out *out, const char *word, struct bytes name, int64_t left) {
@@ -45,14 +45,14 @@ static void reply_change(struct resp_out *out, const char *word, struct bytes na
     resp_int(out, left);
 }
 
-static enum conn_topic_kind subscribe_kind(const struct command *command) {
+static enum topic_kind subscribe_kind(const struct command *command) {
     if (command_has(command, TRAIT_SHARD_CHANNELS))
-        return CONN_SHARD_CHANNELS;
-    return command->id == COMMAND_PSUBSCRIBE ? CONN_PATTERNS : CONN_CHANNELS;
+        return TOPIC_SHARD_CHANNELS;
+    return command->id == COMMAND_PSUBSCRIBE ? TOPIC_PATTERNS : TOPIC_CHANNELS;
 }
 
 static void subscribe_all(struct shard *shard, const struct request *r, struct resp_out *out) {
-    enum conn_topic_kind kind = subscribe_kind(r->command);
+    enum topic_kind kind = subscribe_kind(r->command);
     struct conn *conn = r->to.conn;
     for (int i = 1; i < r->argc; i++) {
         if (!conn->close_asap) /* a closing connection was already cleaned up */
@@ -131,10 +131,10 @@ static void subscribe(struct exec *x) {
     announce(shard);
 }
 
-static void unsubscribe_all(struct exec *x, enum conn_topic_kind kind) {
+static void unsubscribe_all(struct exec *x, enum topic_kind kind) {
     struct conn *conn = x->conn;
     int64_t left = topics_left(conn, kind);
-    uint32_t count = conn->subscribed[kind];
+    uint32_t count = topics_count(conn, kind);
     if (count == 0) {
         resp_push(x->out, 3);
         resp_bulk_cstr(x->out, words[kind].unsubscribe);
@@ -143,12 +143,11 @@ static void unsubscribe_all(struct exec *x, enum conn_topic_kind kind) {
         return;
     }
     for (uint32_t i = 0; i < count; i++)
-        reply_change(x->out, words[kind].unsubscribe, topic_name(conn->subscriptions->of[kind][i].topic),
-                     --left);
+        reply_change(x->out, words[kind].unsubscribe, topic_name(topics_at(conn, kind, i)), --left);
     pubsub_unsubscribe_kind(x->host, conn, kind);
 }
 
-static void unsubscribe(struct exec *x, enum conn_topic_kind kind) {
+static void unsubscribe(struct exec *x, enum topic_kind kind) {
     if (x->argc == 1) {
         unsubscribe_all(x, kind);
         return;
@@ -175,15 +174,15 @@ void cmd_ssubscribe(struct exec *x) {
 }
 
 void cmd_unsubscribe(struct exec *x) {
-    unsubscribe(x, CONN_CHANNELS);
+    unsubscribe(x, TOPIC_CHANNELS);
 }
 
 void cmd_punsubscribe(struct exec *x) {
-    unsubscribe(x, CONN_PATTERNS);
+    unsubscribe(x, TOPIC_PATTERNS);
 }
 
 void cmd_sunsubscribe(struct exec *x) {
-    unsubscribe(x, CONN_SHARD_CHANNELS);
+    unsubscribe(x, TOPIC_SHARD_CHANNELS);
 }
 
 /* ---- publishing ---- */
@@ -240,8 +239,8 @@ void cmd_spublish(struct exec *x) {
 
 /* ---- PUBSUB ---- */
 
-static enum conn_topic_kind query_kind(const struct request *r) {
-    return command_has(r->command, TRAIT_SHARD_CHANNELS) ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
+static enum topic_kind query_kind(const struct request *r) {
+    return command_has(r->command, TRAIT_SHARD_CHANNELS) ? TOPIC_SHARD_CHANNELS : TOPIC_CHANNELS;
 }
 
 struct channels_result {
@@ -251,7 +250,7 @@ struct channels_result {
 
 /* Counts the topics that match `pattern` (NULL: all), and writes their names to `out` unless it is NULL. One shard
  * reports a topic: its home or, for a shard port, the port's shard if it has subscribers there. */
-static size_t report_topics(struct shard *shard, const struct request *r, enum conn_topic_kind kind,
+static size_t report_topics(struct shard *shard, const struct request *r, enum topic_kind kind,
                             const struct bytes *pattern, struct resp_out *out) {
     if (!port_request_covers(r, shard->index))
         return 0;
@@ -360,7 +359,7 @@ void cmd_pubsub_shardnumsub(struct exec *x) {
 }
 
 static void numpat_collect(struct shard *shard, const void *input, void *result) {
-    *(uint32_t *)result = (uint32_t)report_topics(shard, input, CONN_PATTERNS, NULL, NULL);
+    *(uint32_t *)result = (uint32_t)report_topics(shard, input, TOPIC_PATTERNS, NULL, NULL);
 }
 
 static void numpat_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {

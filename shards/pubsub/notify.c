@@ -31,8 +31,8 @@ struct notify_event {
     size_t key_len;
     size_t fields_len;
     int db;
-    enum conn_topic_kind kind; /* for a message: channel or shard channel */
-    struct push_cause cause;   /* the command that has caused it */
+    enum topic_kind kind;    /* for a message: channel or shard channel */
+    struct push_cause cause; /* the command that has caused it */
 };
 
 /* The events for one shard. */
@@ -109,7 +109,7 @@ static void notify_message(struct shard *shard, const struct notify_channel *cha
     } else {
         size_t at = text->len;
         notify_expand(text, channel->payload, e, field);
-        pubsub_deliver(shard, CONN_CHANNELS, bytes_of(text->ptr, at),
+        pubsub_deliver(shard, TOPIC_CHANNELS, bytes_of(text->ptr, at),
                        bytes_of(text->ptr + at, text->len - at));
     }
     buf_clear(text, NOTIFY_KEEP_BYTES);
@@ -211,7 +211,7 @@ static bool notify_collect(struct shard *shard, unsigned to, struct notify_event
     return batch->len >= NOTIFY_BATCH_BYTES_MAX;
 }
 
-void notify_collect_message(struct shard *shard, unsigned to, enum conn_topic_kind kind, struct bytes channel,
+void notify_collect_message(struct shard *shard, unsigned to, enum topic_kind kind, struct bytes channel,
                             struct bytes payload) {
     if (notify_collect(shard, to, (struct notify_event){.kind = kind}, channel, payload))
         shard_send_collected(shard);

@@ -17,7 +17,7 @@
  * The caller holds the shard's baton. */
 #pragma once
 
-#include "net/conn.h"
+#include "shards/pubsub/topics.h"
 
 struct command;
 struct message;
@@ -31,7 +31,7 @@ void notify_end_batch(struct shard *shard);
 
 /* Adds a copy of a transaction's message to the events for shard `to`. That shard delivers it on arrival, without
  * waiting for the lock on its subscribers, which the transaction holds (publish_txn.h). */
-void notify_collect_message(struct shard *shard, unsigned to, enum conn_topic_kind kind, struct bytes channel,
+void notify_collect_message(struct shard *shard, unsigned to, enum topic_kind kind, struct bytes channel,
                             struct bytes payload);
 
 /* Takes a message, which runs on shard `to` after what was collected for it. Call shard_send_collected before

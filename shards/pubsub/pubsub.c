@@ -44,14 +44,14 @@ void pubsub_init(struct pubsub *pubsub) {
     link_init_head(&pubsub->announcing);
     link_init_head(&pubsub->unannounced);
     link_init_head(&pubsub->waiting_changes);
-    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++) {
-        topics_init(&pubsub->of[kind], (enum conn_topic_kind)kind);
-        topics_init(&pubsub->home[kind], (enum conn_topic_kind)kind);
+    for (int kind = 0; kind < TOPIC_KINDS; kind++) {
+        topics_init(&pubsub->of[kind], (enum topic_kind)kind);
+        topics_init(&pubsub->home[kind], (enum topic_kind)kind);
     }
 }
 
 void pubsub_deinit(struct pubsub *pubsub) {
-    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++) {
+    for (int kind = 0; kind < TOPIC_KINDS; kind++) {
         topics_deinit(&pubsub->of[kind]);
         topics_deinit(&pubsub->home[kind]);
     }
@@ -63,7 +63,7 @@ void pubsub_deinit(struct pubsub *pubsub) {
 /* ---- topics of the whole server ---- */
 
 /* Adds one shard to the topic's count on its home, or removes one. Any thread. */
-static void pubsub_count_shard(struct pubsub *home, enum conn_topic_kind kind, const struct topic *local,
+static void pubsub_count_shard(struct pubsub *home, enum topic_kind kind, const struct topic *local,
                                bool is_added) {
     pthread_mutex_lock(&home->home_mutex);
     struct topic *topic = topics_get(&home->home[kind], topic_name(local), local->node.hash);
@@ -73,7 +73,7 @@ static void pubsub_count_shard(struct pubsub *home, enum conn_topic_kind kind, c
     pthread_mutex_unlock(&home->home_mutex);
 }
 
-uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum conn_topic_kind kind) {
+uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum topic_kind kind) {
     pthread_mutex_lock(&pubsub->home_mutex);
     uint32_t count = (uint32_t)pubsub->home[kind].names.count;
     pthread_mutex_unlock(&pubsub->home_mutex);
@@ -81,7 +81,7 @@ uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum conn_topic_kind ki
 }
 
 /* Registers or unregisters this shard for the topic, in the index and on the topic's home. */
-static void pubsub_set_registered(struct shard *shard, enum conn_topic_kind kind, struct topic *topic,
+static void pubsub_set_registered(struct shard *shard, enum topic_kind kind, struct topic *topic,
                                   bool is_added) {
     struct server *server = shard->server;
     uint64_t hash = topic->node.hash;
@@ -100,16 +100,16 @@ static void pubsub_set_registered(struct shard *shard, enum conn_topic_kind kind
 /* Updates the client class. Tracking prefixes do not count as subscriptions. */
 static void pubsub_note_change(struct shard *shard, struct conn *conn) {
     bool was_subscribed = conn_is_subscribed(conn);
-    bool is_subscribed = conn->subscribed[CONN_CHANNELS] || conn->subscribed[CONN_PATTERNS] ||
-                         conn->subscribed[CONN_SHARD_CHANNELS];
+    bool is_subscribed = topics_count(conn, TOPIC_CHANNELS) || topics_count(conn, TOPIC_PATTERNS) ||
+                         topics_count(conn, TOPIC_SHARD_CHANNELS);
     if (was_subscribed == is_subscribed)
         return;
     conn->client_class = is_subscribed ? CONFIG_CLASS_PUBSUB : CONFIG_CLASS_NORMAL; /* I3 */
-    conn->can_receive_pushes = is_subscribed || conn->tracking;
+    shard_conn_of(conn)->can_receive_pushes = is_subscribed || shard_conn_of(conn)->tracking != NULL;
     shard->pubsub->clients += is_subscribed ? 1 : UINT32_MAX;
 }
 
-bool pubsub_pin(struct shard *shard, enum conn_topic_kind kind, struct bytes name) {
+bool pubsub_pin(struct shard *shard, enum topic_kind kind, struct bytes name) {
     pthread_mutex_lock(&shard->pubsub->mutex);
     struct topic *topic =
         topics_get(&shard->pubsub->of[kind], name, keyhash_hash(name, shard->engine.hash_seed));
@@ -120,7 +120,7 @@ bool pubsub_pin(struct shard *shard, enum conn_topic_kind kind, struct bytes nam
 }
 
 /* Unregisters and releases the topic if it has no subscribers or pins. */
-static void pubsub_release_if_unused(struct shard *shard, enum conn_topic_kind kind, struct topic *topic) {
+static void pubsub_release_if_unused(struct shard *shard, enum topic_kind kind, struct topic *topic) {
     if (topic->count != 0 || topic->pins != 0)
         return;
     topic->is_announced = false; /* I4 */
@@ -130,7 +130,7 @@ static void pubsub_release_if_unused(struct shard *shard, enum conn_topic_kind k
     pthread_mutex_unlock(&shard->pubsub->mutex);
 }
 
-void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes name) {
+void pubsub_unpin(struct shard *shard, enum topic_kind kind, struct bytes name) {
     struct topic *topic =
         topics_find(&shard->pubsub->of[kind], name, keyhash_hash(name, shard->engine.hash_seed));
     must(topic != NULL && topic->pins != 0);
@@ -139,7 +139,7 @@ void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes n
     pubsub_release_if_unused(shard, kind, topic);
 }
 
-void pubsub_subscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name) {
+void pubsub_subscribe(struct shard *shard, struct conn *conn, enum topic_kind kind, struct bytes name) {
     struct topics *topics = &shard->pubsub->of[kind];
     uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);
     pthread_mutex_lock(&shard->pubsub->mutex);
@@ -153,8 +153,7 @@ void pubsub_subscribe(struct shard *shard, struct conn *conn, enum conn_topic_ki
     pubsub_note_change(shard, conn);
 }
 
-void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind,
-                        struct bytes name) {
+void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum topic_kind kind, struct bytes name) {
     struct topics *topics = &shard->pubsub->of[kind];
     uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);
     struct topic *topic = topics_find(topics, name, hash);
@@ -167,16 +166,16 @@ void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum conn_topic_
     pubsub_release_if_unused(shard, kind, topic);
 }
 
-void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum conn_topic_kind kind) {
-    while (conn->subscribed[kind]) {
-        const struct topic *last = conn->subscriptions->of[kind][conn->subscribed[kind] - 1].topic;
+void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum topic_kind kind) {
+    while (topics_count(conn, kind)) {
+        const struct topic *last = topics_at(conn, kind, topics_count(conn, kind) - 1);
         pubsub_unsubscribe(shard, conn, kind, topic_name(last));
     }
 }
 
 void pubsub_unsubscribe_all(struct conn *conn) {
-    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
-        pubsub_unsubscribe_kind(conn->host->ctx, conn, (enum conn_topic_kind)kind);
+    for (int kind = 0; kind < TOPIC_KINDS; kind++)
+        pubsub_unsubscribe_kind(conn->host->ctx, conn, (enum topic_kind)kind);
     topics_free_subscriptions(conn);
 }
 
@@ -188,14 +187,14 @@ static void pubsub_drop_last_subscriber(struct shard *shard, const struct topic 
     resp_push(&out, 3);
     resp_bulk_cstr(&out, "sunsubscribe");
     resp_bulk(&out, topic_name(topic));
-    resp_int(&out, conn->subscribed[CONN_SHARD_CHANNELS] - 1);
+    resp_int(&out, topics_count(conn, TOPIC_SHARD_CHANNELS) - 1);
     conn_push(conn, buf_bytes(out.buf));
     buf_clear(out.buf, PUBSUB_KEEP_BYTES);
-    pubsub_unsubscribe(shard, conn, CONN_SHARD_CHANNELS, topic_name(topic));
+    pubsub_unsubscribe(shard, conn, TOPIC_SHARD_CHANNELS, topic_name(topic));
 }
 
 void pubsub_drop_foreign_channels(struct shard *shard) {
-    const struct link *all = &shard->pubsub->of[CONN_SHARD_CHANNELS].all;
+    const struct link *all = &shard->pubsub->of[TOPIC_SHARD_CHANNELS].all;
     LINK_FOR_EACH_SAFE (const struct topic, topic, all, link) {
         unsigned slot = keyhash_slot(topic_name(topic));
         if (cluster_view_holds(slots_view(shard), slot) && !slot_set_has(&shard->slots->reassigned, slot))
@@ -213,12 +212,12 @@ unsigned pubsub_find_shards(const struct shard *shard, const struct command *com
     return subscriber_index_find(shard->server->subscribers, pubsub_kind(command), channel, shards_out);
 }
 
-static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum conn_topic_kind kind,
-                                    struct bytes channel, uint64_t hash) {
+static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum topic_kind kind, struct bytes channel,
+                                    uint64_t hash) {
     const struct topic *topic = topics_find(&pubsub->of[kind], channel, hash);
     uint64_t count = topic ? topic->count : 0;
-    const struct topics *patterns = &pubsub->of[CONN_PATTERNS];
-    if (kind != CONN_CHANNELS || patterns->subscribers == 0)
+    const struct topics *patterns = &pubsub->of[TOPIC_PATTERNS];
+    if (kind != TOPIC_CHANNELS || patterns->subscribers == 0)
         return count;
     struct topics_candidates candidates = topics_candidates_of(patterns, channel);
     for (const struct topic *pattern; (pattern = topics_next_candidate(&candidates)) != NULL;) {
@@ -228,7 +227,7 @@ static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum conn_topic
     return count;
 }
 
-uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, struct bytes channel) {
+uint64_t pubsub_count(const struct shard *shard, enum topic_kind kind, struct bytes channel) {
     uint64_t hash = keyhash_hash(channel, shard->server->hash_seed);
     pthread_mutex_lock(&shard->pubsub->mutex);
     uint64_t count = pubsub_count_locked(shard->pubsub, kind, channel, hash);
@@ -266,7 +265,7 @@ static void pubsub_send(struct shard *shard, const struct topic *topic, struct r
 /* Delivers a message to the subscribers of all patterns that match the channel, and adds their number to *receivers. */
 static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes message,
                          struct resp_out *out, uint64_t *receivers) {
-    const struct topics *patterns = &shard->pubsub->of[CONN_PATTERNS];
+    const struct topics *patterns = &shard->pubsub->of[TOPIC_PATTERNS];
     if (patterns->subscribers == 0)
         return;
     struct topics_candidates candidates = topics_candidates_of(patterns, channel);
@@ -282,7 +281,7 @@ static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes
     }
 }
 
-uint64_t pubsub_deliver(struct shard *shard, enum conn_topic_kind kind, struct bytes channel,
+uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes channel,
                         struct bytes message) {
     struct pubsub *pubsub = shard->pubsub;
     uint64_t hash = keyhash_hash(channel, shard->engine.hash_seed);
@@ -292,18 +291,18 @@ uint64_t pubsub_deliver(struct shard *shard, enum conn_topic_kind kind, struct b
     resp_out_init(&out, &pubsub->text, 3);
     if (topic && topic->count) {
         resp_push(&out, 3);
-        resp_bulk_cstr(&out, kind == CONN_SHARD_CHANNELS ? "smessage" : "message");
+        resp_bulk_cstr(&out, kind == TOPIC_SHARD_CHANNELS ? "smessage" : "message");
         resp_bulk(&out, channel);
         pubsub_send(shard, topic, &out, message);
         receivers = topic->count;
-        if (kind == CONN_SHARD_CHANNELS && slot_stats_is_on(shard)) {
+        if (kind == TOPIC_SHARD_CHANNELS && slot_stats_is_on(shard)) {
             uint64_t bytes =
                 stats_command_bytes(3, (struct bytes[]){BYTES_LIT("smessage"), channel, message});
             slot_stats_add(shard, keyhash_slot(channel),
                            (struct slot_counters){.out_bytes = receivers * bytes});
         }
     }
-    if (kind == CONN_CHANNELS)
+    if (kind == TOPIC_CHANNELS)
         pubsub_match(shard, channel, message, &out, &receivers);
     return receivers;
 }

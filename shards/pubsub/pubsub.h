@@ -30,10 +30,10 @@ struct pubsub_change {
 struct pubsub {
     /* Held to change the channels or patterns, and by other threads to count their subscribers. */
     pthread_mutex_t mutex;
-    struct topics of[CONN_TOPIC_KINDS]; /* the topics of this shard's connections, by kind */
+    struct topics of[TOPIC_KINDS]; /* the topics of this shard's connections, by kind */
     /* The subscribed topics whose home is this shard. Any thread may use them while it holds home_mutex. */
     pthread_mutex_t home_mutex;
-    struct topics home[CONN_TOPIC_KINDS];
+    struct topics home[TOPIC_KINDS];
     uint32_t clients; /* local connections with subscriptions */
     /* The event being delivered is about another shard's key, so clients of shard ports do not get it. */
     bool skips_ports;
@@ -61,22 +61,22 @@ void pubsub_init(struct pubsub *pubsub);
 void pubsub_deinit(struct pubsub *pubsub);
 
 /* The number of subscribed topics whose home is this shard. */
-uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum conn_topic_kind kind);
+uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum topic_kind kind);
 
 /* Registers this shard for a topic before a client subscribes, until pubsub_unpin. Returns true if all shards already
  * send the topic's messages here. Otherwise the caller must complete a scatter-gather before it subscribes, or the
  * subscriber could receive an old message and miss newer ones. */
-bool pubsub_pin(struct shard *shard, enum conn_topic_kind kind, struct bytes name);
+bool pubsub_pin(struct shard *shard, enum topic_kind kind, struct bytes name);
 
 /* Releases a pin, once all shards have seen the registration. */
-void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes name);
+void pubsub_unpin(struct shard *shard, enum topic_kind kind, struct bytes name);
 
 /* Subscribe and unsubscribe a connection of this shard. Both are idempotent. */
-void pubsub_subscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name);
-void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name);
+void pubsub_subscribe(struct shard *shard, struct conn *conn, enum topic_kind kind, struct bytes name);
+void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum topic_kind kind, struct bytes name);
 
 /* Unsubscribes from all topics of one kind. */
-void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum conn_topic_kind kind);
+void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum topic_kind kind);
 
 /* Unsubscribes from everything and frees the connection's lists. */
 void pubsub_unsubscribe_all(struct conn *conn);
@@ -86,8 +86,8 @@ void pubsub_unsubscribe_all(struct conn *conn);
 void pubsub_drop_foreign_channels(struct shard *shard);
 
 /* The kind of channel that PUBLISH or SPUBLISH addresses. */
-static inline enum conn_topic_kind pubsub_kind(const struct command *command) {
-    return command_has(command, TRAIT_SHARD_CHANNELS) ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
+static inline enum topic_kind pubsub_kind(const struct command *command) {
+    return command_has(command, TRAIT_SHARD_CHANNELS) ? TOPIC_SHARD_CHANNELS : TOPIC_CHANNELS;
 }
 
 /* Finds the shards that a PUBLISH or SPUBLISH to the channel must reach, and returns their number. Any thread. */
@@ -95,9 +95,9 @@ unsigned pubsub_find_shards(const struct shard *shard, const struct command *com
                             struct shard_set *shards_out);
 
 /* Returns the number of the shard's subscribers that a message would reach. Any thread. */
-uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, struct bytes channel);
+uint64_t pubsub_count(const struct shard *shard, enum topic_kind kind, struct bytes channel);
 
-/* Copies the message to the local subscribers and returns their number. `kind` is CONN_CHANNELS, which includes
- * pattern subscribers, or CONN_SHARD_CHANNELS. */
-uint64_t pubsub_deliver(struct shard *shard, enum conn_topic_kind kind, struct bytes channel,
+/* Copies the message to the local subscribers and returns their number. `kind` is TOPIC_CHANNELS, which includes
+ * pattern subscribers, or TOPIC_SHARD_CHANNELS. */
+uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes channel,
                         struct bytes message);

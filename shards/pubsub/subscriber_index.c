@@ -43,14 +43,14 @@ void subscriber_index_deinit(struct subscriber_index *index) {
 }
 
 /* The part of a topic's name that selects its row. */
-static struct bytes indexed_name(enum conn_topic_kind kind, struct bytes name) {
-    return kind == CONN_PATTERNS ? topics_prefix(kind, name) : name;
+static struct bytes indexed_name(enum topic_kind kind, struct bytes name) {
+    return kind == TOPIC_PATTERNS ? topics_prefix(kind, name) : name;
 }
 
 /* Returns the row of a topic. All tracking prefixes share row 0, so that a write, which may look them up, needs no
  * hash. */
-static size_t row_of(const struct subscriber_index *index, enum conn_topic_kind kind, struct bytes indexed) {
-    return kind == CONN_PREFIXES
+static size_t row_of(const struct subscriber_index *index, enum topic_kind kind, struct bytes indexed) {
+    return kind == TOPIC_PREFIXES
                ? 0
                : 1 + keyhash_hash(indexed, index->seed + kind) % (SUBSCRIBER_INDEX_ROWS - 1);
 }
@@ -61,11 +61,11 @@ static void flip(struct subscriber_index *index, size_t row, unsigned shard) {
                               memory_order_seq_cst); /* I1 */
 }
 
-void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
+void subscriber_index_add(struct subscriber_index *index, enum topic_kind kind, struct bytes name,
                           unsigned shard) {
     struct bytes indexed = indexed_name(kind, name);
     size_t row = row_of(index, kind, indexed);
-    if (kind == CONN_PATTERNS && !(atomic_load(&index->prefix_lengths) >> indexed.len & 1))
+    if (kind == TOPIC_PATTERNS && !(atomic_load(&index->prefix_lengths) >> indexed.len & 1))
         atomic_fetch_or(&index->prefix_lengths, UINT64_C(1) << indexed.len); /* I2 */
     struct hashtable_node *node = hashtable_find(&index->counts[shard], row);
     if (node != NULL) {
@@ -78,7 +78,7 @@ void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind k
     flip(index, row, shard);
 }
 
-void subscriber_index_remove(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
+void subscriber_index_remove(struct subscriber_index *index, enum topic_kind kind, struct bytes name,
                              unsigned shard) {
     size_t row = row_of(index, kind, indexed_name(kind, name));
     struct hashtable_node *node = hashtable_find(&index->counts[shard], row);
@@ -99,14 +99,14 @@ static void add_row(const struct subscriber_index *index, size_t row, struct sha
             atomic_load_explicit(&index->words[first / 64 + w], memory_order_acquire) >> first % 64 & mask;
 }
 
-unsigned subscriber_index_find(const struct subscriber_index *index, enum conn_topic_kind kind,
-                               struct bytes name, struct shard_set *shards_out) {
+unsigned subscriber_index_find(const struct subscriber_index *index, enum topic_kind kind, struct bytes name,
+                               struct shard_set *shards_out) {
     *shards_out = (struct shard_set){{0}};
     add_row(index, row_of(index, kind, name), shards_out);
     uint64_t lengths =
-        kind == CONN_CHANNELS ? atomic_load_explicit(&index->prefix_lengths, memory_order_acquire) : 0;
+        kind == TOPIC_CHANNELS ? atomic_load_explicit(&index->prefix_lengths, memory_order_acquire) : 0;
     for (; lengths != 0 && (size_t)__builtin_ctzll(lengths) <= name.len; lengths &= lengths - 1)
-        add_row(index, row_of(index, CONN_PATTERNS, bytes_of(name.ptr, (size_t)__builtin_ctzll(lengths))),
+        add_row(index, row_of(index, TOPIC_PATTERNS, bytes_of(name.ptr, (size_t)__builtin_ctzll(lengths))),
                 shards_out);
     return shard_set_count(shards_out);
 }

@@ -10,7 +10,7 @@
 #pragma once
 
 #include "core/base/shard_set.h"
-#include "net/conn.h"
+#include "shards/pubsub/topics.h"
 
 #include <stdatomic.h>
 
@@ -31,13 +31,13 @@ void subscriber_index_init(struct subscriber_index *index, unsigned shard_count,
 void subscriber_index_deinit(struct subscriber_index *index);
 
 /* These two add a topic of `shard` and remove it. A topic may be added several times, and must then be removed as
- * often. The name of a CONN_PREFIXES topic is ignored. */
-void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
+ * often. The name of a TOPIC_PREFIXES topic is ignored. */
+void subscriber_index_add(struct subscriber_index *index, enum topic_kind kind, struct bytes name,
                           unsigned shard);
-void subscriber_index_remove(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
+void subscriber_index_remove(struct subscriber_index *index, enum topic_kind kind, struct bytes name,
                              unsigned shard);
 
-/* Finds the shards that a message for this channel or shard channel must reach. For CONN_PREFIXES, finds the shards
+/* Finds the shards that a message for this channel or shard channel must reach. For TOPIC_PREFIXES, finds the shards
  * that have any tracking prefix. Returns their number. */
-unsigned subscriber_index_find(const struct subscriber_index *index, enum conn_topic_kind kind,
-                               struct bytes name, struct shard_set *shards_out);
+unsigned subscriber_index_find(const struct subscriber_index *index, enum topic_kind kind, struct bytes name,
+                               struct shard_set *shards_out);

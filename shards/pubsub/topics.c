@@ -15,7 +15,7 @@ enum { TOPICS_FIRST_CAP = 4 };
 
 _Static_assert(TOPICS_PREFIX_BYTES_MAX < 64, "a 64-bit word has a bit for each length of a prefix");
 
-void topics_init(struct topics *topics, enum conn_topic_kind kind) {
+void topics_init(struct topics *topics, enum topic_kind kind) {
     *topics = (struct topics){.kind = kind};
     hashtable_init(&topics->names);
     link_init_head(&topics->all);
@@ -33,10 +33,10 @@ void topics_deinit(struct topics *topics) {
 
 /* ---- the index of prefixes ---- */
 
-struct bytes topics_prefix(enum conn_topic_kind kind, struct bytes name) {
+struct bytes topics_prefix(enum topic_kind kind, struct bytes name) {
     size_t len = 0;
     while (len < name.len && len < TOPICS_PREFIX_BYTES_MAX &&
-           (kind == CONN_PREFIXES || glob_is_literal(bytes_of(name.ptr + len, 1))))
+           (kind == TOPIC_PREFIXES || glob_is_literal(bytes_of(name.ptr + len, 1))))
         len++;
     return bytes_of(name.ptr, len);
 }
@@ -48,7 +48,7 @@ static uint64_t group_of(struct bytes prefix) {
 }
 
 static void index_prefix(struct topics *topics, struct topic *topic, bool is_added) {
-    if (topics->kind != CONN_PATTERNS && topics->kind != CONN_PREFIXES)
+    if (topics->kind != TOPIC_PATTERNS && topics->kind != TOPIC_PREFIXES)
         return;
     struct bytes prefix = topics_prefix(topics->kind, topic_name(topic));
     if (is_added)
@@ -108,13 +108,13 @@ void topics_release(struct topics *topics, struct topic *topic) {
     mem_free(topic);
 }
 
-/* Returns the topic's index in the connection's list, or conn->subscribed[kind] if absent. */
+/* Returns the topic's index in the connection's list, or the length of that list if absent. */
 static uint32_t topics_index_of(const struct topics *topics, const struct topic *topic,
                                 const struct conn *conn) {
-    uint32_t mine = conn->subscribed[topics->kind];
+    uint32_t mine = topics_count(conn, topics->kind);
     if (mine == 0)
         return 0;
-    const struct subscription *list = conn->subscriptions->of[topics->kind];
+    const struct subscription *list = shard_conn_of(conn)->subscriptions->of[topics->kind];
     if (mine <= topic->count) {
         uint32_t at = 0;
         while (at < mine && list[at].topic != topic)
@@ -133,13 +133,13 @@ static size_t topic_conn_bytes(const struct topic *topic) {
 }
 
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
-    enum conn_topic_kind kind = topics->kind;
-    uint32_t mine = conn->subscribed[kind];
+    enum topic_kind kind = topics->kind;
+    uint32_t mine = topics_count(conn, kind);
     if (topics_index_of(topics, topic, conn) < mine)
         return false;
-    if (!conn->subscriptions)
-        conn->subscriptions = mem_zalloc(sizeof *conn->subscriptions);
-    struct subscriptions *s = conn->subscriptions;
+    if (!shard_conn_of(conn)->subscriptions)
+        shard_conn_of(conn)->subscriptions = mem_zalloc(sizeof *shard_conn_of(conn)->subscriptions);
+    struct subscriptions *s = shard_conn_of(conn)->subscriptions;
     if (mine == s->cap[kind]) {
         s->cap[kind] = mine ? mine * 2 : TOPICS_FIRST_CAP;
         s->of[kind] = mem_realloc(s->of[kind], s->cap[kind] * sizeof *s->of[kind]);
@@ -150,43 +150,43 @@ bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *c
     }
     s->of[kind][mine] = (struct subscription){topic, topic->count}; /* I1 */
     topic->subscribers[topic->count++] = (struct topic_subscriber){conn, mine};
-    conn->subscribed[kind]++;
-    conn->subscribed_bytes += topic_conn_bytes(topic);
+    s->count[kind]++;
+    conn->feature_bytes += topic_conn_bytes(topic);
     topics->subscribers++;
     return true;
 }
 
 bool topics_unsubscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
-    enum conn_topic_kind kind = topics->kind;
+    enum topic_kind kind = topics->kind;
     uint32_t mine = topics_index_of(topics, topic, conn);
-    if (mine == conn->subscribed[kind])
+    if (mine == topics_count(conn, kind))
         return false;
-    struct subscription *list = conn->subscriptions->of[kind];
+    struct subscription *list = shard_conn_of(conn)->subscriptions->of[kind];
     uint32_t its = list[mine].at;
     const struct topic_subscriber last_subscriber = topic->subscribers[--topic->count]; /* I2 */
     if (its != topic->count) {
         topic->subscribers[its] = last_subscriber;
-        last_subscriber.conn->subscriptions->of[kind][last_subscriber.at].at = its;
+        shard_conn_of(last_subscriber.conn)->subscriptions->of[kind][last_subscriber.at].at = its;
     }
-    const struct subscription last = list[--conn->subscribed[kind]]; /* I2 */
-    if (mine != conn->subscribed[kind]) {
+    const struct subscription last = list[--shard_conn_of(conn)->subscriptions->count[kind]]; /* I2 */
+    if (mine != topics_count(conn, kind)) {
         list[mine] = last;
         last.topic->subscribers[last.at].at = mine;
     }
-    conn->subscribed_bytes -= topic_conn_bytes(topic);
+    conn->feature_bytes -= topic_conn_bytes(topic);
     topics->subscribers--;
     return true;
 }
 
 void topics_free_subscriptions(struct conn *conn) {
-    if (!conn->subscriptions)
+    if (!shard_conn_of(conn)->subscriptions)
         return;
-    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++) {
-        must(conn->subscribed[kind] == 0);
-        mem_free(conn->subscriptions->of[kind]);
+    for (int kind = 0; kind < TOPIC_KINDS; kind++) {
+        must(shard_conn_of(conn)->subscriptions->count[kind] == 0);
+        mem_free(shard_conn_of(conn)->subscriptions->of[kind]);
     }
-    mem_free(conn->subscriptions);
-    conn->subscriptions = NULL;
+    mem_free(shard_conn_of(conn)->subscriptions);
+    shard_conn_of(conn)->subscriptions = NULL;
 }
 
 void topics_check(const struct topics *topics) {
@@ -198,8 +198,8 @@ void topics_check(const struct topics *topics) {
         subscribers += topic->count;
         for (uint32_t i = 0; i < topic->count; i++) { /* I1 */
             const struct topic_subscriber *l = &topic->subscribers[i];
-            must(l->at < l->conn->subscribed[topics->kind]);
-            const struct subscription *s = &l->conn->subscriptions->of[topics->kind][l->at];
+            must(l->at < topics_count(l->conn, topics->kind));
+            const struct subscription *s = &shard_conn_of(l->conn)->subscriptions->of[topics->kind][l->at];
             must(s->topic == topic && s->at == i);
         }
     }

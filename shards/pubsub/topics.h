@@ -11,7 +11,15 @@
 #include "core/base/bytes.h"
 #include "core/base/link.h"
 #include "core/ds/link_groups.h"
-#include "net/conn.h"
+#include "shards/runtime/shard_conn.h"
+
+enum topic_kind {
+    TOPIC_CHANNELS,
+    TOPIC_PATTERNS,
+    TOPIC_SHARD_CHANNELS,
+    TOPIC_PREFIXES, /* key prefixes of CLIENT TRACKING BCAST */
+    TOPIC_KINDS
+};
 
 enum { TOPICS_PREFIX_BYTES_MAX = 48 }; /* of topics_prefix */
 
@@ -36,7 +44,7 @@ struct topic {
 };
 
 struct topics {
-    enum conn_topic_kind kind;
+    enum topic_kind kind;
     struct hashtable names;
     struct link all;      /* every topic, the oldest first */
     uint32_t subscribers; /* of all topics together */
@@ -52,13 +60,25 @@ struct subscription {
     uint32_t at;
 };
 
-/* The subscriptions of one connection. The array lengths are in conn->subscribed. */
+/* The subscriptions of one connection (shard_conn.subscriptions): one array for each kind. */
 struct subscriptions {
-    struct subscription *of[CONN_TOPIC_KINDS];
-    uint32_t cap[CONN_TOPIC_KINDS];
+    struct subscription *of[TOPIC_KINDS];
+    uint32_t count[TOPIC_KINDS];
+    uint32_t cap[TOPIC_KINDS];
 };
 
-void topics_init(struct topics *topics, enum conn_topic_kind kind);
+/* The number of topics of this kind to which the connection is subscribed. */
+static inline uint32_t topics_count(const struct conn *conn, enum topic_kind kind) {
+    const struct subscriptions *subscriptions = shard_conn_of(conn)->subscriptions;
+    return subscriptions != NULL ? subscriptions->count[kind] : 0;
+}
+
+/* One of the connection's topics of this kind. `index` is below topics_count. */
+static inline struct topic *topics_at(const struct conn *conn, enum topic_kind kind, uint32_t index) {
+    return shard_conn_of(conn)->subscriptions->of[kind][index].topic;
+}
+
+void topics_init(struct topics *topics, enum topic_kind kind);
 
 /* Frees the topics, which must have no subscribers. */
 void topics_deinit(struct topics *topics);
@@ -75,7 +95,7 @@ struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash
 
 /* Returns the literal prefix of a pattern or a tracking prefix: the bytes that every matching name begins with, cut to
  * TOPICS_PREFIX_BYTES_MAX. For the pattern `news.*` it is `news.`. */
-struct bytes topics_prefix(enum conn_topic_kind kind, struct bytes name);
+struct bytes topics_prefix(enum topic_kind kind, struct bytes name);
 
 /* An iterator over the patterns or tracking prefixes that may match a channel or key, because that name begins with
  * their topics_prefix. The caller must still test each candidate. Iterating costs one lookup for each distinct length

@@ -106,9 +106,9 @@ static void tracking_push(struct conn *conn, struct bytes keys, bool is_redirect
 
 static void tracking_note_broken(struct shard *shard, uint64_t conn_id, uint64_t redirect) {
     struct conn *conn = shard_find_conn(shard, conn_id);
-    if (!conn || conn->redirect != redirect) /* I2 */
+    if (!conn || tracking_redirect_id(conn) != redirect) /* I2 */
         return;
-    conn->tracking |= CONN_TRACKING_BROKEN;
+    shard_conn_of(conn)->tracking->mode |= TRACKING_BROKEN;
     if (conn->proto < 3)
         return;
     struct resp_out out;
@@ -140,22 +140,23 @@ static void tracking_on_redirect(struct shard *shard, struct message *message) {
 }
 
 void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys) {
-    if (conn->redirect == 0) {
+    const struct tracking_client *client = shard_conn_of(conn)->tracking;
+    if (client == NULL || client->redirect == 0) {
         tracking_push(conn, keys, false);
         return;
     }
     struct tracking_redirect *msg = mem_alloc(sizeof *msg + keys.len);
     *msg = (struct tracking_redirect){.message.run = tracking_on_redirect,
-                                      .to = conn->redirect,
+                                      .to = client->redirect,
                                       .from = conn->id,
                                       .from_shard = shard->index,
                                       .len = keys.len};
     if (keys.len)
         memcpy(msg->keys, keys.ptr, keys.len);
-    if (conn->redirect_shard == shard->index)
+    if (client->redirect_shard == shard->index)
         tracking_on_redirect(shard, &msg->message);
     else
-        shard_send(shard, conn->redirect_shard, &msg->message);
+        shard_send(shard, client->redirect_shard, &msg->message);
 }
 
 /* ---- a key has changed ---- */
@@ -177,8 +178,8 @@ static void tracking_invalidate_readers(struct shard *shard, const struct tracki
     resp_bulk(&out, bytes_of((const char *)&c->conns[c->count], c->name_len));
     for (uint32_t i = 0; i < c->count; i++) {
         struct conn *conn = shard_find_conn(shard, c->conns[i]); /* I2 */
-        if (!conn || !conn->tracking || (conn->tracking & CONN_TRACKING_BROADCAST) ||
-            ((conn->tracking & CONN_TRACKING_NOLOOP) && conn->id == c->cause.conn_id))
+        if (!conn || !tracking_mode(conn) || (tracking_mode(conn) & TRACKING_BROADCAST) ||
+            ((tracking_mode(conn) & TRACKING_NOLOOP) && conn->id == c->cause.conn_id))
             continue;
         if (conn->blocked_client != NULL && conn->id == c->cause.conn_id &&
             c->cause.position + 1 == conn->order.next)
@@ -246,15 +247,15 @@ void tracking_begin_broadcast(struct shard *shard) {
 /* ---- recording reads ---- */
 
 static uint8_t tracking_flag_of(uint8_t mode, bool has_caching_flag) {
-    if (!mode || (mode & CONN_TRACKING_BROADCAST) || ((mode & CONN_TRACKING_OPTIN) && !has_caching_flag) ||
-        ((mode & CONN_TRACKING_OPTOUT) && has_caching_flag))
+    if (!mode || (mode & TRACKING_BROADCAST) || ((mode & TRACKING_OPTIN) && !has_caching_flag) ||
+        ((mode & TRACKING_OPTOUT) && has_caching_flag))
         return 0;
     return REQUEST_TRACK;
 }
 
 uint8_t tracking_flag(struct conn *conn, const struct command *command) {
-    uint8_t mode = conn->tracking;
-    bool has_caching_flag = (mode & CONN_TRACKING_CACHING) != 0;
+    uint8_t mode = tracking_mode(conn);
+    bool has_caching_flag = (mode & TRACKING_CACHING) != 0;
     bool is_exec = command->id == COMMAND_EXEC;
     if (has_caching_flag && command->parent != COMMAND_CLIENT && command->id != COMMAND_MULTI && !is_exec)
         tracking_end_caching(conn);
@@ -263,11 +264,13 @@ uint8_t tracking_flag(struct conn *conn, const struct command *command) {
 }
 
 uint8_t tracking_flag_in_exec(const struct conn *conn) {
-    return tracking_flag_of(conn->tracking, (conn->tracking & CONN_TRACKING_CACHING) != 0);
+    return tracking_flag_of(tracking_mode(conn), (tracking_mode(conn) & TRACKING_CACHING) != 0);
 }
 
 void tracking_end_caching(struct conn *conn) {
-    conn->tracking &= (uint8_t)~CONN_TRACKING_CACHING;
+    struct tracking_client *client = shard_conn_of(conn)->tracking;
+    if (client != NULL)
+        client->mode &= (uint8_t)~TRACKING_CACHING;
 }
 
 uint64_t tracking_reader(const struct request *r) {
@@ -396,18 +399,30 @@ void tracking_note_flush(struct shard *shard) {
     if (t->clients == 0)
         return;
     LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
-        if (conn->tracking)
+        if (tracking_mode(conn))
             tracking_send_invalidation(shard, conn, BYTES_NONE);
     }
 }
 
+void tracking_start(struct conn *conn, struct tracking_client options) {
+    struct shard *shard = conn->host->ctx;
+    struct shard_conn *state = shard_conn_of(conn);
+    if (state->tracking == NULL) {
+        state->tracking = mem_alloc(sizeof *state->tracking);
+        shard->tracking->clients++;
+    }
+    *state->tracking = options;
+    state->can_receive_pushes = true;
+}
+
 void tracking_stop(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    if (!conn->tracking)
+    struct shard_conn *state = shard_conn_of(conn);
+    if (state->tracking == NULL)
         return;
-    conn->tracking = 0;
-    conn->redirect = 0;
-    conn->can_receive_pushes = conn_is_subscribed(conn);
-    pubsub_unsubscribe_kind(shard, conn, CONN_PREFIXES);
+    mem_free(state->tracking);
+    state->tracking = NULL;
+    state->can_receive_pushes = conn_is_subscribed(conn);
+    pubsub_unsubscribe_kind(shard, conn, TOPIC_PREFIXES);
     shard->tracking->clients--;
 }

@@ -16,11 +16,41 @@
 #include "core/base/link.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/runtime/request.h"
+#include "shards/runtime/shard_conn.h"
 
 #include <stdatomic.h>
 
 struct shard;
-struct conn;
+
+/* The flags of a connection's tracking mode. */
+enum tracking_flag {
+    TRACKING_ON = 1 << 0,
+    TRACKING_BROADCAST = 1 << 1, /* track prefixes instead of keys read */
+    TRACKING_OPTIN = 1 << 2,     /* track only after CLIENT CACHING YES */
+    TRACKING_OPTOUT = 1 << 3,    /* do not track after CLIENT CACHING NO */
+    TRACKING_NOLOOP = 1 << 4,    /* ignore the client's own writes */
+    TRACKING_CACHING = 1 << 5,   /* CLIENT CACHING was the last command */
+    TRACKING_BROKEN = 1 << 6,    /* the redirect target has disconnected */
+};
+
+/* The options of one connection (shard_conn.tracking). The struct exists exactly while its tracking is on. */
+struct tracking_client {
+    uint64_t redirect;       /* the ID of the client that receives the invalidations; 0: no redirect */
+    uint16_t redirect_shard; /* the shard of that client */
+    uint8_t mode;            /* a mask of enum tracking_flag */
+};
+
+/* The connection's mask of enum tracking_flag; 0 while tracking is off. */
+static inline uint8_t tracking_mode(const struct conn *conn) {
+    const struct tracking_client *client = shard_conn_of(conn)->tracking;
+    return client != NULL ? client->mode : 0;
+}
+
+/* The ID of the connection's redirect target; 0 without a redirect, or while tracking is off. */
+static inline uint64_t tracking_redirect_id(const struct conn *conn) {
+    const struct tracking_client *client = shard_conn_of(conn)->tracking;
+    return client != NULL ? client->redirect : 0;
+}
 
 struct tracking {
     struct tracking_table table;            /* this shard's keys and their readers */
@@ -88,6 +118,9 @@ void tracking_enforce_limit(struct shard *shard);
 
 /* Sends an invalidation to a local client or its redirect target. `keys` is a RESP array, or empty for all keys. */
 void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys);
+
+/* Turns tracking on for the connection, or replaces its options. */
+void tracking_start(struct conn *conn, struct tracking_client options);
 
 /* Turns tracking off for the connection. */
 void tracking_stop(struct conn *conn);

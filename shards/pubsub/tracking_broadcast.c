@@ -43,7 +43,7 @@ static void broadcast_arrive(struct shard *shard, struct message *message) {
 
 bool tracking_broadcast(struct shard *shard, struct bytes name, uint64_t hash, uint64_t writer) {
     struct shard_set shards;
-    if (subscriber_index_find(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, &shards) == 0)
+    if (subscriber_index_find(shard->server->subscribers, TOPIC_PREFIXES, BYTES_NONE, &shards) == 0)
         return false;
     SHARD_SET_FOR_EACH (to, &shards) {
         struct changed_key *key = mem_alloc(sizeof *key + name.len);
@@ -103,7 +103,7 @@ static void broadcast_prefix(struct shard *shard, const struct changed_list *lis
     bool is_for_all = false;
     for (uint32_t i = 0; i < prefix->count; i++) {
         struct conn *conn = prefix->subscribers[i].conn;
-        bool is_own = (conn->tracking & CONN_TRACKING_NOLOOP) != 0;
+        bool is_own = (tracking_mode(conn) & TRACKING_NOLOOP) != 0;
         if ((is_own || !is_for_all) &&
             !broadcast_text(list, topic_name(prefix), is_own ? conn->id : 0, text)) {
             if (!is_own)
@@ -121,7 +121,7 @@ static void broadcast_from(struct shard *shard, const struct changed_list *list,
                            struct buf *text) {
     struct changed_list rest = {list->keys + nth, list->count - nth};
     struct topics_candidates candidates =
-        topics_candidates_of(&shard->pubsub->of[CONN_PREFIXES], changed_name(list->keys[nth]));
+        topics_candidates_of(&shard->pubsub->of[TOPIC_PREFIXES], changed_name(list->keys[nth]));
     for (const struct topic *prefix; (prefix = topics_next_candidate(&candidates)) != NULL;)
         if (nth == 0 || !has_prefix(list->keys[nth - 1], topic_name(prefix)))
             broadcast_prefix(shard, &rest, prefix, text);

@@ -10,11 +10,12 @@
 #include <stdio.h>
 
 static struct repl_link *get_link(struct conn *conn) {
-    if (conn->repl_link == NULL) {
-        conn->repl_link = mem_alloc(sizeof *conn->repl_link);
-        *conn->repl_link = (struct repl_link){.conn = conn, .ack = {.applied = -1, .fsynced = -1}};
+    if (shard_conn_of(conn)->repl_link == NULL) {
+        shard_conn_of(conn)->repl_link = mem_alloc(sizeof *shard_conn_of(conn)->repl_link);
+        *shard_conn_of(conn)->repl_link =
+            (struct repl_link){.conn = conn, .ack = {.applied = -1, .fsynced = -1}};
     }
-    return conn->repl_link;
+    return shard_conn_of(conn)->repl_link;
 }
 
 static void raise_offset(int64_t *offset, struct bytes text) {
@@ -72,7 +73,7 @@ static void set_default_host(struct repl_peer *peer, const char *address) {
 static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) {
     struct shard *shard = x->host;
     struct conn *conn = x->conn;
-    if (x->is_nested || conn->is_monitor || conn->can_receive_pushes) {
+    if (x->is_nested || conn->is_monitor || shard_conn_of(conn)->can_receive_pushes) {
         resp_errorf(x->out,
                     "ERR SYNC and PSYNC need a connection without MONITOR, subscriptions or tracking");
         return;
@@ -89,7 +90,7 @@ static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) 
     link_push_back(&shard->replication->links, &link->link);
     set_default_host(&link->peer, conn->addr);
     conn->client_class = CONFIG_CLASS_REPLICA;
-    conn->is_exempt_from_pause = true;
+    shard_conn_of(conn)->is_exempt_from_pause = true;
     if (x->engine->config->repl_disable_tcp_nodelay)
         io_stream_enable_nagle(shard->io, &conn->stream);
 

@@ -80,7 +80,8 @@ static bool send_line(struct io_sender *sender, struct bytes line) {
 static void on_arrival(struct shard *shard, struct message *message) {
     struct arrival *arrival = CONTAINER_OF(message, struct arrival, message);
     const struct conn *conn = shard_find_conn(shard, arrival->conn_id);
-    struct repl_feeds *set = conn != NULL && conn->repl_link != NULL ? conn->repl_link->feeds : NULL;
+    struct repl_feeds *set =
+        conn != NULL && shard_conn_of(conn)->repl_link != NULL ? shard_conn_of(conn)->repl_link->feeds : NULL;
     unsigned char difference = 0; /* the time must not depend on the secret */
     for (size_t i = 0; set != NULL && i < sizeof set->token; i++)
         difference |= (unsigned char)(set->token[i] ^ arrival->token[i]);

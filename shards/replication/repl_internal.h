@@ -45,7 +45,7 @@ struct replication {
     struct replica_rounds *coordinated; /* or NULL */
 };
 
-/* A replica on the shard of its connection: conn->repl_link. */
+/* A replica on the shard of its connection: shard_conn.repl_link. */
 struct repl_link {
     struct link link;
     struct conn *conn;

@@ -19,9 +19,9 @@ static void on_output(struct shard *shard, struct message *message) {
     struct output *output = CONTAINER_OF(message, struct output, message);
     struct conn *conn = shard_find_conn(shard, output->conn_id); /* I1 */
     if (conn != NULL && output->must_close) {
-        conn->repl_link->must_close = true;
+        shard_conn_of(conn)->repl_link->must_close = true;
     } else if (conn != NULL) {
-        conn->repl_link->is_sending = true;
+        shard_conn_of(conn)->repl_link->is_sending = true;
         conn_push(conn, buf_bytes(&output->data));
         if (output->is_last)
             conn_close_after_reply(conn, CONN_CLOSED_BY_QUIT);
@@ -111,7 +111,7 @@ static void send_progress(const struct repl_link *link, struct progress progress
 static void report_link_progress(struct repl_link *link) {
     const struct conn *conn = link->conn;
     struct progress progress = {
-        .has_input = link->has_new_ack || conn->net_in_bytes != link->reported_input_bytes,
+        .has_input = link->has_new_ack || conn->activity.net_in_bytes != link->reported_input_bytes,
         .has_ack = link->has_new_ack,
         .has_sent = link->is_sending && conn->out.len + conn->waiting.bytes + conn->order.stored_bytes == 0,
         .is_blocked = !io_stream_can_send(&conn->stream) && !io_stream_has_sent(&conn->stream),
@@ -119,7 +119,7 @@ static void report_link_progress(struct repl_link *link) {
     bool has_changed = progress.is_blocked != link->is_blocked;
     link->is_blocked = progress.is_blocked;
     link->has_new_ack = false;
-    link->reported_input_bytes = conn->net_in_bytes;
+    link->reported_input_bytes = conn->activity.net_in_bytes;
     link->is_sending &= !progress.has_sent;
     if (progress.has_input || progress.has_sent || has_changed)
         send_progress(link, progress);
@@ -144,7 +144,7 @@ unsigned replication_count_links(const struct shard *shard) {
 }
 
 void replication_conn_gone(struct conn *conn) {
-    struct repl_link *link = conn->repl_link;
+    struct repl_link *link = shard_conn_of(conn)->repl_link;
     if (link == NULL)
         return;
     if (link_is_linked(&link->link))
@@ -152,5 +152,5 @@ void replication_conn_gone(struct conn *conn) {
     link_remove(&link->link);
     repl_feed__free(link->feeds);
     mem_free(link);
-    conn->repl_link = NULL;
+    shard_conn_of(conn)->repl_link = NULL;
 }

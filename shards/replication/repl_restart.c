@@ -87,7 +87,7 @@ void replication_save_state(struct server *server) {
     struct repl_backlog *backlog = &primary->backlog;
     const struct config *config = server->config;
     if (!primary->may_save_state || atomic_load(&server->aof->is_lost) ||
-        atomic_load(&server->has_unpropagated_writes) || !repl_round__merge_rest(server)) /* I1 */
+        atomic_load(&server->unpropagated.has_writes) || !repl_round__merge_rest(server)) /* I1 */
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config->repl_backlog_size);
     struct bytes tail = replica_link__tail(server->replica);

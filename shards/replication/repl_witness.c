@@ -454,8 +454,8 @@ static void finish_order(struct shard *shard, struct scatter_gather *gather, str
     const struct order *order = scatter_gather_input(gather);
     const struct outcome *outcome = scatter_gather_result(gather, 0);
     const struct conn *conn = shard_find_conn(shard, order->conn_id);
-    if (outcome->ticket.id != 0 && conn != NULL && conn->repl_link != NULL)
-        conn->repl_link->peer.ticket = outcome->ticket;
+    if (outcome->ticket.id != 0 && conn != NULL && shard_conn_of(conn)->repl_link != NULL)
+        shard_conn_of(conn)->repl_link->peer.ticket = outcome->ticket;
     if (outcome->error != NULL) {
         resp_errorf(out, "%s", outcome->error);
     } else if (outcome->role != NULL) {

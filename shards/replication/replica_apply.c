@@ -150,7 +150,7 @@ static bool take_reference(struct shard *shard, const struct conn_request *reque
     if (replica->stream.error[0] != '\0')
         return false;
     replica->stream.is_corrupt =
-        replica->streams == NULL || conn->is_queueing ||
+        replica->streams == NULL || shard_conn_of(conn)->is_queueing ||
         shard->server->primary->backlog.end < replica->merged_end ||
         !repl_reference_parse(request->argc, request->argv, replica_streams__count(replica->streams),
                               &reference) ||
@@ -195,7 +195,7 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     } else if (request->command->id == COMMAND_EXEC) {
         kind = REPL_COMMAND_EXEC;
     }
-    if (conn->is_queueing)
+    if (shard_conn_of(conn)->is_queueing)
         kind = REPL_COMMAND_QUEUED;
     repl_stream_note_routed(&replica->stream, request, replica->is_halted ? REPL_COMMAND_FATAL : kind);
     return true;
@@ -212,7 +212,7 @@ static void route_input(struct shard *shard) {
             eviction_enforce(shard);
         repl_stream_parse(&replica->stream, window);
         shard->host.on_prefetch(replica->conn, window);
-        replica->conn->last_ms = shard->host.now_ms;
+        replica->conn->activity.last_ms = shard->host.now_ms;
         for (int i = 0; i < window->count; i++)
             if (replica->is_halted || !route_one(shard, &window->requests[i]) ||
                 (turn_is_timed(replica->conn, &window->requests[i]) &&

@@ -104,7 +104,7 @@ static void end_change(struct shard *shard) {
 static bool redirect_blocked(struct shard *shard, struct conn *conn) {
     struct buf error = {0};
     bool is_redirected =
-        conn->follows_redirects && !shard->slots && server_put_redirect(shard->server, &error);
+        conn->options.follows_redirects && !shard->slots && server_put_redirect(shard->server, &error);
     if (is_redirected)
         blocking_refuse(shard, conn->blocked_client, buf_bytes(&error), false);
     buf_deinit(&error);

@@ -107,7 +107,7 @@ static void route_words(const struct pass *pass, enum command_id id, int argc, c
 static void select_db(struct pass *pass, int db) {
     struct conn *conn = pass->router->conn;
     char digits[NUM_INT_TEXT_MAX];
-    if (!conn->is_queueing)
+    if (!shard_conn_of(conn)->is_queueing)
         conn->db = db;
     else if (db != pass->queued_db)
         route_words(pass, COMMAND_SELECT, 2,
@@ -148,7 +148,7 @@ static void route_window(struct pass *pass) {
         return;
     if (replica_apply__can_evict(shard->engine.config))
         eviction_enforce(shard);
-    if (!conn->is_queueing)
+    if (!shard_conn_of(conn)->is_queueing)
         conn->db = pass->steps[0].db;
     shard->host.on_prefetch(conn, window);
     for (int i = 0; i < window->count; i++)
@@ -231,8 +231,8 @@ void replica_route__run(struct shard *shard, const struct conn *like, struct byt
     struct conn *conn = get_conn(shard, like);
     if (batches != NULL) {
         outbox_push(shard);
-        conn->routed_iteration = shard->iteration; /* nothing runs at once */
-        conn->routed_first = -1;
+        shard_conn_of(conn)->route.iteration = shard->iteration; /* nothing runs at once */
+        shard_conn_of(conn)->route.destination = -1;
     }
     bool is_joined_to_last = false;
     for (bool has_next = read_command(&reader); has_next;) {

@@ -38,7 +38,7 @@ void deferred_free(struct deferred *p) {
 
 static void deferred_deliver(struct shard *shard, struct message *message) {
     struct deferred *p = CONTAINER_OF(message, struct deferred, message);
-    conn_note_delivered(p->request.to.conn, p->undelivered_bytes);
+    shard_conn_note_delivered(p->request.to.conn, p->undelivered_bytes);
     if (p->ticks != 0)
         turn_learn(shard, &p->request, p->ticks);
     reply_deliver(shard, &p->request.to, buf_span_all(&p->reply), p->owner, p->lsn);

@@ -24,7 +24,7 @@ static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
  * (run_wait_position). */
 static inline bool reply_has_reached_wait_position(const struct conn *conn) {
     return LIKELY(!conn_is_before_wait_position(conn)) ||
-           (conn->wait_position == conn->run_wait_position &&
+           (conn->wait_position == shard_conn_of(conn)->route.run_wait_position &&
             reply_order_is_filled(&conn->order, conn->wait_position - 1));
 }
 

@@ -110,23 +110,24 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
         !admission_replica(shard, conn, command, error))
         return NULL;
     if (UNLIKELY(!command)) {
-        conn->last_command = "NULL";
+        conn->activity.last_command = "NULL";
         admission_unknown(shard, request, error); /* also before AUTH, as in Redis */
         return NULL;
     }
-    conn->last_command = command->fullname;
+    conn->activity.last_command = command->fullname;
     if (UNLIKELY(!command_arity_ok(command, request->argc))) {
         buf_printf(error, "ERR wrong number of arguments for '%s' command", command->fullname);
         return NULL;
     }
     if (UNLIKELY(command->flags & CMD_ADMIN) && !admission_debug(shard, conn, command, error))
         return NULL;
-    if (UNLIKELY(conn->is_queueing) && (command->flags & CMD_NO_MULTI)) {
+    if (UNLIKELY(shard_conn_of(conn)->is_queueing) && (command->flags & CMD_NO_MULTI)) {
         BUF_PUT_LIT(error, "ERR Command not allowed inside a transaction");
         return NULL;
     }
     if (UNLIKELY(conn->acl_user_id)) {
-        enum acl_context context = conn->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;
+        enum acl_context context =
+            shard_conn_of(conn)->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;
         struct acl_request acl_request = {context, command, request->argc, request->argv, multi_db(conn)};
         if (!acl_enforce_check(shard, conn, &acl_request, error))
             return NULL;
@@ -170,12 +171,12 @@ static struct admission_flags admission_find_flags(struct shard *shard, const st
  * the script declares writes. */
 uint32_t admission_redirect_flags(struct shard *shard, const struct conn *conn,
                                   const struct conn_request *request) {
-    return conn->is_readonly ? admission_find_flags(shard, conn, request).of_any
-                             : multi_flags(conn, request->command);
+    return conn->options.is_readonly ? admission_find_flags(shard, conn, request).of_any
+                                     : multi_flags(conn, request->command);
 }
 
 bool admission_check_role(struct shard *shard, const struct conn *conn, uint32_t flags, struct buf *error) {
-    uint32_t redirected = conn->is_readonly ? CMD_WRITE : CMD_WRITE | CMD_READONLY;
+    uint32_t redirected = conn->options.is_readonly ? CMD_WRITE : CMD_WRITE | CMD_READONLY;
     return !(flags & redirected) || !server_put_redirect(shard->server, error);
 }
 
@@ -222,8 +223,9 @@ bool admission_check_server(struct shard *shard, struct conn *conn, const struct
 
 ATTR_LINK_INLINE bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     const struct server *server = shard->server;
-    return !conn->is_queueing && !conn->is_asking && !conn->acl_user_id &&
+    return !shard_conn_of(conn)->is_queueing && !shard_conn_of(conn)->is_asking && !conn->acl_user_id &&
            conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_monitor &&
-           !(conn->follows_redirects && atomic_load_explicit(&server->is_replica, memory_order_relaxed)) &&
+           !(conn->options.follows_redirects &&
+             atomic_load_explicit(&server->is_replica, memory_order_relaxed)) &&
            gate_is_open(shard);
 }

@@ -143,7 +143,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     /* The commands before local_end run immediately. From the first remote command on, all go into batches, which
      * prefetch separately. */
     const struct conn_request *local_end =
-        conn->routed_iteration == shard->iteration ? window->requests : end;
+        shard_conn_of(conn)->route.iteration == shard->iteration ? window->requests : end;
     bool has_slots = shard->slots != NULL || shard->server->shard_count > 1;
     uint8_t needs = 0;
     struct keyspace_plan plan;

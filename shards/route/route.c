@@ -89,14 +89,15 @@ void route_reply(struct shard *shard, struct conn *conn, struct buf_span reply, 
 
 /* Like route_reply, for the reply in shard->scratch, which must not keep blobs alive afterwards. */
 static void route_reply_scratch(struct shard *shard, struct conn *conn, uint64_t lsn) {
-    conn_note_delivered(conn, output_limit_count_reply(shard, conn, &shard->scratch, 0, false));
+    shard_conn_note_delivered(conn, output_limit_count_reply(shard, conn, &shard->scratch, 0, false));
     route_reply(shard, conn, buf_span_all(&shard->scratch), lsn);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
 }
 
 /* Tries to hold the reply in shard->scratch in the same position as the previous one (pending_replies_extend). */
 static inline bool route_extend_held(struct shard *shard, struct conn *conn, uint64_t lsn) {
-    return conn->reply_mode == CONN_REPLY_ON && !conn->can_receive_pushes && shard->scratch.refs == NULL &&
+    return conn->reply_mode == CONN_REPLY_ON && !shard_conn_of(conn)->can_receive_pushes &&
+           shard->scratch.refs == NULL &&
            pending_replies_extend(shard->pending_replies, shard->index, lsn, conn,
                                   buf_bytes(&shard->scratch));
 }
@@ -183,17 +184,17 @@ ATTR_NOINLINE static void route_run_local(struct shard *shard, struct conn *conn
 /* Records a destination of the connection in this iteration. A second destination makes the batches a multicast
  * (I2). */
 static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
-    if (conn->routed_iteration != shard->iteration) {
-        conn->routed_iteration = shard->iteration;
-        conn->routed_first = (int)owner;
+    if (shard_conn_of(conn)->route.iteration != shard->iteration) {
+        shard_conn_of(conn)->route.iteration = shard->iteration;
+        shard_conn_of(conn)->route.destination = (int)owner;
         return;
     }
-    if (conn->routed_first == (int)owner)
+    if (shard_conn_of(conn)->route.destination == (int)owner)
         return;
-    if (conn->routed_first >= 0)
-        outbox_order(&shard->outbox, (unsigned)conn->routed_first);
+    if (shard_conn_of(conn)->route.destination >= 0)
+        outbox_order(&shard->outbox, (unsigned)shard_conn_of(conn)->route.destination);
     outbox_order(&shard->outbox, owner);
-    conn->routed_first = -1;
+    shard_conn_of(conn)->route.destination = -1;
 }
 
 /* Adds the request to the batch for `owner` and returns true. Returns false instead if the request may run here and now
@@ -201,7 +202,8 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
 ATTR_HOT_INLINE bool route_try_batch(struct shard *shard, struct conn *conn, unsigned owner,
                                      struct request *r) {
     conn_move_vote(conn, shard->index, owner);
-    if (owner == shard->index && (conn->routed_iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES)))
+    if (owner == shard->index &&
+        (shard_conn_of(conn)->route.iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES)))
         return false;
     r->to = (struct reply_to){
         .conn = conn, .position = route_open_position(conn), .coordinator = (uint16_t)shard->index};
@@ -216,8 +218,8 @@ void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct req
 }
 
 void route_note_ordered(const struct shard *shard, struct conn *conn) {
-    conn->routed_iteration = shard->iteration;
-    conn->routed_first = -1;
+    shard_conn_of(conn)->route.iteration = shard->iteration;
+    shard_conn_of(conn)->route.destination = -1;
 }
 
 void route_open_ordered(struct shard *shard, struct conn *conn, struct request *r) {
@@ -388,7 +390,7 @@ static bool route_is_ordered(const struct conn *conn, const struct command *comm
  * publish those events when a command runs, and a PUBLISH pipelined after that command must not overtake them. */
 static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
                                       const struct conn_request *parsed, const struct command *command) {
-    return UNLIKELY(conn->order.head < conn->events_until) &&
+    return UNLIKELY(conn->order.head < shard_conn_of(conn)->route.events_until) &&
            (multi_flags(conn, command) & CMD_MAY_REPLICATE) &&
            (command->group != GROUP_SCRIPTING ||
             scripting_plan(shard, command, parsed->argc, parsed->argv).retry_subject != 0);
@@ -471,14 +473,14 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     if (route_sets_wait_position(r))
         conn->wait_position = conn->order.next;
     else if (lock_wait_is_unordered(r) && !(INJECTED(NO_RESTART_WAIT) && !request_may_write(r)))
-        conn->wait_position = conn->run_wait_position = conn->order.next;
+        conn->wait_position = shard_conn_of(conn)->route.run_wait_position = conn->order.next;
     if (turn_take_txn_limit(shard, conn) && conn->wait_position != conn->order.next)
-        conn->wait_position = conn->run_wait_position = conn->order.next;
+        conn->wait_position = shard_conn_of(conn)->route.run_wait_position = conn->order.next;
     if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
-        conn->events_until = conn->order.next;
+        shard_conn_of(conn)->route.events_until = conn->order.next;
     if (UNLIKELY(conn->acl_user_id != 0) &&
         (r->command->group == GROUP_SCRIPTING || r->command->scope == SCOPE_MULTI))
-        conn->denials_until = conn->order.next;
+        shard_conn_of(conn)->route.denials_until = conn->order.next;
 }
 
 static inline struct request route_request_of(const struct conn *conn, const struct conn_request *parsed) {
@@ -488,7 +490,7 @@ static inline struct request route_request_of(const struct conn *conn, const str
         .argc = parsed->argc,
         .db = conn->db,
         .proto = conn->proto,
-        .flags = conn->is_no_touch ? REQUEST_NO_TOUCH : 0,
+        .flags = conn->options.is_no_touch ? REQUEST_NO_TOUCH : 0,
         .user = conn->acl_user_id,
     };
 }
@@ -527,7 +529,7 @@ static bool route_admit(struct shard *shard, struct conn *conn, const struct con
     struct buf error;
     buf_init(&error);
     if (admission_check_client(shard, conn, parsed, &error)) {
-        if (UNLIKELY(shard->slots || conn->is_shard_port || conn->follows_redirects) &&
+        if (UNLIKELY(shard->slots || conn->is_shard_port || conn->options.follows_redirects) &&
             !route_admit_here(shard, conn, r, admission_redirect_flags(shard, conn, parsed)))
             return false;
         if (admission_check_server(shard, conn, parsed, &error))
@@ -571,8 +573,8 @@ static bool route_waits_for_publisher(struct shard *shard, struct conn *conn, co
 
 /* Counts an accepted command and measures it for COMMANDLOG. */
 static void route_count(struct shard *shard, struct conn *conn, struct request *r) {
-    conn->commands++;
-    if (LIKELY(conn->taken_bytes < shard->large_request_bytes && !conn->large_args))
+    conn->activity.commands++;
+    if (LIKELY(conn->input.taken_bytes < shard->large_request_bytes && !conn->input.large_args))
         return;
     r->to = (struct reply_to){.conn = conn, .coordinator = (uint16_t)shard->index};
     commandlog_record(shard, COMMANDLOG_LARGE_REQUEST, r, stats_command_bytes(r->argc, r->argv), NULL);
@@ -603,7 +605,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return false;
     if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;
-    if (UNLIKELY(conn->order.head < conn->denials_until) && route_postpones_denial(shard, conn, parsed))
+    if (UNLIKELY(conn->order.head < shard_conn_of(conn)->route.denials_until) &&
+        route_postpones_denial(shard, conn, parsed))
         return false;
     struct buf error;
     buf_init(&error);
@@ -633,7 +636,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     if (UNLIKELY(command->flags & CMD_ALLOW_BUSY) && command->scope == SCOPE_NODE &&
         route_busy_takes(shard, conn, &r, is_busy))
         return true;
-    if (UNLIKELY(conn->can_receive_pushes))
+    if (UNLIKELY(shard_conn_of(conn)->can_receive_pushes))
         r.flags |= tracking_flag(conn, command);
     route_send(shard, conn, &r, parsed);
     return true;
@@ -645,15 +648,16 @@ static bool route_with_state(struct shard *shard, struct conn *conn, const struc
     migration_forget_finished(conn);
     if (!route_slow_path(shard, conn, parsed))
         return false;
-    if (conn->migrate_job != NULL)
+    if (shard_conn_of(conn)->migrate_job != NULL)
         migration_note_routed(conn);
-    conn->is_asking &= conn->is_queueing || (parsed->command && parsed->command->id == COMMAND_ASKING);
+    shard_conn_of(conn)->is_asking &=
+        shard_conn_of(conn)->is_queueing || (parsed->command && parsed->command->id == COMMAND_ASKING);
     return true;
 }
 
 /* True if route_slow_path would simply forward this connection's simple commands, given route_has_capacity. */
 static bool route_allows_fast_path(const struct shard *shard, const struct conn *conn) {
-    return admission_allows_fast_path(shard, conn) && !conn->can_receive_pushes &&
+    return admission_allows_fast_path(shard, conn) && !shard_conn_of(conn)->can_receive_pushes &&
            !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0;
 }
@@ -672,7 +676,8 @@ static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn
     struct buf error = {0};
     bool agrees = admission_check_client(shard, conn, parsed, &error) &&
                   (shard->slots != NULL || admission_check_server(shard, conn, parsed, &error)) &&
-                  !multi_should_queue(conn, command) && !route_is_ordered(conn, command) && !conn->tracking;
+                  !multi_should_queue(conn, command) && !route_is_ordered(conn, command) &&
+                  !tracking_mode(conn);
     buf_deinit(&error);
     return agrees || !admission_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn);
 }
@@ -691,9 +696,10 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
         r.argc = parsed->argc;
         r.hash = parsed->hash;
         if (UNLIKELY(shard->slots != NULL))
-            r.slot_check = parsed->slot | (conn->is_readonly ? REQUEST_SLOT_READONLY : REQUEST_SLOT_PLAIN);
-        conn->last_command = r.command->fullname;
-        conn->commands++;
+            r.slot_check =
+                parsed->slot | (conn->options.is_readonly ? REQUEST_SLOT_READONLY : REQUEST_SLOT_PLAIN);
+        conn->activity.last_command = r.command->fullname;
+        conn->activity.commands++;
         if (!route_try_batch(shard, conn, parsed->owner, &r))
             route_execute(shard, conn, &r);
     } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
@@ -722,16 +728,17 @@ int route_commands(struct conn *conn, const struct conn_request *requests, int c
     if (requests->is_simple && route_allows_fast_path(shard, conn) && LIKELY(route_has_capacity(shard, conn)))
         return shard->host.window.is_timed ? route_timed_fast_path(shard, conn, requests, count)
                                            : route_fast_path(shard, conn, requests, count);
-    bool is_routed = UNLIKELY(conn->is_asking || conn->migrate_job) ? route_with_state(shard, conn, requests)
-                                                                    : route_slow_path(shard, conn, requests);
+    bool is_routed = UNLIKELY(shard_conn_of(conn)->is_asking || shard_conn_of(conn)->migrate_job)
+                         ? route_with_state(shard, conn, requests)
+                         : route_slow_path(shard, conn, requests);
     return is_routed ? 1 : 0;
 }
 
 static void route_from_primary(struct conn *conn, const struct conn_request *parsed, uint16_t flags) {
     struct shard *shard = conn->host->ctx;
     const struct command *command = parsed->command;
-    conn->last_command = command->fullname;
-    conn->commands++;
+    conn->activity.last_command = command->fullname;
+    conn->activity.commands++;
     if (multi_should_queue(conn, command)) {
         route_queue(shard, conn, command, parsed);
         return;

@@ -8,9 +8,9 @@
 #include "shards/txn/multi.h"
 
 static void route_exec(struct shard *shard, struct conn *conn, struct request *r) {
-    if (!conn->is_queueing || multi_is_aborted(conn) || !multi_queued(conn)->uses_conn)
+    if (!shard_conn_of(conn)->is_queueing || multi_is_aborted(conn) || !multi_queued(conn)->uses_conn)
         tracking_end_caching(conn); /* otherwise cmd_exec ends CLIENT CACHING */
-    if (!conn->is_queueing) {
+    if (!shard_conn_of(conn)->is_queueing) {
         route_fail(shard, conn, r->command, "ERR EXEC without MULTI");
         return;
     }
@@ -27,7 +27,7 @@ static void route_exec(struct shard *shard, struct conn *conn, struct request *r
 void route_multi(struct shard *shard, struct conn *conn, struct request *r) {
     if (r->command->id == COMMAND_EXEC) {
         route_exec(shard, conn, r);
-    } else if (conn->is_queueing) {
+    } else if (shard_conn_of(conn)->is_queueing) {
         route_fail(shard, conn, r->command, "ERR WATCH inside MULTI is not allowed");
     } else {
         multi_watch(shard, conn, r);

@@ -79,7 +79,7 @@ struct batch {
     struct buf args; /* per item: u32 argc, then a u32 length and the bytes or address of each argument */
     struct blob_list blobs; /* keeps arguments of at least BLOB_SHARE_MIN_BYTES alive until they have run */
     bool is_prefetched;     /* the batch was prefetched together with an earlier message (batch_prefetch.h) */
-    bool has_large_replies; /* some replies count in conn->undelivered_bytes, and may reference blobs */
+    bool has_large_replies; /* some replies count in shard_conn.undelivered_bytes, and may reference blobs */
     struct buf replies;     /* the RESP replies, one after the other */
     int64_t estimated_work; /* the sum over `timings`; 0 exactly if there are none */
     struct DYNARRAY(struct batch_timing) timings;

@@ -34,11 +34,11 @@ bool server_cancel_stop_signal(struct server *server) {
 
 void server_set_primary(struct server *server, const char *host, int port) {
     bool is_replica = host[0] != '\0';
-    pthread_mutex_lock(&server->primary_mutex);
-    server->primary_address[0] = '\0';
+    pthread_mutex_lock(&server->redirect.mutex);
+    server->redirect.address[0] = '\0';
     if (is_replica)
-        snprintf(server->primary_address, sizeof server->primary_address, "%.255s:%d", host, port);
-    pthread_mutex_unlock(&server->primary_mutex);
+        snprintf(server->redirect.address, sizeof server->redirect.address, "%.255s:%d", host, port);
+    pthread_mutex_unlock(&server->redirect.mutex);
     atomic_store(&server->is_replica, is_replica);
     atomic_store(&server->logger.is_replica, is_replica);
 }
@@ -46,10 +46,10 @@ void server_set_primary(struct server *server, const char *host, int port) {
 bool server_put_redirect(struct server *server, struct buf *error) {
     if (!atomic_load(&server->is_replica))
         return false;
-    pthread_mutex_lock(&server->primary_mutex);
-    bool is_replica = server->primary_address[0] != '\0';
+    pthread_mutex_lock(&server->redirect.mutex);
+    bool is_replica = server->redirect.address[0] != '\0';
     if (is_replica)
-        buf_printf(error, "REDIRECT %s", server->primary_address);
-    pthread_mutex_unlock(&server->primary_mutex);
+        buf_printf(error, "REDIRECT %s", server->redirect.address);
+    pthread_mutex_unlock(&server->redirect.mutex);
     return is_replica;
 }

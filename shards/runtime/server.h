@@ -20,6 +20,25 @@
 
 enum { RUN_ID_CHARS = 40 };
 
+/* The highest server.used_bytes that has been observed. */
+struct server_peak {
+    uint64_t bytes;
+    int64_t at_ms; /* Unix time of the observation; 0: at start-up */
+};
+
+/* Where a replica redirects its clients. Use server_set_primary and server_put_redirect. */
+struct server_redirect {
+    pthread_mutex_t mutex; /* guards `address` */
+    char address[272];     /* the primary's "host:port"; empty on a primary */
+};
+
+/* The writes that were left out of the effects (redis.set_repl, DEBUG POPULATE). A flag is set before its write and
+ * never cleared, so the handover of the key orders it before any command that reads the key. */
+struct server_unpropagated {
+    atomic_bool has_writes;                          /* there has been such a write */
+    _Atomic uint64_t slots[KEYHASH_SLOT_COUNT / 64]; /* one bit for the slot of each key that was written */
+};
+
 struct server {
     /* Constant after start-up. */
     struct shard **shards;
@@ -89,8 +108,7 @@ struct server {
     struct oom_score oom_score;
     struct sentinel_host *sentinel; /* NULL unless a sentinel is running */
     struct process_title title;
-    uint64_t used_peak_bytes; /* highest observed used_bytes */
-    int64_t used_peak_ms;     /* Unix time at which used_peak_bytes was observed */
+    struct server_peak used_peak;
 
     /* Any thread may access the following fields, unless their comment says otherwise. */
     struct stamp_clock stamp_clock;
@@ -103,31 +121,19 @@ struct server {
     atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */
     /* The replication link to the primary is up. Shard 0 writes this field and is_replica. */
     atomic_bool is_link_up;
-    pthread_mutex_t primary_mutex; /* guards primary_address */
-    char primary_address[272];     /* "host:port"; empty on a primary */
-    /* A write was left out of the effects (redis.set_repl, DEBUG POPULATE). Set before that write and never cleared,
-     * so the handover of the key orders it before any command that reads the key. */
-    atomic_bool has_unpropagated_writes;
-    /* Like has_unpropagated_writes, with one bit for the slot of each key that was written. */
-    _Atomic uint64_t unpropagated_slots[KEYHASH_SLOT_COUNT / 64];
+    struct server_redirect redirect;
+    struct server_unpropagated unpropagated;
     atomic_int good_replicas;   /* for min-replicas-to-write; shard 0 writes it when it changes */
     atomic_int acking_replicas; /* for min-replicas-to-ack; shard 0 writes it when it changes */
     atomic_int stop_signal;     /* signal of the pending shutdown; 0: none */
     struct shard *actor; /* the coordinator of a transaction that holds all batons; read under any baton */
-    atomic_bool is_visiting_on;  /* the directive `visiting` */
-    atomic_bool has_fallen_back; /* a shard uses epoll because it could not use io_uring */
-    pthread_mutex_t start_mutex; /* guards `started`, `failed`, may_serve and each shard's is_open */
-    pthread_cond_t start_changed;
-    unsigned started; /* shards whose io is open */
-    unsigned failed;  /* shards that could not start */
-    bool has_failed;  /* shard 0: could not listen, or the data could not be loaded */
-    /* The number of shards that have reached the first and the second waiting point of server_end_shard. */
-    atomic_uint shards_without_clients;
-    atomic_uint shards_without_messages;
-    bool may_serve;            /* all shard threads have opened their event loop or failed, and may go on */
-    struct recovery *recovery; /* the latest load of the data set; NULL: there was none */
-    atomic_uint busy_shards;   /* shards running a busy script; see busy.h */
-    atomic_uint slow_scripts;  /* see script_wait.h */
+    atomic_bool is_visiting_on;   /* the directive `visiting` */
+    pthread_mutex_t start_mutex;  /* guards each shard's is_open, and the progress of the start-up */
+    pthread_cond_t start_changed; /* signalled when something that start_mutex guards has changed */
+    bool has_failed;              /* shard 0: could not listen, or the data could not be loaded */
+    struct recovery *recovery;    /* the latest load of the data set; NULL: there was none */
+    atomic_uint busy_shards;      /* shards running a busy script; see busy.h */
+    atomic_uint slow_scripts;     /* see script_wait.h */
 };
 
 /* Writes RUN_ID_CHARS random hex digits to `id`. Any thread. */
@@ -144,10 +150,10 @@ uint64_t server_random(void);
 
 /* Records a write to a key of `slot` that is left out of the effects. Writes each shared bit only once. Any thread. */
 static inline void server_note_unpropagated_write(struct server *server, unsigned slot) {
-    if (!atomic_load(&server->has_unpropagated_writes))
-        atomic_store(&server->has_unpropagated_writes, true);
-    if (!(atomic_load(&server->unpropagated_slots[slot / 64]) >> slot % 64 & 1))
-        atomic_fetch_or(&server->unpropagated_slots[slot / 64], UINT64_C(1) << slot % 64);
+    if (!atomic_load(&server->unpropagated.has_writes))
+        atomic_store(&server->unpropagated.has_writes, true);
+    if (!(atomic_load(&server->unpropagated.slots[slot / 64]) >> slot % 64 & 1))
+        atomic_fetch_or(&server->unpropagated.slots[slot / 64], UINT64_C(1) << slot % 64);
 }
 
 static inline struct shard_set server_all_shards(const struct server *server) {

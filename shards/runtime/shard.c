@@ -14,7 +14,7 @@ static const int64_t SHARD_LONG_COMMAND_US = 1000;
 
 struct conn *shard_find_conn(const struct shard *shard, uint64_t id) {
     struct hashtable_node *node = hashtable_find(&shard->conns_by_id, id);
-    return node ? CONTAINER_OF(node, struct conn, id_node) : NULL;
+    return node ? &CONTAINER_OF(node, struct shard_conn, id_node)->conn : NULL;
 }
 
 void shard_set_clock(struct shard *shard, int64_t wall_us) {
@@ -137,9 +137,14 @@ struct blob *shard_find_arg_blob(void *ctx, struct bytes arg) {
 }
 
 struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host, uint64_t id) {
-    *host = (struct conn_host){.ctx = shard, .query_max_bytes = SIZE_MAX, .now_ms = shard->host.now_ms};
+    *host = (struct conn_host){.ctx = shard,
+                               .extra_bytes = SHARD_CONN_EXTRA_BYTES,
+                               .get_features = shard->host.get_features,
+                               .query_max_bytes = SIZE_MAX,
+                               .now_ms = shard->host.now_ms};
     link_init_head(&host->with_output);
     struct conn *conn = conn_new(host, id);
+    shard_conn_init(conn);
     conn->is_primary = conn->is_authenticated = true;
     return conn;
 }

@@ -22,6 +22,7 @@
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/request.h"
 #include "shards/runtime/sequencer.h"
+#include "shards/runtime/shard_conn.h"
 #include "shards/runtime/task.h"
 #include "shards/runtime/turn.h"
 #include "shards/runtime/wake_coalescing.h"
@@ -146,7 +147,6 @@ struct shard {
     bool has_spun_for_replies; /* the spin found no replies, so the shard may sleep */
     bool is_cron_paused;       /* DEBUG PAUSE-CRON 1 */
     bool is_trimming_off;      /* DEBUG REPLYBUFFER RESIZING 0: quiet clients keep their buffers */
-    bool is_stopping;
 };
 
 /* In debug builds, aborts unless the calling thread holds the shard's baton. */

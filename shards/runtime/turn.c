@@ -16,7 +16,7 @@
 
 enum {
     MINIMUM_PER_SLICE = 5,
-    ESTIMATE_UNIT_WORK = 128, /* the unit of conn_turn.estimates, which can therefore reach 8 ms */
+    ESTIMATE_UNIT_WORK = 128, /* the unit of turn_account.estimates, which can therefore reach 8 ms */
     ESTIMATE_WEIGHT = 4,      /* a measurement moves an estimate by this fraction of the difference */
     OVERRUN_SLICES = 4,       /* see has_overrun */
 };
@@ -75,8 +75,9 @@ static inline bool is_full(const struct shard *shard, unsigned owner) {
 
 /* I2 */
 ATTR_LINK_INLINE bool turn_awaits_owner(const struct shard *shard, const struct conn *conn) {
-    return UNLIKELY(conn->turn.has_filled_owner) && conn->turn.work_in_flight >= minimum_work(shard) &&
-           is_full(shard, conn->turn.owner);
+    return UNLIKELY(shard_conn_of(conn)->turn.has_filled_owner) &&
+           shard_conn_of(conn)->turn.work_in_flight >= minimum_work(shard) &&
+           is_full(shard, shard_conn_of(conn)->turn.owner);
 }
 
 /* ---- turns ---- */
@@ -120,8 +121,8 @@ static void join_queue(struct shard *shard, struct conn *conn, unsigned owner) {
         awaited->round_trip_end = routed_work_of(shard, owner);
     link_remove(&conn->paused_link);
     link_push_back(&awaited->waiting, &conn->paused_link);
-    conn->turn.is_waiting = true;
-    conn->turn.ticket = ++turns->tickets;
+    conn->is_waiting_for_turn = true;
+    shard_conn_of(conn)->turn.ticket = ++turns->tickets;
     shard_set_add(&turns->awaited, owner);
     turns->has_waiting = true;
 }
@@ -141,7 +142,7 @@ bool turn_admit(struct shard *shard, struct conn *conn) {
     enter_turn(shard, conn);
     if (LIKELY(turn_may_continue(shard, conn)))
         return true;
-    end_turn(shard, conn, turn_awaits_owner(shard, conn) ? conn->turn.owner : shard->index);
+    end_turn(shard, conn, turn_awaits_owner(shard, conn) ? shard_conn_of(conn)->turn.owner : shard->index);
     return false;
 }
 
@@ -151,7 +152,7 @@ bool turn_admit_window(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     const struct conn_window *window = &conn->host->window;
     const struct conn_request *last = &window->requests[window->count != 0 ? window->count - 1 : 0];
-    if (window->count != 0 && last->has_hash && conn->routed_iteration == shard->iteration &&
+    if (window->count != 0 && last->has_hash && shard_conn_of(conn)->route.iteration == shard->iteration &&
         (int64_t)reply_order_outstanding(&conn->order) * TURN_REQUEST_WORK >= minimum_work(shard) &&
         is_full(shard, last->owner)) {
         end_turn(shard, conn, last->owner);
@@ -175,7 +176,7 @@ static struct conn *find_next(const struct shard *shard, bool is_script_busy, un
             (is_full(shard, i) && owner->returned_work < owner->round_trip_end && !is_script_busy))
             continue;
         struct conn *first = LINK_FIRST(struct conn, &owner->waiting, paused_link);
-        if (oldest == NULL || first->turn.ticket < oldest->turn.ticket) {
+        if (oldest == NULL || shard_conn_of(first)->turn.ticket < shard_conn_of(oldest)->turn.ticket) {
             oldest = first;
             *owner_out = i;
         }
@@ -222,7 +223,7 @@ void turn_serve_queue(struct shard *shard, bool is_script_busy) {
         turns->served_iteration = iteration;
         turns->served_ticks = begun_ticks;
         turns->conn = NULL; /* this line and the next ensure that the first command is not refused */
-        conn->turn.has_filled_owner = false;
+        shard_conn_of(conn)->turn.has_filled_owner = false;
         conn_resume(conn);
         turns->owners[owner].round_trip_end = routed_work_of(shard, owner);
         shard->ticks = cycles_now();
@@ -235,7 +236,7 @@ void turn_serve_queue(struct shard *shard, bool is_script_busy) {
 /* ---- estimates ---- */
 
 static inline uint16_t *estimate_of(struct conn *conn, unsigned command_id) {
-    return &conn->turn.estimates[command_id % CONN_TURN_ESTIMATES];
+    return &shard_conn_of(conn)->turn.estimates[command_id % TURN_ESTIMATES];
 }
 
 static inline int64_t expected_work(const struct shard *shard, uint16_t estimate) {
@@ -265,11 +266,11 @@ static int64_t add_estimate(struct shard *shard, struct batch *batch, const stru
         shard_set_add(&shard->outbox.to_wake, batch->to);
     shard->turns.routed_work += work;
     batch->estimated_work += work;
-    conn->in_flight += conn->turn.work_in_flight == 0; /* released by read_timings */
-    conn->turn.work_in_flight += work;
+    conn->in_flight += shard_conn_of(conn)->turn.work_in_flight == 0; /* released by read_timings */
+    shard_conn_of(conn)->turn.work_in_flight += work;
     if (is_full(shard, batch->to)) {
-        conn->turn.has_filled_owner = true;
-        conn->turn.owner = (uint16_t)batch->to;
+        shard_conn_of(conn)->turn.has_filled_owner = true;
+        shard_conn_of(conn)->turn.owner = (uint16_t)batch->to;
     }
     *DYNARRAY_EXTEND(&batch->timings, 1) =
         (struct batch_timing){.conn = conn, .item = batch->count - 1, .estimated_work = (uint32_t)work};
@@ -287,14 +288,14 @@ void turn_note_txn(struct shard *shard, const struct request *request, unsigned 
         batch->items[batch->count - 1].kind != BATCH_CALLBACK)
         return;
     if (reply_order_outstanding(&conn->order) == 1)
-        conn->turn.txn_work = 0;
-    conn->turn.txn_work += add_estimate(shard, batch, request);
+        shard_conn_of(conn)->turn.txn_work = 0;
+    shard_conn_of(conn)->turn.txn_work += add_estimate(shard, batch, request);
 }
 
 bool turn_take_txn_limit(const struct shard *shard, struct conn *conn) {
-    if (LIKELY(conn->turn.txn_work < slice_work(shard)))
+    if (LIKELY(shard_conn_of(conn)->turn.txn_work < slice_work(shard)))
         return false;
-    conn->turn.txn_work = 0;
+    shard_conn_of(conn)->turn.txn_work = 0;
     return true;
 }
 
@@ -310,10 +311,10 @@ ATTR_NOINLINE static void read_timings(struct shard *shard, const struct batch *
         struct conn *conn = timing->conn;
         if (timing->has_run)
             learn(shard, conn, batch->items[timing->item].command, timing->ticks);
-        conn->turn.work_in_flight -= timing->estimated_work;
-        dcheck(conn->turn.work_in_flight >= 0);
-        if (conn->turn.work_in_flight == 0) {
-            conn->turn.has_filled_owner = false;
+        shard_conn_of(conn)->turn.work_in_flight -= timing->estimated_work;
+        dcheck(shard_conn_of(conn)->turn.work_in_flight >= 0);
+        if (shard_conn_of(conn)->turn.work_in_flight == 0) {
+            shard_conn_of(conn)->turn.has_filled_owner = false;
             conn_release(conn, 1);
         }
     }

@@ -38,6 +38,20 @@ struct shard;
 enum { TURN_REQUEST_WORK = 250 }; /* the work of any request in a batch, in addition to its estimate */
 enum { TURN_TICK_SHIFT = 16 };
 
+enum { TURN_ESTIMATES = 32 };
+
+/* What one connection's commands cost, and its place in the queue for a turn. Only turn.c changes it. */
+struct turn_account {
+    bool has_filled_owner; /* a command of the connection has left no room on shard `owner` */
+    uint16_t owner;        /* the full shard, if has_filled_owner */
+    /* The estimated work of the connection's commands in batches that have not returned. Unless it is 0, it holds one
+     * in_flight reference. */
+    int64_t work_in_flight;
+    int64_t txn_work; /* the estimated work of cross-shard transactions since the last wait for them */
+    uint64_t ticket;  /* the connection's order of arrival in the queue */
+    uint16_t estimates[TURN_ESTIMATES]; /* recent durations, by a hash of the command; 0: unknown */
+};
+
 /* What one shard knows about an owner, which may be itself. The amounts of work only grow. */
 struct turn_owner {
     struct link waiting;    /* connections that wait for this owner, by paused_link, oldest first */

@@ -1,9 +1,10 @@
 /* script_wait.c: each shard publishes its running script in an atomic word, and the commands that wait poll these
  * words.
  *
+ *
  * While all scripts are fast, server->slow_scripts is 0, and other commands need not read the words. A waiting
- * connection stores in conn->last_ms the latest start time of the scripts that it waits for. It ignores scripts that
- * start later, so a stream of scripts cannot delay it forever. */
+ * connection stores in conn->activity.last_ms the latest start time of the scripts that it waits for. It ignores
+ * scripts that start later, so a stream of scripts cannot delay it forever. */
 #include "shards/scripting/script_wait.h"
 
 #include "shards/health/health.h"
@@ -60,7 +61,7 @@ static struct shard_set find_needed_shards(struct shard *shard, const struct con
         return shard_set_count(&needed) > 1 ? needed : (struct shard_set){{0}};
     }
     /* The command is EXEC. WATCH has the same scope, but is allowed while busy and so does not get here. */
-    const struct multi_batch *batch = conn->is_queueing ? multi_queued(conn) : NULL;
+    const struct multi_batch *batch = shard_conn_of(conn)->is_queueing ? multi_queued(conn) : NULL;
     for (unsigned i = 0; batch != NULL && i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
         script_busy_add_shards(
@@ -89,11 +90,11 @@ static int64_t find_awaited_ms(const struct shard *shard, const struct shard_set
 static bool postpone_ping(struct shard *shard, struct conn *conn) {
     struct script_wait *wait = &shard->scripting->wait;
     int64_t since_ms = health_delay_since_ms(shard->server);
-    if (LIKELY(since_ms == 0) || wait->is_delay_over || conn->is_queueing)
+    if (LIKELY(since_ms == 0) || wait->is_delay_over || shard_conn_of(conn)->is_queueing)
         return false;
     if (wait->delay_ms == 0)
         wait->delay_ms = since_ms;
-    conn->last_ms = shard->host.now_ms;
+    conn->activity.last_ms = shard->host.now_ms;
     conn_suspend(conn, SUSPEND_SCRIPT);
     return true;
 }
@@ -117,7 +118,7 @@ bool script_wait_postpone(struct shard *shard, struct conn *conn, const struct r
     }
     if (awaited_ms < 0)
         return false;
-    conn->last_ms = awaited_ms;
+    conn->activity.last_ms = awaited_ms;
     conn_suspend(conn, SUSPEND_SCRIPT);
     return true;
 }
@@ -134,7 +135,7 @@ void script_wait_poll(struct shard *shard) {
     wait->delay_ms = 0;
     for (unsigned left = conn_suspend_count(shard, SUSPEND_SCRIPT);
          left > 0 && (conn = conn_suspend_take(shard, SUSPEND_SCRIPT)) != NULL; left--) {
-        wait->horizon_ms = conn->last_ms;
+        wait->horizon_ms = conn->activity.last_ms;
         conn_resume(conn);
     }
     wait->horizon_ms = outer_ms;

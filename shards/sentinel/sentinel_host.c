@@ -130,7 +130,7 @@ static bool env_save(void *ctx) {
 static void env_event(void *ctx, enum loglevel level, const char *type, struct bytes text) {
     struct sentinel_host *host = ctx;
     logger_log(&host->server->logger, level, "%s %.*s", type, (int)text.len, text.ptr);
-    pubsub_deliver(host->server->shards[0], CONN_CHANNELS, bytes_cstr(type), text);
+    pubsub_deliver(host->server->shards[0], TOPIC_CHANNELS, bytes_cstr(type), text);
 }
 
 static void env_set_loglevel(void *ctx, enum loglevel level) {

@@ -108,7 +108,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
             monitor_feed(shard, conn, command, parsed->argc, parsed->argv); /* sent when the script ends */
         route_busy_run(shard, conn, &r);
     }
-    conn->commands++;
+    conn->activity.commands++;
     return true;
 }
 

@@ -81,18 +81,19 @@ static bool cron_client_is_idle(const struct shard *shard, const struct conn *co
     int64_t limit_ms = (int64_t)shard->engine.config->timeout * MS_PER_S;
     return limit_ms != 0 && !conn->is_monitor && !conn->is_internal &&
            conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_blocked && conn->in_flight == 0 &&
-           !link_is_linked(&conn->output_link) && shard->host.now_ms - conn->last_ms > limit_ms;
+           !link_is_linked(&conn->output_link) && shard->host.now_ms - conn->activity.last_ms > limit_ms;
 }
 
 static void cron_client(struct shard *shard, struct conn *conn) {
     if (conn->close_asap)
         return;
-    if (conn->stream.unsent_bytes != conn->last_unsent_bytes) { /* it is reading a large reply */
-        conn->last_unsent_bytes = conn->stream.unsent_bytes;
-        conn->last_ms = shard->host.now_ms;
+    if (conn->stream.unsent_bytes !=
+        shard_conn_of(conn)->last_unsent_bytes) { /* it is reading a large reply */
+        shard_conn_of(conn)->last_unsent_bytes = conn->stream.unsent_bytes;
+        conn->activity.last_ms = shard->host.now_ms;
     }
     if (io_stream_awaits_handshake(&conn->stream) &&
-        shard->host.now_ms - conn->created_ms >
+        shard->host.now_ms - conn->activity.created_ms >
             (int64_t)shard->engine.config->tls_handshake_timeout * MS_PER_S) {
         logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "TLS handshake with %s timed out", conn->addr);
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
@@ -103,7 +104,7 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
         return;
     }
-    if (shard->host.now_ms - conn->last_ms >= CRON_QUIET_MS && !shard->is_trimming_off)
+    if (shard->host.now_ms - conn->activity.last_ms >= CRON_QUIET_MS && !shard->is_trimming_off)
         conn_trim(conn);
     if (conn->soft_limit_since_ms)
         output_limit_check(conn);

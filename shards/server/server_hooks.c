@@ -21,6 +21,7 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
+#include "shards/request/multi_batch.h"
 #include "shards/route/prefetch.h"
 #include "shards/route/route.h"
 #include "shards/runtime/hooks.h"
@@ -106,7 +107,7 @@ static void server_conn_reset(struct conn *conn) {
 
 static void server_conn_closing(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    hashtable_remove(&shard->conns_by_id, &conn->id_node);
+    hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
     blocking_conn_closing(conn);
     server_conn_stop_pushes(conn);
     client_eviction_remove(conn);
@@ -117,6 +118,23 @@ static void server_conn_gone(struct conn *conn) {
     replication_conn_gone(conn);
     migration_conn_gone(conn);
     accept_on_closed(conn);
+}
+
+static struct conn_features server_conn_features(const struct conn *conn) {
+    bool is_in_multi = shard_conn_of(conn)->is_queueing;
+    uint8_t mode = tracking_mode(conn);
+    return (struct conn_features){
+        .is_in_multi = is_in_multi,
+        .is_tracking = mode != 0,
+        .is_redirect_broken = (mode & TRACKING_BROKEN) != 0,
+        .is_broadcast = (mode & TRACKING_BROADCAST) != 0,
+        .channels = topics_count(conn, TOPIC_CHANNELS),
+        .patterns = topics_count(conn, TOPIC_PATTERNS),
+        .shard_channels = topics_count(conn, TOPIC_SHARD_CHANNELS),
+        .queued_commands = is_in_multi ? multi_queued(conn)->count : 0,
+        .watched_keys = multi_watch_count(conn),
+        .redirect = tracking_redirect_id(conn),
+    };
 }
 
 static bool server_is_cluster_secret(const struct conn *conn, struct bytes password) {
@@ -143,6 +161,7 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_closing = server_conn_closing;
     shard->host.on_abandoned = blocking_conn_closing;
     shard->host.on_reset = server_conn_reset;
+    shard->host.get_features = server_conn_features;
     shard->host.on_monitor = monitor_set_enabled;
     shard->host.is_cluster_secret = shard->slots ? server_is_cluster_secret : NULL;
     shard->host.tls = shard->server->tls;

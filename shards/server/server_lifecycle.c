@@ -87,6 +87,16 @@ static enum io_backend server_backend(const struct config *config) {
     return IO_AUTO;
 }
 
+/* How far the shards have got in starting and stopping. server->start_mutex guards the fields that are not atomic. */
+struct server_progress {
+    unsigned started;            /* shards whose event loop is open */
+    unsigned failed;             /* shards that could not start */
+    bool may_serve;              /* all shard threads have opened their event loop or failed, and may go on */
+    atomic_bool has_fallen_back; /* a shard uses epoll because it could not use io_uring */
+    atomic_uint shards_without_clients;  /* shards that have reached the first wait of server_end_shard */
+    atomic_uint shards_without_messages; /* shards that have reached the second wait of server_end_shard */
+};
+
 /* One allocation holds the server and the state of its features; freeing the server frees all of it. */
 struct server_block {
     struct server server;
@@ -117,10 +127,15 @@ struct server_block {
     struct port_history port_history;
     struct protocol_abuse abuse;
     struct shutdown shutdown;
+    struct server_progress progress;
     struct metrics_http *http;      /* NULL without metrics-port */
     struct heap *heaps[SHARDS_MAX]; /* freed last: any object may have blocks of any heap */
     int parent_fd;                  /* see server_run */
 };
+
+static struct server_progress *server_progress_of(struct server *server) {
+    return &CONTAINER_OF(server, struct server_block, server)->progress;
+}
 
 static struct server *server_alloc(void) {
     struct server_block *block = mem_zalloc_aligned(sizeof *block, CACHE_LINE_BYTES);
@@ -188,7 +203,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->config = config;
     server->tls = tls_context_new(&server->logger);
     server->aof->lock = -1;
-    pthread_mutex_init(&server->primary_mutex, NULL);
+    pthread_mutex_init(&server->redirect.mutex, NULL);
     pthread_mutex_init(&server->listeners->mutex, NULL);
     server->snapshot = config_clone(config);
     acl_update_init(server);
@@ -226,7 +241,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
 
 /* Before the shards run: adds memory that the server has without any keys or clients. */
 static void server_add_base_bytes(struct server *server, int64_t bytes) {
-    server->used_peak_bytes = server->base_bytes += (uint64_t)bytes;
+    server->used_peak.bytes = server->base_bytes += (uint64_t)bytes;
     atomic_fetch_add_explicit(&server->used_bytes, bytes, memory_order_relaxed);
 }
 
@@ -288,7 +303,7 @@ void server_free(struct server *server) {
     config_free(server->snapshot);
     cpu_plan_free(&server->cpus);
     pthread_mutex_destroy(&server->start_mutex);
-    pthread_mutex_destroy(&server->primary_mutex);
+    pthread_mutex_destroy(&server->redirect.mutex);
     pthread_mutex_destroy(&server->scripting->busy_mutex);
     pthread_cond_destroy(&server->start_changed);
     for (unsigned i = 0; i < server->shard_count; i++)
@@ -303,10 +318,10 @@ static void server_count_start(struct shard *shard, bool is_ok) {
     struct server *server = shard->server;
     pthread_mutex_lock(&server->start_mutex);
     shard->is_open = is_ok;
-    server->started += is_ok;
-    server->failed += !is_ok;
+    server_progress_of(server)->started += is_ok;
+    server_progress_of(server)->failed += !is_ok;
     pthread_cond_broadcast(&server->start_changed);
-    while (is_ok && !server->may_serve)
+    while (is_ok && !server_progress_of(server)->may_serve)
         pthread_cond_wait(&server->start_changed, &server->start_mutex);
     pthread_mutex_unlock(&server->start_mutex);
 }
@@ -348,11 +363,11 @@ void server_end_shard(struct shard *shard) {
     search_indexing_stop(shard);
     if (server->sentinel)
         sentinel_host_stop(shard);
-    server_wait_for_all_shards(shard, &server->shards_without_clients);
+    server_wait_for_all_shards(shard, &server_progress_of(server)->shards_without_clients);
     event_loop_run_once(shard, false);
     if (shard->index == 0)
         migration_stop_jobs(shard);
-    server_wait_for_all_shards(shard, &server->shards_without_messages);
+    server_wait_for_all_shards(shard, &server_progress_of(server)->shards_without_messages);
     bool is_lost = atomic_load(&server->aof->is_lost);
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
         is_lost = true;
@@ -425,12 +440,12 @@ void *server_shard_main(void *context) {
     if (!is_open)
         logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not open its event loop: %s",
                    shard->index, why);
-    else if (why[0] && !atomic_exchange(&server->has_fallen_back, true))
+    else if (why[0] && !atomic_exchange(&server_progress_of(server)->has_fallen_back, true))
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Using epoll instead of io_uring: %s", why);
     server_count_start(shard, is_open);
     if (!is_open)
         return NULL;
-    if (server->failed) {
+    if (server_progress_of(server)->failed) {
         server_abandon_shard(shard);
         return NULL;
     }
@@ -452,9 +467,9 @@ void *server_shard_main(void *context) {
 /* Waits until every shard has opened its io or failed to. */
 static bool server_wait_started(struct server *server) {
     pthread_mutex_lock(&server->start_mutex);
-    while (server->started + server->failed < server->shard_count)
+    while (server_progress_of(server)->started + server_progress_of(server)->failed < server->shard_count)
         pthread_cond_wait(&server->start_changed, &server->start_mutex);
-    bool ok = server->failed == 0;
+    bool ok = server_progress_of(server)->failed == 0;
     pthread_mutex_unlock(&server->start_mutex);
     return ok;
 }
@@ -495,8 +510,8 @@ static unsigned server_create_threads(struct server *server) {
 static bool server_start_metrics(struct server *server) {
     struct server_block *block = CONTAINER_OF(server, struct server_block, server);
     if (server->config->metrics_port && !(block->http = metrics_http_start(server)))
-        server->failed++;
-    return server->failed == 0;
+        server_progress_of(server)->failed++;
+    return server_progress_of(server)->failed == 0;
 }
 
 int server_run(struct server *server, int parent_fd) {
@@ -515,7 +530,7 @@ int server_run(struct server *server, int parent_fd) {
     else
         atomic_store(&server->is_stopping, true);
     pthread_mutex_lock(&server->start_mutex);
-    server->may_serve = true;
+    server_progress_of(server)->may_serve = true;
     pthread_cond_broadcast(&server->start_changed);
     pthread_mutex_unlock(&server->start_mutex);
     struct watchdog watchdog = {.server = server};
@@ -526,5 +541,5 @@ int server_run(struct server *server, int parent_fd) {
         pthread_join(server->shards[i]->thread, NULL);
     background_io_stop(server);
     replication_save_state(server);
-    return server->failed || server->has_failed ? 1 : 0;
+    return server_progress_of(server)->failed || server->has_failed ? 1 : 0;
 }

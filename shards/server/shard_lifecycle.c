@@ -44,7 +44,7 @@ static void shard_on_db_replaced(void *ctx, int db) {
  * replaying the command could give another result. */
 static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
     const struct server *server = ((const struct shard *)ctx)->server;
-    if (LIKELY(!atomic_load(&server->has_unpropagated_writes)))
+    if (LIKELY(!atomic_load(&server->unpropagated.has_writes)))
         return false;
     struct command_keys keys;
     command_keys_init(&keys);
@@ -52,7 +52,7 @@ static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
                       !command_keys_find(x->command, x->argc, x->argv, &keys);
     for (int i = 0; !may_differ && i < keys.count; i++) {
         unsigned slot = keyhash_slot(x->argv[keys.index[i]]);
-        may_differ = atomic_load(&server->unpropagated_slots[slot / 64]) >> slot % 64 & 1;
+        may_differ = atomic_load(&server->unpropagated.slots[slot / 64]) >> slot % 64 & 1;
     }
     command_keys_deinit(&keys);
     return may_differ;
@@ -126,6 +126,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     };
     features_init(shard);
     link_init_head(&shard->host.with_output);
+    shard->host.extra_bytes = SHARD_CONN_EXTRA_BYTES;
     return shard;
 }
 

@@ -24,17 +24,17 @@ void cmd_asking(struct exec *x) {
     if (!require_cluster_or_port(x))
         return;
     if (!x->is_nested)
-        x->conn->is_asking = true;
+        shard_conn_of(x->conn)->is_asking = true;
     resp_ok(x->out);
 }
 
 /* READONLY, READWRITE */
 void cmd_readonly(struct exec *x) {
-    bool follows_redirects = x->conn && x->conn->follows_redirects;
+    bool follows_redirects = x->conn && x->conn->options.follows_redirects;
     if (!follows_redirects && !require_cluster_or_port(x))
         return;
     if (follows_redirects || (x->conn && x->engine->config->cluster_enabled))
-        x->conn->is_readonly = x->command->id == COMMAND_READONLY;
+        x->conn->options.is_readonly = x->command->id == COMMAND_READONLY;
     resp_ok(x->out);
 }
 

@@ -89,16 +89,16 @@ static bool check_passes(const struct shard *shard, const struct check *check, s
 /* The connection's enum request_slot_mode. ASKING matters only on a primary and READONLY only on a replica, so one mode
  * is enough. */
 static unsigned mode_of(const struct shard *shard, const struct conn *conn) {
-    if (conn->is_asking && slots_view(shard)->primary == CLUSTER_VIEW_NONE)
+    if (shard_conn_of(conn)->is_asking && slots_view(shard)->primary == CLUSTER_VIEW_NONE)
         return REQUEST_SLOT_ASKING;
-    return conn->is_readonly ? REQUEST_SLOT_READONLY : REQUEST_SLOT_PLAIN;
+    return conn->options.is_readonly ? REQUEST_SLOT_READONLY : REQUEST_SLOT_PLAIN;
 }
 
 /* A shard port can serve any command. It redirects only to correct the client's slot map. */
 static bool admit_on_port(const struct shard *shard, const struct conn *conn, const struct request *r,
                           struct buf *error) {
     struct check check = {0};
-    if (!conn->is_queueing)
+    if (!shard_conn_of(conn)->is_queueing)
         check_add_keys(&check, r, NULL);
     if (!check.has_key || check.query.is_cross_slot ||
         shard_of_slot(shard->server, check.query.slot) == shard->index)

@@ -184,10 +184,10 @@ static void commandlog_store(struct shard *shard, struct commandlog_entry *entry
     const struct conn *conn = entry->to.conn;
     if (conn) {
         memcpy(entry->addr, conn->addr, sizeof entry->addr);
-        if (conn->name) {
-            size_t bytes = strlen(conn->name) + 1;
+        if (conn->labels.name) {
+            size_t bytes = strlen(conn->labels.name) + 1;
             entry->name = mem_alloc(bytes);
-            memcpy(entry->name, conn->name, bytes);
+            memcpy(entry->name, conn->labels.name, bytes);
         }
     }
     commandlog_push(shard, &shard->commandlog->of[entry->kind], entry);

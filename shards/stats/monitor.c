@@ -38,15 +38,15 @@ void monitor_deinit(struct monitor *monitor) {
 
 void monitor_set_enabled(struct conn *conn, bool is_on) {
     struct shard *shard = conn->host->ctx;
-    if (is_on == link_is_linked(&conn->monitor_link))
+    if (is_on == link_is_linked(&shard_conn_of(conn)->monitor_link))
         return;
     if (is_on) {
         monitor_flush(shard); /* the new monitor must not see earlier commands */
-        link_push_back(&shard->monitor->clients, &conn->monitor_link);
+        link_push_back(&shard->monitor->clients, &shard_conn_of(conn)->monitor_link);
         atomic_fetch_add_explicit(&shard->monitor->count, 1, memory_order_release);
         atomic_fetch_add_explicit(&shard->server->stats->monitor_count, 1, memory_order_release); /* I1 */
     } else {
-        link_remove(&conn->monitor_link);
+        link_remove(&shard_conn_of(conn)->monitor_link);
         atomic_fetch_sub_explicit(&shard->monitor->count, 1, memory_order_release);
         atomic_fetch_sub_explicit(&shard->server->stats->monitor_count, 1, memory_order_release);
     }
@@ -119,8 +119,8 @@ void monitor_feed_script_call(struct shard *shard, int db, const struct command 
 /* ---- delivery ---- */
 
 static void monitor_deliver(struct shard *shard, const struct buf *text) {
-    LINK_FOR_EACH (struct conn, conn, &shard->monitor->clients, monitor_link)
-        conn_push_span(conn, buf_span_all(text)); /* I2 */
+    LINK_FOR_EACH (struct shard_conn, client, &shard->monitor->clients, monitor_link)
+        conn_push_span(&client->conn, buf_span_all(text)); /* I2 */
 }
 
 static void monitor_on_lines(struct shard *shard, struct message *message) {

@@ -257,7 +257,7 @@ void stats_sample_client(struct shard *shard, struct conn *conn) {
     struct stats_client_scan *walk = &shard->stats->walk;
     size_t output = conn_output_bytes(conn);
     conn_recount_all(conn);
-    size_t input = conn->query.cap + conn_large_arg_bytes(conn);
+    size_t input = conn->input.query.cap + conn_large_arg_bytes(conn);
     walk->input_max = MAX_OF(input, walk->input_max);
     walk->output_max = MAX_OF(output, walk->output_max);
     walk->clients++;
@@ -274,10 +274,10 @@ static void stats_end_client_scan(struct shard *shard) {
 }
 
 void stats_update_peak(struct shard *shard, uint64_t used_bytes) {
-    if (used_bytes <= shard->server->used_peak_bytes)
+    if (used_bytes <= shard->server->used_peak.bytes)
         return;
-    shard->server->used_peak_bytes = used_bytes;
-    shard->server->used_peak_ms = shard->engine.now_ms;
+    shard->server->used_peak.bytes = used_bytes;
+    shard->server->used_peak.at_ms = shard->engine.now_ms;
 }
 
 void stats_tick(struct shard *shard) {

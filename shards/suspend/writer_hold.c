@@ -102,7 +102,7 @@ bool writer_hold_suspend(struct shard *shard, struct conn *conn) {
 
 /* True if the client is open, and everything that it has sent has been answered. */
 static bool is_between_requests(const struct conn *conn) {
-    return !conn->is_blocked && !conn->is_reading && conn->query.len == 0 &&
+    return !conn->is_blocked && !conn->is_reading && conn->input.query.len == 0 &&
            reply_order_is_idle(&conn->order) && !link_is_linked(&conn->paused_link) &&
            !conn_is_closing(conn) && !conn_has_peer_left(conn);
 }

@@ -71,7 +71,7 @@ ATTR_NOINLINE static void batch_note_large_reply(const struct shard *shard, stru
         buf_move_to_blob(&batch->replies, begin);
 }
 
-/* batch_deliver for a batch with large replies, which may reference blobs and count in conn->undelivered_bytes. */
+/* batch_deliver for a batch with large replies, which may reference blobs and count in shard_conn.undelivered_bytes. */
 ATTR_NOINLINE static void batch_deliver_large(struct shard *shard, const struct batch *batch, uint32_t from,
                                               uint32_t end) {
     const char *text = batch->replies.ptr;
@@ -82,7 +82,8 @@ ATTR_NOINLINE static void batch_deliver_large(struct shard *shard, const struct 
             continue;
         struct buf_span reply = buf_span_in(&batch->replies, bytes_of(text, result->reply_bytes));
         text += result->reply_bytes;
-        conn_note_delivered(item->to.conn, output_limit_counted_bytes(reply, item->flags & REQUEST_IS_PART));
+        shard_conn_note_delivered(item->to.conn,
+                                  output_limit_counted_bytes(reply, item->flags & REQUEST_IS_PART));
         reply_deliver(shard, &item->to, reply, batch->to, result->lsn);
     }
 }

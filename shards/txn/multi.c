@@ -1,7 +1,6 @@
 /* multi.c: a connection's queued commands and watched keys.
  *
- *   I1  conn->multi exists exactly while MULTI is open or a key is watched. conn->multi_count and watch_count mirror
- *       it for CLIENT LIST.
+ *   I1  shard_conn.multi exists exactly while MULTI is open or a key is watched.
  *   I2  WATCH sets conn->wait_position: later commands are routed only after the owners have registered it. An unwatch
  *       message therefore cannot overtake it.
  *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages.
@@ -25,36 +24,39 @@ struct multi {
     bool is_aborted;           /* a command was refused */
     int db;                    /* the database that is selected after the queued commands */
     struct key_list watched;   /* owns the key names */
+    size_t watched_bytes;      /* what the watched keys add to conn->feature_bytes */
+    bool is_watching;          /* the connection is counted in watching_clients */
 };
 
 /* ---- queueing ---- */
 
 static struct multi *multi_get(struct conn *conn) {
-    if (!conn->multi)
-        conn->multi = mem_zalloc(sizeof *conn->multi);
-    return conn->multi;
+    if (!shard_conn_of(conn)->multi)
+        shard_conn_of(conn)->multi = mem_zalloc(sizeof *shard_conn_of(conn)->multi);
+    return shard_conn_of(conn)->multi;
 }
 
-/* Copies the counts to the connection, and frees conn->multi if it is empty (I1). */
+/* Updates what the connection and its shard record of the state, and frees the state if it is empty (I1). */
 static void multi_sync_conn(struct conn *conn) {
-    struct multi *multi = conn->multi;
-    conn->is_queueing = multi->queue != NULL;
-    conn->multi_count = multi->queue ? (int)multi->queue->count : 0;
+    struct multi *multi = shard_conn_of(conn)->multi;
+    shard_conn_of(conn)->is_queueing = multi->queue != NULL;
     conn->multi_bytes = multi->queue ? multi->queue->bytes : 0;
     ((struct shard *)conn->host->ctx)->watch->watching_clients +=
-        (unsigned)(multi->watched.count != 0) - (unsigned)(conn->watch_count != 0);
-    conn->watch_count = (int)multi->watched.count;
-    if (conn->watch_count == 0)
-        conn->watched_bytes = 0;
+        (unsigned)(multi->watched.count != 0) - (unsigned)multi->is_watching;
+    multi->is_watching = multi->watched.count != 0;
+    if (!multi->is_watching) {
+        conn->feature_bytes -= multi->watched_bytes;
+        multi->watched_bytes = 0;
+    }
     if (multi->queue || multi->watched.count)
         return;
     key_list_deinit(&multi->watched);
     mem_free(multi);
-    conn->multi = NULL;
+    shard_conn_of(conn)->multi = NULL;
 }
 
 bool multi_should_queue(const struct conn *conn, const struct command *command) {
-    return conn->is_queueing && !command_has(command, TRAIT_NOT_QUEUED);
+    return shard_conn_of(conn)->is_queueing && !command_has(command, TRAIT_NOT_QUEUED);
 }
 
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv) {
@@ -62,28 +64,30 @@ void multi_queue(struct conn *conn, const struct command *command, int argc, con
     int64_t db;
     if (command->id == COMMAND_SELECT && num_parse_int(argv[1], &db) && db >= 0 &&
         db < shard->engine.db_count)
-        conn->multi->db = (int)db;
-    if (conn->multi->is_aborted) /* EXEC will abort anyway */
+        shard_conn_of(conn)->multi->db = (int)db;
+    if (shard_conn_of(conn)->multi->is_aborted) /* EXEC will abort anyway */
         return;
-    multi_batch_add(conn->multi->queue, command, argc, argv, conn->host->arg_blobs);
+    multi_batch_add(shard_conn_of(conn)->multi->queue, command, argc, argv, conn->host->arg_blobs);
     multi_sync_conn(conn);
 }
 
 int multi_db(const struct conn *conn) {
-    return conn->is_queueing ? conn->multi->db : conn->db;
+    return shard_conn_of(conn)->is_queueing ? shard_conn_of(conn)->multi->db : conn->db;
 }
 
 bool multi_is_aborted(const struct conn *conn) {
-    return conn->is_queueing && conn->multi->is_aborted;
+    return shard_conn_of(conn)->is_queueing && shard_conn_of(conn)->multi->is_aborted;
 }
 
 void multi_mark_aborted(struct conn *conn) {
-    if (UNLIKELY(conn->is_queueing))
-        conn->multi->is_aborted = true;
+    if (UNLIKELY(shard_conn_of(conn)->is_queueing))
+        shard_conn_of(conn)->multi->is_aborted = true;
 }
 
 const struct multi_batch *multi_executed(const struct conn *conn, const struct command *command) {
-    return UNLIKELY(conn->is_queueing) && command->id == COMMAND_EXEC ? conn->multi->queue : NULL;
+    return UNLIKELY(shard_conn_of(conn)->is_queueing) && command->id == COMMAND_EXEC
+               ? shard_conn_of(conn)->multi->queue
+               : NULL;
 }
 
 uint32_t multi_flags(const struct conn *conn, const struct command *command) {
@@ -92,10 +96,10 @@ uint32_t multi_flags(const struct conn *conn, const struct command *command) {
 }
 
 bool multi_open(struct conn *conn) {
-    if (conn->is_queueing)
+    if (shard_conn_of(conn)->is_queueing)
         return false;
     multi_get(conn)->queue = multi_batch_new();
-    conn->multi->db = conn->db;
+    shard_conn_of(conn)->multi->db = conn->db;
     multi_sync_conn(conn);
     return true;
 }
@@ -115,7 +119,7 @@ static void multi_on_unwatch(struct shard *shard, struct message *message) {
 }
 
 void multi_unwatch(struct conn *conn) {
-    struct multi *multi = conn->multi;
+    struct multi *multi = shard_conn_of(conn)->multi;
     if (!multi || multi->watched.count == 0)
         return;
     struct shard *shard = conn->host->ctx;
@@ -145,11 +149,11 @@ void multi_unwatch(struct conn *conn) {
 }
 
 bool multi_discard(struct conn *conn) {
-    if (!conn->is_queueing)
+    if (!shard_conn_of(conn)->is_queueing)
         return false;
-    multi_batch_free(conn->multi->queue);
-    conn->multi->queue = NULL;
-    conn->multi->is_aborted = false;
+    multi_batch_free(shard_conn_of(conn)->multi->queue);
+    shard_conn_of(conn)->multi->queue = NULL;
+    shard_conn_of(conn)->multi->is_aborted = false;
     multi_sync_conn(conn);
     multi_unwatch(conn);
     return true;
@@ -177,6 +181,11 @@ static bool multi_is_watched(const struct multi *multi, struct bytes name, int d
     return false;
 }
 
+unsigned multi_watch_count(const struct conn *conn) {
+    const struct multi *multi = shard_conn_of(conn)->multi;
+    return multi != NULL ? multi->watched.count : 0;
+}
+
 void multi_watch(struct shard *shard, struct conn *conn, const struct request *r) {
     struct multi *multi = multi_get(conn);
     for (int i = 1; i < r->argc; i++) {
@@ -185,7 +194,9 @@ void multi_watch(struct shard *shard, struct conn *conn, const struct request *r
         char *name = mem_alloc(r->argv[i].len + 1);
         memcpy(name, r->argv[i].ptr, r->argv[i].len);
         key_list_add(&multi->watched, shard->server, bytes_of(name, r->argv[i].len), r->db);
-        conn->watched_bytes += MULTI_WATCH_BYTES + 2 * r->argv[i].len;
+        size_t bytes = MULTI_WATCH_BYTES + 2 * r->argv[i].len;
+        multi->watched_bytes += bytes;
+        conn->feature_bytes += bytes;
     }
     multi_sync_conn(conn);
 }
@@ -193,11 +204,11 @@ void multi_watch(struct shard *shard, struct conn *conn, const struct request *r
 /* ---- EXEC ---- */
 
 const struct multi_batch *multi_queued(const struct conn *conn) {
-    return conn->multi->queue;
+    return shard_conn_of(conn)->multi->queue;
 }
 
 struct multi_batch *multi_take(struct conn *conn, int db) {
-    struct multi *multi = conn->multi;
+    struct multi *multi = shard_conn_of(conn)->multi;
     if (multi->is_aborted) {
         multi_discard(conn);
         return NULL;

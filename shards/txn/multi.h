@@ -46,6 +46,9 @@ void multi_free(struct conn *conn);
 /* Copies the key names of a WATCH request. The caller routes the request to their owners. */
 void multi_watch(struct shard *shard, struct conn *conn, const struct request *request);
 
+/* The number of keys that the connection watches. */
+unsigned multi_watch_count(const struct conn *conn);
+
 /* The commands queued so far. MULTI must be open. */
 const struct multi_batch *multi_queued(const struct conn *conn);
 

@@ -477,7 +477,7 @@ static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
     struct reply_source sources[SHARDS_MAX];
     for (unsigned i = 0; i < txn->part_count; i++)
         sources[i] = (struct reply_source){txn->parts[i].owner->index, txn->parts[i].lsn};
-    conn_note_delivered(to->conn, output_limit_count_reply(shard, to->conn, &txn->reply, 0, false));
+    shard_conn_note_delivered(to->conn, output_limit_count_reply(shard, to->conn, &txn->reply, 0, false));
     reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), sources, txn->part_count);
 }
 

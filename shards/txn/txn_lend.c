@@ -81,7 +81,7 @@ struct txn_lend {
     unsigned pending; /* lends yet to arrive; the subscribers' locks count as one more */
     struct lend **lends;
     struct buf reply;
-    size_t undelivered_bytes;       /* what `reply` adds to conn->undelivered_bytes */
+    size_t undelivered_bytes;       /* what `reply` adds to shard_conn.undelivered_bytes */
     struct reply_source *sources;   /* per lend: the LSN that the reply depends on */
     struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
 };
@@ -354,7 +354,7 @@ static enum call_result txn_call_again(struct shard *shard, struct txn_lend *txn
 
 static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source_count) {
     const struct reply_to *to = &txn->request.to;
-    conn_note_delivered(to->conn, txn->undelivered_bytes);
+    shard_conn_note_delivered(to->conn, txn->undelivered_bytes);
     reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), txn->sources,
                          source_count);
 }
@@ -375,7 +375,7 @@ static void txn_run(struct shard *shard, struct txn_lend *txn) {
     publish_txn_end(shard, txn->request.publish);
     txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0, false);
     /* Invalidations leave the owners when the keys return, and must reach the client before any later reply. */
-    bool wants_done = result == CALL_DONE && (shard->has_lsns || conn->can_receive_pushes);
+    bool wants_done = result == CALL_DONE && (shard->has_lsns || shard_conn_of(conn)->can_receive_pushes);
     txn->pending = txn->lend_count; /* with wants_done: owners yet to report their LSN */
     txn->sources = mem_zalloc(txn->lend_count * sizeof *txn->sources);
     txn_return_keys(shard, txn, &set, wants_done);

@@ -69,11 +69,11 @@ static void check_shard(struct harness *h, const struct shard *shard, struct str
     for (const struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, const struct conn, all_link);
         must(conn->id < COUNT_OF(streams->commands));
-        routed += conn->commands - streams->commands[conn->id];
-        streams->commands[conn->id] = conn->commands;
+        routed += conn->activity.commands - streams->commands[conn->id];
+        streams->commands[conn->id] = conn->activity.commands;
         in_flight += reply_order_outstanding(&conn->order);
-        if (conn->turn.is_waiting && (oldest == 0 || conn->turn.ticket < oldest))
-            oldest = conn->turn.ticket;
+        if (conn->is_waiting_for_turn && (oldest == 0 || shard_conn_of(conn)->turn.ticket < oldest))
+            oldest = shard_conn_of(conn)->turn.ticket;
     }
     uint64_t iterations = shard->iteration - seen->iteration;
     uint64_t bound = (SLICE_COMMANDS + 2 + 2 * shard->conn_count) * kind->unit;

@@ -10,6 +10,7 @@
 #include "shards/request/reply.h"
 #include "shards/runtime/inbox.h"
 #include "shards/runtime/shard.h"
+#include "shards/runtime/shard_conn.h"
 #include "test/stress/stress.h"
 
 enum { OWNERS = 3, REQUESTS = STRESS_IS_TSAN ? 100000 : 1000000, OUTSTANDING = 500, HELD = 8 };
@@ -161,7 +162,7 @@ static bool reply_holds(unsigned reports_early) {
     struct pending_replies pending = {0};
     run->shard->pending_replies = &pending;
     pending_replies_init(run->shard->pending_replies, OWNERS);
-    run->conn = mem_zalloc(sizeof *run->conn);
+    run->conn = mem_zalloc(sizeof(struct shard_conn));
     run->conn->host = &host;
     host.ctx = run->shard;
     link_init_head(&host.with_output);

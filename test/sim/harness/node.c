@@ -173,7 +173,7 @@ bool node_is_quiet(const struct node *node) {
             return false;
         for (const struct link *l = shard->conns.next; l != &shard->conns; l = l->next) {
             const struct conn *conn = CONTAINER_OF(l, struct conn, all_link);
-            if (conn->in_flight || conn->turn.is_waiting || !reply_order_is_idle(&conn->order))
+            if (conn->in_flight || conn->is_waiting_for_turn || !reply_order_is_idle(&conn->order))
                 return false;
         }
     }

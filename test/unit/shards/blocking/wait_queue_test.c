@@ -20,7 +20,7 @@
 enum { CLIENTS = 9, KEYS = 7, STEPS = 4000, ITEMS_MAX = 64, START_MS = 1000000 };
 
 struct model_client {
-    struct conn conn;
+    struct shard_conn state;
     struct shard *home;
     bool is_waiting;
     uint64_t since; /* steps: the order of arrival */
@@ -66,18 +66,19 @@ static void begin(struct model *t, int shards, uint64_t seed) {
     for (int i = 0; i < CLIENTS; i++) {
         struct model_client *c = &t->clients[i];
         c->home = t->server->shards[i % shards];
-        c->conn = (struct conn){.host = &c->home->host, .proto = 2, .id = (uint64_t)i + 1, .in_flight = 1};
-        c->conn.id_node.hash = c->conn.id;
-        hashtable_add(&c->home->conns_by_id, &c->conn.id_node); /* for CLIENT UNBLOCK */
+        c->state.conn =
+            (struct conn){.host = &c->home->host, .proto = 2, .id = (uint64_t)i + 1, .in_flight = 1};
+        c->state.id_node.hash = c->state.conn.id;
+        hashtable_add(&c->home->conns_by_id, &c->state.id_node); /* for CLIENT UNBLOCK */
     }
 }
 
 static void end(struct model *t) {
     for (int i = 0; i < CLIENTS; i++) {
-        hashtable_remove(&t->clients[i].home->conns_by_id, &t->clients[i].conn.id_node);
-        link_remove(&t->clients[i].conn.output_link);
-        buf_deinit(&t->clients[i].conn.out);
-        reply_order_deinit(&t->clients[i].conn.order);
+        hashtable_remove(&t->clients[i].home->conns_by_id, &t->clients[i].state.id_node);
+        link_remove(&t->clients[i].state.conn.output_link);
+        buf_deinit(&t->clients[i].state.conn.out);
+        reply_order_deinit(&t->clients[i].state.conn.order);
     }
     for (unsigned i = 0; i < t->server->shard_count; i++)
         t->server->shards[i]->io = NULL;
@@ -186,9 +187,10 @@ static void wait_for_keys(struct model *t, struct model_client *c) {
     bool is_one = true;
     for (int k = 1; k < c->key_count; k++)
         is_one &= shard_of_key(t->server, argv[1 + k]) == owner;
-    c->conn.in_flight++;
-    uint64_t position = reply_order_open(&c->conn.order, false);
-    r.to = (struct reply_to){.conn = &c->conn, .position = position, .coordinator = (uint16_t)c->home->index};
+    c->state.conn.in_flight++;
+    uint64_t position = reply_order_open(&c->state.conn.order, false);
+    r.to = (struct reply_to){
+        .conn = &c->state.conn, .position = position, .coordinator = (uint16_t)c->home->index};
     if (is_one)
         outbox_add(c->home, owner, &r);
     else
@@ -202,7 +204,7 @@ static void expect_unserved(struct model_client *c, const char *reply) {
 
 static void unblock(struct model *t, struct model_client *c) {
     bool is_error = rng_below(&t->rng, 2);
-    enum blocked_client_race race = blocking_unblock(c->home, c->conn.id, is_error);
+    enum blocked_client_race race = blocking_unblock(c->home, c->state.conn.id, is_error);
     cr_assert_eq(race, c->is_waiting ? BLOCKED_CLIENT_RACE_WON : BLOCKED_CLIENT_RACE_LOST);
     if (c->is_waiting)
         expect_unserved(c, is_error ? "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n" : "*-1\r\n");
@@ -227,14 +229,14 @@ static void pass_time(struct model *t) {
 static void check_replies(struct model *t, uint64_t seed) {
     for (int i = 0; i < CLIENTS; i++) {
         struct model_client *c = &t->clients[i];
-        struct bytes got = buf_bytes(&c->conn.out);
+        struct bytes got = buf_bytes(&c->state.conn.out);
         cr_assert(bytes_equal(got, bytes_cstr(c->expected)),
                   "seed %llu, step %llu, client %d: \"%.*s\", not \"%s\"", (unsigned long long)seed,
                   (unsigned long long)t->step, i, (int)got.len, got.ptr, c->expected);
-        cr_assert_eq(c->conn.blocked_client != NULL, c->is_waiting,
+        cr_assert_eq(c->state.conn.blocked_client != NULL, c->is_waiting,
                      "shards %u seed %llu step %llu client %d waits %d", t->server->shard_count,
                      (unsigned long long)seed, (unsigned long long)t->step, i, (int)c->is_waiting);
-        c->conn.out.len = 0;
+        c->state.conn.out.len = 0;
         c->expected[0] = '\0';
     }
 }

@@ -25,11 +25,11 @@ static void leave_and_release(struct topics *topics, struct topic *topic, struct
 
 Test(topics, both_sides_agree) {
     static bool listens[CONNS][NAMES];
-    struct conn *conns = mem_zalloc(CONNS * sizeof *conns);
+    struct shard_conn *conns = mem_zalloc(CONNS * sizeof *conns);
     struct topics topics;
     struct rng rng;
     rng_init(&rng, 3);
-    topics_init(&topics, CONN_PATTERNS);
+    topics_init(&topics, TOPIC_PATTERNS);
     for (int step = 0; step < 50000; step++) {
         char scratch[1];
         unsigned c = (unsigned)rng_below(&rng, CONNS);
@@ -38,13 +38,13 @@ Test(topics, both_sides_agree) {
         struct bytes name = name_of(n, scratch);
         if (rng_below(&rng, 2)) {
             struct topic *topic = topics_get(&topics, name, hash_of(name));
-            cr_assert_eq(topics_subscribe(&topics, topic, &conns[c]), !listens[c][n]);
+            cr_assert_eq(topics_subscribe(&topics, topic, &conns[c].conn), !listens[c][n]);
             listens[c][n] = true;
         } else {
             struct topic *topic = topics_find(&topics, name, hash_of(name));
             cr_assert(topic || !listens[c][n]);
             if (topic) {
-                cr_assert_eq(topics_unsubscribe(&topics, topic, &conns[c]), listens[c][n]);
+                cr_assert_eq(topics_unsubscribe(&topics, topic, &conns[c].conn), listens[c][n]);
                 topics_release(&topics, topic);
             }
             listens[c][n] = false;
@@ -53,9 +53,9 @@ Test(topics, both_sides_agree) {
             topics_check(&topics);
     }
     for (unsigned c = 0; c < CONNS; c++) {
-        while (conns[c].subscribed[CONN_PATTERNS])
-            leave_and_release(&topics, conns[c].subscriptions->of[CONN_PATTERNS][0].topic, &conns[c]);
-        topics_free_subscriptions(&conns[c]);
+        while (topics_count(&conns[c].conn, TOPIC_PATTERNS))
+            leave_and_release(&topics, topics_at(&conns[c].conn, TOPIC_PATTERNS, 0), &conns[c].conn);
+        topics_free_subscriptions(&conns[c].conn);
     }
     cr_expect_eq(topics.names.count, 0);
     topics_deinit(&topics);
@@ -65,7 +65,7 @@ Test(topics, both_sides_agree) {
 Test(topics, a_home_topic_survives_without_local_subscribers) {
     struct topics topics;
     struct bytes name = BYTES_LIT("news");
-    topics_init(&topics, CONN_CHANNELS);
+    topics_init(&topics, TOPIC_CHANNELS);
     struct topic *topic = topics_get(&topics, name, hash_of(name));
     topic->shards = 1;
     topics_release(&topics, topic);
@@ -87,7 +87,7 @@ static unsigned count_candidates(const struct topics *topics, const char *name) 
 Test(topics, only_patterns_with_a_prefix_of_the_channel_are_candidates) {
     struct topics topics;
     char text[32];
-    topics_init(&topics, CONN_PATTERNS);
+    topics_init(&topics, TOPIC_PATTERNS);
     for (unsigned i = 0; i < 5000; i++) {
         struct bytes name = bytes_of(text, (size_t)snprintf(text, sizeof text, "tenant:%u:*", i));
         (void)topics_get(&topics, name, hash_of(name));

@@ -8,6 +8,7 @@ enum { ABANDONED = 20 | LSN_IS_REPLICATED };
 
 /* Returns whether the client got the error in place of the reply. */
 static bool deliver(struct shard *shard, bool is_merged, uint64_t lsn) {
+    shard->host.extra_bytes = SHARD_CONN_EXTRA_BYTES;
     struct conn *conn = conn_new(&shard->host, 1);
     struct reply_source sources[] = {{0, 0}, {1, lsn}};
     struct bytes reply = BYTES_LIT("+OK\r\n");

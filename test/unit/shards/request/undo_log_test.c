@@ -21,7 +21,7 @@ struct stage {
     struct stats stats;
     struct commandlog commandlog;
     struct repl_log repl_log;
-    struct conn conn;
+    struct shard_conn client;
     struct monitor monitor;
     struct request request;
     struct buf reply;
@@ -44,23 +44,24 @@ static void stage_begin(struct stage *s) {
     resp_out_init(&s->out, &s->reply, 2);
     pubsub_init(s->shard->pubsub);
     link_init_head(&s->shard->host.with_output);
-    s->conn.host = &s->shard->host;
-    s->conn.proto = 2;
-    struct topics *channels = &s->shard->pubsub->of[CONN_CHANNELS];
-    topics_subscribe(channels, topics_get(channels, publish[1], keyhash_hash(publish[1], 0)), &s->conn);
+    s->client.conn.host = &s->shard->host;
+    s->client.conn.proto = 2;
+    struct topics *channels = &s->shard->pubsub->of[TOPIC_CHANNELS];
+    topics_subscribe(channels, topics_get(channels, publish[1], keyhash_hash(publish[1], 0)),
+                     &s->client.conn);
     s->x = (struct exec){.engine = &s->shard->engine, .out = &s->out, .host = s->shard};
     undo_begin(&s->undo, &s->x, 1);
     notify_hold_message(&s->undo, command_find_name(BYTES_LIT("publish")), publish);
-    cr_expect_eq(s->conn.out.len, 0);
+    cr_expect_eq(s->client.conn.out.len, 0);
 }
 
 static void stage_end(struct stage *s) {
-    struct topics *channels = &s->shard->pubsub->of[CONN_CHANNELS];
+    struct topics *channels = &s->shard->pubsub->of[TOPIC_CHANNELS];
     struct topic *topic = topics_find(channels, publish[1], keyhash_hash(publish[1], 0));
-    cr_expect(topics_unsubscribe(channels, topic, &s->conn));
+    cr_expect(topics_unsubscribe(channels, topic, &s->client.conn));
     topics_release(channels, topic);
-    topics_free_subscriptions(&s->conn);
-    buf_deinit(&s->conn.out);
+    topics_free_subscriptions(&s->client.conn);
+    buf_deinit(&s->client.conn.out);
     pubsub_deinit(s->shard->pubsub);
     mem_free(s->shard->server);
     mem_free(s->shard);
@@ -71,8 +72,8 @@ Test(undo, a_message_is_sent_when_the_script_has_ended) {
     stage_begin(&s);
     notify_release_held(&s.undo);
     undo_end(&s.undo);
-    cr_expect(
-        bytes_equal(buf_bytes(&s.conn.out), BYTES_LIT("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n")));
+    cr_expect(bytes_equal(buf_bytes(&s.client.conn.out),
+                          BYTES_LIT("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n")));
     stage_end(&s);
 }
 
@@ -82,6 +83,6 @@ Test(undo, a_rolled_back_message_is_never_sent) {
     undo_rollback(&s.undo);
     notify_release_held(&s.undo);
     undo_end(&s.undo);
-    cr_expect_eq(s.conn.out.len, 0);
+    cr_expect_eq(s.client.conn.out.len, 0);
     stage_end(&s);
 }

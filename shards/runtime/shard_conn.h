@@ -1,0 +1,84 @@
+/* shard_conn.h: what a shard and its features keep for each connection.
+ *
+ * The layer net knows only struct conn. It allocates room for a struct shard_conn around each one
+ * (conn_host.extra_bytes), so shard_conn_of costs no pointer and no second allocation.
+ *
+ * State that every connection or every command needs is inline. State that few connections need is behind an opaque
+ * pointer: the feature named in the comment defines it, allocates it on first use and frees it.
+ *
+ * The rules of net/conn.h apply: only the holder of the connection's baton may use a field, unless its comment says
+ * otherwise. The struct moves with the connection to another shard. */
+#pragma once
+
+#include "net/conn.h"
+#include "shards/runtime/turn.h"
+
+/* What the router remembers of a connection's earlier commands, so that later ones do not overtake them
+ * (shards/route/route.c). Positions are those of conn->order. */
+struct shard_conn_route {
+    uint64_t iteration; /* the last event loop iteration in which a command went into a batch */
+    int destination;    /* the shard that the commands of `iteration` went to; -1: several */
+    /* If this equals conn->wait_position, it is enough that the last command before that position has run. Its reply
+     * may still be held until its effects are committed. */
+    uint64_t run_wait_position;
+    /* Commands up to this position may emit keyspace events; set only if there are subscribers. */
+    uint64_t events_until;
+    uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */
+};
+
+/* Where a connection's recent commands went (shards/clients/conn_move.h). */
+struct shard_conn_votes {
+    uint32_t local;  /* commands for the connection's own shard */
+    uint32_t remote; /* commands for other shards */
+    uint32_t lead;   /* the lead of `shard` over all other remote shards together */
+    uint32_t shard;  /* the remote shard that may have the majority */
+};
+
+struct shard_conn {
+    struct conn conn;
+
+    bool is_queueing;          /* the connection is between MULTI and EXEC (txn/multi.h) */
+    bool can_receive_pushes;   /* the connection is subscribed or tracks keys */
+    bool is_asking;            /* ASKING applies to the next command or transaction */
+    bool is_exempt_from_pause; /* CLIENT PAUSE does not suspend the connection */
+    bool is_pinned;            /* another shard has recorded the connection's shard, so it must not move */
+    struct shard_conn_votes votes;
+    struct shard_conn_route route;
+
+    /* Opaque state. Each pointer is NULL while the connection does not use the feature. */
+    struct migrate_job *migrate_job;     /* the MIGRATE in progress (migration/migration.h) */
+    struct slot_peer *slot_peer;         /* the options of CLUSTER SYNCSLOTS CONF (migration/migration.h) */
+    struct multi *multi;                 /* queued commands and watched keys (txn/multi.h) */
+    struct subscriptions *subscriptions; /* channels, patterns and tracking prefixes (pubsub/topics.h) */
+    struct tracking_client *tracking;    /* the options of CLIENT TRACKING (pubsub/tracking.h) */
+    struct repl_link *repl_link;         /* set by REPLCONF, SYNC and PSYNC (replication/replication.h) */
+
+    struct turn_account turn;
+
+    atomic_size_t undelivered_bytes; /* the size of large replies on their way here; any shard adds to it */
+    size_t last_unsent_bytes;        /* conn.stream.unsent_bytes at the last check for an idle client */
+    size_t eviction_bytes;           /* the size that was last counted for maxmemory-clients */
+    uint64_t reclaim_command;        /* the number of the last command that waited for key eviction */
+
+    struct hashtable_node id_node; /* in the shard's index by ID, until conn_close */
+    struct link monitor_link;      /* in the shard's list of MONITOR clients */
+};
+
+/* The value of conn_host.extra_bytes in every host of a shard. */
+enum { SHARD_CONN_EXTRA_BYTES = sizeof(struct shard_conn) - sizeof(struct conn) };
+
+/* The shard's state for a connection of one of its hosts. As with strchr, the result is not const. */
+static inline struct shard_conn *shard_conn_of(const struct conn *conn) {
+    return CONTAINER_OF(conn, struct shard_conn, conn);
+}
+
+/* Completes a connection that conn_open or conn_new has just returned. */
+static inline void shard_conn_init(struct conn *conn) {
+    shard_conn_of(conn)->route.destination = -1;
+}
+
+/* Takes `bytes`, usually 0, off undelivered_bytes. */
+static inline void shard_conn_note_delivered(struct conn *conn, size_t bytes) {
+    if (UNLIKELY(bytes != 0))
+        atomic_fetch_sub_explicit(&shard_conn_of(conn)->undelivered_bytes, bytes, memory_order_relaxed);
+}
