@@ -1,6 +1,7 @@
 """Runs one tier of the test suite, stage by stage, and reports durations and test counts (docs/internals/TESTING.md).
 
     cmake/test.sh [quick|ci|long] [STAGE...]
+    cmake/test.sh area NAME...
 
 A failing stage does not stop later ones, so one run shows every problem. A stage that fails without a failing test, such
 as a build, counts as one failure, and so does a skip that skips.py does not accept. The last line is `N passed, M failed`:
@@ -26,7 +27,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import areas
 import portability
+import rules
 import skips
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -191,11 +194,11 @@ def tally_ctest(report, tally):
     return skipped
 
 
-def ctest(build_dir, labels, tally, jobs=JOBS, env=None):
-    """Runs the tests with one of the labels. None of them may skip."""
+def ctest(build_dir, labels, tally, jobs=JOBS, env=None, names=".*"):
+    """Runs the tests that have one of the labels and one of the names. None of them may skip."""
     with tempfile.TemporaryDirectory() as directory:
         report, log = Path(directory) / "ctest.xml", Path(directory) / "log"
-        status = call("ctest", "--test-dir", build_dir, "-L", f"^({labels})$", "-j", jobs, "--quiet",
+        status = call("ctest", "--test-dir", build_dir, "-L", f"^({labels})$", "-R", f"^({names})$", "-j", jobs, "--quiet",
                       "--output-on-failure", "--no-tests=error", "--output-junit", str(report), "--output-log", str(log),
                       "--test-output-size-passed", "10000000", "--test-output-size-failed", "10000000",
                       env={"CRITERION_VERBOSITY_LEVEL": "1", **(env or {})}, check=False)  # otherwise Criterion hides skips
@@ -495,6 +498,28 @@ def portability_stage(target):
     return stage
 
 
+def area_stage(names):
+    """Returns a stage that builds and runs only the tests of these areas (areas.py), with the debug build."""
+    files = areas.files_of(names, rules.tracked_files())
+    programs = [path.removesuffix(".c") for path in files if path.endswith(".c")]
+    modules = [f"test/{path}" for path in files if path.endswith(".py")]
+    scripts = [Path(path).stem for path in files if path.endswith(".txt")]
+    if scripts:
+        modules += ["test/compat/test_scripts.py", f"--scripts={','.join(scripts)}"]
+
+    def stage(tier, tally):
+        targets = [program.replace("/", "_") for program in programs] + ["basalt-server"] * bool(modules)
+        build("dev", tier, " ".join(targets))
+        server = str(ROOT / "build/dev/basalt-server")
+        steps = [(programs, lambda: ctest("build/dev", "unit|sim|stress", tally, names="|".join(programs))),
+                 (modules, lambda: pytest(tally, *modules, "--matrix=1",
+                                          env={"BASALT_SERVER": server, "BASALT_FAILPOINT_SERVER": server})),
+                 ("model/run.sh" in files, lambda: stage_spin(tier, tally))]
+        every(*[(step,) for is_needed, step in steps if is_needed])
+    stage.__doc__ = f"{len(files)} test files of {', '.join(names)}"
+    return stage
+
+
 def by_name(*functions):
     return {function.__name__.removeprefix("stage_").replace("_", "-"): function for function in functions}
 
@@ -561,14 +586,14 @@ def cpu_seconds():
     return sum(os.times()[:4])
 
 
-def run_stage(name, tier, tally):
+def run_stage(name, stage, tier, tally):
     """Runs one stage and returns its summary line."""
-    print(f"\n======== {name}: {STAGES[name].__doc__}", flush=True)
+    print(f"\n======== {name}: {stage.__doc__}", flush=True)
     if tier.has_new_seed:
         print(f"BASALT_SEED={seed()}", flush=True)
     started, cpu_before, failed_before = time.monotonic(), cpu_seconds(), tally.failed
     try:
-        STAGES[name](tier, tally)
+        stage(tier, tally)
         verdict = "ok"
     except (StageFailed, subprocess.SubprocessError, OSError) as failure:
         verdict = f"FAILED: {str(failure).splitlines()[0]}"
@@ -585,8 +610,19 @@ def has_io_uring():
     return ctypes.get_errno() == errno.EFAULT
 
 
+def choose_stages(names, tier, parser):
+    """Returns {name: stage} for the words of the command line that follow the tier."""
+    if names[:1] == ["area"]:
+        if not names[1:] or set(names[1:]) - set(areas.AREAS):
+            parser.error(f"name one or more of these areas: {', '.join(sorted(areas.AREAS))}")
+        return {"area": area_stage(names[1:])}
+    if unknown := set(names) - set(STAGES):
+        parser.error(f"unknown stage: {', '.join(sorted(unknown))} (see --list)")
+    return {name: stage for name, stage in STAGES.items() if name in (names or tier.stages)}
+
+
 def main():
-    parser = argparse.ArgumentParser(usage="cmake/test.sh [quick|ci|long] [STAGE...] [--list] [--line-tables]")
+    parser = argparse.ArgumentParser(usage="cmake/test.sh [quick|ci|long] [STAGE...] | area NAME... | --list")
     parser.add_argument("names", nargs="*", help="a tier (default: ci), then the stages to run (default: the tier's)")
     parser.add_argument("--list", action="store_true", help="list the stages and the tiers that run them")
     parser.add_argument("--json", action="store_true", help="print the names of the tier's stages")
@@ -596,6 +632,7 @@ def main():
         for name, function in STAGES.items():
             tiers = " ".join(tier for tier in TIERS if name in TIERS[tier].stages)
             print(f"{name:16} {tiers:>13}  {function.__doc__}")
+        print("\nAreas:", ", ".join(sorted(areas.AREAS)))
         return 0
     names = arguments.names
     tier = TIERS[names.pop(0) if names and names[0] in TIERS else "ci"]
@@ -604,9 +641,7 @@ def main():
         return 0
     if arguments.line_tables:
         tier = replace(tier, flags="-g1")
-    unknown = set(names) - set(STAGES)
-    if unknown:
-        parser.error(f"unknown stage: {', '.join(sorted(unknown))} (see --list)")
+    stages = choose_stages(names, tier, parser)
     if not has_io_uring():
         print("warning: io_uring is denied here, so its tests will fail. A container needs --privileged.", flush=True)
 
@@ -615,10 +650,9 @@ def main():
     os.environ["LC_ALL"] = "C.UTF-8"  # Criterion translates its summary
     if tier.has_new_seed:
         os.environ.setdefault("BASALT_SEED", str(random.randrange(1, 1 << 32)))
-    stages = [name for name in STAGES if name in (names or tier.stages)]
-    IDLE_BUILDER.start([name for name in stages[1:] if name in IDLE_BUILDS], tier)
+    IDLE_BUILDER.start([name for name in list(stages)[1:] if name in IDLE_BUILDS], tier)
     try:
-        summary = [run_stage(name, tier, tally) for name in stages]
+        summary = [run_stage(name, stage, tier, tally) for name, stage in stages.items()]
     finally:
         for preset in reversed(IDLE_BUILDS):
             IDLE_BUILDER.stop(preset)

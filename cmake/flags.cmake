@@ -11,7 +11,9 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 # -O1 in debug builds: the compiler's flow analysis, and therefore many warnings, needs an optimiser.
 set(CMAKE_C_FLAGS_DEBUG "-O1 -g")
-set(CMAKE_C_FLAGS_RELEASE "-O2 -g -DNDEBUG")
+# -g1 keeps the function names and line numbers that stack traces and profiles need. The locations of variables would make
+# the build slower; -DBASALT_EXTRA_FLAGS=-g adds them.
+set(CMAKE_C_FLAGS_RELEASE "-O2 -g1 -DNDEBUG")
 
 # If ccache is installed, all clones and worktrees share their objects: it ignores the path of the checkout.
 find_program(CCACHE ccache)

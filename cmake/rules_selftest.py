@@ -4,10 +4,12 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import areas
 import rules
 import rules_commands
 import rules_docs
 import rules_gate
+import rules_readability
 import rules_structure
 from rules import Source
 
@@ -16,6 +18,16 @@ LONG_BODY = "    x++;\n" * 75
 
 # rule, path, text, expected number of findings
 CASES = [
+    (areas.rule_tests_have_areas, "test/e2e/elsewhere/test_a.py", "", 1),
+    (areas.rule_tests_have_areas, "test/unit/core/ds/a_test.c", "", 0),
+    (rules_readability.rule_basics, "core/ds/a.c", "size_t n = a->len < limit ? a->len : limit;\n", 1),
+    (rules_readability.rule_basics, "core/ds/a.c", "return f(a > b + 1 ? b + 1 : a, 2);\n", 1),
+    (rules_readability.rule_basics, "core/ds/a.c", "enum { LARGER = A > B ? A : B };\nint x = a < b ? a : c;\n", 0),
+    (rules_readability.rule_basics, "core/ds/a.c", "for (struct link *n = head->next; n != head; n = n->next)\n", 1),
+    (rules_readability.rule_basics, "core/ds/a.c", "size_t count = items.len / sizeof(struct item);\n", 1),
+    (rules_readability.rule_comments_stand_alone, "core/ds/a.h", "bool has_news; /* for them */\n/* The same, but faster. */\n", 2),
+    (rules_readability.rule_comments_stand_alone, "core/ds/a.h", "/* The same key may occur twice. For those keys, ... */\n", 0),
+    (rules_structure.rule_tenant_loops, "net/a.c", "LINK_FOR_EACH (struct conn, conn, &shard->conns, in_shard)\n", 1),
     (rules.rule_top_level, "scripts/a.sh", "", 1),
     (rules.rule_top_level, "findings/a.sh", "", 0),
     (rules.rule_top_level, ".ci/run", "", 0),

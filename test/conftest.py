@@ -33,6 +33,7 @@ def pytest_addoption(parser):
                      help="run each test in N combinations of shards, backend and protocol (default: all)")
     parser.addoption("--record", action="store_true", help="run only the differential tests, and record the results of Redis 8.8")
     parser.addoption("--module", metavar="NAME", help="run only the tests that compare with this module of Redis 8.8")
+    parser.addoption("--scripts", metavar="NAME,...", help="run only these files of test/compat/scripts, named without .txt")
     parser.addoption("--replay", action="store_true", help="compare with the recorded results even if Redis 8.8 is installed")
 
 
