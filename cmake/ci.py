@@ -36,7 +36,7 @@ ROOT = Path(__file__).resolve().parent.parent
 PYTHON = sys.executable
 JOBS = str(len(os.sched_getaffinity(0)))
 # End-to-end tests often wait for timers, so extra workers keep the CPUs busy. test/support/server.py has 8 port ranges.
-PYTEST_WORKERS = str(min(int(JOBS) + 2, 8))
+PYTEST_WORKERS = str(min(int(JOBS) + 4, 8))
 
 # A command that runs longer is considered hung.
 COMMAND_SECONDS_MAX = 3600

@@ -26,6 +26,8 @@ from support.server import REDIS, Server, program_under_test, redis_server
 SHARDS = (1, 2, 7)
 RESPS = (2, 3)
 STACK_DUMP_SECONDS = 120
+# These files run first, so that no worker is still busy with one of them when the others have finished.
+LONGEST_FILES = ("test_generators.py", "test_history.py", "test_fault_matrix.py", "test_slot_migration.py", "test_shard_streams.py")
 
 
 def pytest_addoption(parser):
@@ -40,6 +42,7 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     config.uncaptured_stderr = os.dup(2)
     config.long = float(os.environ.get("BASALT_LONG", "1"))
+    config.is_reduced = config.getoption("matrix") > 0 and config.long <= 1 and not config.getoption("record")
     config.redis_8 = None if config.getoption("replay") else find_peer("Redis server v=8.8.")
     if config.getoption("record") and (not config.redis_8 or config.getoption("numprocesses", None)):
         raise pytest.UsageError("--record needs Redis 8.8 (see BASALT_PEERS) and cannot be combined with -n or --replay")
@@ -97,6 +100,7 @@ def pytest_collection_modifyitems(config, items):
         keep(config, items, lambda item: hasattr(item, "callspec") and item.callspec.params.get("peer_module") == module)
     if config.getoption("record"):
         keep(config, items, lambda item: "reference" in item.fixturenames)
+    items.sort(key=lambda item: item.path.name not in LONGEST_FILES)
     if program_under_test() is None:
         reason = pytest.mark.skip(reason="no server: build it or set BASALT_SERVER")
         for item in items:
@@ -113,8 +117,7 @@ def long(request):
 @pytest.fixture(scope="session")
 def tiered(request):
     """tiered(ci, full) chooses a count, size or duration: `ci` with --matrix, and `full` without it or with BASALT_LONG above 1."""
-    is_reduced = request.config.getoption("matrix") and request.config.long <= 1 and not request.config.getoption("record")
-    return lambda ci, full: ci if is_reduced else full
+    return lambda ci, full: ci if request.config.is_reduced else full
 
 
 @pytest.fixture(scope="session")
@@ -217,7 +220,8 @@ def peer_module():
 def reference(request, references, peer_module):
     """Redis 8.8's results, live or recorded: support/reference.py."""
     if peer_module not in references:
-        references[peer_module] = Reference(request.config.redis_8, request.config.getoption("record"), peer_module)
+        references[peer_module] = Reference(request.config.redis_8, request.config.getoption("record"), peer_module,
+                                            trusts_recording=request.config.is_reduced)
     reference = references[peer_module]
     reference.test, reference.stale = request.path.stem.removeprefix("test_"), []
     yield reference

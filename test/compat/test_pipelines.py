@@ -26,26 +26,28 @@ def summaries(runner, episodes):
 
 
 @pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=str)
-def test_random_pipelines_match_redis(reference, configuration):
+def test_random_pipelines_match_redis(reference, configuration, tiered):
     seeds = [f"{configuration} {number}" for number in range(EPISODES)]
     episodes = list(map(episode, seeds))
     expected = reference(str(configuration), episodes, lambda redis: summaries(RedisRunner(redis), episodes), REDIS_ARGS)
     with BasaltRunner(configuration) as basalt:
-        for seed, pipelines, right in zip(seeds, episodes, expected):
+        for seed, pipelines, right in zip(seeds[:tiered(EPISODES // 2, EPISODES)], episodes, expected):
             lines, problem = basalt.attempt(basalt.run, pipelines)
             if not problem and "\n".join(lines) == right:
                 continue
             assert reference.program, f"seed '{seed}': {problem or 'differs from the recording; install Redis 8.8 to see where'}"
             with reference.new_server(REDIS_ARGS) as server:
                 redis = RedisRunner(server)
-                pytest.fail(explain(basalt, redis, seed, pipelines, problem or difference(lines, right.split("\n"))), pytrace=False)
+                problem = problem or difference(lines, redis.run(pipelines))
+                assert problem, f"seed '{seed}': the recording is out of date; run: {reference.record_command}"
+                pytest.fail(explain(basalt, redis, seed, pipelines, problem), pytrace=False)
         basalt.check()
 
 
 @pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=str)
-def test_concurrent_administration_leaves_all_shards_in_agreement(configuration, seed):
+def test_concurrent_administration_leaves_all_shards_in_agreement(configuration, seed, tiered):
     with BasaltRunner(configuration) as basalt:
-        for number in range(seed, seed + CONCURRENT_SEEDS):
+        for number in range(seed, seed + tiered(1, CONCURRENT_SEEDS)):
             _, problem = basalt.attempt(basalt.run_concurrently, number)
             assert not problem, f"seed {number}: {problem}"
         basalt.check()

@@ -13,7 +13,7 @@ from support.placement import client_on, keys_of
 from support.preload import build_library
 from support.resp import info_dict
 from support.server import tool
-from support.wait import let_time_pass, wait_until
+from support.wait import wait_until
 
 DAY = 86400
 
@@ -54,13 +54,13 @@ def test_the_next_command_sees_a_clock_step(new_server, set_clock, shards):
 
 def test_a_command_that_waited_for_a_busy_shard_runs_at_the_current_time(new_server, set_clock):
     """The step stands for any time that passes between a shard's poll and its inbox, such as a wait for a CPU."""
-    server = new_server(shards=2)
+    server = new_server(shards=2, args={"busy-reply-threshold": 600000})
     reader, sleeper = client_on(server, 0), client_on(server, 1)
     (key,) = keys_of(1, 2)
     for day in (1, 2, 3):
         assert reader("SET", key, 0, "EX", 3600) == "OK"
-        sleeper.send("EVAL", "for i = 1, 3e7 do end", 1, key)
-        let_time_pass(0.02, "the script probably runs by then; the result is the same if it does not")
+        sleeper.send("EVAL", f"redis.log(redis.LOG_WARNING, 'running on day {day}') for i = 1, 3e7 do end", 1, key)
+        wait_until(lambda: f"running on day {day}" in server.log())
         set_clock(day * DAY)
         assert reader("GET", key) is None
         assert sleeper.read() is None

@@ -77,14 +77,14 @@ def check_outcome(new_server, data_dir, sent, what):
 
 
 @pytest.mark.slow
-def test_aof_truncated_near_its_end(new_server, tmp_path, seed, long):
+def test_aof_truncated_near_its_end(new_server, tmp_path, seed, long, tiered):
     server, sent = make_aof(new_server, seed, policy="everysec")
     outcomes = {}
     for path in aof_files(server.data_dir):
         if path.suffix == ".manifest":
             continue
         size = path.stat().st_size
-        step = max(1, int(7 / long))
+        step = max(1, int(tiered(17, 7) / long))
         for cut in range(1, min(size, 160), step):
             data_dir = copy_of(server, tmp_path, f"{path.name}-{cut}")
             with open(data_dir / "appendonlydir" / path.name, "r+b") as file:
@@ -128,11 +128,11 @@ def test_trailing_zeros_are_not_corruption(new_server, tmp_path, seed):
 
 
 @pytest.mark.slow
-def test_a_bit_flip_never_silently_changes_data(new_server, tmp_path, seed, long):
+def test_a_bit_flip_never_silently_changes_data(new_server, tmp_path, seed, long, tiered):
     server, sent = make_aof(new_server, seed, commands=60, policy="everysec")
     rng = random.Random(seed)
     outcomes = {}
-    for i in range(int(60 * long)):
+    for i in range(int(tiered(25, 60) * long)):
         path = rng.choice(aof_files(server.data_dir))
         data_dir = copy_of(server, tmp_path, f"flip{i}")
         data = bytearray(path.read_bytes())

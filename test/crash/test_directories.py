@@ -22,6 +22,8 @@ from support.resp import Error, info_dict
 from support.server import tool
 from support.wait import let_time_pass, wait_for_info, wait_until
 
+pytestmark = pytest.mark.axes("shard_count")
+
 SHARD_COUNTS = [1, 4, 16]
 KEYS = 1000
 STARTED = "Background append only file rewriting started"

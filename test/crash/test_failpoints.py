@@ -242,6 +242,7 @@ REWRITE_FAILPOINTS = [("aof_open", 0), ("aof_write", 0), ("aof_fsync", 0), ("dir
                   ("manifest_fsync", 1), ("manifest_rename", 1), ("dir_fsync", 3), ("base_rename", 0), ("dir_fsync", 4)]
 
 
+@pytest.mark.axes("action")
 @pytest.mark.parametrize("action", ["enospc", "eio"])
 @pytest.mark.parametrize("failpoint, skip", REWRITE_FAILPOINTS)
 def test_a_failed_rewrite_loses_no_data(failpoint_server, failpoint, skip, action):

@@ -92,9 +92,18 @@ def runs(request):
     threads.shutdown(cancel_futures=True)
 
 
+def behaviour_of(cell):
+    """--matrix runs one cell of each behaviour. Voters, and a primary that cannot save its configuration, differ between the modes."""
+    if cell.others:
+        return "mixed"
+    depends_on_mode = cell.victim == "voters" or (cell.victim == "primary" and cell.fault in ("read-only", "deleted"))
+    return cell.victim, cell.fault, depends_on_mode and cell.mode
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("cell", ALL_CELLS, ids=str)
-def test_cell(runs, cell):
+@pytest.mark.axes("cell")
+@pytest.mark.parametrize("cell, _behaviour", [pytest.param(cell, behaviour_of(cell), id=str(cell)) for cell in ALL_CELLS])
+def test_cell(runs, cell, _behaviour):
     try:
         runs[cell].result()
     except NoVolume as error:

@@ -54,12 +54,12 @@ def run_kill_cycle(program, server, load, rng, seconds, loses_cache=False, clien
 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy, kills", [("always", 4), ("everysec", 4)], ids=["always", "everysec"])
-def test_state_after_a_kill_is_consistent_with_the_history(history_program, new_server, seed, long, policy, kills):
+def test_state_after_a_kill_is_consistent_with_the_history(history_program, new_server, seed, long, tiered, policy, kills):
     """Everything that was acknowledged or read survives, and no transaction is torn."""
     rng = random.Random(seed)
     server = start(new_server, policy, rng)
     for number, load in enumerate(pick_workloads(rng, int(os.environ.get("BASALT_KILLS", kills * long)))):
-        violation = run_kill_cycle(history_program, server, load, rng, rng.uniform(0.05, 0.7))
+        violation = run_kill_cycle(history_program, server, load, rng, rng.uniform(0.05, tiered(0.3, 0.7)))
         assert not violation, f"after {number} kills: {violation}"
 
 

@@ -23,6 +23,8 @@ from support.placement import keys_of
 from support.server import Server, tool
 from support.wait import let_time_pass, wait_for_info, wait_until
 
+pytestmark = pytest.mark.axes("shard_count")
+
 SHARD_COUNTS = [1, 4, 16]
 AOF = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
 ACCOUNTS = [f"account{i}" for i in range(48)]

@@ -11,6 +11,8 @@ from support.resp import info_dict
 from support.server import tool
 from support.wait import wait_until
 
+pytestmark = pytest.mark.axes("shard_count")
+
 SHARD_COUNTS = [1, 4, 16]
 NOBODY = 65534
 

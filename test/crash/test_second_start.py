@@ -10,6 +10,8 @@ from support.resp import Client
 from support.server import ROOT, free_port, program_under_test, tool
 from support.wait import wait_for_info, wait_until
 
+pytestmark = pytest.mark.axes("shard_count")
+
 SHARD_COUNTS = [1, 4, 16]
 
 

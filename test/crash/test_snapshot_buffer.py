@@ -103,6 +103,7 @@ class Held:
         raise AssertionError("no write had to wait")
 
 
+@pytest.mark.axes("kind")
 @pytest.mark.parametrize("shards, kind", [(1, "BGSAVE"), (4, "BGSAVE"), (16, "BGSAVE"), (1, "BGREWRITEAOF"), (4, "PSYNC")])
 def test_a_small_change_does_not_take_the_memory_of_its_value(new_server, shards, kind, seed):
     held, rng = Held(new_server, shards, kind), random.Random(seed)

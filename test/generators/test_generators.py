@@ -72,21 +72,21 @@ def test_the_lists_of_exceptions_name_existing_commands(lab):
     assert read_exceptions() and not [words for _, words in read_exceptions() if words[0] not in first_words]
 
 
-def test_round_trip(lab, knowledge):
-    assert_nothing_is_found(RoundTrip(lab, knowledge, batch=30, length=30), range(70))
+def test_round_trip(lab, knowledge, tiered):
+    assert_nothing_is_found(RoundTrip(lab, knowledge, batch=30, length=30), range(tiered(35, 70)))
 
 
 def test_round_trip_after_each_write(lab, knowledge):
     assert_nothing_is_found(RoundTrip(lab, knowledge, batch=1, length=10), range(100, 108))
 
 
-def test_non_interference(lab, knowledge):
-    assert_nothing_is_found(NonInterference(lab, knowledge, length=30, probes=2), range(200))
+def test_non_interference(lab, knowledge, tiered):
+    assert_nothing_is_found(NonInterference(lab, knowledge, length=30, probes=2), range(tiered(100, 200)))
 
 
-def test_memory_amplification(lab, knowledge):
+def test_memory_amplification(lab, knowledge, tiered):
     """An ordinary build counts no work, so this checks only the two bounds on memory."""
-    assert_nothing_is_found(Amplification(lab, knowledge, rounds=2, full_server_tries=1), range(60))
+    assert_nothing_is_found(Amplification(lab, knowledge, rounds=2, full_server_tries=1), range(tiered(30, 60)))
 
 
 def first_finding(check, name):

@@ -28,10 +28,14 @@ def split_parameters(parameters, axes):
     return position, tuple(others)
 
 
+def has_one_shard(position):
+    return 1 in (position.get("shards"), position.get("shard_count"))
+
+
 def choose(positions, count, rotation):
     """Picks up to `count` ids from {id: position}: first one with several shards, then those that add most axis values."""
     remaining = sorted(positions, key=lambda case: hashlib.sha256(f"{rotation} {case}".encode()).digest())
-    chosen = [max(remaining, key=lambda case: positions[case].get("shards") != 1)]
+    chosen = [max(remaining, key=lambda case: not has_one_shard(positions[case]))]
     while len(chosen) < min(count, len(positions)):
         remaining.remove(chosen[-1])
         covered = {pair for case in chosen for pair in positions[case].items()}

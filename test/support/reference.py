@@ -1,8 +1,9 @@
 """Redis 8.8 as the reference of the differential tests, live or recorded.
 
 A test passes its inputs and a function that observes a server. The result is plain data: text, numbers, lists. With Redis 8.8
-installed the function runs against it, and the test also fails if the recording differs. Without it, the result is read from
-test/compat/recorded, which has one line per result: its name, a digest of the inputs, and JSON in which long texts are digests.
+installed the function runs against it, and the test also fails if the recording differs. Without it, or with --matrix, the
+result is read from test/compat/recorded, which has one line per result: its name, a digest of the inputs, and JSON in which long
+texts are digests.
 
 Each of Redis's modules is a reference of its own: a server with that module alone, and a subdirectory of recordings.
 """
@@ -55,7 +56,7 @@ class Digest:
         return isinstance(text, str) and digest(text) == self.recorded
 
     def __repr__(self):
-        return f"(a text with the digest {self.recorded}; install Redis 8.8 to see it)"
+        return f"(a text with the digest {self.recorded}; to see it, install Redis 8.8 and run without --matrix)"
 
 
 def map_texts(value, convert):
@@ -93,12 +94,13 @@ class Recording:
 
 class Reference:
     """What Redis 8.8 does. One instance per module serves all tests of a worker; the `reference` fixture sets `test`.
-    `program` is None unless both the server and the module are installed."""
+    `program` is None unless both the server and the module are installed. With `trusts_recording`, Redis runs only for results
+    that are not recorded."""
 
-    def __init__(self, program, is_recording, module=None):
+    def __init__(self, program, is_recording, module=None, trusts_recording=False):
         self.args = module_args(program).get(module) if program and module else {}
         self.program = None if self.args is None else program
-        self.is_recording = is_recording
+        self.is_recording, self.trusts_recording = is_recording, trusts_recording
         self.directory = RECORDED / (module or "")
         self.peer = "Redis 8.8" + f" and its module {module}" * bool(module)
         self.record_command = RECORD_COMMAND + f" --module {module}" * bool(module)
@@ -137,7 +139,7 @@ class Reference:
             self.recordings[self.test] = Recording(self.directory / f"{self.test}.tsv")
         recording = self.recordings[self.test]
         recorded = recording.find(name, inputs)
-        if not self.program:
+        if not self.program or (self.trusts_recording and recorded is not None):
             assert recorded is not None, f"'{name}' is not recorded for these inputs; with {self.peer}, run: {self.record_command}"
             return recorded
         if (self.test, name) not in self.results:

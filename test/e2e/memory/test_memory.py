@@ -20,12 +20,18 @@ def limit_near_usage(client, extra):
     client("CONFIG", "SET", "maxmemory", used_memory(client) + extra)
 
 
-def fill(client, prefix, count, until_error=True, options=()):
+def fill(client, prefix, count, options=()):
+    """Writes `count` keys, none of which may be refused."""
+    for first in range(0, count, 50):
+        assert set(client.pipeline(*(("SET", f"{prefix}:{i}", VALUE, *options) for i in range(first, min(first + 50, count))))) == {"OK"}
+
+
+def fill_until_refused(client, prefix, count):
+    """Returns how many of the `count` keys were stored."""
     for i in range(count):
-        reply = client("SET", f"{prefix}:{i}", VALUE, *options)
+        reply = client("SET", f"{prefix}:{i}", VALUE)
         if isinstance(reply, Error):
             assert reply.startswith("OOM command not allowed when used memory > 'maxmemory'"), reply
-            assert until_error
             return i
     return count
 
@@ -40,7 +46,7 @@ def client(server):
 
 def test_noeviction_rejects_writes_and_allows_reads(client):
     limit_near_usage(client, 4 << 20)
-    stored = fill(client, "k", 20000)
+    stored = fill_until_refused(client, "k", 20000)
     assert 1000 < stored < 20000
     assert client("GET", "k:0") == VALUE.encode()
     assert isinstance(client("SET", "another", VALUE), Error)
@@ -53,7 +59,7 @@ def test_noeviction_rejects_writes_and_allows_reads(client):
 
 def test_a_cross_shard_command_is_rejected_atomically(client):
     limit_near_usage(client, 4 << 20)
-    fill(client, "k", 20000)
+    fill_until_refused(client, "k", 20000)
     keys = [f"new{i}" for i in range(16)]
     reply = client("MSET", *[word for key in keys for word in (key, VALUE)])
     assert isinstance(reply, Error) and reply.code == "OOM"
@@ -66,7 +72,7 @@ def test_eviction_keeps_memory_at_the_limit(client, policy):
     client("CONFIG", "SET", "maxmemory-policy", policy)
     limit_near_usage(client, 6 << 20)
     limit = int(client("CONFIG", "GET", "maxmemory")[1])
-    assert fill(client, "k", 15000, until_error=False) == 15000
+    fill(client, "k", 15000)
     assert client("DBSIZE") < 15000
     assert used_memory(client) < limit * 1.10 + (1 << 20)
     assert int(info_dict(client("INFO", "stats"))["evicted_keys"]) > 0
@@ -76,10 +82,9 @@ def test_eviction_keeps_memory_at_the_limit(client, policy):
 @pytest.mark.parametrize("policy", ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"])
 def test_volatile_policies_keep_keys_without_a_ttl(client, policy):
     client("CONFIG", "SET", "maxmemory-policy", policy)
-    for i in range(500):
-        client("SET", f"stays:{i}", VALUE)
+    fill(client, "stays", 500)
     limit_near_usage(client, 5 << 20)
-    fill(client, "goes", 12000, until_error=False, options=("EX", 10000))
+    fill(client, "goes", 12000, options=("EX", 10000))
     keys = [f"stays:{i}" for i in range(500)]
     assert client("EXISTS", *keys) == 500
     assert client("DBSIZE") < 12500
@@ -88,7 +93,7 @@ def test_volatile_policies_keep_keys_without_a_ttl(client, policy):
 def test_volatile_policy_without_volatile_keys_returns_oom(client):
     client("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
     limit_near_usage(client, 4 << 20)
-    stored = fill(client, "k", 20000)
+    stored = fill_until_refused(client, "k", 20000)
     assert stored < 20000
 
 
@@ -97,13 +102,11 @@ def test_lru_evicts_idle_keys_first(client):
     client("CONFIG", "SET", "maxmemory-samples", "10")
     hot = [f"hot:{i}" for i in range(50)]
     client("MSET", *[word for key in hot for word in (key, VALUE)])
-    for i in range(3000):
-        client("SET", f"cold:{i}", VALUE)
+    fill(client, "cold", 3000)
     limit_near_usage(client, 2 << 20)
     let_time_pass(2.1, "the LRU clock has a resolution of one second")
     client("MGET", *hot)
-    for i in range(3000):
-        assert client("SET", f"new:{i}", VALUE) == "OK"
+    fill(client, "new", 3000)
     assert client("DBSIZE") < 6050
     assert client("EXISTS", *hot) >= 45
 
@@ -119,8 +122,7 @@ def test_memory_usage_grows_with_the_value(client):
 
 def test_flush_releases_memory(client):
     before = used_memory(client)
-    for i in range(5000):
-        client("SET", f"k:{i}", VALUE)
+    fill(client, "k", 5000)
     assert used_memory(client) > before + 5000 * 1000
     client("FLUSHALL")
     client("MEMORY", "PURGE")

@@ -259,6 +259,7 @@ def full(new_server):
     return client
 
 
+@pytest.mark.axes("count")
 @pytest.mark.parametrize("command, count", [("HDEL {}", 1), ("HDEL {}", 3), ("HDEL {}", 20), ("HGETDEL {} FIELDS 3", 3),
                                             ("HEXPIRE {} 0 FIELDS 3", 3), ("HGETEX {} PXAT 1 FIELDS 3", 3)])
 def test_deleting_fields_does_not_enlarge_shared_hashes(full, seed, command, count):

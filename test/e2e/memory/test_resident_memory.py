@@ -51,8 +51,13 @@ class Node:
 
 
 @pytest.fixture(params=[1, 4, 16])
-def start(request, new_server):
-    return lambda **args: Node(new_server, request.param, **args)
+def shards(request):
+    return request.param
+
+
+@pytest.fixture
+def start(new_server, shards):
+    return lambda **args: Node(new_server, shards, **args)
 
 
 WRITES = {

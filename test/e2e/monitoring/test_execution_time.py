@@ -74,6 +74,7 @@ def latest_ms(admin):
     return {event[0]: event[3] for event in admin("LATENCY", "LATEST")}[b"command"]
 
 
+@pytest.mark.axes("node")
 def test_commands_on_a_large_database(node, admin):
     """Preemption only lengthens a duration, so the server's CPU time bounds it from below."""
     for name, line in [("debug", "DEBUG POPULATE 400000"), ("keys", "KEYS *nothing*"), ("scan", "SCAN 0 MATCH *nothing* COUNT 1000000"),

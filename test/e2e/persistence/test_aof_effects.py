@@ -114,6 +114,7 @@ def run_random(server, rng, tags, has_newer_commands):
         client.pipeline("PING", *(("HMGET", key, *range(10)) for key in client("KEYS", "*}h*")))
 
 
+@pytest.mark.axes("before", "after")
 @pytest.mark.parametrize("before, after", [(1, 4), (4, 3)])
 def test_random_commands_replay_with_other_shards_and_encodings(new_server, seed, before, after):
     server = new_server(shards=before, args=AOF)

@@ -1,6 +1,7 @@
 """Behaviour while the server accepts connections but is still loading."""
 
 import contextlib
+import functools
 import os
 import time
 
@@ -17,12 +18,17 @@ COUNT = 600_000
 BATCH_SIZE = 20_000
 
 
+@functools.cache
+def batches():
+    return [b"".join(b"SET k%d %d\r\n" % (i % 5000, i) for i in range(first, first + BATCH_SIZE)) for first in range(0, COUNT, BATCH_SIZE)]
+
+
 def fill(server):
     """Writes an AOF that takes a few hundred milliseconds to load."""
     client = server.client(timeout=60)
     with client.sock.makefile("rb") as replies:
-        for first in range(0, COUNT, BATCH_SIZE):
-            client.send_raw(b"".join(b"SET k%d %d\r\n" % (i % 5000, i) for i in range(first, first + BATCH_SIZE)))
+        for batch in batches():
+            client.send_raw(batch)
             assert replies.read(len(OK) * BATCH_SIZE) == OK * BATCH_SIZE  # parsing them would take seconds
     assert client("DBSIZE") == 5000
 

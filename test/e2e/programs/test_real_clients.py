@@ -76,6 +76,7 @@ def test_redis_cli_pipe_mode(server):
     assert server.client()("DBSIZE") == 5000
 
 
+@pytest.mark.axes("options")
 @pytest.mark.skipif(not shutil.which("redis-benchmark"), reason="redis-benchmark is not installed")
 @pytest.mark.parametrize("options", [(), ("-P", "32"), ("--threads", "2", "-c", "40")], ids=lambda o: "".join(o) or "plain")
 def test_redis_benchmark_runs(server, options):

@@ -57,7 +57,7 @@ def test_the_name_in_the_stream(new_server, setting, names, line, sent):
 
 
 @pytest.mark.parametrize("shards, peer", zip([4, 1, 16], PEERS))
-def test_replicas_with_the_same_lines_follow_when_every_write_is_renamed(new_server, shards, peer, seed):
+def test_replicas_with_the_same_lines_follow_when_every_write_is_renamed(new_server, shards, peer, seed, tiered):
     server = new_server(shards=shards, args=ARGS)
     stock = new_server(program=peer).client()
     renamed = {name.decode() for name in set(stock("ACL", "CAT", "write")) & set(server.client()("ACL", "CAT", "write"))
@@ -69,7 +69,7 @@ def test_replicas_with_the_same_lines_follow_when_every_write_is_renamed(new_ser
     wait_for_replicas(client, 2)
     workload = Workload(random.Random(seed), ["my" + line if line.split()[0].lower() in renamed else line
                                               for line in WRITES if not line.startswith(("EVAL", "PEXPIRE"))])
-    for _ in range(60):
+    for _ in range(tiered(30, 60)):
         workload.run_pipeline(client)
     wait_for_replicas(client, 2)
     for replica in replicas:

@@ -44,6 +44,7 @@ def wait_for_failures(replica, count):
 
 # ---- memory ----
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_a_full_sync_needs_memory_for_one_data_set(node, shard_count):
     """Redis 8.8 frees the old data before it loads the file, and first ends a BGSAVE, which would keep that data."""

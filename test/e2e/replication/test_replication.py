@@ -38,7 +38,7 @@ def wait_for_short_ttls(client):
 @pytest.mark.parametrize("peer", PEERS)
 @pytest.mark.parametrize("setup", ["1 io_uring no", "4 epoll yes", pytest.param("4 io_uring no", marks=pytest.mark.smoke),
                                    "16 io_uring no", "16 io_uring yes"])
-def test_random_writes_with_broken_links_give_equal_data(new_server, setup, peer, seed, long):
+def test_random_writes_with_broken_links_give_equal_data(new_server, setup, peer, seed, long, tiered):
     """One replica keeps resuming; the other also needs full syncs while the writes go on."""
     shards, backend, aof = setup.split()
     server = new_server(shards=int(shards), backend=backend, args=DEBUG | {"appendonly": aof, "repl-backlog-size": "64mb"})
@@ -47,7 +47,7 @@ def test_random_writes_with_broken_links_give_equal_data(new_server, setup, peer
     writes = WRITES if peer == REDIS else WRITES + FIELD_TTL_WRITES
     writers = [(Workload(random.Random(seed + i), writes), server.client()) for i in range(4)]
     wait_for_replicas(client, 2)
-    rounds = int(4 * long)
+    rounds = int(tiered(2, 4) * long)
     with ThreadPoolExecutor(len(writers)) as threads:
         for _ in range(rounds):
             running = threads.map(lambda writer: [writer[0].run_pipeline(writer[1]) for _ in range(12)], writers)

@@ -223,6 +223,7 @@ def test_a_cluster_failover_for_a_script_loses_nothing(new_server):
     primary.server.kill()
 
 
+@pytest.mark.axes("layout")
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_a_healthy_replica_is_not_dropped_under_large_writes(node, layout, long):
     primary = node(layout[0], repl_backlog_size="1mb")
