@@ -236,6 +236,11 @@ bool process_title_expand(const struct config *config, const char *name, struct 
     const char *at = config->proc_title_template;
     bool is_valid = true;
     while (*at) {
+        if (at[0] == '{' && at[1] == '{') { /* a literal brace */
+            buf_put_char(text, '{');
+            at += 2;
+            continue;
+        }
         const char *close = *at == '{' ? strchr(at, '}') : NULL;
         is_valid &= close != NULL || *at != '{';
         if (close) {

@@ -157,6 +157,12 @@ def test_the_title_follows_its_template(new_server):
     assert title_of(server.process.pid) == f"{server.port} {server.program}"
 
 
+def test_a_doubled_brace_in_the_title_is_a_literal_one(new_server):
+    server = new_server()
+    assert server.client()("CONFIG", "SET", "proc-title-template", "{{port} {{{port}} {{") == "OK"
+    assert title_of(server.process.pid) == f"{{port}} {{{server.port}}} {{"
+
+
 def test_the_title_can_be_changed(new_server):
     server = new_server(shards=2)
     client = server.client()
