@@ -2,11 +2,8 @@
  *
  * All are propagated as ZPOPMIN or ZPOPMAX with the key and the number of members popped. */
 #include "core/base/min_max.h"
-#include "core/base/time_units.h"
 #include "core/handlers/opts.h"
 #include "core/handlers/zset/cmd_zset.h"
-
-#include <math.h>
 
 enum zpop_end { ZPOP_MIN, ZPOP_MAX };
 
@@ -115,31 +112,10 @@ static bool zpop_first(struct exec *x, int first_key, int key_count, enum zpop_e
 
 /* Parses a timeout in seconds into a deadline in Unix milliseconds, or 0 for no timeout. Returns false after
  * replying with an error. */
-static bool read_timeout(struct exec *x, int i, int64_t *deadline_ms_out) {
-    long double seconds;
-    *deadline_ms_out = 0;
-    if (!num_parse_longdouble(x->argv[i], &seconds)) {
-        resp_err(x->out, REPLY_ERR_TIMEOUT_FLOAT);
-        return false;
-    }
-    if (seconds < 0) {
-        resp_err(x->out, REPLY_ERR_TIMEOUT_NEGATIVE);
-        return false;
-    }
-    long double ms = ceill(seconds * MS_PER_S);
-    if (ms > (long double)(INT64_MAX - exec_local_ms(x->engine))) {
-        resp_error(x->out, BYTES_LIT("ERR timeout is out of range"));
-        return false;
-    }
-    if (ms > 0)
-        *deadline_ms_out = x->is_block_retry ? x->block_deadline_ms : exec_local_ms(x->engine) + (int64_t)ms;
-    return true;
-}
-
 static void bzpop(struct exec *x, enum zpop_end end) {
     int64_t deadline_ms;
     int key_count = x->argc - 2;
-    if (!read_timeout(x, x->argc - 1, &deadline_ms))
+    if (!cmd_arg_deadline(x, x->argc - 1, &deadline_ms))
         return;
     if (!zpop_first(x, 1, key_count, end, 1, ZPOP_SINGLE))
         exec_block(x, &(struct exec_block){.first_key = 1,
@@ -209,7 +185,7 @@ void cmd_zmpop(struct exec *x) {
 void cmd_bzmpop(struct exec *x) {
     struct zmpop pop;
     int64_t deadline_ms;
-    if (!read_zmpop(x, 2, &pop) || !read_timeout(x, 1, &deadline_ms))
+    if (!read_zmpop(x, 2, &pop) || !cmd_arg_deadline(x, 1, &deadline_ms))
         return;
     if (!zpop_first(x, pop.first_key, pop.key_count, pop.end, (uint64_t)pop.count, ZPOP_NESTED))
         exec_block(x, &(struct exec_block){.first_key = pop.first_key,

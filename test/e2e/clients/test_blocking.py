@@ -36,6 +36,16 @@ def test_an_available_element_is_popped_without_blocking(server, client):
         assert client("EXISTS", key) == 0
 
 
+def test_a_negative_timeout_that_rounds_to_zero_is_accepted(client):
+    """As in Redis, the sign is tested after rounding up to milliseconds."""
+    client("RPUSH", "list", "a")
+    client("ZADD", "zset", 1, "a", 2, "b")
+    assert client("BLPOP", "list", "-0.0001") == [b"list", b"a"]
+    assert client("BZPOPMIN", "zset", "-0.0001") == [b"zset", b"a", b"1"]
+    assert client("BZMPOP", "-0.0001", 1, "zset", "MIN") == [b"zset", [[b"b", b"2"]]]
+    assert client("BZPOPMIN", "zset", "-0.002") == "ERR timeout is negative"
+
+
 def test_a_push_serves_a_blocked_client(server, client):
     for key in KEYS:
         other = start_blocked(server, "BLPOP", key, "0")
