@@ -18,7 +18,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#define BASE_TEMPORARY    ".base.rdb.tmp"
+#define BASE_TEMPORARY    ".base.rdb" AOF_FILES_HIDDEN
 #define SEGMENT_TEMPORARY ".seg" AOF_FILES_HIDDEN
 
 struct files_search {
@@ -229,6 +229,13 @@ static bool files_exist(const struct manifest_location *location, const char *pa
     if (e == ERR_OK)
         io_fs_close(location->fs, fd);
     return e != ERR_NOTFOUND;
+}
+
+void aof_files_find_listed(const struct manifest_location *location, char *path) {
+    char hidden[MANIFEST_PATH_MAX];
+    bool fits = (size_t)snprintf(hidden, sizeof hidden, "%s" AOF_FILES_HIDDEN, path) < sizeof hidden;
+    if (fits && !files_exist(location, path) && files_exist(location, hidden))
+        memcpy(path, hidden, strlen(hidden) + 1);
 }
 
 enum err aof_files_hide_segments(const struct manifest_location *location,

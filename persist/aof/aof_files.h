@@ -49,5 +49,9 @@ enum err aof_files_hide_segments(const struct manifest_location *location,
 enum err aof_files_publish_segments(const struct manifest_location *location,
                                     const struct manifest_generation *g) ATTR_MUST_USE;
 
+/* For a reader that must not change the directory. `path` (MANIFEST_PATH_MAX bytes) is that of a base or segment that
+ * the manifest lists. If a crash has left the file under its temporary name, `path` is changed to that name. */
+void aof_files_find_listed(const struct manifest_location *location, char *path);
+
 /* Removes the generation's segments, under either name, and its tail table. */
 void aof_files_remove_segments(const struct manifest_location *location, const struct manifest_generation *g);

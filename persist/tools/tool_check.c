@@ -9,6 +9,7 @@
 #include "core/base/time_units.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_dropped.h"
+#include "persist/aof/aof_files.h"
 #include "persist/aof/redis_aof.h"
 #include "persist/aof/redis_files.h"
 #include "persist/aof/tail_table.h"
@@ -182,6 +183,7 @@ static bool check_generation(const struct manifest_location *location, const str
         char path[MANIFEST_PATH_MAX];
         const struct manifest_segment *m = &g->segments[k];
         manifest_segment_path(location, g, k, path);
+        aof_files_find_listed(location, path);
         readers[k].fd = -1;
         bool is_read = check_segment(path, &readers[k], &scans[k]);
         if (is_read && (readers[k].header.id != m->id ||
@@ -217,6 +219,7 @@ static bool check_manifest(const struct manifest_location *location) {
     if (ok && manifest.base.number != 0) {
         char path[MANIFEST_PATH_MAX];
         manifest_base_path(location, manifest.base.number, path);
+        aof_files_find_listed(location, path);
         ok = tool_check_rdb_file(path, &end);
         if (ok && end != manifest.base.bytes) {
             printf("%s: does not match the manifest\n", path);

@@ -63,6 +63,24 @@ static enum err rename_to_backup(const char *path, const char *suffix) {
     return e;
 }
 
+/* Commits `file`, and keeps the version that it replaces under an unused backup name. The backup is a hard link, so
+ * that the path names a complete file at every moment. Where hard links fail, the original is renamed instead. */
+static enum err commit_with_backup(struct atomic_file *file, const char *suffix) {
+    char backup[MANIFEST_PATH_MAX];
+    enum err e = aof_dropped_choose_name(file->fs, file->path, suffix, backup);
+    bool is_linked = e == ERR_OK && link(file->path, backup) == 0;
+    if (e == ERR_OK && !is_linked)
+        e = io_fs_rename(file->fs, file->path, backup);
+    if (e != ERR_OK)
+        return e;
+    e = atomic_file_commit(file);
+    /* If the original stays in use, the backup is undone: later writes would change a second link too. */
+    if (file->is_renamed ||
+        (is_linked ? io_fs_unlink(file->fs, backup) : io_fs_rename(file->fs, backup, file->path)) != ERR_OK)
+        printf("%s: kept as %s\n", file->path, backup);
+    return e;
+}
+
 /* Replaces the file by its first `bytes`, and keeps the original under a backup name (I1). Prints the outcome. */
 static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
     char fixed[MANIFEST_PATH_MAX];
@@ -73,9 +91,7 @@ static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
     if (e == ERR_OK)
         e = copy_prefix(&file, bytes);
     if (e == ERR_OK)
-        e = rename_to_backup(path, suffix);
-    if (e == ERR_OK)
-        e = atomic_file_commit(&file);
+        e = commit_with_backup(&file, suffix);
     atomic_file_close(&file);
     if (e != ERR_OK)
         printf("%s: could not be fixed: %s\n", path, err_explain(e));

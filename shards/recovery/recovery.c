@@ -192,6 +192,8 @@ bool recovery__fail(struct recovery *r, const char *file, const char *why) {
 
 void recovery__path(const struct recovery *r, unsigned k, char *path) {
     manifest_segment_path(&r->location, r->generation, k, path);
+    if (r->is_read_only)
+        aof_files_find_listed(&r->location, path);
 }
 
 /* ---- a generation ---- */
@@ -233,6 +235,8 @@ static void recovery_prepare_generations(struct recovery *r) {
     if (base->number == 0)
         return;
     manifest_base_path(&r->location, base->number, path);
+    if (r->is_read_only)
+        aof_files_find_listed(&r->location, path);
     enum err e = r->is_read_only ? ERR_OK : aof_files_publish_base(&r->location, base->number);
     if (e == ERR_OK && !r->is_read_only)
         e = aof_files_publish_segments(&r->location, r->generation);

@@ -1,6 +1,12 @@
 """The offline tools on Basalt's own AOF. test_redis_files.py covers files written by Redis."""
 
+from pathlib import Path
+
+import pytest
+
+from support.preload import build_library
 from support.server import tool
+from support.wait import wait_until
 
 
 def test_a_corrupt_aof_is_repaired(new_server):
@@ -28,6 +34,41 @@ def test_a_corrupt_aof_is_repaired(new_server):
         assert client("MSET", "left", 100, "right", 100, "other", 100) == "OK"
         assert server.terminate() == 0
     assert "No errors found" in tool("--check-aof", data_dir)
+
+
+def test_a_repair_that_fails_leaves_the_original_in_place(tmp_path, monkeypatch):
+    path = tmp_path / "appendonly.aof"
+    valid = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"
+    path.write_bytes(valid + b"*3\r\n$3\r\nSE")
+    original = path.read_bytes()
+    with monkeypatch.context() as patch:
+        patch.setenv("LD_PRELOAD", str(build_library(Path(__file__).with_name("failed_rename.c"), tmp_path)))
+        assert "could not be fixed" in tool("--fix-aof", path, code=1)
+    assert path.read_bytes() == original
+    assert not list(tmp_path.glob("*.damaged*")), "a second name of the file in use is no backup"
+    tool("--fix-aof", path)
+    assert path.read_bytes() == valid and path.with_suffix(".aof.damaged").read_bytes() == original
+
+
+@pytest.mark.parametrize("patterns", [["*.base.rdb"], ["*.base.rdb", "*.seg"]], ids=["base", "base_and_segments"])
+def test_tools_read_files_that_a_crash_has_left_under_their_temporary_names(new_server, tmp_path, patterns):
+    """A rewrite writes the manifest first and then renames its files. A start completes the renames."""
+    server = new_server(shards=2, args={"appendonly": "yes"})
+    client = server.client()
+    assert client("SET", "in_base", 1) == "OK"
+    client("BGREWRITEAOF")
+    directory = server.data_dir / "appendonlydir"
+    wait_until(lambda: list(directory.glob("*.base.rdb")) and len(list(directory.glob("*.seg"))) == 2)
+    assert client("SET", "in_segment", 2) == "OK"
+    assert server.terminate() == 0
+    for path in [path for pattern in patterns for path in directory.glob(pattern)]:
+        path.rename(f"{path}.tmp")
+    names = sorted(directory.iterdir())
+    assert "No errors found" in tool("--check-aof", directory)
+    assert "2 keys exported" in tool("--export-rdb", tmp_path / "out.rdb", "--dir", server.data_dir, "--appendonly", "yes", "--shards", 2)
+    assert sorted(directory.iterdir()) == names
+    server.start()
+    assert server.client()("DBSIZE") == 2
 
 
 def test_help_fits_on_one_screen_and_points_to_the_directive_list():
