@@ -126,8 +126,21 @@ def numbered(count):
     return [f"net/m{number}" for number in range(count)]
 
 
+def conn_header(more, fields=""):
+    """A net/conn.h with `fields`, and as many plain fields as the limit plus `more`."""
+    count = rules_structure.FIELDS_MAX["conn"][1] + more
+    return {"net/conn.h": "struct conn {\n" + "    int a; /* b, c; */\n" * count + fields + "};\nstruct other {\n    int a;\n};\n"}
+
+
 # Cases of several files: rule, description, {path: text}, expected number of findings
 CASES += [
+    (rules_structure.rule_struct_fields, "at the limit", conn_header(0), 0),
+    (rules_structure.rule_struct_fields, "above the limit", conn_header(1), 1),
+    (rules_structure.rule_struct_fields, "below the limit", conn_header(-1), 1),
+    (rules_structure.rule_struct_fields, "two in one declaration", conn_header(-1, "    int b, c;\n"), 1),
+    (rules_structure.rule_struct_fields, "a callback is one field", conn_header(-1, "    void (*f)(int a, void (*g)(int, int));\n"), 0),
+    (rules_structure.rule_struct_fields, "an anonymous struct", conn_header(-2, "    struct { int b; int c; };\n"), 0),
+    (rules_structure.rule_struct_fields, "the struct has moved", {"net/conn.h": "struct conn;\n"}, 1),
     (rules_structure.rule_directory_size, "31 modules", chain(numbered(31), False), 1),
     (rules_structure.rule_directory_size, "30 and a subdirectory", chain(numbered(30) + ["net/sub/a"], False), 0),
     (rules_structure.rule_directory_cycles, "no module cycle", chain(["net/a/x", "net/b/x", "net/c/x", "net/a/y"], False), 1),

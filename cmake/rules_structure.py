@@ -126,4 +126,36 @@ def rule_atomic_file(tree):
                 yield source.path, source.line_of(match.start()), f"{match[1]}: replace the file with core/io/atomic_file.h"
 
 
-RULES = [rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles]
+# The number of fields of each central struct, and its header. A count may only fall.
+FIELDS_MAX = {
+    "conn": ("net/conn.h", 52),
+    "shard_conn": ("shards/runtime/shard_conn.h", 21),
+    "server": ("shards/runtime/server.h", 81),
+    "exec": ("core/exec/exec.h", 34),
+    "hooks": ("shards/runtime/hooks.h", 25),
+}
+
+
+def field_count(body):
+    """The fields in the body of a struct. `int a, b;` has two, and the fields of a struct defined in place count too."""
+    body = re.sub(r"\}\s*;", "}", body)  # an anonymous member is not a field itself
+    while re.search(r"\([^()]*\)", body):
+        body = re.sub(r"\([^()]*\)", "", body)
+    return body.count(";") + body.count(",")
+
+
+def rule_struct_fields(tree):
+    """The central structs do not grow. When one shrinks, its limit follows."""
+    sources = {source.path: source for source in tree}
+    for name, (path, limit) in FIELDS_MAX.items():
+        if path not in sources:
+            continue
+        match = re.search(rf"^struct {name} \{{(.*?)^\}};", sources[path].code, re.DOTALL | re.MULTILINE)
+        if not match:
+            yield path, 1, f"struct {name} is not defined here: correct FIELDS_MAX in cmake/rules_structure.py"
+        elif (count := field_count(match[1])) != limit:
+            advice = "keep the state in a struct of its feature" if count > limit else f"lower FIELDS_MAX in cmake/rules_structure.py to {count}"
+            yield path, sources[path].line_of(match.start()), f"struct {name} has {count} fields; the limit is {limit}: {advice}"
+
+
+RULES = [rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles]
