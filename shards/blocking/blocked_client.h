@@ -12,19 +12,29 @@
  *   shard 1: part, with an entry in       shard 2: part, with an entry in
  *   the wait queue of q1 (wait_queue.h)   the wait queue of q2
  *
- * The *coordinator* is the connection's shard. Each *owner* of a key has a *part*, and retries the command when its key
- * becomes ready. The state decides their races:
+ * The *coordinator* is the connection's shard. Each *owner* of a key has a *part*. Here the command has found both
+ * lists empty while they were lent to the coordinator (txn_lend.h). The parts travel back with the keys, and are queued
+ * before the keys are unlocked, so that no push is missed.
+ *
+ * A key is *ready* after a change that may serve a blocked command (exec_ready). Its owner then retries the command, or
+ * asks the coordinator to if that needs keys of other shards (enum blocked_client_mode). The state decides the races:
  *
  *   WAITING -> CLAIMED    claim: the claimer retries the command
  *   CLAIMED -> DONE       finish: it was served
  *   CLAIMED -> WAITING    release: it was not served, and keeps its queue positions
- *   CLAIMED -> CONTENDED  another owner tried to claim it; continues like CLAIMED
+ *   CLAIMED -> CONTENDED  another shard tried to claim it; finish and release apply as for CLAIMED
  *   WAITING -> DONE       the coordinator ends it: timeout, CLIENT UNBLOCK or disconnect
  *
  * Every contender starts with a compare-and-swap from WAITING, which only one wins. An owner with a ready key that
  * finds CLAIMED sets CONTENDED; a claimer that sees this on release has the command retried on all keys. Otherwise
  * shard 2 would skip a client that shard 1 is just failing to serve, and the wake-up would be lost. The invariants are
  * in blocked_client.c.
+ *
+ * Suppose that the timeout races with a push to `q1`. If the timeout wins, the reply is null and the element stays in
+ * the list. If the timeout finds DONE, the element is on its way to the client. If it finds a claim, it tries again a
+ * millisecond later, because the claimer may fail to serve the client.
+ *
+ * If one transaction pushes to both lists, either owner may win. Redis would serve `q1` (ADR 13).
  *
  * The shard that found the keys empty allocates the blocked client. The coordinator frees it once all parts have been
  * returned. Wait queue entries belong to the key's owner; the other fields are grouped by who may access them. */
@@ -61,9 +71,10 @@ struct blocked_client_ack_ops {
 /* How the command is retried. */
 enum blocked_client_mode {
     BLOCKED_CLIENT_SINGLE_SHARD, /* the owner of all its keys runs it */
-    /* Any of its keys, on several shards, can serve it: the owner of the ready key runs it on that key only. */
+    /* Any of its keys, on several shards, can serve it: the owner of the ready key runs it on that key only
+     * (BLPOP, XREAD). */
     BLOCKED_CLIENT_PER_KEY,
-    BLOCKED_CLIENT_TXN, /* the coordinator runs it on lent keys */
+    BLOCKED_CLIENT_TXN, /* the coordinator runs it on lent keys (BLMOVE or XREADGROUP across shards) */
 };
 
 /* Why a client is unblocked without being served. */
@@ -117,8 +128,8 @@ struct blocked_client {
     enum blocked_client_mode mode;
     uint8_t value_type;  /* enum value_type of the keys that can serve it */
     bool is_null_array;  /* the reply at the timeout is a null array instead of a null string */
-    bool needs_all_keys; /* see struct exec_block */
-    bool is_any_key;     /* the command waits for all its keys, and any of them can serve it */
+    bool needs_all_keys; /* a retry needs all keys, and also follows the deletion of one (XREADGROUP) */
+    bool is_any_key;     /* any one of the command's keys can serve it alone: BLPOP, but not BLMOVE */
     const struct blocked_client_ack_ops *ack_ops; /* WAIT and WAITAOF (no keys or parts); else NULL */
     unsigned part_count;
     struct blocked_client_part *parts;

@@ -172,7 +172,8 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     conn_mark_blocked(conn, w->request.to.position);
     if (conn->host->on_memory_change != NULL)
         conn_schedule_flush(conn); /* the flush applies maxmemory-clients */
-    /* While the connection is being read, the reply position is not open yet; on_abandoned follows the read. */
+    /* While the connection is being read, the reply position is not open yet, so the wait cannot end here. If the peer
+     * has left, conn_check_end calls blocking_conn_closing after the read. */
     struct buf error = {0};
     if (!conn->is_reading && !is_still_admitted(shard, &w->request, &error))
         blocking_refuse(shard, w, buf_bytes(&error), true);
@@ -217,8 +218,9 @@ static void schedule_retry(struct shard *shard, struct blocked_client *w) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* No retry is scheduled while one is in progress. That retry sees this key after it became ready, or else the owner
- * would already have its part back. */
+/* A `ready` that arrives during a retry is ignored, which loses no wake-up. The owner has sent it before it got the
+ * lent keys back, so the key was ready when it was lent and the running retry sees that. A `ready` for a later change
+ * is sent only after the keys have returned, and by then is_running is false. */
 void blocking_on_ready(struct shard *shard, struct message *message) {
     schedule_retry(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->client);
 }

@@ -54,13 +54,14 @@ enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id,
  * The statistics count the call as rejected or else as failed. May free `w`. */
 void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes error, bool is_rejected);
 
-/* conn_host.on_closing: the connection is being closed. */
+/* Ends the wait of a client whose connection is being closed, or whose peer has left (conn_host.on_abandoned). */
 void blocking_conn_closing(struct conn *conn);
 
 /* Schedules the transactions whose retry_at_ms has passed. Called once per cron tick. */
 void blocking_check_retries(struct shard *shard);
 
-/* Unblocks the WAIT and WAITAOF clients whose condition is met. Called once per cron tick. */
+/* Unblocks the WAIT and WAITAOF clients whose condition is met. Called at each cron tick, and when new
+ * acknowledgements of replicas arrive. */
 void blocking_check_acks(struct shard *shard);
 
 /* Unblocks the clients that have timed out. Called once per event loop iteration. */

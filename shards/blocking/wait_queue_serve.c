@@ -3,7 +3,8 @@
  *   I1  A shard runs a blocked command only between a claim and its finish or release.
  *   I2  Among clients that compete for elements (all that write), none overtakes one with a pending retry. The queue
  *       is *held* until that retry ends.
- *   I3  A served client's effects directly follow those of the command that woke it, in the same AOF frame.
+ *   I3  A served client's effects directly follow those of the command that woke it, in the same AOF frame. A
+ *       pending retry, which waits for key locks or runs as a transaction, gets a later frame instead.
  *   I4  If that frame was reserved before other commands ran (after a lock wait, or in a transaction), I3
  *       orders the client before them. That is correct for the ready key, which was locked, but not for other keys.
  *       A command that needs more (BLMOVE) therefore reserves its own frame at the end.

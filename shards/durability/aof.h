@@ -1,5 +1,7 @@
 /* aof.h: appends a shard's writes to its AOF segment.
  *
+ * Each shard has its own AOF file, a *segment*, which consists of checksummed records, the *frames*.
+ *
  * The engine collects the effects (the commands that reproduce its changes) of one event loop iteration, and they
  * become one frame. A part of a cross-shard transaction gets its own frame, with the transaction id and participants.
  * Frames are in the order in which commands arrived: a request that waits for a locked key reserves its frame, and

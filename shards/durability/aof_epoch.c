@@ -1,8 +1,8 @@
 /* aof_epoch.c: sends epoch markers and tracks which epoch is durable.
  *
- * Under everysec there are ten markers a second, so that a power loss drops little more than the unsynced data.
- * Under always there is one a second, only to bound recovery's search for incomplete transactions. An idle server
- * sends none.
+ * Under everysec and no there is one marker per tick, ten a second at the default hz, so that a power loss drops little
+ * more than the unsynced data. Under always there is one a second, only to bound recovery's search for incomplete
+ * transactions. An idle server sends none.
  *
  * All shards share one dirty flag. A shard's first frame after a marker sets it, and shard 0 clears it before
  * sending the next marker. A frame created between the clearing and the marker's arrival precedes the marker and is

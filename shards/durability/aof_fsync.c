@@ -1,6 +1,7 @@
 /* aof_fsync.c: opens, flushes and closes a shard's AOF segment, and handles its I/O errors.
  *
- * An error makes the server refuse writes with MISCONF or, under appendfsync always, exit. */
+ * An error makes the server refuse writes with MISCONF. Under appendfsync always the server exits instead, unless a
+ * write has found the disk or the quota full: the held replies then wait until there is space. */
 #include "shards/durability/aof.h"
 
 #include "core/base/mem.h"
@@ -18,7 +19,8 @@
 #include <unistd.h>
 
 /* A power loss drops the writes after the last marker that is durable on all shards. Under everysec that window is 1 s
- * between fsyncs, 0.1 s between markers, plus MARKER_LAG_MAX_NS if a shard stalls. The total must stay below 2 s. */
+ * between fsyncs, 0.1 s between markers at the default hz, plus MARKER_LAG_MAX_NS if a shard stalls. The total must
+ * stay below 2 s. */
 enum { MARKER_LAG_MAX_NS = 800 * NS_PER_MS };
 
 /* ---- durability ---- */
@@ -211,7 +213,7 @@ int64_t aof_next_ns(const struct shard *shard) {
     return delay->is_delaying ? delay->until_ns : INT64_MAX;
 }
 
-/* Flushes the writer unless group commit delays it. */
+/* Flushes the writer unless the fsync is delayed to collect more writes (fsync_delay.h). */
 static void flush_writer(struct aof *aof) {
     bool is_always = aof->sync == AOF_SYNC_ALWAYS;
     struct io *io = aof->shard->io;

@@ -3,6 +3,9 @@
  * The AOF rotates to a new generation of segments, and a snapshot taken at the rotation point becomes its base
  * (docs/internals/FORMATS.md, "Rewriting"). At every step the files in the manifest hold the whole data set.
  *
+ * A *generation* is a set of segments, one per shard. The *manifest* is the file that lists the base and the
+ * generations that recovery must load.
+ *
  * Only one rewrite or RDB save runs at a time. Owner: shard 0. */
 #pragma once
 

@@ -4,7 +4,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-/* Per shard. Any thread may read the atomic fields; the others belong to the holder of the baton. */
+/* Per shard. Any thread may read the fields. */
 struct aof_status {
     atomic_int fault;                    /* enum err: why this shard's segment cannot be written */
     atomic_bool is_lost;                 /* the error is permanent: an fsync failed */

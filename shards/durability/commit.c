@@ -1,4 +1,5 @@
-/* commit.c: holds back each reply until the writes that it reveals are safe.
+/* commit.c: holds back each reply until the writes that it reveals are safe. Read this file first, then aof.c for the
+ * order of the AOF and snapshot.c for snapshots.
  *
  * The problem. A command changes memory at once, but its effect reaches the AOF and the replicas later. If the reply
  * left first, a crash could undo a write that a client has seen. That also holds for a read which returns another
@@ -32,7 +33,12 @@
  * reads of other keys.
  *
  * Transactions. Recovery drops a cross-shard MSET that lacks a part, and every later frame of the other participants.
- * So committed[0] stops before a part until all parts are stored (commit_group.h).
+ * So committed[0] stops before a part until all parts are stored (commit_group.h). For `MSET a 1 b 2`, both owners
+ * change their keys at once, and the OK leaves only after both have stored their frames:
+ *
+ *   appendfsync    the reply waits for        the MSET then survives
+ *   everysec, no   write() on both shards     a process crash; a power loss only after a later marker (aof_epoch.h)
+ *   always         fsync on both shards       a process crash and a power loss
  *
  *   I1  `lsn` is even and goes to the next effect. A cut is odd, so it covers both levels of every earlier LSN.
  *   I2  `committed` only rises and stays below `lsn`. A coordinator in to_notify gets a notice of every rise until its

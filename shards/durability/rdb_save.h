@@ -38,7 +38,8 @@ struct rdb_save_request {
     struct deferred *caller; /* NULL: no client is waiting */
     bool is_forced;          /* RDB_SAVE_FINAL: stop even if the save fails */
     bool is_for_flush;       /* triggered by FLUSHALL, and therefore short */
-    bool follows_flush;      /* the old file has keys that FLUSHALL deleted, so this save is never canceled */
+    /* The old file has keys that FLUSHALL deleted, so only another FLUSHALL or a shutdown cancels this save. */
+    bool follows_flush;
 };
 
 struct rdb_save {
@@ -79,12 +80,12 @@ bool rdb_save_can_request(const struct server *server);
  * `kind`. */
 void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct deferred *caller, bool is_forced);
 
-/* BGSAVE CANCEL: abandons the running background save, or else the scheduled one. The save that follows FLUSHALL is
- * never canceled. Returns the reply, or NULL if there is nothing to cancel. */
+/* BGSAVE CANCEL: abandons the running background save, or else the scheduled one. It spares the save that follows
+ * FLUSHALL. Returns the reply, or NULL if there is nothing to cancel. */
 const char *rdb_save_cancel(struct server *server);
 
-/* For replacing the data set: cancels the snapshots that no client waits for. Returns true if no save is running;
- * otherwise its end wakes shard 0. */
+/* For replacing the data set: cancels the snapshots that no client waits for. Returns true if neither a save nor
+ * the snapshot of a full sync is running, and no final save is queued. The end of a running save wakes shard 0. */
 bool rdb_save_interrupt(struct server *server);
 
 /* Sets save->hold, and starts a queued save if that allows it. RDB_SAVE_HOLD_ALL requires that none is running. */

@@ -17,7 +17,8 @@
  * is proportional to the writes. Nor is the scan while writes wait for it, or while frozen values queue up and hold
  * much memory.
  *
- * The budget is checked as entries are saved, and at least every POLL_NS: copy-on-write grows without a call. */
+ * The budget is checked as entries are saved, and at least every POLL_NS. Polling is needed because a change to a
+ * frozen value keeps its old parts without calling this module. */
 #include "shards/durability/snapshot.h"
 
 #include "core/base/mem.h"
@@ -322,7 +323,7 @@ static void part_check_indexes(struct snapshot_part *part) {
     }
 }
 
-/* Runs once all earlier requests have finished (I1). */
+/* Runs once all earlier writes have finished on this shard (I1). */
 static void part_begin(struct shard *shard, void *ctx) {
     struct snapshot *s = ctx;
     struct snapshot_part *part = &s->parts[shard->index];

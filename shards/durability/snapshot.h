@@ -1,9 +1,12 @@
 /* snapshot.h: point-in-time snapshots without fork, while the server keeps running.
  *
- * The snapshot point is a barrier on all shards (barrier.h), which shard 0 starts. Once all earlier requests have run
+ * The snapshot point is a barrier on all shards (barrier.h), which shard 0 starts. Once all earlier writes have run
  * and no key is lent to another shard's transaction, each shard scans its keyspace (engine_snapshot.h) in time slices
  * and writes the entries to the file (persist/rdb/snapshot_writer.h). An entry that is about to change is saved first.
  * The file therefore holds what a single-threaded server would have held at that point.
+ *
+ * The shards do not stop together: each passes the barrier at its own time. The file is still consistent, because the
+ * same requests precede the barrier on every shard, so it has all of a cross-shard MSET or nothing.
  *
  * A large value is frozen instead and saved in slices, while commands keep changing it (ADR 75). The parts that they
  * change are kept until then.
@@ -11,7 +14,8 @@
  * Memory: a few blocks per shard, plus what changes faster than the disk accepts it. While that exceeds the budget
  * (snapshot_budget.h), all writes wait.
  *
- * One snapshot runs at a time, for rdb_save.h or aof_rewrite.h. It begins and ends on shard 0. */
+ * One snapshot runs at a time, for rdb_save.h, aof_rewrite.h, a full sync or repl_tap.h. It begins and ends on
+ * shard 0. */
 #pragma once
 
 #include "core/exec/engine_snapshot.h"

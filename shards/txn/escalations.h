@@ -6,6 +6,9 @@
  * A record consists of a *subject*, such as the hash of a script's SHA-1, and the slot of a key. While it lasts, such
  * requests skip the attempt that would fail. Records are hints: losing one or finding a wrong one costs only time.
  *
+ * Blocking pops use the table too. Their subject is the command's ID, and a record means that a key of that slot was
+ * empty recently (txn_pop.h).
+ *
  * A *streak* counts the consecutive calls of a subject that have stopped all shards, for any slots.
  *
  * There is one table per server, initially all zero. Any thread may use it. Only a failed attempt, a streak or its end

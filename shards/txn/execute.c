@@ -4,13 +4,24 @@
  * part of a fan-out. While no key is locked, which is the normal case, it runs at once and locking costs one
  * comparison.
  *
- * The other files of this directory are for requests that need several shards at once. They lock keys (key_locks.h),
- * and so make other requests wait. Suppose `RENAME a b` has lent `a` to its coordinator (txn_lend.h), and three
- * requests then arrive on the owner of `a`:
+ * A key's *owner* is the shard that holds it. A request's *coordinator* is the shard that holds the client's
+ * connection. The coordinator has already *admitted* the request: it has checked the arity, the permissions and
+ * maxmemory. Other files explain the baton and visits (baton.h), multicasts and the serial order (delivery.h), and log
+ * sequence numbers, or LSNs (commit.c).
+ *
+ * The txn_* files are for requests that need several shards at once. plan.c chooses one of three main ways, listed here
+ * from the cheapest:
+ *
+ *   txn_one_phase.h   each owner runs its own commands      an EXEC of INCR a and INCR b
+ *   txn_lend.h        the keys move to the coordinator      RENAME a b; the same EXEC after WATCH a
+ *   txn_global.h      the coordinator stops the shards      an EXEC with DBSIZE
+ *
+ * Such requests lock keys (key_locks.h), and so make other requests wait. Suppose `RENAME a b` has lent `a` to its
+ * coordinator, and three requests then arrive on the owner of `a`:
  *
  *   GET a      waits in the queue of `a` (lock_wait.h), and replies later
  *   GET x      runs at once, although it arrived later
- *   DBSIZE     may use keys that it does not name, so it waits for the shard lock (ADR 10)
+ *   DBSIZE     may use keys that it does not name, so it waits for the shard lock, which covers all keys (ADR 10)
  *
  *   execute_request --> keys locked? --yes--> lock_wait_begin ... execute_request_unlocked
  *                           | no                                            |
@@ -180,7 +191,8 @@ ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct 
     return false;
 }
 
-/* This function is inlined into the loops over a window and over a batch, which then save their registers only once. */
+/* This function is inlined into the loops over a connection's pipelined commands and over a batch, which then save
+ * their registers only once. */
 ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request *r, struct buf *out,
                                       uint64_t *lsn_out) {
     shard_assert_baton(shard);

@@ -8,7 +8,7 @@
  * wait, as for a lent key. A read that can resume *gives way* to them after each slice, by moving to the end of the
  * key's queue. If they change its value, the read restarts as a new request, which is possible because its connection
  * waits for it. After INCREMENTAL_RESTARTS_MAX restarts it keeps the lock, so that it ends even under a stream of
- * changes. */
+ * changes. request.stop_count counts the restarts. */
 #include "shards/txn/incremental.h"
 
 #include "core/base/attr.h"

@@ -4,7 +4,8 @@
  *   I2  WATCH sets conn->wait_position: later commands are routed only after the owners have registered it. An unwatch
  *       message therefore cannot overtake it.
  *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages.
- *   I4  Keys of the connection's own shard are unwatched at once: the next WATCH could overtake a message. */
+ *   I4  Keys of the connection's own shard are unwatched at once. A WATCH of such a key does not pass through the
+ *       inbox, so it could overtake an unwatch message, which would then remove the new watch. */
 #include "shards/txn/multi.h"
 
 #include "core/base/keyhash.h"

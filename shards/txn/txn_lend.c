@@ -91,7 +91,7 @@ struct txn_lend {
 static void txn_on_request(struct shard *shard, struct callback *arrival);
 static void txn_on_locked(struct shard *shard, void *ctx);
 
-/* Copies the names of the owner's keys into its lend, without duplicates: `RENAME a a` lends one key. */
+/* Copies the names of the owner's keys into its lend, without duplicates: `SUNIONSTORE a a b` lends `a` once. */
 static void txn_add_keys(const struct shard *shard, struct lend *lend, const struct key_list *keys) {
     unsigned count = 0;
     size_t name_bytes = 0;

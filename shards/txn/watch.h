@@ -4,6 +4,11 @@
  * EXEC reaches the owners of all watched keys, removes the entries and checks that they are clean. UNWATCH, DISCARD,
  * RESET and a disconnect remove them by message (multi.h).
  *
+ * Example: `WATCH a; MULTI; INCR b; EXEC`, where `a` and `b` have different owners. A watched key counts as a key of
+ * the EXEC, so both keys are lent (txn_lend.h). The owner of `a` checks the watch once it has locked `a`. The lock
+ * lasts until the EXEC has run, so `a` cannot change after the check. If it has changed before, no command runs and the
+ * reply is null. An EXEC that runs on one owner, or as a global transaction, checks its watches in cmd_exec instead.
+ *
  * A client is identified by its connection's address, which is never dereferenced here.
  *
  * The caller holds the shard's baton. There is no cost while no key is watched. */
