@@ -98,6 +98,9 @@ def keep(config, items, is_wanted):
 def pytest_collection_modifyitems(config, items):
     if module := config.getoption("module"):
         keep(config, items, lambda item: hasattr(item, "callspec") and item.callspec.params.get("peer_module") == module)
+    if scripts := config.getoption("scripts"):
+        keep(config, items, lambda item: item.path.name != "test_scripts.py"
+             or Path(item.callspec.params["section"].path).stem in scripts.split(","))
     if config.getoption("record"):
         keep(config, items, lambda item: "reference" in item.fixturenames)
     items.sort(key=lambda item: item.path.name not in LONGEST_FILES)
