@@ -129,7 +129,7 @@ end_installation() {
     done
 }
 trap end_installation EXIT
-trap 'exit 1' HUP INT TERM # or dash does not run the other trap
+trap 'exit 1' HUP INT QUIT TERM # or dash does not run the other trap
 case "$missing" in
 *redis-server* | *prometheus* | *podman*)
     if [ ! -e $policy ]; then

@@ -14,11 +14,12 @@ step() (
         seconds=0
         while sleep 5 >/dev/null 2>&1 && [ -e "$output" ]; do
             seconds=$((seconds + 5))
-            echo "  $seconds s: $(tail -n 1 "$output" | cut -c 1-100)" >&2
+            # Some tools, such as dpkg, redraw their line after a carriage return.
+            echo "  $seconds s: $(tail -n 5 "$output" | tr -s '\r' '\n' | tail -n 1 | cut -c 1-100)" >&2
         done
     ) &
-    trap 'kill $! 2>/dev/null; rm -f "$output"' EXIT
-    trap 'exit 1' HUP INT TERM # or dash does not run the other trap
+    trap 'rm -f "$output"; kill $! 2>/dev/null || true' EXIT # a signal may have ended the loop already
+    trap 'exit 1' HUP INT QUIT TERM # or dash does not run the other trap
     "$@" >"$output" 2>&1 && exit 0
     cat "$output" >&2
     echo "basalt: $description failed. The lines above are the output of: $*" >&2

@@ -14,7 +14,7 @@ FAILS = "echo the reason on stdout; echo the reason on stderr >&2; exit 3"
 
 def run_script(tmp_path, command, programs):
     """Runs a copy of the scripts, with stand-ins for the tools that they call."""
-    for directory in ("cmake", "bin", "test/e2e/node"):
+    for directory in ("cmake", "bin", "tmp", "test/e2e/node"):
         (tmp_path / directory).mkdir(parents=True)
     for script in ROOT.glob("cmake/*.sh"):
         shutil.copy(script, tmp_path / "cmake")
@@ -23,8 +23,8 @@ def run_script(tmp_path, command, programs):
     for name, text in programs.items():
         (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / "bin" / name).chmod(0o755)
-    return subprocess.run(command, cwd=tmp_path, env={"PATH": f"{tmp_path}/bin:/usr/bin:/bin"}, text=True, capture_output=True,
-                          timeout=60, check=False)
+    return subprocess.run(command, cwd=tmp_path, env={"PATH": f"{tmp_path}/bin:/usr/bin:/bin", "TMPDIR": f"{tmp_path}/tmp"},
+                          text=True, capture_output=True, start_new_session=True, timeout=60, check=False)
 
 
 def test_the_tests_run_after_a_successful_setup(tmp_path):
@@ -43,6 +43,19 @@ def test_a_failed_step_shows_the_output_of_its_tool_and_stops(tmp_path, script, 
     done = run_script(tmp_path, [f"cmake/{script}"], SUCCEEDS | programs)
     assert (done.returncode, done.stdout) == (1, "")
     assert "the reason on stdout\nthe reason on stderr\n" in done.stderr and " failed. " in done.stderr.splitlines()[-1]
+
+
+@pytest.mark.parametrize("signal", ["HUP", "INT", "QUIT", "TERM"])
+def test_a_signal_to_the_process_group_ends_a_step_and_its_progress_lines(tmp_path, signal):
+    """The progress loop runs in the background, where it ignores the keyboard's signals. If it survives, it keeps the pipe open."""
+    done = run_script(tmp_path, ["env", "--default-signal", "cmake/run.sh"], SUCCEEDS | {"cmake": f"kill -s {signal} 0"})
+    assert done.returncode != 0 and not list((tmp_path / "tmp").iterdir())
+
+
+def test_progress_shows_the_last_state_of_a_line_that_the_tool_redraws(tmp_path):
+    tool = r"printf '10%%\r50%%\r\n\n'; : >ticks; until [ $(wc -l <ticks) -ge 3 ]; do /bin/sleep 0.01; done"
+    done = run_script(tmp_path, ["cmake/build.sh"], SUCCEEDS | {"cmake": tool, "sleep": "/bin/sleep 0.01; echo >>ticks"})
+    assert done.returncode == 0 and " s: 50%\n" in done.stderr and "10%" not in done.stderr
 
 
 @pytest.mark.parametrize("script", ["run.sh", "test.sh"])
