@@ -40,10 +40,11 @@ struct atomic_file {
     const char *temporary; /* must be in the same directory as `path` */
     enum atomic_file_kind kind;
 
-    int fd; /* the temporary file, set by atomic_file_open; -1 if that failed */
+    int fd;          /* the temporary file, set by atomic_file_open; -1 if that failed */
+    bool is_renamed; /* the new version is in place, even if the directory's fsync has failed */
 
     /* Private. */
-    bool is_open, is_synced, is_renamed;
+    bool is_open, is_synced;
     enum err sync_result; /* valid if is_synced */
 };
 

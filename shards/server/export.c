@@ -72,6 +72,9 @@ static void export_end(struct export *x) {
         rdb_write_abort(&x->file);
     if (e == ERR_OK)
         e = atomic_file_commit(&x->output);
+    /* A directory that can be written but not read, as is common for backups, cannot be opened for its fsync. */
+    if (e == ERR_ACCESS && x->output.is_renamed)
+        e = ERR_OK;
     if (e == ERR_OK)
         io_fs_drop_cache(io_fs_real(), x->output.fd);
     else

@@ -1,11 +1,13 @@
 """The offline tools on Basalt's own AOF. test_redis_files.py covers files written by Redis."""
 
+import os
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from support.preload import build_library
-from support.server import tool
+from support.server import program_under_test, tool
 from support.wait import wait_until
 
 
@@ -69,6 +71,20 @@ def test_tools_read_files_that_a_crash_has_left_under_their_temporary_names(new_
     assert sorted(directory.iterdir()) == names
     server.start()
     assert server.client()("DBSIZE") == 2
+
+
+def test_an_export_needs_no_read_access_to_its_directory(new_server, tmp_path):
+    server = new_server(shards=1)
+    assert server.client().pipeline("SET k v", "SAVE") == ["OK", "OK"]
+    assert server.terminate() == 0
+    backups = tmp_path / "backups"
+    backups.mkdir(mode=0o300)
+    unprivileged = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] * (os.geteuid() == 0)
+    export = ["--export-rdb", backups / "out.rdb", "--dir", server.data_dir, "--shards", "1"]
+    done = subprocess.run([*unprivileged, program_under_test(), *export], text=True, capture_output=True, timeout=60, check=False)
+    backups.chmod(0o700)
+    assert done.returncode == 0, done.stdout
+    assert ", 1 key" in tool("--check-rdb", backups / "out.rdb")
 
 
 def test_help_fits_on_one_screen_and_points_to_the_directive_list():
