@@ -1,4 +1,4 @@
-"""Writes docs/guides/CONFIG.md from core/config/config.def and config_enum.def.
+"""Writes docs/guides/CONFIG.md from the tables that core/config/config.def lists.
 
     cmake/gen_config_docs.py           writes the page
     cmake/gen_config_docs.py --check   fails if the page is out of date, if a row claims an effect though nothing
@@ -13,7 +13,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 ROWS = ROOT / "core/config/config.def"
-ENUMS = ROOT / "core/config/config_enum.def"
 PAGE = ROOT / "docs/guides/CONFIG.md"
 CODE_DIRECTORIES = ("core", "net", "persist", "cluster", "shards")
 ONLY_REPORTED = {"io_threads"}  # read for /metrics, which is no effect
@@ -21,7 +20,7 @@ ONLY_REPORTED = {"io_threads"}  # read for /metrics, which is no effect
 PREAMBLE = """\
 # Configuration
 
-*Generated from core/config/config.def by cmake/gen_config_docs.py; edit the table, not this page.*
+*Generated from core/config/sections/ by cmake/gen_config_docs.py; edit the tables, not this page.*
 
 This page lists every directive. For a file to start from, see [Running a cache](CACHE.md) or the package's [basalt.conf](../../cmake/package/basalt.conf).
 
@@ -61,14 +60,14 @@ A file may also have these lines:
 def read_table(path):
     """The text of a table, with the rows of the data types' directories."""
     rows = "".join(part.read_text() for part in sorted(ROOT.glob(f"core/types/*/{path.name}")))
-    text = re.sub(r'#include "(core/config/\w+\.def)"', lambda match: (ROOT / match[1]).read_text(), path.read_text())
+    text = re.sub(r'#include "(core/config/[\w/]+\.def)"', lambda match: (ROOT / match[1]).read_text(), path.read_text())
     return text.replace(f'#include "types_{path.stem}.inc"', rows)
 
 
 def words_by_enum():
     """Returns ({enum: accepted values}, {enumerator: value})."""
     words, word_of, current = {}, {}, None
-    for line in read_table(ENUMS).splitlines():
+    for line in read_table(ROWS).splitlines():
         if found := re.match(r"CONFIG_ENUM\((\w+)\)", line):
             current = words.setdefault(found[1], [])
         elif found := re.match(r'\s+CONFIG_WORD\((\w+), "([^"]+)"\)', line):
@@ -169,11 +168,11 @@ def read_groups():
     enums = words_by_enum()
     text = re.sub(r"/\*.*?\*/", "", read_table(ROWS), flags=re.DOTALL)
     text = re.sub(r"^#.*$", "", text, flags=re.MULTILINE)
-    groups, differences = [], {}
+    groups, rows = [], {}
     for kind, body in re.findall(r"^ROW_(\w+)\(((?:\"(?:\\.|[^\"\\])*\"|[^\"()]|\([^()]*\))*)\)", text, re.MULTILINE):
         if kind == "DIFFERENCE":
             field, how = split_arguments(body)
-            differences[field] = unquote(how)
+            rows[field].help += f" **Unlike in Redis:** {unquote(how)}"
             continue
         if kind == "CHECK":
             continue
@@ -183,9 +182,8 @@ def read_groups():
         row = Row(kind, split_arguments(body), enums)
         if kind == "SPECIAL":
             row.values = SPECIAL_VALUES[row.name]
-        if row.field in differences:
-            row.help += f" **Unlike in Redis:** {differences[row.field]}"
         groups[-1][1].append(row)
+        rows[row.field] = row
     return groups
 
 
@@ -205,7 +203,7 @@ def fields_in_use():
         for path in (ROOT / directory).rglob("*.[ch]"):
             if path.is_relative_to(ROOT / "core/config") and path.name != "config_set.c":
                 continue
-            used.update(re.findall(r"(?:\bcfg\w*|\bconfig\w*)(?:->|\.)(\w+)", path.read_text()))
+            used.update(re.findall(r"\bconfig_\w+\((?:[^()]|\([^()]*\))*\)\s*->(\w+)", path.read_text()))
     return used - ONLY_REPORTED
 
 

@@ -345,7 +345,7 @@ def rule_dead_headers(tree):
     included = {match[2] for source in tree if source.is_c for match in INCLUDE.finditer(source.text)}
     rows = "".join(source.text for source in tree if source.path == "core/types/types.def")
     prefixes = "|".join(re.findall(r"^(?:MODULE_)?TYPE\(\w+, (\w+),", rows, re.MULTILINE))
-    is_built_in = re.compile(rf"core/types/({prefixes})/(commands|docs|config|config_enum|errors)\.def").fullmatch
+    is_built_in = re.compile(rf"core/types/({prefixes})/((commands|docs|config|errors)\.def|config\.h)").fullmatch
     for source in tree:
         if source.in_layer and source.suffix in (".h", ".def") and source.path not in included and not is_built_in(source.path):
             yield source.path, 1, "is never included"

@@ -186,6 +186,15 @@ CASES += [
     (rules_commands.rule_limited_replies, "core/types/a.c", "resp_raw(out, text); n = out->buf->len;", 0),
 ]
 
+# The reach of tables: a header that leads to the table, and as many includers as the limit allows, or one more.
+CASES += [(rules_structure.rule_table_reach, table,
+           {table: "", "net/a.h": '#include "net/b.h"', "net/b.h": line, "net/other.c": "",
+            **{f"test/a{i}.c": '#include "net/a.h"' for i in range(rules_structure.TABLE_REACH_MAX + excess)}}, excess)
+          for excess in (0, 1) for table, line in [
+              ("core/command/table/a.def", '#include "core/command/table/a.def"'),
+              ("core/types/a/errors.def", '#include "types_errors.inc"'),
+              ("core/config/sections/a.def", '#define CONFIG_TABLE "core/config/sections/a.def"')]]
+
 # Documentation
 CASES += [
     (rules_docs.rule_links, "docs/a.md", "[here](no/such/page.md) and [there](NOWHERE.md#part)\n", 2),

@@ -58,6 +58,34 @@ def rule_module_cycles(tree):
             yield dirname(cycle[0]), 1, f"include cycle of {len(cycle)} modules ({names}); the limit is {CYCLE_MODULES_MAX}"
 
 
+TABLE_REACH_MAX = 60
+# The tables that get a row for a new command or directive.
+GROWING_TABLE = re.compile(r"core/command/(table|docs)/\w+\.def|core/config/sections/\w+\.def|\w+/types/\w+/(commands|docs|config|errors)\.def")
+ANY_INCLUDE = re.compile(r'^[ \t]*#[ \t]*(?:include|define CONFIG_TABLE)[ \t]*"([^"]+)"', re.MULTILINE)
+TYPE_FILE = re.compile(r"\w+/types/\w+/(\w+)\.(def|h)")
+
+
+def table_reach(tree):
+    """{table: the number of .c files that include it, directly or not}."""
+    includers = defaultdict(set)
+    for source in tree:
+        if source.is_c:
+            for included in ANY_INCLUDE.findall(source.text):
+                includers[included].add(source.path)
+            if match := TYPE_FILE.fullmatch(source.path):  # cmake/types.cmake generates these includers
+                includers[source.path].add(f"types_{match[1]}{'_headers' * (match[2] == 'h')}.inc")
+    return {source.path: sum(path.endswith(".c") for path in reachable(includers, source.path))
+            for source in tree if GROWING_TABLE.fullmatch(source.path)}
+
+
+def rule_table_reach(tree):
+    """A new command or directive recompiles at most 60 source files, tests included (ADR 200)."""
+    for table, count in table_reach(tree).items():
+        if count > TABLE_REACH_MAX:
+            yield table, 1, (f"{count} source files depend on this table; the limit is {TABLE_REACH_MAX}: "
+                             "keep its header out of other headers, name fewer IDs, or split the section")
+
+
 OTHER_UNIT = re.compile(r"\b(?:work_left|effort_left|effort_max)\b|\bstep\w*\)?\([^;{]*?\bint64_t deadline_ns\b|_step\([^;{]*?\bint64_t deadline_ns\b")
 
 
@@ -158,4 +186,5 @@ def rule_struct_fields(tree):
             yield path, sources[path].line_of(match.start()), f"struct {name} has {count} fields; the limit is {limit}: {advice}"
 
 
-RULES = [rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles]
+RULES = [rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles,
+         rule_table_reach]

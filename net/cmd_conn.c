@@ -5,6 +5,9 @@
 #include <limits.h>
 
 #include "core/base/mem.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/process.h"
 #include "core/exec/exec.h"
 #include "core/exec/modules.h"
 #include "net/conn.h"
@@ -41,7 +44,8 @@ void cmd_select(struct exec *x) {
     } else if (db < INT_MIN || db > INT_MAX) {
         resp_errorf(x->out, "ERR value is out of range, value must between %d and %d", INT_MIN, INT_MAX);
     } else if (db < 0 || db >= x->engine->db_count) {
-        resp_err(x->out, x->engine->config->cluster_enabled ? REPLY_ERR_CLUSTER_SELECT : REPLY_ERR_DB_INDEX);
+        resp_err(x->out, config_cluster(x->engine->config)->cluster_enabled ? REPLY_ERR_CLUSTER_SELECT
+                                                                            : REPLY_ERR_DB_INDEX);
     } else {
         x->db = (int)db;
         if (!x->is_nested)
@@ -161,12 +165,12 @@ void cmd_hello(struct exec *x) {
         conn_set_text(&conn->labels.name, h.name);
     conn->proto = x->out->proto = (uint8_t)h.proto;
     bool is_sentinel = x->engine->config->is_sentinel;
-    const char *zone = x->engine->config->availability_zone;
+    const char *zone = config_process(x->engine->config)->availability_zone;
     resp_map(x->out, (is_sentinel ? 6U : 7U) + (zone != NULL));
     resp_bulk_cstr(x->out, "server");
     resp_bulk_cstr(x->out, "redis");
     resp_bulk_cstr(x->out, "version");
-    resp_bulk_cstr(x->out, x->engine->config->redis_version);
+    resp_bulk_cstr(x->out, config_basalt(x->engine->config)->redis_version);
     resp_bulk_cstr(x->out, "proto");
     resp_int(x->out, h.proto);
     resp_bulk_cstr(x->out, "id");

@@ -4,6 +4,7 @@
 #include "net/conn_describe.h"
 
 #include "core/base/time_units.h"
+#include "core/config/sections/process.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -121,7 +122,7 @@ void conn_describe(const struct conn *conn, struct buf *text) {
 }
 
 void conn_describe_for_log(const struct conn *conn, const struct config *config, struct buf *text) {
-    if (config->hide_user_data_from_log)
+    if (config_process(config)->hide_user_data_from_log)
         buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s", conn->id, conn->addr, conn->laddr);
     else
         conn_describe(conn, text);

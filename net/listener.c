@@ -3,6 +3,7 @@
 #include "net/listener.h"
 
 #include "core/base/min_max.h"
+#include "core/config/sections/network.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -164,10 +165,12 @@ bool listener_find_group(const char *name, gid_t *group_out) {
 
 enum err listener_open_unix(struct listener *listener, const struct config *config, char *why,
                             size_t why_size) {
-    const char *path = config->unixsocket;
+    const char *path = config_network(config)->unixsocket;
     gid_t group = (gid_t)-1;
-    if (config->unixsocketgroup && !listener_find_group(config->unixsocketgroup, &group)) {
-        snprintf(why, why_size, "unixsocketgroup: there is no group '%s'", config->unixsocketgroup);
+    if (config_network(config)->unixsocketgroup &&
+        !listener_find_group(config_network(config)->unixsocketgroup, &group)) {
+        snprintf(why, why_size, "unixsocketgroup: there is no group '%s'",
+                 config_network(config)->unixsocketgroup);
         return ERR_INVALID;
     }
     struct sockaddr_un where = {.sun_family = AF_UNIX};
@@ -182,11 +185,12 @@ enum err listener_open_unix(struct listener *listener, const struct config *conf
         return listener_fail(fd, "socket for", path, 0, why, why_size);
     if (listener_bind(fd, (struct sockaddr *)&where, sizeof where) != 0)
         return listener_fail(fd, "bind", path, 0, why, why_size);
-    if (config->unixsocketgroup && chown(path, (uid_t)-1, group) != 0)
+    if (config_network(config)->unixsocketgroup && chown(path, (uid_t)-1, group) != 0)
         return listener_fail(fd, "chown", path, 0, why, why_size);
-    if (config->unixsocketperm && chmod(path, (mode_t)config->unixsocketperm) != 0)
+    if (config_network(config)->unixsocketperm &&
+        chmod(path, (mode_t)config_network(config)->unixsocketperm) != 0)
         return listener_fail(fd, "chmod", path, 0, why, why_size);
-    if (listen(fd, config->tcp_backlog) != 0)
+    if (listen(fd, config_network(config)->tcp_backlog) != 0)
         return listener_fail(fd, "listen on", path, 0, why, why_size);
     listener->io.fd = fd;
     listener->is_unix = true;

@@ -11,6 +11,7 @@
 #include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/tls.h"
 #include "core/io/io_tls_direct.h"
 #include "core/log/logger.h"
 
@@ -106,9 +107,10 @@ static bool load_identity(SSL_CTX *ctx, const struct identity *id, struct buf *e
 }
 
 static bool load_authorities(SSL_CTX *ctx, const struct config *config, struct buf *error_out) {
-    const char *file = config->tls_ca_cert_file, *dir = config->tls_ca_cert_dir;
+    const char *file = config_tls(config)->tls_ca_cert_file, *dir = config_tls(config)->tls_ca_cert_dir;
     if (!is_set(file) && !is_set(dir) &&
-        (config->tls_auth_clients != TLS_AUTH_CLIENTS_NO || config->tls_cluster || config->tls_replication)) {
+        (config_tls(config)->tls_auth_clients != TLS_AUTH_CLIENTS_NO || config_tls(config)->tls_cluster ||
+         config_tls(config)->tls_replication)) {
         BUF_PUT_LIT(
             error_out,
             "tls-auth-clients, tls-replication and tls-cluster need tls-ca-cert-file or tls-ca-cert-dir");
@@ -164,20 +166,22 @@ static bool set_protocols(SSL_CTX *ctx, const char *list, struct buf *error_out)
 }
 
 static bool set_ciphers(SSL_CTX *ctx, const struct config *config, struct buf *error_out) {
-    if (config->tls_prefer_server_ciphers)
+    if (config_tls(config)->tls_prefer_server_ciphers)
         SSL_CTX_set_options(ctx, SSL_OP_CIPHER_SERVER_PREFERENCE);
-    if (is_set(config->tls_ciphers) && SSL_CTX_set_cipher_list(ctx, config->tls_ciphers) != 1)
-        return refuse("tls-ciphers", config->tls_ciphers, error_out);
-    if (is_set(config->tls_ciphersuites) && SSL_CTX_set_ciphersuites(ctx, config->tls_ciphersuites) != 1)
-        return refuse("tls-ciphersuites", config->tls_ciphersuites, error_out);
+    if (is_set(config_tls(config)->tls_ciphers) &&
+        SSL_CTX_set_cipher_list(ctx, config_tls(config)->tls_ciphers) != 1)
+        return refuse("tls-ciphers", config_tls(config)->tls_ciphers, error_out);
+    if (is_set(config_tls(config)->tls_ciphersuites) &&
+        SSL_CTX_set_ciphersuites(ctx, config_tls(config)->tls_ciphersuites) != 1)
+        return refuse("tls-ciphersuites", config_tls(config)->tls_ciphersuites, error_out);
     return true;
 }
 
 static void set_session_caching(SSL_CTX *ctx, const struct config *config) {
-    bool is_on = config->tls_session_caching;
+    bool is_on = config_tls(config)->tls_session_caching;
     SSL_CTX_set_session_cache_mode(ctx, is_on ? SSL_SESS_CACHE_SERVER : SSL_SESS_CACHE_OFF);
-    SSL_CTX_sess_set_cache_size(ctx, config->tls_session_cache_size);
-    SSL_CTX_set_timeout(ctx, config->tls_session_cache_timeout);
+    SSL_CTX_sess_set_cache_size(ctx, config_tls(config)->tls_session_cache_size);
+    SSL_CTX_set_timeout(ctx, config_tls(config)->tls_session_cache_timeout);
     SSL_CTX_set_num_tickets(ctx, is_on); /* for each ticket, OpenSSL parses the client's certificate again */
     if (!is_on)
         SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET);
@@ -192,15 +196,16 @@ static bool load_context(const struct config *config, const struct identity *id,
     SSL_CTX_set_options(ctx, SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION);
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
     set_session_caching(ctx, config);
-    if (!set_protocols(ctx, config->tls_protocols, error_out) || !set_ciphers(ctx, config, error_out) ||
-        !load_identity(ctx, id, error_out) || !load_authorities(ctx, config, error_out))
+    if (!set_protocols(ctx, config_tls(config)->tls_protocols, error_out) ||
+        !set_ciphers(ctx, config, error_out) || !load_identity(ctx, id, error_out) ||
+        !load_authorities(ctx, config, error_out))
         return false;
     /* Completes the chain from the CA certificates now; otherwise OpenSSL would do it in every handshake. */
     STACK_OF(X509) *chain = NULL;
     if (SSL_CTX_get0_chain_certs(ctx, &chain) == 1 && !chain)
         (void)SSL_CTX_build_cert_chain(ctx, SSL_BUILD_CHAIN_FLAG_IGNORE_ERROR | SSL_BUILD_CHAIN_FLAG_NO_ROOT);
     ERR_clear_error();
-    return load_dh_params(ctx, config->tls_dh_params_file, error_out);
+    return load_dh_params(ctx, config_tls(config)->tls_dh_params_file, error_out);
 }
 
 /* Makes *first describe `cert`, unless it describes one that expires earlier. */
@@ -227,15 +232,17 @@ static void note_file(const char *path, struct tls_cert *first) {
 
 /* In a directory, OpenSSL uses only the names that `openssl rehash` makes. */
 static void note_authorities(const struct config *config, struct tls_cert *first) {
-    if (is_set(config->tls_ca_cert_file))
-        note_file(config->tls_ca_cert_file, first);
-    DIR *dir = is_set(config->tls_ca_cert_dir) ? opendir(config->tls_ca_cert_dir) : NULL;
+    if (is_set(config_tls(config)->tls_ca_cert_file))
+        note_file(config_tls(config)->tls_ca_cert_file, first);
+    DIR *dir =
+        is_set(config_tls(config)->tls_ca_cert_dir) ? opendir(config_tls(config)->tls_ca_cert_dir) : NULL;
     if (!dir)
         return;
     for (const struct dirent *entry; (entry = readdir(dir));) {
         char path[PATH_MAX];
         if (fnmatch("????????.[0-9]*", entry->d_name, 0) == 0 &&
-            snprintf(path, sizeof path, "%s/%s", config->tls_ca_cert_dir, entry->d_name) < (int)sizeof path)
+            snprintf(path, sizeof path, "%s/%s", config_tls(config)->tls_ca_cert_dir, entry->d_name) <
+                (int)sizeof path)
             note_file(path, first);
     }
     closedir(dir);
@@ -243,10 +250,11 @@ static void note_authorities(const struct config *config, struct tls_cert *first
 
 /* A digest of the files' metadata. It changes when one of them is written or replaced, also through a symbolic link. */
 static uint64_t digest_files(const struct config *config) {
-    const char *const paths[] = {config->tls_cert_file,        config->tls_key_file,
-                                 config->tls_client_cert_file, config->tls_client_key_file,
-                                 config->tls_ca_cert_file,     config->tls_ca_cert_dir,
-                                 config->tls_dh_params_file};
+    const char *const paths[] = {
+        config_tls(config)->tls_cert_file,        config_tls(config)->tls_key_file,
+        config_tls(config)->tls_client_cert_file, config_tls(config)->tls_client_key_file,
+        config_tls(config)->tls_ca_cert_file,     config_tls(config)->tls_ca_cert_dir,
+        config_tls(config)->tls_dh_params_file};
     uint64_t digest = 0;
     for (size_t i = 0; i < COUNT_OF(paths); i++) {
         struct stat file;
@@ -265,14 +273,14 @@ static bool load_settings(const struct config *config, struct tls_settings *sett
         [TLS_AUTH_CLIENTS_YES] = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
         [TLS_AUTH_CLIENTS_OPTIONAL] = SSL_VERIFY_PEER,
     };
-    const struct identity server = {"tls-cert-file", config->tls_cert_file, "tls-key-file",
-                                    config->tls_key_file, config->tls_key_file_pass};
-    const struct identity client = {"tls-client-cert-file", config->tls_client_cert_file,
-                                    "tls-client-key-file", config->tls_client_key_file,
-                                    config->tls_client_key_file_pass};
+    const struct identity server = {"tls-cert-file", config_tls(config)->tls_cert_file, "tls-key-file",
+                                    config_tls(config)->tls_key_file, config_tls(config)->tls_key_file_pass};
+    const struct identity client = {"tls-client-cert-file", config_tls(config)->tls_client_cert_file,
+                                    "tls-client-key-file", config_tls(config)->tls_client_key_file,
+                                    config_tls(config)->tls_client_key_file_pass};
     settings->files_digest = digest_files(config);
-    settings->client_verify_mode = verify_modes[config->tls_auth_clients];
-    settings->steps_max = (unsigned)config->max_new_tls_connections_per_cycle;
+    settings->client_verify_mode = verify_modes[config_tls(config)->tls_auth_clients];
+    settings->steps_max = (unsigned)config_tls(config)->max_new_tls_connections_per_cycle;
     if (!load_context(config, &server, &settings->accept, error_out) ||
         (is_set(client.cert_file) && !load_context(config, &client, &settings->connect, error_out)))
         return false;
@@ -284,7 +292,8 @@ static bool load_settings(const struct config *config, struct tls_settings *sett
 }
 
 static bool uses_tls(const struct config *config) {
-    return config->tls_port || config->tls_replication || config->tls_cluster;
+    return config_tls(config)->tls_port || config_tls(config)->tls_replication ||
+           config_tls(config)->tls_cluster;
 }
 
 static void clear_settings(struct tls_settings *settings) {
@@ -350,8 +359,8 @@ void tls_context_finish(struct tls_context *context, bool is_accepted) {
 }
 
 void tls_context_tick(struct tls_context *context, const struct config *config, int64_t now_ms) {
-    if (config->tls_auto_reload_interval == 0 ||
-        now_ms - context->checked_ms < (int64_t)config->tls_auto_reload_interval * MS_PER_S)
+    if (config_tls(config)->tls_auto_reload_interval == 0 ||
+        now_ms - context->checked_ms < (int64_t)config_tls(config)->tls_auto_reload_interval * MS_PER_S)
         return;
     context->checked_ms = now_ms;
     pthread_mutex_lock(&context->mutex);

@@ -9,6 +9,7 @@
 #include "bench/model/machine.h"
 #include "core/base/dynarray.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/network.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/shard_ports.h"
@@ -196,18 +197,18 @@ void clients_start(const struct settings *s, const struct server *server,
         unsigned shard = (unsigned)(i / s->connections);
         client->peer.on_data = on_replies;
         client->keys = &run.groups[is_by_shard ? shard : 0];
-        kernel_connect(&client->peer,
-                       s->has_shard_ports ? shard_ports_port(server->config, shard) : server->config->port);
+        kernel_connect(&client->peer, s->has_shard_ports ? shard_ports_port(server->config, shard)
+                                                         : config_network(server->config)->port);
     }
     run.admin.on_data = on_limit_set;
     if (s->is_cache_full)
-        kernel_connect(&run.admin, server->config->port);
+        kernel_connect(&run.admin, config_network(server->config)->port);
     if (!s->has_replica && !s->has_basalt_replica)
         clients_begin(0);
     if (!s->has_replica)
         return;
     run.replica.on_data = on_replica_data;
-    kernel_connect(&run.replica, server->config->port);
+    kernel_connect(&run.replica, config_network(server->config)->port);
     buf_printf(&run.replica.request, "PSYNC ? -1\r\n");
     kernel_deliver(&run.replica, 0);
 }

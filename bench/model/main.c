@@ -6,6 +6,7 @@
 #include "bench/model/profile.h"
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/aof.h"
 #include "core/io/io_sim.h"
 #include "shards/clients/listeners.h"
 #include "shards/recovery/recovery.h"
@@ -109,7 +110,7 @@ static struct server *open_server(struct config *config, struct io_sim *sim) {
         must(event_loop_open(shard, why, sizeof why));
         shard->is_open = true;
     }
-    if (config->appendonly) {
+    if (config_aof(config)->appendonly) {
         opened->recovery = recovery_new(opened);
         must(recovery_run_single_thread(opened->recovery));
     }

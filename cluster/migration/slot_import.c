@@ -22,6 +22,8 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/replication.h"
 #include "core/resp/resp_read.h"
 
 #include <stdio.h>
@@ -219,7 +221,7 @@ static void acknowledge(struct slot_import *import, const struct config *config,
     if (import->old_ack.at_ms < 0)
         import->old_ack = import->recent_ack = now;
     if ((uint64_t)(now.offset - import->recent_ack.offset) / 2 >
-        config->cluster_slot_migration_handoff_max_lag_bytes + ACK_BYTES) {
+        config_cluster(config)->cluster_slot_migration_handoff_max_lag_bytes + ACK_BYTES) {
         import->old_ack = import->recent_ack;
         import->recent_ack = now;
     }
@@ -237,7 +239,7 @@ void slot_import_poll(struct slot_import *import, const struct config *config, i
         import->progress_ms = now_ms;
     import->has_progress = false;
     const struct slot_import_channel *channel = current_channel(import);
-    if ((now_ms - import->progress_ms) / MS_PER_S > config->repl_timeout)
+    if ((now_ms - import->progress_ms) / MS_PER_S > config_replication(config)->repl_timeout)
         slot_task_fail(task, "no progress within repl-timeout");
     else if (import->has_everything)
         return;
@@ -251,8 +253,8 @@ void slot_import_poll(struct slot_import *import, const struct config *config, i
 
 void slot_import_finish(struct slot_import *import, const struct config *config, int64_t now_ms) {
     dcheck(import->has_everything); /* I2 */
-    int64_t limit_ms =
-        config->cluster_slot_migration_write_pause_timeout / 4 * 3; /* the claim needs time too */
+    int64_t limit_ms = config_cluster(config)->cluster_slot_migration_write_pause_timeout / 4 *
+                       3; /* the claim needs time too */
     if (import->old_ack.at_ms >= 0 && now_ms - import->old_ack.at_ms > limit_ms)
         slot_task_fail(import->task,
                        "the hand-over took too long for cluster-slot-migration-write-pause-timeout");

@@ -2,6 +2,7 @@
 #include "cluster/replication/repl_names.h"
 
 #include "core/command/command_id.h"
+#include "core/config/sections/replication.h"
 
 static struct bytes original_name(const struct command *command) {
     return bytes_of(command->fullname, strcspn(command->fullname, "|"));
@@ -9,14 +10,14 @@ static struct bytes original_name(const struct command *command) {
 
 struct bytes repl_names_choose(const struct engine *engine, const struct command *command,
                                struct bytes original) {
-    if (engine->config->repl_command_names != REPL_NAMES_RENAMED)
+    if (config_replication(engine->config)->repl_command_names != REPL_NAMES_RENAMED)
         return original;
     struct bytes current = command_names_current(engine->names, command);
     return current.len == 0 || bytes_equal_nocase(current, original) ? original : current;
 }
 
 bool repl_names_is_known(const struct engine *engine, const struct command *command, struct bytes name) {
-    enum repl_command_names setting = engine->config->repl_command_names;
+    enum repl_command_names setting = config_replication(engine->config)->repl_command_names;
     return (setting == REPL_NAMES_RENAMED || bytes_equal_nocase(name, original_name(command))) &&
            (setting == REPL_NAMES_ORIGINAL ||
             bytes_equal_nocase(name, command_names_current(engine->names, command)));
@@ -33,7 +34,8 @@ bool repl_names_can_relay(const struct engine *engine, const struct conn_request
 
 const struct command *repl_names_find(const struct engine *engine, bool is_from_stock, int argc,
                                       const struct bytes *argv) {
-    bool prefers_renamed = is_from_stock || engine->config->repl_command_names == REPL_NAMES_RENAMED;
+    bool prefers_renamed =
+        is_from_stock || config_replication(engine->config)->repl_command_names == REPL_NAMES_RENAMED;
     return command_names_find_either(engine->names, prefers_renamed, argc, argv);
 }
 

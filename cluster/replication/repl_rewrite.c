@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/cluster.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/value/hash.h"
 #include "core/value/str.h"
@@ -200,7 +201,7 @@ static void check_store(const struct rewrite *r) {
 /* In cluster mode older versions refuse BY and GET, even from their primary. */
 static void check_sort(const struct rewrite *r) {
     bool is_new = false;
-    for (int i = 2; i < r->effect->argc && r->engine->config->cluster_enabled; i++)
+    for (int i = 2; i < r->effect->argc && config_cluster(r->engine->config)->cluster_enabled; i++)
         is_new |= bytes_is_word(r->effect->argv[i], "by") || bytes_is_word(r->effect->argv[i], "get");
     put_command_or_result(r, is_new ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_REDIS_7);
 }

@@ -3,6 +3,7 @@
 
 #include "core/command/command_id.h"
 #include "core/config/config.h"
+#include "core/config/sections/replication.h"
 #include "core/rdb/rdb_module.h"
 
 static bool is_listed(const struct config_list *names, const char *name) {
@@ -13,7 +14,8 @@ static bool is_listed(const struct config_list *names, const char *name) {
 }
 
 static enum repl_level level_of_module(const struct config *config, const struct data_type_module *module) {
-    return is_listed(&config->repl_redis_modules, module->name) ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_BASALT;
+    return is_listed(&config_replication(config)->repl_redis_modules, module->name) ? REPL_LEVEL_REDIS_8_0
+                                                                                    : REPL_LEVEL_BASALT;
 }
 
 enum repl_level repl_types_level_of_search(const struct config *config) {

@@ -4,6 +4,8 @@
 #include "cluster/replication/repl_version.h"
 
 #include "core/base/min_max.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/replication.h"
 #include "core/rdb/rdb_format.h"
 
 static const enum repl_level configured[] = {
@@ -37,14 +39,15 @@ bool repl_version_choose(const struct repl_versions *versions, const struct conf
         return true;
     bool is_redis_8 = peer->level == REPL_LEVEL_REDIS_8;
     enum repl_level oldest = is_redis_8 ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_REDIS_7;
-    enum repl_version setting = is_redis_8 ? config->repl_redis8_version : config->repl_unidentified_version;
+    enum repl_version setting = is_redis_8 ? config_replication(config)->repl_redis8_version
+                                           : config_replication(config)->repl_unidentified_version;
     if (setting != REPL_VERSION_AUTO) {
         peer->level = (enum repl_level)MAX_OF(oldest, configured[setting]);
         return true;
     }
     bool has_old_primary = versions->inherited == REPL_LEVEL_REDIS_7_4;
     /* Only 8.8 is told about slot migrations. */
-    if (replica->is_tool || (is_redis_8 && config->cluster_enabled && !has_old_primary))
+    if (replica->is_tool || (is_redis_8 && config_cluster(config)->cluster_enabled && !has_old_primary))
         return true;
     peer->level = (enum repl_level)MAX_OF(oldest, versions->inherited);
     if (is_redis_8 && has_old_primary)

@@ -12,11 +12,12 @@
  *   I1  MOVED and ASK name a node of the view. A slot without an owner gets CLUSTERDOWN instead. */
 #include "cluster/view/redirect.h"
 
+#include "core/config/sections/cluster.h"
 #include "core/resp/reply_err.h"
 
 static enum redirect decide_while_down(const struct config *config, const struct redirect_query *q) {
-    if (!(q->is_channel ? config->cluster_allow_pubsubshard_when_down
-                        : config->cluster_allow_reads_when_down))
+    if (!(q->is_channel ? config_cluster(config)->cluster_allow_pubsubshard_when_down
+                        : config_cluster(config)->cluster_allow_reads_when_down))
         return REDIRECT_DOWN;
     return q->is_write ? REDIRECT_DOWN_WRITE : REDIRECT_NONE;
 }
@@ -44,7 +45,7 @@ enum redirect redirect_decide(const struct cluster_view *view, const struct conf
 }
 
 static const char *endpoint_of(const struct cluster_view_node *node, const struct config *config) {
-    switch (config->cluster_preferred_endpoint_type) {
+    switch (config_cluster(config)->cluster_preferred_endpoint_type) {
     case CLUSTER_ENDPOINT_IP: return node->ip;
     case CLUSTER_ENDPOINT_HOSTNAME: return node->hostname[0] ? node->hostname : "?";
     case CLUSTER_ENDPOINT_UNKNOWN: break;

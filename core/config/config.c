@@ -5,13 +5,18 @@
 #include "core/config/config.h"
 
 #include "core/base/mem.h"
+#include "core/config/config_id.h"
 #include "core/config/config_internal.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/tls.h"
 #include "core/ds/glob.h"
 
 void config_init_defaults(struct config *cfg) {
     memset(cfg, 0, sizeof(*cfg));
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
-        config__set_default(cfg, (enum config_id)id);
+        config__set_default(cfg, id);
 }
 
 static void free_renames(struct config *cfg) {
@@ -46,7 +51,7 @@ void config_lines_clear(struct config_lines *lines) {
 
 void config_deinit(struct config *cfg) {
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
-        config__free_field(cfg, (enum config_id)id);
+        config__free_field(cfg, id);
     free_renames(cfg);
     free_users(cfg);
     config_lines_clear(&cfg->sentinel_lines);
@@ -71,7 +76,7 @@ void config_put_users(struct config *cfg, const struct config_list *users, size_
     cfg->user_count = count;
 }
 
-static void copy_row(const struct config *cfg, enum config_id id, struct config *copy_out, struct buf *text) {
+static void copy_row(const struct config *cfg, unsigned id, struct config *copy_out, struct buf *text) {
     const struct config__row *row = &config__rows[id];
     text->len = 0;
     config_print(cfg, id, text);
@@ -91,7 +96,7 @@ void config_copy(const struct config *cfg, struct config *copy_out) {
     struct buf text;
     buf_init(&text);
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
-        copy_row(cfg, (enum config_id)id, copy_out, &text);
+        copy_row(cfg, id, copy_out, &text);
     buf_deinit(&text);
     copy_out->renames = cfg->rename_count ? mem_alloc(cfg->rename_count * sizeof(*cfg->renames)) : NULL;
     copy_out->rename_count = cfg->rename_count;
@@ -104,7 +109,7 @@ void config_copy(const struct config *cfg, struct config *copy_out) {
     copy_out->save_is_given = cfg->save_is_given;
 }
 
-bool config_put(struct config *cfg, enum config_id id, struct bytes value, struct buf *error_out) {
+bool config_put(struct config *cfg, unsigned id, struct bytes value, struct buf *error_out) {
     must(id < CONFIG_COUNT);
     return config__set_text(cfg, id, value, CONFIG__RESTORE, error_out);
 }
@@ -120,7 +125,7 @@ struct getter {
     bool is_shown[CONFIG_COUNT][2];
 };
 
-static void show(struct getter *get, enum config_id id, bool is_alias, struct bytes name) {
+static void show(struct getter *get, unsigned id, bool is_alias, struct bytes name) {
     if (get->is_shown[id][is_alias])
         return;
     get->is_shown[id][is_alias] = true;
@@ -136,10 +141,10 @@ static void show_matching(struct getter *get, struct bytes pattern) {
         if (row->flags & CONFIG_HIDDEN)
             continue;
         if (glob_match(pattern, name, GLOB_NOCASE))
-            show(get, (enum config_id)i, false, name);
+            show(get, i, false, name);
         struct bytes alias = row->alias ? bytes_cstr(row->alias) : BYTES_NONE;
         if (row->alias && glob_match(pattern, alias, GLOB_NOCASE))
-            show(get, (enum config_id)i, true, alias);
+            show(get, i, true, alias);
     }
 }
 
@@ -153,14 +158,14 @@ void config_get(const struct config *cfg, const struct bytes *patterns, size_t c
             continue;
         }
         const char *canonical;
-        enum config_id id = config__find_canonical(patterns[i], &canonical);
+        unsigned id = config__find_canonical(patterns[i], &canonical);
         if (id != CONFIG_COUNT)
             show(&get, id, canonical != config__rows[id].name, patterns[i]);
     }
     buf_deinit(&get.text);
 }
 
-bool config_print_note(const struct config *cfg, enum config_id id, struct buf *line_out) {
+bool config_print_note(const struct config *cfg, unsigned id, struct buf *line_out) {
     if (!(config__rows[id].flags & CONFIG_ACCEPTED) || config__is_default(cfg, id))
         return false;
     buf_printf(line_out, "The directive '%s' is accepted but has no effect in this server%s", config_name(id),
@@ -170,7 +175,7 @@ bool config_print_note(const struct config *cfg, enum config_id id, struct buf *
 
 void config_print_notes(const struct config *cfg, struct buf *lines_out) {
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
-        if (config_print_note(cfg, (enum config_id)id, lines_out))
+        if (config_print_note(cfg, id, lines_out))
             buf_put_char(lines_out, '\n');
 }
 
@@ -183,4 +188,24 @@ struct config *config_clone(const struct config *config) {
 void config_free(struct config *snapshot) {
     config_deinit(snapshot);
     mem_free(snapshot);
+}
+
+const char *config_mode_name(const struct config *cfg, bool is_shard_port) {
+    if (cfg->is_sentinel)
+        return "sentinel";
+    return config_cluster(cfg)->cluster_enabled || is_shard_port ? "cluster" : "standalone";
+}
+
+bool config_flushes_before_sync(const struct config *cfg) {
+    return config_replication(cfg)->repl_diskless_load == REPL_DISKLESS_LOAD_FLUSHDB ||
+           config_replication(cfg)->repl_diskless_load == REPL_DISKLESS_LOAD_FLUSH_BEFORE_LOAD;
+}
+
+int config_main_port(const struct config *cfg) {
+    return config_network(cfg)->port ? config_network(cfg)->port : config_tls(cfg)->tls_port;
+}
+
+int config_replication_port(const struct config *cfg) {
+    return config_tls(cfg)->tls_replication && config_tls(cfg)->tls_port ? config_tls(cfg)->tls_port
+                                                                         : config_network(cfg)->port;
 }

@@ -10,6 +10,7 @@
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/network.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -72,10 +73,10 @@ static void set_defaults(struct config *cfg, bool is_sentinel) {
     enum { SENTINEL_PORT = 26379 };
     const char *protected_mode = getenv("BASALT_PROTECTED_MODE");
     if (is_sentinel || (protected_mode && strcmp(protected_mode, "no") == 0))
-        cfg->protected_mode = false;
+        config_network_mut(cfg)->protected_mode = false;
     if (is_sentinel) {
         cfg->is_sentinel = true;
-        cfg->port = SENTINEL_PORT;
+        config_network_mut(cfg)->port = SENTINEL_PORT;
     }
 }
 

@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/config_id.h"
 #include "core/config/config_journal.h"
 
 #include <ctype.h>
@@ -210,7 +211,7 @@ static bool apply_non_table_directive(struct parser *parser, const struct config
 /* ---- lines */
 
 static bool apply_tokens(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
-    enum config_id id = config_find(tokens->items[0]);
+    unsigned id = config_find(tokens->items[0]);
     if (id == CONFIG_COUNT)
         return apply_non_table_directive(parser, tokens, why);
     /* A multi-argument directive may have all its values in one argument: --save "900 1". */
@@ -250,7 +251,7 @@ static enum config_finding describe_directive(struct bytes name, struct buf *tex
 #define ROW_DIFFERENCE(id, how) [CONFIG_##id] = how,
 #include "core/config/config.def"
     };
-    enum config_id id = config_find(name);
+    unsigned id = config_find(name);
     if (id == CONFIG_COUNT) {
         BUF_PUT_LIT(text, "Obsolete.");
         return find_statement(name)->apply == NULL ? CONFIG_FINDING_IGNORED : CONFIG_FINDING_KINDS;

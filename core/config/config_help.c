@@ -20,7 +20,7 @@ void config_print_help(FILE *out) {
 
 void config_print_directives(FILE *out) {
     fputs("Directives with an effect:\n", out);
-    for (unsigned i = 0; i < CONFIG_COUNT; i++)
+    for (unsigned i = 0; i < config_id_end; i++)
         if (!(config__rows[i].flags & (CONFIG_ACCEPTED | CONFIG_ONLY_DEFAULT)))
             fprintf(out, "  --%s\n      %s\n", config__rows[i].name, config__rows[i].help);
 }

@@ -5,6 +5,7 @@
  *     argument must be a memory value (hint: use a whole number with an optional unit, such as 64kb, 512mb or 4gb; ...)
  *
  * A plain number gets the hint of its kind. A directive with a syntax of its own has a row in `hint_examples`. */
+#include "core/config/config_id.h"
 #include "core/config/config_internal.h"
 
 #include <inttypes.h>
@@ -25,7 +26,7 @@ static const char *const hint_examples[CONFIG_COUNT] = {
     [CONFIG_unixsocketperm] = "770",
 };
 
-void config__put_hint(enum config_id id, size_t arg_count, struct buf *error_out) {
+void config__put_hint(unsigned id, size_t arg_count, struct buf *error_out) {
     const struct config__row *row = &config__rows[id];
     if (hint_examples[id] != NULL) {
         buf_printf(error_out, " (hint: a valid value is %s)", hint_examples[id]);

@@ -113,7 +113,7 @@ struct config__row {
     const char *help;
 };
 
-extern const struct config__row config__rows[CONFIG_COUNT];
+extern const struct config__row config__rows[];
 
 extern const struct config__special config__special_rdma_bind;
 extern const struct config__special config__special_bind;
@@ -138,26 +138,26 @@ const void *config__field_const(const struct config *cfg, const struct config__r
 
 /* Validates and sets one directive, without checking CONFIG_IMMUTABLE or CONFIG_PROTECTED. On failure leaves it
  * unchanged, appends the reason and returns false. */
-bool config__set_args(struct config *cfg, enum config_id id, const struct bytes *args, size_t count,
+bool config__set_args(struct config *cfg, unsigned id, const struct bytes *args, size_t count,
                       enum config__source source, struct buf *error_out);
 
 /* Appends " (hint: ...)", with an example of a valid value, to the reason why `arg_count` arguments were rejected.
  * Appends nothing where the reason is enough, as for a directive that takes yes or no. */
-void config__put_hint(enum config_id id, size_t arg_count, struct buf *error_out);
+void config__put_hint(unsigned id, size_t arg_count, struct buf *error_out);
 
 /* Like config__set_args, from a single string as passed to CONFIG SET. */
-bool config__set_text(struct config *cfg, enum config_id id, struct bytes value, enum config__source source,
+bool config__set_text(struct config *cfg, unsigned id, struct bytes value, enum config__source source,
                       struct buf *error_out);
 
 /* set_default initializes the field with its default; free_field frees the memory it owns. */
-void config__set_default(struct config *cfg, enum config_id id);
-void config__free_field(struct config *cfg, enum config_id id);
+void config__set_default(struct config *cfg, unsigned id);
+void config__free_field(struct config *cfg, unsigned id);
 
 /* True if the row has its default value. */
-bool config__is_default(const struct config *cfg, enum config_id id);
+bool config__is_default(const struct config *cfg, unsigned id);
 
 /* Like config_find, and sets *canonical_out to the matching name or alias as spelled in the table. */
-enum config_id config__find_canonical(struct bytes name, const char **canonical_out);
+unsigned config__find_canonical(struct bytes name, const char **canonical_out);
 
 /* Empties and frees the list. */
 void config__list_deinit(struct config_list *list);

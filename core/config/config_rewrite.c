@@ -13,6 +13,10 @@
 
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/config/config_id.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/snapshots.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -25,7 +29,7 @@ enum { OWNER_USERS = CONFIG_COUNT, OWNER_NONE, OWNER_SENTINEL /* and above: see 
 struct line {
     struct bytes text; /* points into the old file or to `own` */
     char *own;         /* allocated replacement text, or NULL */
-    unsigned owner;    /* an enum config_id, or an OWNER_ value */
+    unsigned owner;    /* an unsigned, or an OWNER_ value */
     bool is_used;      /* the line is kept */
 };
 
@@ -117,14 +121,14 @@ static bool is_plain(struct bytes text) {
 }
 
 /* Appends the value of a single-line directive in file syntax. */
-static void put_value(const struct config *cfg, enum config_id id, struct buf *out) {
+static void put_value(const struct config *cfg, unsigned id, struct buf *out) {
     const struct config__row *row = &config__rows[id];
     if (row->kind == CONFIG__MEMORY) {
         config__put_memory(out, *(const uint64_t *)config__field_const(cfg, row));
         return;
     }
-    if (id == CONFIG_maxmemory_clients && cfg->maxmemory_clients >= 0) {
-        config__put_memory(out, (uint64_t)cfg->maxmemory_clients);
+    if (id == CONFIG_maxmemory_clients && config_clients(cfg)->maxmemory_clients >= 0) {
+        config__put_memory(out, (uint64_t)config_clients(cfg)->maxmemory_clients);
         return;
     }
     struct buf text;
@@ -145,11 +149,12 @@ static void put_save(struct rewrite *rewrite, const struct config *cfg, struct b
     bool is_needed = !config__is_default(cfg, CONFIG_save);
     for (size_t i = 0; i < rewrite->lines.count; i++)
         is_needed = is_needed || rewrite->lines.items[i].owner == CONFIG_save;
-    if (cfg->save.count == 0)
+    if (config_snapshots(cfg)->save.count == 0)
         put_line(rewrite, CONFIG_save, BYTES_LIT("save \"\""), is_needed);
-    for (size_t i = 0; i < cfg->save.count; i++) {
+    for (size_t i = 0; i < config_snapshots(cfg)->save.count; i++) {
         text->len = 0;
-        buf_printf(text, "save %" PRId64 " %d", cfg->save.points[i].seconds, cfg->save.points[i].changes);
+        buf_printf(text, "save %" PRId64 " %d", config_snapshots(cfg)->save.points[i].seconds,
+                   config_snapshots(cfg)->save.points[i].changes);
         put_line(rewrite, CONFIG_save, buf_bytes(text), is_needed);
     }
 }
@@ -158,7 +163,7 @@ static void put_output_limits(struct rewrite *rewrite, const struct config *cfg,
     static const char *const names[CONFIG_CLASS_COUNT] = {"normal", "replica", "pubsub"};
     bool is_needed = !config__is_default(cfg, CONFIG_client_output_buffer_limit);
     for (size_t class = 0; class < CONFIG_CLASS_COUNT; class ++) {
-        const struct config_output_limit *limit = &cfg->client_output_buffer_limit.of[class];
+        const struct config_output_limit *limit = &config_clients(cfg)->client_output_buffer_limit.of[class];
         text->len = 0;
         buf_printf(text, "client-output-buffer-limit %s ", names[class]);
         config__put_memory(text, limit->hard_bytes);
@@ -169,13 +174,13 @@ static void put_output_limits(struct rewrite *rewrite, const struct config *cfg,
     }
 }
 
-static void put_row(struct rewrite *rewrite, const struct config *cfg, enum config_id id, struct buf *text) {
+static void put_row(struct rewrite *rewrite, const struct config *cfg, unsigned id, struct buf *text) {
     const struct config__row *row = &config__rows[id];
     bool is_default = config__is_default(cfg, id);
     bool is_absent = row->kind == CONFIG__STRING ? !row->text : (row->flags & CONFIG_SENSITIVE) != 0;
     if (is_default && is_absent)
         return; /* an omitted line already means the empty string */
-    if (id == CONFIG_replicaof && cfg->cluster_enabled)
+    if (id == CONFIG_replicaof && config_cluster(cfg)->cluster_enabled)
         return; /* the role is in nodes.conf */
     text->len = 0;
     buf_printf(text, "%s ", row->name);
@@ -231,7 +236,7 @@ static void rewrite_text(const struct config *cfg, struct bytes old_text, bool i
     buf_init(&text);
     read_lines(&rewrite, old_text);
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
-        enum config_id id = (enum config_id)i;
+        unsigned id = i;
         if (id == CONFIG_save)
             put_save(&rewrite, cfg, &text);
         else if (id == CONFIG_client_output_buffer_limit)

@@ -10,9 +10,10 @@
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/security.h"
 
 struct setting {
-    enum config_id id;
+    unsigned id;
     const char *canonical; /* name or alias, from the table */
     struct buf old_text;
     bool is_written;
@@ -26,7 +27,7 @@ static bool fail(const char *name, struct bytes why, struct buf *error_out) {
 }
 
 static bool may_set_protected(const struct config *cfg, const struct config_apply *apply) {
-    switch (cfg->enable_protected_configs) {
+    switch (config_security(cfg)->enable_protected_configs) {
     case PROTECTED_ACTION_NO: return false;
     case PROTECTED_ACTION_YES: return true;
     case PROTECTED_ACTION_LOCAL: return apply && apply->caller_is_local;
@@ -34,7 +35,7 @@ static bool may_set_protected(const struct config *cfg, const struct config_appl
     return false;
 }
 
-static bool has_value(const struct config *cfg, enum config_id id, struct bytes value) {
+static bool has_value(const struct config *cfg, unsigned id, struct bytes value) {
     struct buf text;
     buf_init(&text);
     config_print(cfg, id, &text);
@@ -49,7 +50,7 @@ static bool resolve_names(const struct config *cfg, const struct config_pair *pa
     for (size_t i = 0; i < count; i++) {
         struct setting *setting = &settings[i];
         setting->id = config__find_canonical(pairs[i].name, &setting->canonical);
-        if (setting->id == CONFIG_COUNT) {
+        if (setting->id == config_id_end) {
             BUF_PUT_LIT(error_out, "ERR Unknown option or number of arguments for CONFIG SET - '");
             buf_put_bytes(error_out, pairs[i].name);
             buf_put_char(error_out, '\'');
@@ -99,7 +100,7 @@ static bool write_and_apply(struct config *cfg, const struct config_pair *pairs,
         settings[i].is_written = true;
     }
     for (size_t i = 0; i < count; i++) {
-        enum config_id id = settings[i].id;
+        unsigned id = settings[i].id;
         *failed_out = i;
         bool is_same = has_value(cfg, id, buf_bytes(&settings[i].old_text));
         if (config_ids_has(changed_out, id) || (is_same && !(config__rows[id].flags & CONFIG_REAPPLIED)))

@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/config/sections/cluster.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -247,7 +248,7 @@ static bool slot_stats_set(struct config *cfg, void *field, const struct bytes *
     if (bits < 0)
         return config__reject(error_out, "argument(s) must be one of the following: no, yes, cpu, net, mem");
     if (source == CONFIG__COMMAND &&
-        ((unsigned)bits & ~cfg->cluster_slot_stats_enabled & CONFIG_SLOT_STATS_MEM))
+        ((unsigned)bits & ~config_cluster(cfg)->cluster_slot_stats_enabled & CONFIG_SLOT_STATS_MEM))
         return config__reject(error_out, "memory tracking cannot be enabled at runtime");
     *(unsigned *)field = (unsigned)bits;
     return true;

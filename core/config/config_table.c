@@ -1,8 +1,27 @@
-/* config_table.c: expands config.def into one config__row per directive, indexed by enum config_id.
+/* config_table.c: expands config.def into one config__row per directive, indexed by ID.
  *
  * All integer kinds store their bounds and default as uint64_t; config_value.c casts them back. Lookup by name is a
  * linear search, which only startup and CONFIG commands need. */
+#include "core/config/config_id.h"
 #include "core/config/config_internal.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/compat.h"
+#include "core/config/sections/encodings.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/scripts.h"
+#include "core/config/sections/search.h"
+#include "core/config/sections/security.h"
+#include "core/config/sections/snapshots.h"
+#include "core/config/sections/testing.h"
+#include "core/config/sections/tls.h"
+#include "types_config_headers.inc"
 
 #include <limits.h>
 
@@ -11,7 +30,7 @@
 #define CONFIG_ENUM(type) static const struct config__enum_value words_##type[] = {
 #define CONFIG_WORD(enumerator, word) {word, enumerator},
 #define CONFIG_ENUM_END {NULL, 0}};
-#include "core/config/config_enum.def"
+#include "core/config/config.def"
 /* clang-format on */
 
 #define NUMBER_ROW(row_kind, row_id, row_name, row_alias, row_min, row_max, value, row_flags, row_help)      \
@@ -19,7 +38,7 @@
                          .alias = (row_alias),                                                               \
                          .kind = (row_kind),                                                                 \
                          .flags = (row_flags),                                                               \
-                         .offset = offsetof(struct config, row_id),                                          \
+                         .offset = CONFIG__OFFSET_##row_id,                                                  \
                          .min = (uint64_t)(row_min),                                                         \
                          .max = (uint64_t)(row_max),                                                         \
                          .number = (uint64_t)(value),                                                        \
@@ -39,7 +58,7 @@ const struct config__row config__rows[CONFIG_COUNT] = {
                          .alias = (row_alias),                                                               \
                          .kind = CONFIG__DOUBLE,                                                             \
                          .flags = (row_flags),                                                               \
-                         .offset = offsetof(struct config, row_id),                                          \
+                         .offset = CONFIG__OFFSET_##row_id,                                                  \
                          .real = &(const struct config__real){min, max, cap, value},                         \
                          .help = (row_help)},
 #define ROW_ENUM(row_id, row_name, row_alias, type, value, row_flags, row_help)                              \
@@ -47,7 +66,7 @@ const struct config__row config__rows[CONFIG_COUNT] = {
                          .alias = (row_alias),                                                               \
                          .kind = CONFIG__ENUM,                                                               \
                          .flags = (row_flags),                                                               \
-                         .offset = offsetof(struct config, row_id),                                          \
+                         .offset = CONFIG__OFFSET_##row_id,                                                  \
                          .number = (uint64_t)(value),                                                        \
                          .words = words_##type,                                                              \
                          .help = (row_help)},
@@ -56,7 +75,7 @@ const struct config__row config__rows[CONFIG_COUNT] = {
                          .alias = (row_alias),                                                               \
                          .kind = CONFIG__STRING,                                                             \
                          .flags = (row_flags),                                                               \
-                         .offset = offsetof(struct config, row_id),                                          \
+                         .offset = CONFIG__OFFSET_##row_id,                                                  \
                          .text = (value),                                                                    \
                          .help = (row_help)},
 #define ROW_SPECIAL(row_id, row_name, row_alias, field_type, value, row_flags, row_help)                     \
@@ -64,7 +83,7 @@ const struct config__row config__rows[CONFIG_COUNT] = {
                          .alias = (row_alias),                                                               \
                          .kind = CONFIG__SPECIAL,                                                            \
                          .flags = (row_flags),                                                               \
-                         .offset = offsetof(struct config, row_id),                                          \
+                         .offset = CONFIG__OFFSET_##row_id,                                                  \
                          .text = (value),                                                                    \
                          .special = &config__special_##row_id,                                               \
                          .help = (row_help)},
@@ -72,13 +91,16 @@ const struct config__row config__rows[CONFIG_COUNT] = {
 };
 #undef NUMBER_ROW
 
+const uint16_t config_id_end = CONFIG_COUNT;
+_Static_assert((int)CONFIG_COUNT <= (int)CONFIG_IDS_MAX, "raise CONFIG_IDS_MAX");
+
 /* True if `name` equals `word`, which may be NULL, in any case. Comparing the first letter rules out most rows
  * quickly. */
 static bool is_named(struct bytes name, const char *word) {
     return word && name.len != 0 && ((name.ptr[0] ^ word[0]) & ~0x20) == 0 && bytes_is_word(name, word);
 }
 
-enum config_id config__find_canonical(struct bytes name, const char **canonical_out) {
+unsigned config__find_canonical(struct bytes name, const char **canonical_out) {
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
         const struct config__row *row = &config__rows[i];
         const char *canonical = is_named(name, row->name)    ? row->name
@@ -86,24 +108,30 @@ enum config_id config__find_canonical(struct bytes name, const char **canonical_
                                                              : NULL;
         if (canonical) {
             *canonical_out = canonical;
-            return (enum config_id)i;
+            return i;
         }
     }
     *canonical_out = NULL;
     return CONFIG_COUNT;
 }
 
-enum config_id config_find(struct bytes name) {
+unsigned config_find(struct bytes name) {
     const char *canonical;
     return config__find_canonical(name, &canonical);
 }
 
-const char *config_name(enum config_id id) {
+unsigned config_id_of(const char *name) {
+    unsigned id = config_find(bytes_cstr(name));
+    must(id < CONFIG_COUNT);
+    return id;
+}
+
+const char *config_name(unsigned id) {
     must(id < CONFIG_COUNT);
     return config__rows[id].name;
 }
 
-unsigned config_flags(enum config_id id) {
+unsigned config_flags(unsigned id) {
     must(id < CONFIG_COUNT);
     return config__rows[id].flags;
 }

@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/config/config_id.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -52,7 +53,7 @@ static bool check_title(const char *text) {
     return true;
 }
 
-static bool check_file_name(enum config_id id, const char *text, struct buf *error_out) {
+static bool check_file_name(unsigned id, const char *text, struct buf *error_out) {
     const char *name = config_name(id);
     if (*text == 0) {
         buf_printf(error_out, "%s can't be empty", name);
@@ -94,8 +95,7 @@ static bool check_nodename(const char *text, struct buf *error_out) {
     return strlen(text) < 256 || config__reject(error_out, "Node names must be less than 256 characters");
 }
 
-static bool check_string(enum config_id id, const char *text, enum config__source source,
-                         struct buf *error_out) {
+static bool check_string(unsigned id, const char *text, enum config__source source, struct buf *error_out) {
     if (id == CONFIG_dbfilename || id == CONFIG_appendfilename || id == CONFIG_appenddirname)
         return check_file_name(id, text, error_out);
     if (id == CONFIG_dir && source != CONFIG__RESTORE)
@@ -137,7 +137,7 @@ static bool read_int(const struct config__row *row, struct bytes text, int64_t *
     return true;
 }
 
-static bool set_int(enum config_id id, int *field, struct bytes text, struct buf *error_out) {
+static bool set_int(unsigned id, int *field, struct bytes text, struct buf *error_out) {
     int64_t value;
     if (!read_int(&config__rows[id], text, &value, error_out))
         return false;
@@ -165,7 +165,7 @@ static bool set_double(const struct config__row *row, double *field, struct byte
     return true;
 }
 
-static bool set_memory(enum config_id id, uint64_t *field, struct bytes text, struct buf *error_out) {
+static bool set_memory(unsigned id, uint64_t *field, struct bytes text, struct buf *error_out) {
     const struct config__row *row = &config__rows[id];
     uint64_t value = 0; /* an empty string means 0 */
     if (text.len && !num_parse_memory(text, &value))
@@ -193,7 +193,7 @@ static bool set_enum(const struct config__row *row, int *field, struct bytes tex
     return false;
 }
 
-static bool set_string(enum config_id id, char **field, struct bytes text, enum config__source source,
+static bool set_string(unsigned id, char **field, struct bytes text, enum config__source source,
                        struct buf *error_out) {
     if (text.len && memchr(text.ptr, 0, text.len))
         return config__reject(error_out, "argument must not contain a zero byte");
@@ -220,7 +220,7 @@ static bool (*const checks[CONFIG_COUNT])(struct bytes text, struct buf *error_o
 #include "core/config/config.def"
 };
 
-static bool set_single(struct config *cfg, enum config_id id, struct bytes text, enum config__source source,
+static bool set_single(struct config *cfg, unsigned id, struct bytes text, enum config__source source,
                        struct buf *error_out) {
     const struct config__row *row = &config__rows[id];
     void *field = config__field(cfg, row);
@@ -241,14 +241,14 @@ static bool set_single(struct config *cfg, enum config_id id, struct bytes text,
 }
 
 /* Resets a CONFIG_ONLY_DEFAULT directive and reports that the feature is unsupported. */
-static bool reject_non_default(struct config *cfg, enum config_id id, struct buf *error_out) {
+static bool reject_non_default(struct config *cfg, unsigned id, struct buf *error_out) {
     config__free_field(cfg, id);
     config__set_default(cfg, id);
     buf_printf(error_out, "'%s' is not supported by this server; leave it at its default", config_name(id));
     return false;
 }
 
-bool config__set_args(struct config *cfg, enum config_id id, const struct bytes *args, size_t count,
+bool config__set_args(struct config *cfg, unsigned id, const struct bytes *args, size_t count,
                       enum config__source source, struct buf *error_out) {
     const struct config__row *row = &config__rows[id];
     bool is_set;
@@ -265,7 +265,7 @@ bool config__set_args(struct config *cfg, enum config_id id, const struct bytes 
     return is_set;
 }
 
-bool config__set_text(struct config *cfg, enum config_id id, struct bytes value, enum config__source source,
+bool config__set_text(struct config *cfg, unsigned id, struct bytes value, enum config__source source,
                       struct buf *error_out) {
     if (!(config__rows[id].flags & CONFIG_MULTI_ARG))
         return config__set_args(cfg, id, &value, 1, source, error_out);
@@ -278,7 +278,7 @@ bool config__set_text(struct config *cfg, enum config_id id, struct bytes value,
 
 /* ---- defaults */
 
-void config__set_default(struct config *cfg, enum config_id id) {
+void config__set_default(struct config *cfg, unsigned id) {
     const struct config__row *row = &config__rows[id];
     void *field = config__field(cfg, row);
     switch (row->kind) {
@@ -300,7 +300,7 @@ void config__set_default(struct config *cfg, enum config_id id) {
     }
 }
 
-void config__free_field(struct config *cfg, enum config_id id) {
+void config__free_field(struct config *cfg, unsigned id) {
     const struct config__row *row = &config__rows[id];
     void *field = config__field(cfg, row);
     if (row->kind == CONFIG__STRING) {
@@ -311,7 +311,7 @@ void config__free_field(struct config *cfg, enum config_id id) {
     }
 }
 
-bool config__is_default(const struct config *cfg, enum config_id id) {
+bool config__is_default(const struct config *cfg, unsigned id) {
     const struct config__row *row = &config__rows[id];
     const void *field = config__field_const(cfg, row);
     switch (row->kind) {
@@ -342,7 +342,7 @@ static const char *enum_name(const struct config__row *row, int value) {
     return word->text;
 }
 
-void config_print(const struct config *cfg, enum config_id id, struct buf *text_out) {
+void config_print(const struct config *cfg, unsigned id, struct buf *text_out) {
     const struct config__row *row = &config__rows[id];
     const void *field = config__field_const(cfg, row);
     switch (row->kind) {

@@ -5,22 +5,26 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/process.h"
 #include "core/exec/engine_snapshot.h"
 #include "core/keyspace/expire_schedule.h"
 #include "core/value/hash_names.h"
 
 struct placement engine_placement(const struct config *config, unsigned shard_count) {
-    struct placement placement =
-        placement_of(config->cluster_enabled ? PLACEMENT_STRIPED : PLACEMENT_RANGES, shard_count);
-    if (config->key_placement_prefixes != NULL)
-        placement_set_prefixes(&placement, config->key_placement_prefixes);
+    struct placement placement = placement_of(
+        config_cluster(config)->cluster_enabled ? PLACEMENT_STRIPED : PLACEMENT_RANGES, shard_count);
+    if (config_basalt(config)->key_placement_prefixes != NULL)
+        placement_set_prefixes(&placement, config_basalt(config)->key_placement_prefixes);
     return placement;
 }
 
 void engine_init(struct engine *e, const struct config *config, uint64_t hash_seed, unsigned shard_index,
                  unsigned shard_count, exec_handler *const *handlers) {
     *e = (struct engine){0};
-    e->db_count = config->databases;
+    e->db_count = config_process(config)->databases;
     e->dbs = mem_zalloc((size_t)e->db_count * sizeof(struct keyspace *));
     e->expire_schedule = expire_schedule_new();
     e->hash_seed = hash_seed;
@@ -69,15 +73,15 @@ static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
 struct keyspace *engine_get_db(struct engine *e, int db) {
     must(db >= 0 && db < e->db_count);
     if (UNLIKELY(!e->dbs[db]))
-        engine_set_db(
-            e, db,
-            keyspace_new(&(struct keyspace_options){
-                .hash_seed = e->hash_seed,
-                .lazyfree = &e->lazyfree,
-                .links = {e->ops.on_link, e->ops.ctx},
-                .has_slot_index = e->config->cluster_enabled,
-                .has_slot_bytes = e->config->cluster_enabled &&
-                                  (e->config->cluster_slot_stats_enabled & CONFIG_SLOT_STATS_MEM)}));
+        engine_set_db(e, db,
+                      keyspace_new(&(struct keyspace_options){
+                          .hash_seed = e->hash_seed,
+                          .lazyfree = &e->lazyfree,
+                          .links = {e->ops.on_link, e->ops.ctx},
+                          .has_slot_index = config_cluster(e->config)->cluster_enabled,
+                          .has_slot_bytes = config_cluster(e->config)->cluster_enabled &&
+                                            (config_cluster(e->config)->cluster_slot_stats_enabled &
+                                             CONFIG_SLOT_STATS_MEM)}));
     return e->dbs[db];
 }
 
@@ -185,10 +189,10 @@ void engine_set_clock(struct engine *e, int64_t wall_us) {
     e->now_ms = wall_us / US_PER_MS;
     const struct config *config = e->config;
     e->evict = (struct evict_rules){
-        .policy = engine_evict_policy(config->maxmemory_policy),
-        .samples = (uint32_t)config->maxmemory_samples,
-        .lfu_log_factor = (uint32_t)config->lfu_log_factor,
-        .lfu_decay_min = (uint32_t)config->lfu_decay_time,
+        .policy = engine_evict_policy(config_memory(config)->maxmemory_policy),
+        .samples = (uint32_t)config_memory(config)->maxmemory_samples,
+        .lfu_log_factor = (uint32_t)config_memory(config)->lfu_log_factor,
+        .lfu_decay_min = (uint32_t)config_memory(config)->lfu_decay_time,
         .now_ms = e->now_ms,
         .now_lru = evict_from_idle(0, e->now_ms),
         .model = e->evict.model,

@@ -5,6 +5,8 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/scripts.h"
 #include "core/resp/resp_read.h"
 
 void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms) {
@@ -73,7 +75,7 @@ void exec__renew_unstoppable(struct exec *x) {
 }
 
 int64_t exec_work_max(const struct exec *x) {
-    int64_t limit_ms = x->engine->config->command_work_limit;
+    int64_t limit_ms = config_scripts(x->engine->config)->command_work_limit;
     return limit_ms == 0 || exec_is_replay(x) ? EXEC_WORK_UNLIMITED : limit_ms * NS_PER_MS;
 }
 
@@ -131,6 +133,6 @@ void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps)
 }
 
 uint64_t exec_string_bytes_max(const struct exec *x) {
-    uint64_t max = x->engine->config->proto_max_bulk_len;
+    uint64_t max = config_clients(x->engine->config)->proto_max_bulk_len;
     return exec_is_replay(x) ? MAX_OF(max, UINT32_MAX) : max;
 }

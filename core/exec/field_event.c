@@ -2,10 +2,11 @@
 #include "core/exec/field_event.h"
 
 #include "core/base/num.h"
+#include "core/config/sections/monitoring.h"
 
 void field_event__add_name(struct field_event *event, const struct engine *engine, struct bytes field) {
     char length[NUM_INT_TEXT_MAX];
-    if (!(engine->config->notify_keyspace_events & CONFIG_NOTIFY_SUBKEY_CHANNELS))
+    if (!(config_monitoring(engine->config)->notify_keyspace_events & CONFIG_NOTIFY_SUBKEY_CHANNELS))
         return;
     if (event->names.len > 0)
         buf_put_char(&event->names, ',');

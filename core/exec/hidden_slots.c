@@ -6,6 +6,7 @@
 
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/config/sections/cluster.h"
 #include "core/exec/key_view.h"
 #include "core/keyspace/keyspace_slots.h"
 
@@ -110,7 +111,7 @@ static void trim_by_scan(struct exec *x, const struct slot_set *slots) {
 }
 
 void hidden_slots_trim_now(struct engine *engine, const struct slot_set *slots) {
-    if (!engine->config->cluster_enabled) {
+    if (!config_cluster(engine->config)->cluster_enabled) {
         for (int db = 0; db < engine->db_end; db++)
             trim_by_scan(&(struct exec){.engine = engine, .db = db}, slots);
         return;

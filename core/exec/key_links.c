@@ -5,6 +5,8 @@
  * option. */
 #include "core/exec/key_links.h"
 
+#include "core/config/sections/cluster.h"
+
 #define RELINK BYTES_LIT("RELINK")
 
 enum { RELINK_OLD_AT = 3, RELINK_NEW_AT = 4 };
@@ -45,7 +47,7 @@ void key_links_clear(struct entry *e) {
 }
 
 bool key_links_can_join(const struct exec *x, struct bytes a, struct bytes b) {
-    return !x->engine->config->cluster_enabled || keyhash_slot(a) == keyhash_slot(b);
+    return !config_cluster(x->engine->config)->cluster_enabled || keyhash_slot(a) == keyhash_slot(b);
 }
 
 enum exec_reach key_links_try(struct exec *x, struct bytes key, bool is_write) {

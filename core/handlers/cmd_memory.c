@@ -5,6 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/memory.h"
 
 enum {
     UNCHECKED_BYTES_MAX = 64 << 10, /* a command may pass maxmemory by this much, as any write may */
@@ -40,7 +41,7 @@ bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) {
  * one of them moves data, as with SUNIONSTORE and then DEL, refusing the copy would lose the data. So transactions and
  * scripts get room for a second copy of all data. */
 static uint64_t copy_overdraft_bytes(const struct exec *x) {
-    return x->is_in_exec || x->is_in_script ? x->engine->config->maxmemory : 0;
+    return x->is_in_exec || x->is_in_script ? config_memory(x->engine->config)->maxmemory : 0;
 }
 
 bool cmd_memory_may_copy(const struct key_view *kv, uint64_t new_bytes) {
@@ -62,7 +63,8 @@ bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {
 }
 
 uint64_t cmd_memory_room_with_overdraft(const struct exec *x) {
-    uint64_t overdraft = MAX_OF(x->engine->config->maxmemory / OVERDRAFT_DIVISOR, OVERDRAFT_BYTES_MIN);
+    uint64_t overdraft =
+        MAX_OF(config_memory(x->engine->config)->maxmemory / OVERDRAFT_DIVISOR, OVERDRAFT_BYTES_MIN);
     return exec_is_replay(x) ? UINT64_MAX : engine_room_bytes(x->engine, overdraft);
 }
 

@@ -5,6 +5,7 @@
 #include "core/handlers/cmd_sketch.h"
 
 #include "core/base/min_max.h"
+#include "core/config/sections/basalt.h"
 #include "core/handlers/cmd_memory.h"
 
 enum { CHUNK_BYTES_MAX = 16 << 20 }; /* as in Redis */
@@ -64,7 +65,7 @@ struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint6
     c->refusal = REPLY_ERR_SKETCH_TOO_LARGE;
     if (__builtin_mul_overflow(count, width, &len) || __builtin_add_overflow(c->added_bytes, len, &added) ||
         __builtin_add_overflow(c->held_bytes, added, &total) ||
-        (is_limited && total > engine->config->probabilistic_max_bytes))
+        (is_limited && total > config_basalt(engine->config)->probabilistic_max_bytes))
         return (struct sketch_array){0};
     c->refusal = REPLY_ERR_OOM;
     if (!cmd_memory_fits_limit(c->kv.x, added))
@@ -113,7 +114,7 @@ void cmd_sketch_effect(struct cmd_sketch *c, int argc, bool is_changed) {
 
 const char *cmd_sketch_find_excess(const void *object, const struct config *config) {
     const struct sketch *s = object;
-    if (sketch_len(s) > config->probabilistic_max_bytes)
+    if (sketch_len(s) > config_basalt(config)->probabilistic_max_bytes)
         return "probabilistic-max-bytes";
     return s->depth > CMD_SKETCH_DEPTH_MAX ? "depth" : NULL;
 }

@@ -6,6 +6,7 @@
 #include "core/log/logger.h"
 
 #include "core/base/time_units.h"
+#include "core/config/sections/process.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -27,19 +28,22 @@ void logger_set_level(struct logger *logger, enum loglevel level) {
 }
 
 void logger_configure(struct logger *logger, const struct config *config) {
-    logger_set_level(logger, config->loglevel);
-    atomic_store(&logger->format, (int)config->log_format);
-    atomic_store(&logger->timestamp, (int)config->log_timestamp_format);
-    atomic_store(&logger->hides_user_data, config->hide_user_data_from_log);
+    logger_set_level(logger, config_process(config)->loglevel);
+    atomic_store(&logger->format, (int)config_process(config)->log_format);
+    atomic_store(&logger->timestamp, (int)config_process(config)->log_timestamp_format);
+    atomic_store(&logger->hides_user_data, config_process(config)->hide_user_data_from_log);
 }
 
 bool logger_open(struct logger *logger, const struct config *config) {
     logger_configure(logger, config);
-    if (config->syslog_enabled)
-        logger->system = system_log_open(LOGGER_SYSTEM_SOCKET, config->syslog_ident, config->syslog_facility);
+    if (config_process(config)->syslog_enabled)
+        logger->system = system_log_open(LOGGER_SYSTEM_SOCKET, config_process(config)->syslog_ident,
+                                         config_process(config)->syslog_facility);
     logger->is_sentinel = config->is_sentinel;
     logger->fd = STDOUT_FILENO;
-    logger->path = config->logfile && config->logfile[0] ? config->logfile : NULL;
+    logger->path = config_process(config)->logfile && config_process(config)->logfile[0]
+                       ? config_process(config)->logfile
+                       : NULL;
     int fd = logger_begin(logger);
     logger_end(logger, fd);
     return fd >= 0;

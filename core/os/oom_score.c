@@ -3,6 +3,7 @@
 #include "core/os/oom_score.h"
 
 #include "core/base/min_max.h"
+#include "core/config/sections/process.h"
 #include "core/log/logger.h"
 
 #include <errno.h>
@@ -33,8 +34,8 @@ static bool oom_score_write(int value) {
 }
 
 static int oom_score_wanted(const struct oom_score *score, const struct config *config) {
-    int value = config->oom_score_adj_values.of[0];
-    switch (config->oom_score_adj) {
+    int value = config_process(config)->oom_score_adj_values.of[0];
+    switch (config_process(config)->oom_score_adj) {
     case OOM_SCORE_ADJ_NO: value = score->base; break;
     case OOM_SCORE_ADJ_YES:
     case OOM_SCORE_ADJ_RELATIVE: value += score->base; break;
@@ -44,7 +45,7 @@ static int oom_score_wanted(const struct oom_score *score, const struct config *
 }
 
 bool oom_score_apply(struct oom_score *score, const struct config *config, const struct logger *logger) {
-    if (config->oom_score_adj == OOM_SCORE_ADJ_NO && !score->is_changed)
+    if (config_process(config)->oom_score_adj == OOM_SCORE_ADJ_NO && !score->is_changed)
         return true;
     if (!score->is_changed)
         score->base = oom_score_read();
@@ -52,6 +53,6 @@ bool oom_score_apply(struct oom_score *score, const struct config *config, const
         logger_log(logger, LOGLEVEL_WARNING, "Unable to write oom_score_adj: %s", strerror(errno));
         return false;
     }
-    score->is_changed = config->oom_score_adj != OOM_SCORE_ADJ_NO;
+    score->is_changed = config_process(config)->oom_score_adj != OOM_SCORE_ADJ_NO;
     return true;
 }

@@ -8,6 +8,11 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/tls.h"
 #include "core/log/logger.h"
 
 #include <endian.h>
@@ -74,9 +79,10 @@ void process_release_parent(int parent_fd) {
 
 /* File descriptors reserved for other uses than clients: as many as in Redis, plus some per shard. */
 static rlim_t process_spare_files(const struct config *config) {
-    long shards = config->shards ? config->shards : sysconf(_SC_NPROCESSORS_ONLN);
+    long shards =
+        config_basalt(config)->shards ? config_basalt(config)->shards : sysconf(_SC_NPROCESSORS_ONLN);
     return PROCESS_SPARE_FILES_MIN + (shards > 8 ? 4 * (rlim_t)shards : 0) +
-           (config->metrics_port ? PROCESS_METRICS_FILES : 0);
+           (config_monitoring(config)->metrics_port ? PROCESS_METRICS_FILES : 0);
 }
 
 /* Raises the limit as far as it goes; returns what it is now, at most `wanted`. */
@@ -95,7 +101,7 @@ static rlim_t process_try_raise(rlim_t wanted, struct rlimit limit) {
 bool process_raise_fd_limit(struct config *config, struct buf *notes) {
     struct rlimit limit;
     rlim_t spare = process_spare_files(config);
-    rlim_t wanted = (rlim_t)config->maxclients + spare;
+    rlim_t wanted = (rlim_t)config_network(config)->maxclients + spare;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= wanted)
         return true;
     rlim_t now = process_try_raise(wanted, limit);
@@ -103,25 +109,25 @@ bool process_raise_fd_limit(struct config *config, struct buf *notes) {
         return true;
     if (now <= spare)
         return false;
-    int64_t configured = config->maxclients;
-    config->maxclients = (int64_t)(now - spare);
+    int64_t configured = config_network(config)->maxclients;
+    config_network_mut(config)->maxclients = (int64_t)(now - spare);
     buf_printf(
         notes,
         "You requested maxclients of %lld requiring at least %llu max file descriptors. Current maximum open "
         "files is %llu. maxclients has been reduced to %lld to compensate for low ulimit. If you need higher "
         "maxclients increase 'ulimit -n'.",
         (long long)configured, (unsigned long long)wanted, (unsigned long long)now,
-        (long long)config->maxclients);
+        (long long)config_network(config)->maxclients);
     return true;
 }
 
 /* ---- service managers ---- */
 
 enum supervised_mode process_supervisor(const struct config *config) {
-    bool is_auto = config->supervised == SUPERVISED_AUTO;
-    if (getenv("UPSTART_JOB") && (is_auto || config->supervised == SUPERVISED_UPSTART))
+    bool is_auto = config_process(config)->supervised == SUPERVISED_AUTO;
+    if (getenv("UPSTART_JOB") && (is_auto || config_process(config)->supervised == SUPERVISED_UPSTART))
         return SUPERVISED_UPSTART;
-    if (getenv("NOTIFY_SOCKET") && (is_auto || config->supervised == SUPERVISED_SYSTEMD))
+    if (getenv("NOTIFY_SOCKET") && (is_auto || config_process(config)->supervised == SUPERVISED_SYSTEMD))
         return SUPERVISED_SYSTEMD;
     return SUPERVISED_NONE;
 }
@@ -138,8 +144,8 @@ void process_stop_for_upstart(void) {
 /* ---- pid file ---- */
 
 const char *process_pid_path(const struct config *config, bool is_background) {
-    if (config->pidfile && config->pidfile[0])
-        return config->pidfile;
+    if (config_process(config)->pidfile && config_process(config)->pidfile[0])
+        return config_process(config)->pidfile;
     return is_background ? "/var/run/basalt.pid" : NULL;
 }
 
@@ -204,22 +210,23 @@ void process_title_deinit(struct process_title *title) {
 /* Appends the value of a variable of proc-title-template. Returns false if there is no such variable. */
 static bool process_put_variable(const struct config *config, const char *name, struct bytes variable,
                                  struct buf *text) {
-    bool has_unix = config->unixsocket && config->unixsocket[0];
+    bool has_unix = config_network(config)->unixsocket && config_network(config)->unixsocket[0];
     if (bytes_equal(variable, BYTES_LIT("title"))) {
         buf_put_bytes(text, bytes_cstr(name));
     } else if (bytes_equal(variable, BYTES_LIT("listen-addr"))) {
         if (config_main_port(config) || !has_unix)
-            buf_printf(text, "%s:%d", config->bind.count ? config->bind.items[0] : "*",
+            buf_printf(text, "%s:%d",
+                       config_network(config)->bind.count ? config_network(config)->bind.items[0] : "*",
                        config_main_port(config));
         else
-            buf_put_bytes(text, bytes_cstr(config->unixsocket));
+            buf_put_bytes(text, bytes_cstr(config_network(config)->unixsocket));
     } else if (bytes_equal(variable, BYTES_LIT("port"))) {
-        buf_printf(text, "%d", config->port);
+        buf_printf(text, "%d", config_network(config)->port);
     } else if (bytes_equal(variable, BYTES_LIT("tls-port"))) {
-        buf_printf(text, "%d", config->tls_port);
+        buf_printf(text, "%d", config_tls(config)->tls_port);
     } else if (bytes_equal(variable, BYTES_LIT("unixsocket"))) {
         if (has_unix)
-            buf_put_bytes(text, bytes_cstr(config->unixsocket));
+            buf_put_bytes(text, bytes_cstr(config_network(config)->unixsocket));
     } else if (bytes_equal(variable, BYTES_LIT("config-file"))) {
         if (config->config_file)
             buf_put_bytes(text, bytes_cstr(config->config_file));
@@ -233,7 +240,7 @@ static bool process_put_variable(const struct config *config, const char *name, 
 }
 
 bool process_title_expand(const struct config *config, const char *name, struct buf *text) {
-    const char *at = config->proc_title_template;
+    const char *at = config_process(config)->proc_title_template;
     bool is_valid = true;
     while (*at) {
         if (at[0] == '{' && at[1] == '{') { /* a literal brace */

@@ -18,6 +18,9 @@
 #include "core/base/link.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/snapshots.h"
+#include "core/config/sections/testing.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "persist/rdb/rdb_index.h"
 #include "persist/rdb/rdb_insert.h"
@@ -127,7 +130,7 @@ struct rdb_loader *rdb_load_new(const struct rdb_load_options *options) {
     l->options = *options;
     if (options->engines != NULL)
         l->options.thread_count = MIN_OF(options->thread_count, options->engine_count);
-    l->db_keys = mem_zalloc((size_t)options->config->databases * sizeof *l->db_keys);
+    l->db_keys = mem_zalloc((size_t)config_process(options->config)->databases * sizeof *l->db_keys);
     l->presize_budget = options->bytes / RECORD_BYTES_MIN;
     l->reading_count = l->options.thread_count;
     pthread_mutex_init(&l->mutex, NULL);
@@ -317,7 +320,7 @@ static bool insert(struct worker *w, const struct record *record, struct entry *
     w->keys++;
     if (!rdb_insert_put(&w->inserter, engine, ks, e, record->access))
         return fail(w, ERR_CORRUPT, w->inserter.why);
-    return delay(w, engine->config->key_load_delay);
+    return delay(w, config_testing(engine->config)->key_load_delay);
 }
 
 static bool skip_empty(struct worker *w, struct bytes key) {
@@ -530,7 +533,7 @@ static void expect_keys(struct rdb_loader *l, uint64_t db, uint64_t keys) {
 
 static bool read_entry(struct worker *w) {
     struct rdb_file_reader *f = &w->file;
-    if (f->db >= (uint64_t)w->options->config->databases) /* also I1 */
+    if (f->db >= (uint64_t)config_process(w->options->config)->databases) /* also I1 */
         return fail(w, ERR_CORRUPT,
                     "it has more databases than are configured. Raise the 'databases' directive");
     if (w->options->engines == NULL)
@@ -626,7 +629,7 @@ static bool read_head(struct worker *w) {
 static void read_index(struct worker *w) {
     struct rdb_loader *l = w->loader;
     struct rdb_index index = {0};
-    int db_count = w->options->config->databases;
+    int db_count = config_process(w->options->config)->databases;
     if (!w->options->is_stream && !l->result.is_second_attempt)
         rdb_index_read((struct rdb_source){read_source, w}, w->options->bytes, db_count, &index);
     pthread_mutex_lock(&l->mutex);
@@ -729,7 +732,7 @@ static uint64_t run_attempt(struct rdb_loader *l, unsigned thread) {
         w.rules = cmd_dump_rules(options->engines[thread]);
     w.filling = mem_zalloc(options->thread_count * sizeof(struct batch *));
     rdb_file_open(&w.file, (struct rdb_source){read_source, &w});
-    w.file.is_strict = options->config->rdb_version_check == RDB_VERSION_CHECK_STRICT;
+    w.file.is_strict = config_snapshots(options->config)->rdb_version_check == RDB_VERSION_CHECK_STRICT;
     w.file.meter = &w.meter;
     if (thread == 0)
         read_index(&w);

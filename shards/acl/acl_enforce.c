@@ -7,6 +7,7 @@
  * error. */
 #include "shards/acl/acl_enforce.h"
 
+#include "core/config/sections/tls.h"
 #include "core/handlers/generic/sort_plan.h"
 #include "net/conn_user.h"
 #include "shards/acl/acl_log.h"
@@ -240,7 +241,7 @@ void acl_enforce_on_secured(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     struct buf name = {0};
     const struct acl_user *user = acl_enforce_find_certified(
-        conn->host->users, &conn->stream, shard->engine.config->tls_auth_clients_user, &name);
+        conn->host->users, &conn->stream, config_tls(shard->engine.config)->tls_auth_clients_user, &name);
     if (user != NULL)
         conn_user_login_certified(conn, user);
     else if (name.len != 0)

@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/security.h"
 #include "net/conn_describe.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/runtime/server.h"
@@ -79,7 +80,7 @@ void acl_log_deinit(struct acl_log *log) {
 }
 
 static void acl_log_trim(struct shard *shard) {
-    acl_log_trim_to(shard->acl_log, (uint64_t)shard->engine.config->acllog_max_len);
+    acl_log_trim_to(shard->acl_log, (uint64_t)config_security(shard->engine.config)->acllog_max_len);
 }
 
 /* ---- recording ---- */
@@ -168,7 +169,7 @@ void acl_log_record(struct shard *shard, const struct conn *conn, const struct a
     struct acl_log *log = shard->acl_log;
     int64_t now_ms = shard->engine.now_ms;
     acl_log_count(shard, denial->reason);
-    if (shard->engine.config->acllog_max_len == 0)
+    if (config_security(shard->engine.config)->acllog_max_len == 0)
         return;
     struct acl_log_entry *new = acl_log_make(denial);
     struct acl_log_entry *e = acl_log_find(log, new, now_ms);

@@ -20,6 +20,7 @@
 #include "shards/acl/acl_update.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/security.h"
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/request/deferred.h"
@@ -31,11 +32,12 @@
 struct acl_rules acl_update_rules(const struct server *server) {
     return (struct acl_rules){.catalog = &server->acl->catalog,
                               .has_all_channels_by_default =
-                                  server->config->acl_pubsub_default == ACL_PUBSUB_ALLCHANNELS};
+                                  config_security(server->config)->acl_pubsub_default ==
+                                  ACL_PUBSUB_ALLCHANNELS};
 }
 
 bool acl_update_has_file(const struct server *server) {
-    const char *path = server->config->aclfile;
+    const char *path = config_security(server->config)->aclfile;
     return path && path[0];
 }
 
@@ -133,7 +135,7 @@ void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather 
 /* ---- the user `default` ---- */
 
 static struct acl_user *acl_update_new_default(const struct server *server, const struct acl_users *users) {
-    const struct config_secret *password = &server->config->requirepass;
+    const struct config_secret *password = &config_security(server->config)->requirepass;
     struct acl_user *user = acl_user_copy(acl_users_default(users));
     acl_user_set_password(user, bytes_of(password->ptr, password->len));
     return user;
@@ -198,7 +200,7 @@ void acl_update_put_config(struct server *server) {
 }
 
 struct acl_users *acl_update_read_file(const struct server *server, struct buf *errors) {
-    const char *path = server->config->aclfile;
+    const char *path = config_security(server->config)->aclfile;
     struct acl_rules rules = acl_update_rules(server);
     struct acl_users *users = NULL;
     struct buf text;

@@ -7,6 +7,7 @@
 #include "core/acl/acl_describe.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/security.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "net/conn.h"
@@ -297,11 +298,11 @@ void cmd_acl_save(struct exec *x) {
         acl_users_print_one(user, &text);
         buf_put_char(&text, '\n');
     }
-    if (whole_file_replace(server->config->aclfile, buf_bytes(&text))) {
+    if (whole_file_replace(config_security(server->config)->aclfile, buf_bytes(&text))) {
         resp_ok(x->out);
     } else {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Writing the aclfile for ACL SAVE: %s: %s",
-                   server->config->aclfile, err_explain_errno(errno));
+                   config_security(server->config)->aclfile, err_explain_errno(errno));
         resp_errorf(x->out,
                     "ERR There was an error trying to save the ACLs. Please check the server logs for more "
                     "information");

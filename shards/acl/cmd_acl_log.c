@@ -1,6 +1,7 @@
 /* cmd_acl_log.c: ACL LOG. Every shard copies its log, and acl_log_reply merges the copies. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/security.h"
 #include "core/handlers/cmd.h"
 #include "shards/acl/acl_log.h"
 #include "shards/request/scatter_gather.h"
@@ -16,10 +17,10 @@ static void acl_log_collect(struct shard *shard, const void *input, void *result
 static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     unsigned count = scatter_gather_count(gather);
     struct acl_log_copy *copies = mem_alloc(count * sizeof *copies);
-    uint64_t longest = (uint64_t)shard->engine.config->acllog_max_len;
+    uint64_t longest = (uint64_t)config_security(shard->engine.config)->acllog_max_len;
     for (unsigned i = 0; i < count; i++) {
         copies[i] = *(const struct acl_log_copy *)scatter_gather_result(gather, i);
-        if (copies[i].count > (uint64_t)shard->engine.config->acllog_max_len)
+        if (copies[i].count > (uint64_t)config_security(shard->engine.config)->acllog_max_len)
             longest = UINT64_MAX; /* a lowered acllog-max-len applies from the next denial on */
     }
     uint64_t wanted = *(const uint64_t *)scatter_gather_input(gather);

@@ -89,7 +89,7 @@ static void config_resolve_dir(struct config *config) {
     if (!getcwd(path, sizeof path))
         return;
     buf_init(&error);
-    (void)config_put(config, CONFIG_dir, bytes_cstr(path), &error);
+    (void)config_put(config, config_id_of("dir"), bytes_cstr(path), &error);
     buf_deinit(&error);
 }
 
@@ -102,10 +102,9 @@ static bool config_ids_is_empty(const struct config_ids *ids) {
 
 static void config_log_notes(const struct server *server, const struct config_ids *changed) {
     struct buf line = {0};
-    for (unsigned id = 0; id < CONFIG_COUNT; id++) {
+    for (unsigned id = 0; id < config_id_end; id++) {
         line.len = 0;
-        if (config_ids_has(changed, (enum config_id)id) &&
-            config_print_note(server->config, (enum config_id)id, &line))
+        if (config_ids_has(changed, id) && config_print_note(server->config, id, &line))
             logger_log(&server->logger, LOGLEVEL_WARNING, "%.*s", (int)line.len, line.ptr);
     }
     buf_deinit(&line);
@@ -135,12 +134,12 @@ static void config_change_master(struct shard *shard, const struct request *r,
     live_config_finish(server, is_set);
     if (is_set && !config_ids_is_empty(&changed)) {
         config_log_notes(server, &changed);
-        if (config_ids_has(&changed, CONFIG_dir))
+        if (config_ids_has(&changed, config_id_of("dir")))
             config_resolve_dir(server->config);
         outcome->change = mem_alloc(sizeof *outcome->change);
         outcome->change->before = server->snapshot;
         outcome->change->after = server->snapshot = config_clone(server->config);
-        outcome->change->has_password = config_ids_has(&changed, CONFIG_requirepass);
+        outcome->change->has_password = config_ids_has(&changed, config_id_of("requirepass"));
     }
     mem_free(pairs);
 }
@@ -174,8 +173,8 @@ static const struct scatter_gather_ops config_thread = {
 
 static bool config_needs_thread(const struct exec *x) {
     for (int i = 2; i + 1 < x->argc; i += 2) {
-        enum config_id id = config_find(x->argv[i]);
-        if (id != CONFIG_COUNT && live_config_needs_thread(id))
+        unsigned id = config_find(x->argv[i]);
+        if (id != config_id_end && live_config_needs_thread(id))
             return true;
     }
     return false;
@@ -187,10 +186,10 @@ static bool config_is_denied_while_loading(const struct exec *x) {
     if (LIKELY(!gate_is_loading(shard->server)))
         return false;
     for (int i = 2; i + 1 < x->argc; i += 2) {
-        enum config_id id = config_find(x->argv[i]);
-        if (id == CONFIG_appendonly && replication_info(shard->server).is_syncing)
+        unsigned id = config_find(x->argv[i]);
+        if (id == config_id_of("appendonly") && replication_info(shard->server).is_syncing)
             continue; /* the AOF is recreated after a full sync anyway */
-        if (id != CONFIG_COUNT && (config_flags(id) & CONFIG_AFTER_LOADING))
+        if (id != config_id_end && (config_flags(id) & CONFIG_AFTER_LOADING))
             return true;
     }
     return false;

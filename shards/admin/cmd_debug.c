@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/clients.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "core/value/digest.h"
@@ -201,7 +202,7 @@ static void debug_populate(struct exec *x) {
     struct bytes prefix = x->argc > 3 ? x->argv[3] : BYTES_LIT("key");
     if (!num_parse_int(x->argv[2], &count) || count < 0 ||
         (x->argc > 4 && (!num_parse_int(x->argv[4], &value_bytes) || value_bytes < 0)) ||
-        (uint64_t)value_bytes > x->engine->config->proto_max_bulk_len) {
+        (uint64_t)value_bytes > config_clients(x->engine->config)->proto_max_bulk_len) {
         resp_err(x->out, REPLY_ERR_NOT_POSITIVE);
         return;
     }

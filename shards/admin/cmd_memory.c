@@ -1,6 +1,7 @@
 /* cmd_memory.c: MEMORY STATS, DOCTOR and MALLOC-STATS. USAGE and PURGE need no shard state and are in core/handlers. */
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/process.h"
 #include "core/handlers/cmd.h"
 #include "shards/admin/info.h"
 #include "shards/gossip/gossip_host.h"
@@ -41,7 +42,7 @@ static void memory_put_ratio(struct resp_out *out, const char *name, uint64_t pa
 /* Writes the table overhead of each non-empty database and returns their count. There is no separate expires table. */
 static size_t memory_put_dbs(const struct info *info, struct resp_out *out) {
     size_t count = 0;
-    for (int db = 0; db < info->config->databases; db++) {
+    for (int db = 0; db < config_process(info->config)->databases; db++) {
         if (info->sum.dbs[db].keys == 0)
             continue;
         char name[16];

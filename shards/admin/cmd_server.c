@@ -1,5 +1,6 @@
 /* cmd_server.c: TIME, LASTSAVE, LOLWUT, MODULE, SHUTDOWN. */
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
 #include "core/exec/modules.h"
 #include "core/handlers/cmd.h"
 #include "shards/control/shutdown.h"
@@ -62,7 +63,7 @@ void cmd_lolwut(struct exec *x) {
     buf_init(&text);
     lolwut_draw(&x->engine->rng, &text);
     buf_printf(&text, "Basalt ver. %s, compatible with Redis ver. %s\n", BASALT_VERSION,
-               x->engine->config->redis_version);
+               config_basalt(x->engine->config)->redis_version);
     resp_verbatim(x->out, "txt", buf_bytes(&text));
     buf_deinit(&text);
 }

@@ -21,6 +21,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/process.h"
 #include "core/os/os_memory.h"
 #include "core/script/script_vm.h"
 #include "core/value/entry_length.h"
@@ -410,7 +411,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
                                      : config_main_port(server->config);
     struct info_shard *sum = &info->sum;
     if (!q->omits_databases)
-        sum->dbs = mem_zalloc((size_t)server->config->databases * sizeof *sum->dbs);
+        sum->dbs = mem_zalloc((size_t)config_process(server->config)->databases * sizeof *sum->dbs);
     sum->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *sum->errors);
     if (q->wants_commands)
         sum->commands = mem_zalloc(COMMAND_COUNT * sizeof *sum->commands);
@@ -426,7 +427,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         info_add_errors(sum, a);
         if (q->wants_commands)
             info_add_commands(sum, a);
-        for (int db = 0; sum->dbs != NULL && db < server->config->databases; db++)
+        for (int db = 0; sum->dbs != NULL && db < config_process(server->config)->databases; db++)
             info_add_db(&sum->dbs[db], &a->dbs[db]);
     }
     struct timespec now;
@@ -454,7 +455,7 @@ static void info_release_shard(struct info_shard *a, int db_count) {
 }
 
 void info_release(struct info *info, const struct scatter_gather *gather) {
-    info_release_shard(&info->sum, (int)info->config->databases);
+    info_release_shard(&info->sum, (int)config_process(info->config)->databases);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        info_release_shard(scatter_gather_result(gather, s), (int)info->config->databases);
+        info_release_shard(scatter_gather_result(gather, s), (int)config_process(info->config)->databases);
 }

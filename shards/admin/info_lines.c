@@ -1,6 +1,10 @@
 /* info_lines.c: the sections of INFO that have a line for each command, error, shard or database. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/tls.h"
 #include "core/exec/modules.h"
 #include "core/value/entry_length.h"
 #include "shards/admin/info.h"
@@ -15,27 +19,27 @@
 #include <stdio.h>
 
 void info_put_zone(const struct info *info, struct buf *text) {
-    if (info->config->availability_zone)
-        buf_printf(text, "availability_zone:%s\r\n", info->config->availability_zone);
+    if (config_process(info->config)->availability_zone)
+        buf_printf(text, "availability_zone:%s\r\n", config_process(info->config)->availability_zone);
 }
 
 static void info_put_listener(const struct config *config, unsigned n, const char *name, int port,
                               struct buf *text) {
     buf_printf(text, "listener%u:name=%s", n, name);
-    for (size_t i = 0; i < config->bind.count; i++)
-        buf_printf(text, ",bind=%s", config->bind.items[i]);
+    for (size_t i = 0; i < config_network(config)->bind.count; i++)
+        buf_printf(text, ",bind=%s", config_network(config)->bind.items[i]);
     buf_printf(text, ",port=%d\r\n", port);
 }
 
 void info_put_listeners(const struct info *info, struct buf *text) {
     const struct config *config = info->config;
     unsigned n = 0;
-    if (config->port)
-        info_put_listener(config, n++, "tcp", config->port, text);
-    if (config->unixsocket && config->unixsocket[0])
-        buf_printf(text, "listener%u:name=unix,bind=%s\r\n", n++, config->unixsocket);
-    if (config->tls_port)
-        info_put_listener(config, n, "tls", config->tls_port, text);
+    if (config_network(config)->port)
+        info_put_listener(config, n++, "tcp", config_network(config)->port, text);
+    if (config_network(config)->unixsocket && config_network(config)->unixsocket[0])
+        buf_printf(text, "listener%u:name=unix,bind=%s\r\n", n++, config_network(config)->unixsocket);
+    if (config_tls(config)->tls_port)
+        info_put_listener(config, n, "tls", config_tls(config)->tls_port, text);
 }
 
 void info_put_loading(const struct info *info, struct buf *text) {
@@ -126,7 +130,8 @@ void info_put_errorstats(const struct info *info, struct buf *text) {
 }
 
 void info_put_latencystats(const struct info *info, struct buf *text) {
-    const struct config_percentiles *wanted = &info->config->latency_tracking_info_percentiles;
+    const struct config_percentiles *wanted =
+        &config_monitoring(info->config)->latency_tracking_info_percentiles;
     char(*labels)[32] = mem_alloc((wanted->count + 1) * sizeof *labels);
     for (size_t p = 0; p < wanted->count; p++)
         snprintf(labels[p], sizeof labels[p], "%sp%.10g", p ? "," : "", wanted->values[p]);
@@ -145,7 +150,7 @@ void info_put_latencystats(const struct info *info, struct buf *text) {
 }
 
 void info_put_keyspace(const struct info *info, struct buf *text) {
-    for (int db = 0; db < info->config->databases; db++) {
+    for (int db = 0; db < config_process(info->config)->databases; db++) {
         const struct info_db *d = &info->sum.dbs[db];
         if (d->keys == 0)
             continue;
@@ -179,7 +184,7 @@ void info_put_keysizes(const struct info *info, struct buf *text) {
         [VALUE_STRING] = "strings_sizes", [VALUE_LIST] = "lists_items",  [VALUE_SET] = "sets_items",
         [VALUE_ZSET] = "zsets_items",     [VALUE_HASH] = "hashes_items",
     };
-    for (int db = 0; db < info->config->databases; db++) {
+    for (int db = 0; db < config_process(info->config)->databases; db++) {
         const uint64_t *counts = info->sum.dbs[db].length_counts;
         for (size_t type = 0; counts && type < ENTRY_LENGTH_TYPES; type++)
             info_put_lengths(db, names[type], counts + type * ENTRY_LENGTH_CLASSES, text);

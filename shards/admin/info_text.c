@@ -7,6 +7,14 @@
 #include "core/base/min_max.h"
 #include "core/base/num_fixed.h"
 #include "core/base/time_units.h"
+#include "core/config/config_id.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
 #include "core/os/process.h"
 #include "net/tls_context.h"
 #include "shards/admin/info.h"
@@ -52,7 +60,7 @@ static const char *info_allocator(struct info *i) {
     return i->word;
 }
 
-static const char *info_config_word(struct info *i, enum config_id id) {
+static const char *info_config_word(struct info *i, unsigned id) {
     struct buf text;
     buf_init(&text);
     config_print(i->config, id, &text);
@@ -101,7 +109,7 @@ static int64_t info_cert_left_s(const struct info *i, enum tls_cert_kind kind) {
 
 static double info_stale_percent(const struct info *i) {
     double stale = 0, expiring = 0;
-    for (int db = 0; db < i->config->databases; db++) {
+    for (int db = 0; db < config_process(i->config)->databases; db++) {
         stale += i->sum.dbs[db].stale;
         expiring += (double)i->sum.dbs[db].expires;
     }
@@ -109,7 +117,7 @@ static double info_stale_percent(const struct info *i) {
 }
 
 static uint64_t info_aof_bytes(const struct info *i) {
-    return i->config->appendonly ? i->server->rewrite->closed_bytes + i->sum.aof_bytes : 0;
+    return config_aof(i->config)->appendonly ? i->server->rewrite->closed_bytes + i->sum.aof_bytes : 0;
 }
 
 static int64_t info_is_loading(const struct info *i) {

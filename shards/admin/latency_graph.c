@@ -5,6 +5,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/config/sections/monitoring.h"
 #include "shards/stats/latency.h"
 
 #include <inttypes.h>
@@ -117,7 +118,7 @@ static void latency_describe(unsigned number, enum latency_event event, const st
 static void latency_advise(const struct latency *latency, const struct config *config, struct buf *text) {
     BUF_PUT_LIT(text, "\nWhat may help:\n\n");
     if (latency->of[LATENCY_COMMAND] || latency->of[LATENCY_FAST_COMMAND]) {
-        if (config->slowlog_log_slower_than < 0)
+        if (config_monitoring(config)->slowlog_log_slower_than < 0)
             BUF_PUT_LIT(
                 text,
                 "- The slow log is off. Set slowlog-log-slower-than to learn which commands are slow.\n");
@@ -143,7 +144,7 @@ static void latency_advise(const struct latency *latency, const struct config *c
 
 void latency_doctor_write(const struct latency *latency, const struct config *config, struct buf *text) {
     unsigned number = 0;
-    if (config->latency_monitor_threshold == 0) {
+    if (config_monitoring(config)->latency_monitor_threshold == 0) {
         BUF_PUT_LIT(text,
                     "The latency monitor is disabled. CONFIG SET latency-monitor-threshold <milliseconds> "
                     "enables it.\n");

@@ -21,6 +21,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/network.h"
 #include "net/conn_user.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
@@ -65,8 +66,8 @@ static void accept_refuse(struct server *server, int fd, bool is_tls, const char
  * shard's user table, as conn_user_begin does. Shard 0 may already have a table with a password, while this shard would
  * still let the client in without one. */
 static bool accept_is_protected(const struct shard *shard, const struct conn *conn) {
-    return shard->engine.config->protected_mode && acl_users_default(shard->host.users)->is_nopass &&
-           !conn_is_local(conn);
+    return config_network(shard->engine.config)->protected_mode &&
+           acl_users_default(shard->host.users)->is_nopass && !conn_is_local(conn);
 }
 
 void accept_add_conn(struct shard *shard, struct conn *conn) {
@@ -81,7 +82,7 @@ void accept_add_conn(struct shard *shard, struct conn *conn) {
 
 static void accept_open(struct shard *shard, struct accepted_socket socket) {
     struct server *server = shard->server;
-    listener_tune(socket.fd, shard->engine.config->tcp_keepalive);
+    listener_tune(socket.fd, config_network(shard->engine.config)->tcp_keepalive);
     struct conn *conn = conn_open(&shard->host, socket.fd, socket.id);
     if (!conn) {
         atomic_fetch_sub(&server->conn_count, 1);
@@ -143,7 +144,7 @@ static struct shard *accept_choose(struct server *server) {
 
 /* Counts the socket towards maxclients (I1). If the limit is reached, closes the socket and returns false. */
 static bool accept_admit(struct server *server, struct accepted_socket socket) {
-    if (atomic_fetch_add(&server->conn_count, 1) < (unsigned)server->config->maxclients)
+    if (atomic_fetch_add(&server->conn_count, 1) < (unsigned)config_network(server->config)->maxclients)
         return true;
     atomic_fetch_sub(&server->conn_count, 1);
     accept_refuse(server, socket.fd, socket.is_tls, "-ERR max number of clients reached\r\n");

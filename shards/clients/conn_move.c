@@ -27,6 +27,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
 #include "net/conn_user.h"
 #include "shards/clients/accept.h"
 #include "shards/memory/client_eviction.h"
@@ -117,7 +118,7 @@ void conn_move_consider(struct shard *shard, struct conn *conn) {
         return;
     shard_conn_of(conn)->votes = (struct shard_conn_votes){0};
     bool has_majority = votes.lead >= votes.local + count / 2; /* three quarters of the commands */
-    if (has_majority && shard->engine.config->move_clients && shard->conn_move->conn_id == 0 &&
+    if (has_majority && config_basalt(shard->engine.config)->move_clients && shard->conn_move->conn_id == 0 &&
         can_move(conn) && reserve_target(shard, votes.shard)) {
         shard->conn_move->conn_id = conn->id;
         shard->conn_move->to = votes.shard;

@@ -3,6 +3,9 @@
 
 #include "core/base/err.h"
 #include "core/base/mem.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/tls.h"
 #include "core/io/io.h"
 #include "core/log/logger.h"
 #include "core/os/process.h"
@@ -31,11 +34,12 @@ static bool listeners_open_one(struct server *server, const char *address, int p
     char why[256] = "";
     struct listeners *all = server->listeners;
     struct listener *listener = shard ? &all->ports[all->port_count].listener : &all->items[all->count];
-    enum err e =
-        port ? listener_open_tcp(listener, address, port, server->config->tcp_backlog, why, sizeof why)
-             : listener_open_unix(listener, server->config, why, sizeof why);
+    enum err e = port ? listener_open_tcp(listener, address, port,
+                                          config_network(server->config)->tcp_backlog, why, sizeof why)
+                      : listener_open_unix(listener, server->config, why, sizeof why);
     if (e == ERR_OK && port)
-        e = listener_mark(listener, (uint32_t)server->config->socket_mark_id, why, sizeof why);
+        e = listener_mark(listener, (uint32_t)config_network(server->config)->socket_mark_id, why,
+                          sizeof why);
     if (e == ERR_NO_ADDRESS && address[0] == '-')
         return true;
     if (e != ERR_OK) {
@@ -48,7 +52,7 @@ static bool listeners_open_one(struct server *server, const char *address, int p
     }
     listener->is_tls = is_tls;
     if (listener->is_unix)
-        runtime_file_adopt(&all->unix_file, server->config->unixsocket);
+        runtime_file_adopt(&all->unix_file, config_network(server->config)->unixsocket);
     if (shard && !listeners_poll(server, listener, accept_on_shard_port))
         return false;
     pthread_mutex_lock(&all->mutex);
@@ -62,7 +66,7 @@ static bool listeners_open_one(struct server *server, const char *address, int p
 
 static bool listeners_open_shard_ports(struct server *server) {
     const struct config *config = server->config;
-    if ((!shard_ports_main_port(config) && !config->shard_port_base) ||
+    if ((!shard_ports_main_port(config) && !config_basalt(config)->shard_port_base) ||
         shard_ports_port(config, server->shard_count - 1) > UINT16_MAX) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "shard-ports needs %u consecutive ports up to 65535: set shard-port-base.",
@@ -73,9 +77,10 @@ static bool listeners_open_shard_ports(struct server *server) {
         server->listeners->ports =
             mem_zalloc((size_t)server->shard_count * LISTENERS_MAX * sizeof(struct shard_listener));
     for (unsigned k = 0; k < server->shard_count; k++)
-        for (size_t i = 0; i < config->bind.count && i < LISTENERS_MAX; i++)
-            if (!listeners_open_one(server, config->bind.items[i], shard_ports_port(config, k),
-                                    shard_ports_is_tls(config), server->shards[k]))
+        for (size_t i = 0; i < config_network(config)->bind.count && i < LISTENERS_MAX; i++)
+            if (!listeners_open_one(server, config_network(config)->bind.items[i],
+                                    shard_ports_port(config, k), shard_ports_is_tls(config),
+                                    server->shards[k]))
                 return false;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Shard ports: %d-%d", shard_ports_port(config, 0),
                shard_ports_port(config, server->shard_count - 1));
@@ -86,17 +91,19 @@ static bool listeners_open_shard_ports(struct server *server) {
 static bool listeners_open_port(struct server *server, int port, bool is_tls) {
     const struct config *config = server->config;
     bool ok = true;
-    for (size_t i = 0; port && i < config->bind.count && server->listeners->count < LISTENERS_MAX; i++)
-        ok = listeners_open_one(server, config->bind.items[i], port, is_tls, NULL) && ok;
+    for (size_t i = 0;
+         port && i < config_network(config)->bind.count && server->listeners->count < LISTENERS_MAX; i++)
+        ok = listeners_open_one(server, config_network(config)->bind.items[i], port, is_tls, NULL) && ok;
     return ok;
 }
 
 bool listeners_bind(struct server *server) {
     const struct config *config = server->config;
-    bool ok = listeners_open_port(server, config->port, false) &&
-              listeners_open_port(server, config->tls_port, true);
-    if (ok && config->unixsocket && config->unixsocket[0] && server->listeners->count < LISTENERS_MAX)
-        ok = listeners_open_one(server, config->unixsocket, 0, false, NULL);
+    bool ok = listeners_open_port(server, config_network(config)->port, false) &&
+              listeners_open_port(server, config_tls(config)->tls_port, true);
+    if (ok && config_network(config)->unixsocket && config_network(config)->unixsocket[0] &&
+        server->listeners->count < LISTENERS_MAX)
+        ok = listeners_open_one(server, config_network(config)->unixsocket, 0, false, NULL);
     return ok && (!config_main_port(config) || server->listeners->count != 0);
 }
 
@@ -107,16 +114,16 @@ bool listeners_open(struct server *server) {
     for (; all->polled_count < all->count; all->polled_count++)
         if (!listeners_poll(server, &all->items[all->polled_count], accept_on_connection))
             return false;
-    return !server->config->shard_ports || listeners_open_shard_ports(server);
+    return !config_basalt(server->config)->shard_ports || listeners_open_shard_ports(server);
 }
 
 void listeners_report_ready(const struct server *server) {
     const struct config *config = server->config;
-    if (config->port)
+    if (config_network(config)->port)
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tcp");
-    if (config->unixsocket && config->unixsocket[0])
+    if (config_network(config)->unixsocket && config_network(config)->unixsocket[0])
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections unix");
-    if (config->tls_port)
+    if (config_tls(config)->tls_port)
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tls");
     if (server->supervisor == SUPERVISED_SYSTEMD)
         process_notify("STATUS=Ready to accept connections\nREADY=1\n");

@@ -2,6 +2,12 @@
 #include "shards/control/config_warnings.h"
 
 #include "core/base/num.h"
+#include "core/config/config_id.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/replication.h"
 #include "core/os/cgroup.h"
 #include "shards/durability/snapshot_budget.h"
 #include "shards/runtime/server.h"
@@ -20,7 +26,7 @@ struct setup {
 /* Each check appends its warning, or nothing. */
 
 static void check_maxmemory(const struct setup *setup, struct buf *text) {
-    uint64_t maxmemory = setup->config->maxmemory;
+    uint64_t maxmemory = config_memory(setup->config)->maxmemory;
     if (maxmemory != 0 && maxmemory < MAXMEMORY_PLAUSIBLE_MIN)
         buf_printf(text,
                    "maxmemory is only %" PRIu64
@@ -42,20 +48,21 @@ static void check_maxmemory(const struct setup *setup, struct buf *text) {
 }
 
 static void check_policy(const struct setup *setup, struct buf *text) {
-    if (setup->config->maxmemory == 0 && setup->config->maxmemory_policy != MAXMEMORY_NOEVICTION)
+    if (config_memory(setup->config)->maxmemory == 0 &&
+        config_memory(setup->config)->maxmemory_policy != MAXMEMORY_NOEVICTION)
         BUF_PUT_LIT(
             text, "maxmemory-policy is set, but maxmemory is not, so no key is ever evicted. Set maxmemory.");
 }
 
 static void check_client_memory(const struct setup *setup, struct buf *text) {
     const struct config *config = setup->config;
-    if (config->maxmemory == 0 && config->maxmemory_clients < 0)
+    if (config_memory(config)->maxmemory == 0 && config_clients(config)->maxmemory_clients < 0)
         BUF_PUT_LIT(
             text,
             "maxmemory-clients is a percentage of maxmemory, which is not set, so clients have no limit. "
             "Set maxmemory, or give maxmemory-clients a size.");
-    else if (config->maxmemory != 0 && config->maxmemory_clients > 0 &&
-             (uint64_t)config->maxmemory_clients >= config->maxmemory)
+    else if (config_memory(config)->maxmemory != 0 && config_clients(config)->maxmemory_clients > 0 &&
+             (uint64_t)config_clients(config)->maxmemory_clients >= config_memory(config)->maxmemory)
         BUF_PUT_LIT(
             text, "maxmemory-clients is not below maxmemory, so clients can take all the memory of the keys. "
                   "Set maxmemory-clients to about 5%.");
@@ -63,8 +70,8 @@ static void check_client_memory(const struct setup *setup, struct buf *text) {
 
 static void check_backlog(const struct setup *setup, struct buf *text) {
     const struct config *config = setup->config;
-    if (config->maxmemory >= MAXMEMORY_PLAUSIBLE_MIN &&
-        (uint64_t)config->repl_backlog_size > config->maxmemory)
+    if (config_memory(config)->maxmemory >= MAXMEMORY_PLAUSIBLE_MIN &&
+        (uint64_t)config_replication(config)->repl_backlog_size > config_memory(config)->maxmemory)
         BUF_PUT_LIT(
             text,
             "repl-backlog-size is above maxmemory, so with a replica the backlog can take all the memory "
@@ -72,20 +79,23 @@ static void check_backlog(const struct setup *setup, struct buf *text) {
 }
 
 static void check_fsync(const struct setup *setup, struct buf *text) {
-    if (!setup->config->appendonly && setup->config->appendfsync == APPENDFSYNC_ALWAYS)
+    if (!config_aof(setup->config)->appendonly &&
+        config_aof(setup->config)->appendfsync == APPENDFSYNC_ALWAYS)
         BUF_PUT_LIT(
             text, "appendfsync is always, but there is no AOF, so a crash loses writes. Set appendonly yes.");
 }
 
 static void check_min_replicas(const struct setup *setup, struct buf *text) {
-    if (setup->config->min_replicas_to_write != 0 && setup->config->min_replicas_max_lag == 0)
+    if (config_replication(setup->config)->min_replicas_to_write != 0 &&
+        config_replication(setup->config)->min_replicas_max_lag == 0)
         BUF_PUT_LIT(text,
                     "min-replicas-max-lag 0 turns min-replicas-to-write off, so writes need no replica. "
                     "Set min-replicas-max-lag to 1 or more.");
 }
 
 static void check_repl_timeout(const struct setup *setup, struct buf *text) {
-    if (setup->config->repl_timeout <= setup->config->repl_ping_replica_period)
+    if (config_replication(setup->config)->repl_timeout <=
+        config_replication(setup->config)->repl_ping_replica_period)
         BUF_PUT_LIT(
             text, "repl-timeout is not above repl-ping-replica-period, so an idle replication link can time "
                   "out. Raise repl-timeout.");
@@ -93,7 +103,8 @@ static void check_repl_timeout(const struct setup *setup, struct buf *text) {
 
 static void check_primary_login(const struct setup *setup, struct buf *text) {
     const struct config *config = setup->config;
-    if (config->masteruser != NULL && config->masteruser[0] != '\0' && config->masterauth.len == 0)
+    if (config_replication(config)->masteruser != NULL && config_replication(config)->masteruser[0] != '\0' &&
+        config_replication(config)->masterauth.len == 0)
         BUF_PUT_LIT(
             text,
             "masteruser has no effect without masterauth, so a replica does not log in. Set masterauth.");
@@ -101,7 +112,7 @@ static void check_primary_login(const struct setup *setup, struct buf *text) {
 
 static void check_events(const struct setup *setup, struct buf *text) {
     unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT | CONFIG_NOTIFY_SUBKEY_CHANNELS;
-    unsigned flags = setup->config->notify_keyspace_events;
+    unsigned flags = config_monitoring(setup->config)->notify_keyspace_events;
     if (flags != 0 && ((flags & channels) == 0 || (flags & ~channels) == 0))
         BUF_PUT_LIT(
             text,
@@ -112,7 +123,7 @@ static void check_events(const struct setup *setup, struct buf *text) {
 static const struct warning {
     void (*check)(const struct setup *setup, struct buf *text);
     /* The directives that the check reads; if there is only one, it is listed twice. */
-    enum config_id reads[2];
+    unsigned reads[2];
 } warnings[] = {
     {check_maxmemory, {CONFIG_maxmemory, CONFIG_maxmemory}},
     {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy}},

@@ -7,6 +7,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/config/sections/testing.h"
 #include "core/io/io_map.h"
 #include "shards/control/version.h"
 #include "shards/runtime/server.h"
@@ -139,7 +140,7 @@ static void crash_on_signal(int number, siginfo_t *info, void *context) {
     struct server *server = atomic_load(&crash_server);
     if (server)
         crash_report(server, number, info, context);
-    if (server && server->config->use_exit_on_panic)
+    if (server && config_testing(server->config)->use_exit_on_panic)
         _exit(1);
     raise(number); /* with the default action again: a core dump, and the right exit status */
 }

@@ -11,6 +11,11 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/config_id.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
 #include "net/conn_user.h"
 #include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
@@ -46,13 +51,13 @@ enum {
 void live_config_install(struct shard *shard, const struct config *config) {
     shard->engine.config = config;
     engine_set_clock(&shard->engine, shard->engine.now_us);
-    shard->host.query_max_bytes = (size_t)config->client_query_buffer_limit;
+    shard->host.query_max_bytes = (size_t)config_clients(config)->client_query_buffer_limit;
     shard->host.output_check_bytes = output_limit_check_bytes(config, !conn_user_is_open(shard->host.users));
     shard->host.limits = (struct resp_limits){
-        .bulk_max_bytes = (int64_t)config->proto_max_bulk_len,
+        .bulk_max_bytes = (int64_t)config_clients(config)->proto_max_bulk_len,
         .args_max = INT32_MAX,
         .inline_max_bytes = LIVE_CONFIG_INLINE_MAX,
-        .query_max_bytes = (size_t)config->client_query_buffer_limit,
+        .query_max_bytes = (size_t)config_clients(config)->client_query_buffer_limit,
     };
     gate_configure(shard);
     stats_configure(shard);
@@ -84,7 +89,7 @@ static bool apply_logging(struct server *server, const struct config *config, st
 
 static bool apply_visiting(struct server *server, const struct config *config, struct buf *error_out) {
     (void)error_out;
-    atomic_store(&server->is_visiting_on, config->visiting);
+    atomic_store(&server->is_visiting_on, config_basalt(config)->visiting);
     return true;
 }
 
@@ -92,7 +97,7 @@ static bool apply_visiting(struct server *server, const struct config *config, s
 static bool apply_maxclients(struct server *server, const struct config *config, struct buf *error_out) {
     (void)server;
     struct rlimit limit;
-    rlim_t wanted = (rlim_t)config->maxclients + LIVE_CONFIG_SPARE_FDS;
+    rlim_t wanted = (rlim_t)config_network(config)->maxclients + LIVE_CONFIG_SPARE_FDS;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= wanted)
         return true;
     struct rlimit raised = {wanted, MAX_OF(limit.rlim_max, wanted)};
@@ -110,7 +115,7 @@ static bool apply_maxclients(struct server *server, const struct config *config,
 
 static bool apply_dir(struct server *server, const struct config *config, struct buf *error_out) {
     (void)server;
-    if (chdir(config->dir) == 0)
+    if (chdir(config_process(config)->dir) == 0)
         return true;
     buf_printf(error_out, "%s", strerror(errno));
     return false;
@@ -118,7 +123,7 @@ static bool apply_dir(struct server *server, const struct config *config, struct
 
 static bool apply_crash_log(struct server *server, const struct config *config, struct buf *error_out) {
     (void)error_out;
-    if (config->crash_log_enabled)
+    if (config_process(config)->crash_log_enabled)
         crash_start(server);
     else
         crash_stop();
@@ -134,7 +139,7 @@ static bool apply_port(struct server *server, const struct config *config, struc
 }
 
 static bool apply_tls_cluster(struct server *server, const struct config *config, struct buf *error_out) {
-    return !config->shard_ports || apply_port(server, config, error_out);
+    return !config_basalt(config)->shard_ports || apply_port(server, config, error_out);
 }
 
 static bool apply_bind(struct server *server, const struct config *config, struct buf *error_out) {
@@ -161,8 +166,8 @@ static bool apply_title(struct server *server, const struct config *config, stru
 
 static bool apply_shutdown(struct server *server, const struct config *config, struct buf *error_out) {
     (void)error_out;
-    atomic_store(&server->shutdown->on_sigint, config->shutdown_on_sigint);
-    atomic_store(&server->shutdown->on_sigterm, config->shutdown_on_sigterm);
+    atomic_store(&server->shutdown->on_sigint, config_process(config)->shutdown_on_sigint);
+    atomic_store(&server->shutdown->on_sigterm, config_process(config)->shutdown_on_sigterm);
     return true;
 }
 
@@ -182,7 +187,7 @@ static bool apply_appendonly(struct server *server, const struct config *config,
 
 /* Directives not listed here need no action. */
 static const struct {
-    enum config_id id;
+    unsigned id;
     live_config_fn *apply;
 } settings_table[] = {
     {CONFIG_loglevel, apply_logging},
@@ -206,7 +211,7 @@ static const struct {
     {CONFIG_appendonly, apply_appendonly},
 };
 
-bool live_config_apply(void *server, const struct config *config, enum config_id id, struct buf *error_out) {
+bool live_config_apply(void *server, const struct config *config, unsigned id, struct buf *error_out) {
     if ((config_flags(id) & CONFIG_TLS) &&
         !tls_context_prepare(((struct server *)server)->tls, config, error_out))
         return false;
@@ -216,7 +221,7 @@ bool live_config_apply(void *server, const struct config *config, enum config_id
     return true;
 }
 
-bool live_config_needs_thread(enum config_id id) {
+bool live_config_needs_thread(unsigned id) {
     return id == CONFIG_port || id == CONFIG_bind || id == CONFIG_tls_port || id == CONFIG_tls_cluster;
 }
 

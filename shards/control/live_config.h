@@ -14,11 +14,11 @@ struct shard;
 void live_config_install(struct shard *shard, const struct config *snapshot);
 
 /* True if applying the directive opens sockets, which needs shard 0's own thread rather than just its baton. */
-bool live_config_needs_thread(enum config_id id);
+bool live_config_needs_thread(unsigned id);
 
 /* config_apply.apply: performs the side effects of a changed directive. Returns false and fills `error_out` on
  * failure. On shard 0. */
-bool live_config_apply(void *server, const struct config *config, enum config_id id, struct buf *error_out);
+bool live_config_apply(void *server, const struct config *config, unsigned id, struct buf *error_out);
 
 /* Ends a series of live_config_apply calls. If `is_accepted`, puts the TLS context that they have prepared into use;
  * otherwise drops it. On shard 0. */

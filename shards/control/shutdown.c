@@ -29,6 +29,12 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/scripts.h"
+#include "core/config/sections/snapshots.h"
+#include "core/config/sections/tls.h"
 #include "shards/clients/listeners.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
@@ -76,7 +82,7 @@ static bool has_data_set(const struct server *server) {
 bool shutdown_must_save(const struct server *server, unsigned options) {
     if (server->config->is_sentinel || !has_data_set(server) || (options & CONFIG_SHUTDOWN_NOSAVE))
         return false;
-    return (options & CONFIG_SHUTDOWN_SAVE) || server->config->save.count > 0;
+    return (options & CONFIG_SHUTDOWN_SAVE) || config_snapshots(server->config)->save.count > 0;
 }
 
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
@@ -99,7 +105,8 @@ static bool may_abandon_aof(const struct server *server, unsigned options) {
 /* Returns false and logs the reason if the AOF is not loadable yet and FORCE is not set. */
 static bool shutdown_may_begin(struct server *server, unsigned options) {
     bool is_forced = (options & CONFIG_SHUTDOWN_FORCE) != 0;
-    if (!server->config->appendonly || !has_data_set(server) || aof_rewrite_is_aof_loadable(server))
+    if (!config_aof(server->config)->appendonly || !has_data_set(server) ||
+        aof_rewrite_is_aof_loadable(server))
         return true;
     if (may_abandon_aof(server, options)) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
@@ -150,19 +157,19 @@ bool shutdown_is_nosave(const struct command *command, int argc, const struct by
 static bool has_nothing_to_save(const struct server *server, const struct config *config, unsigned options) {
     if (options & (CONFIG_SHUTDOWN_SAVE | CONFIG_SHUTDOWN_SAFE))
         return false;
-    return ((options & CONFIG_SHUTDOWN_NOSAVE) || config->save.count == 0) &&
-           (!config->appendonly || aof_rewrite_is_aof_loadable(server));
+    return ((options & CONFIG_SHUTDOWN_NOSAVE) || config_snapshots(config)->save.count == 0) &&
+           (!config_aof(config)->appendonly || aof_rewrite_is_aof_loadable(server));
 }
 
 void shutdown_publish(struct server *server, const struct config *config) {
     struct shutdown *shutdown = server->shutdown;
-    atomic_store(&shutdown->busy_threshold_ms, config->busy_reply_threshold);
-    atomic_store(&shutdown->is_protected_mode, config->protected_mode);
-    atomic_store(&shutdown->certified_user_field, config->tls_auth_clients_user);
+    atomic_store(&shutdown->busy_threshold_ms, config_scripts(config)->busy_reply_threshold);
+    atomic_store(&shutdown->is_protected_mode, config_network(config)->protected_mode);
+    atomic_store(&shutdown->certified_user_field, config_tls(config)->tls_auth_clients_user);
     atomic_store(&shutdown->may_exit_on_sigint,
-                 has_nothing_to_save(server, config, config->shutdown_on_sigint));
+                 has_nothing_to_save(server, config, config_process(config)->shutdown_on_sigint));
     atomic_store(&shutdown->may_exit_on_sigterm,
-                 has_nothing_to_save(server, config, config->shutdown_on_sigterm));
+                 has_nothing_to_save(server, config, config_process(config)->shutdown_on_sigterm));
 }
 
 /* ---- start ---- */
@@ -256,7 +263,8 @@ static void drain_check_aof(struct shard *shard) {
 static void drain_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     struct shutdown *shutdown = server->shutdown;
-    bool may_wait = !(stop->options & CONFIG_SHUTDOWN_NOW) && server->config->shutdown_timeout != 0;
+    bool may_wait =
+        !(stop->options & CONFIG_SHUTDOWN_NOW) && config_process(server->config)->shutdown_timeout != 0;
     if (shutdown_is_unsafe(shard, stop->options)) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Not shutting down, because SAFE was given and this node owns slots. Run CLUSTER FAILOVER "
@@ -269,7 +277,7 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
         drain_join(shard->server, stop);
         shutdown->drain_deadline_ns =
-            io_fresh_ns(shard->io) + (int64_t)server->config->shutdown_timeout * NS_PER_S;
+            io_fresh_ns(shard->io) + (int64_t)config_process(server->config)->shutdown_timeout * NS_PER_S;
     } else if (must_wait_for_aof(server, stop)) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for the AOF rewrite before shutting down.");
         drain_join(shard->server, stop);

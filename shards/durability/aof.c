@@ -20,6 +20,7 @@
 #include "shards/durability/aof.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/aof.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/commit.h"
@@ -256,8 +257,9 @@ void aof__put_marker(struct aof *aof, uint64_t epoch, uint64_t settled) {
         .is_always = aof->sync == AOF_SYNC_ALWAYS,
         .epoch = epoch,
         .settled = settled,
-        .time_ms =
-            aof->shard->engine.config->aof_timestamp_enabled ? (uint64_t)io_wall_ms(aof->shard->io) : 0,
+        .time_ms = config_aof(aof->shard->engine.config)->aof_timestamp_enabled
+                       ? (uint64_t)io_wall_ms(aof->shard->io)
+                       : 0,
     };
     append_frame(aof, &frame, BYTES_NONE);
     aof->is_dirty = false;

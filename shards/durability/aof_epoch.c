@@ -16,6 +16,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
@@ -37,7 +38,7 @@ struct aof_epoch_marker {
 };
 
 enum aof_sync aof_epoch_policy(const struct config *config) {
-    switch (config->appendfsync) {
+    switch (config_aof(config)->appendfsync) {
     case APPENDFSYNC_NO: return AOF_SYNC_NO;
     case APPENDFSYNC_EVERYSEC: return AOF_SYNC_EVERYSEC;
     case APPENDFSYNC_ALWAYS: return AOF_SYNC_ALWAYS;

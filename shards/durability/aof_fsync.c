@@ -6,6 +6,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/commit.h"
@@ -90,7 +92,8 @@ static void handle_error(struct aof *aof, const char *what, enum err fault, bool
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Shard %u: %s of the append-only file failed in %s/%s (%s). Exiting, because "
                    "appendfsync always cannot be honored. All acknowledged writes are on disk.",
-                   aof->shard->index, what, config->dir, config->appenddirname, err_explain(fault));
+                   aof->shard->index, what, config_process(config)->dir, config_aof(config)->appenddirname,
+                   err_explain(fault));
         YIELD_EXIT();
         _exit(1);
     }
@@ -101,8 +104,8 @@ static void handle_error(struct aof *aof, const char *what, enum err fault, bool
     if (gate_set_aof_fault(server, fault) == ERR_OK || is_lost)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Shard %u: %s of the append-only file failed in %s/%s (%s): writes are refused until %s",
-                   aof->shard->index, what, config->dir, config->appenddirname, err_explain(fault),
-                   is_lost ? "a new one is complete" : "it works again");
+                   aof->shard->index, what, config_process(config)->dir, config_aof(config)->appenddirname,
+                   err_explain(fault), is_lost ? "a new one is complete" : "it works again");
 }
 
 static void on_writer_error(struct aof_writer *writer) {

@@ -41,6 +41,8 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
 #include "core/io/io_fs_at.h"
 #include "core/io/io_sim.h"
 #include "core/os/workdir.h"
@@ -469,8 +471,10 @@ enum err aof_rewrite_resolve(const struct server *server, const char *dir, char 
         e = workdir_resolve(dir, path_out);
         len = strlen(path_out);
     }
-    snprintf(path_out + len, MANIFEST_PATH_MAX - len, "%s%s", len ? "/" : "", server->config->appenddirname);
-    *location_out = (struct manifest_location){server_fs(server), path_out, server->config->appendfilename};
+    snprintf(path_out + len, MANIFEST_PATH_MAX - len, "%s%s", len ? "/" : "",
+             config_aof(server->config)->appenddirname);
+    *location_out =
+        (struct manifest_location){server_fs(server), path_out, config_aof(server->config)->appendfilename};
     return e;
 }
 
@@ -640,12 +644,12 @@ void aof_rewrite_start(struct shard *shard) {
     server->rewrite->last_try_ns = io_fresh_ns(shard->io);
     run->begun_s = shard->engine.now_ms / MS_PER_S;
     run->server = server;
-    run->is_aof_enabled = server->config->appendonly;
+    run->is_aof_enabled = config_aof(server->config)->appendonly;
     run->is_initial = !aof_rewrite_has_aof(shard);
     run->is_displaced = server->rewrite->is_displaced;
     run->rivalry = server->rewrite->rivalry;
     run->dir_fd = -1;
-    snprintf(run->dir, sizeof run->dir, "%s", server->config->dir);
+    snprintf(run->dir, sizeof run->dir, "%s", config_process(server->config)->dir);
     snprintf(run->aside, sizeof run->aside, "replaced-%" PRId64, shard->engine.now_ms);
     run->parts = mem_zalloc(server->shard_count * sizeof *run->parts);
     for (unsigned i = 0; i < server->shard_count; i++) {
@@ -679,8 +683,10 @@ static bool has_grown(const struct shard *shard) {
         return false;
     uint64_t bytes = aof_rewrite_aof_bytes(server);
     uint64_t base = MAX_OF(server->rewrite->base_bytes, 1);
-    return config->auto_aof_rewrite_percentage > 0 && bytes > (uint64_t)config->auto_aof_rewrite_min_size &&
-           (bytes - MIN_OF(bytes, base)) * 100 / base >= (uint64_t)config->auto_aof_rewrite_percentage;
+    return config_aof(config)->auto_aof_rewrite_percentage > 0 &&
+           bytes > (uint64_t)config_aof(config)->auto_aof_rewrite_min_size &&
+           (bytes - MIN_OF(bytes, base)) * 100 / base >=
+               (uint64_t)config_aof(config)->auto_aof_rewrite_percentage;
 }
 
 bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds) {
@@ -702,8 +708,8 @@ void aof_rewrite_tick(struct shard *shard) {
     struct server *server = shard->server;
     struct aof_rewrite *rewrite = server->rewrite;
     bool is_wanted = rewrite->is_scheduled || rewrite->is_starting;
-    bool is_aof_disabling =
-        atomic_load(&server->aof->closing_count) != 0 || (shard->aof != NULL && !server->config->appendonly);
+    bool is_aof_disabling = atomic_load(&server->aof->closing_count) != 0 ||
+                            (shard->aof != NULL && !config_aof(server->config)->appendonly);
     if (rewrite->run != NULL || rewrite->is_suspended || is_aof_disabling || !rdb_save_is_idle(server) ||
         atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
         return;
@@ -711,7 +717,7 @@ void aof_rewrite_tick(struct shard *shard) {
         has_grown(shard)) {
         is_wanted = true;
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Starting automatic rewriting of AOF on %d%% growth",
-                   server->config->auto_aof_rewrite_percentage);
+                   config_aof(server->config)->auto_aof_rewrite_percentage);
     }
     if (is_wanted)
         aof_rewrite_start(shard);

@@ -7,6 +7,7 @@
 #include "shards/durability/aof_toggle.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/aof.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
@@ -59,10 +60,10 @@ static bool aof_toggle_has_lost(const struct server *server) {
 
 void aof_toggle_apply(struct shard *shard) {
     struct server *server = shard->server;
-    bool is_wanted = server->config->appendonly && !server->rewrite->is_suspended;
+    bool is_wanted = config_aof(server->config)->appendonly && !server->rewrite->is_suspended;
     if (!server->rewrite->is_suspended)
         server->rewrite->is_replacing = aof_toggle_is_replacing(server);
-    if (!server->config->appendonly)
+    if (!config_aof(server->config)->appendonly)
         server->rewrite->is_displaced = false;
     if (!is_wanted)
         aof_rewrite_cancel_unless_standalone(server);
@@ -86,7 +87,7 @@ void aof_toggle_apply(struct shard *shard) {
 
 bool aof_toggle_is_pending(const struct server *server) {
     bool exists = aof_rewrite_has_aof(server->shards[0]) && atomic_load(&server->aof->closing_count) == 0;
-    return server->config->appendonly && server->rewrite->run == NULL && !exists;
+    return config_aof(server->config)->appendonly && server->rewrite->run == NULL && !exists;
 }
 
 static void on_all_closed(struct shard *shard, struct message *message) {
@@ -125,6 +126,6 @@ void aof_toggle_resume(struct shard *shard) {
 }
 
 bool aof_toggle_is_replacing(const struct server *server) {
-    return server->rewrite->is_replacing && server->config->appendonly && server->rewrite->is_last_ok &&
-           !aof_rewrite_is_aof_loadable(server);
+    return server->rewrite->is_replacing && config_aof(server->config)->appendonly &&
+           server->rewrite->is_last_ok && !aof_rewrite_is_aof_loadable(server);
 }

@@ -9,6 +9,9 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/snapshots.h"
 #include "core/os/workdir.h"
 #include "persist/aof/aof_dir.h"
 #include "shards/durability/aof_rewrite.h"
@@ -38,7 +41,7 @@ struct dir_check {
 };
 
 static bool has_aof(const struct server *server) {
-    return server->config->appendonly && aof_rewrite_is_aof_loadable(server) &&
+    return config_aof(server->config)->appendonly && aof_rewrite_is_aof_loadable(server) &&
            atomic_load(&server->aof->closing_count) == 0 && !gate_is_loading(server);
 }
 
@@ -58,7 +61,7 @@ static void check_work(struct background_io *bg_io) {
 }
 
 static void enter_new_dir(struct server *server, const struct dir_check *check) {
-    if (strcmp(check->dir, server->config->dir) != 0) /* I2 */
+    if (strcmp(check->dir, config_process(server->config)->dir) != 0) /* I2 */
         return;
     atomic_store(&server->dir_watch->has_ever_entered, true);
     if (fchdir(check->new_dir) != 0)
@@ -106,7 +109,7 @@ static void check_start(struct shard *shard, void (*done)(struct shard *shard)) 
     check->server = server;
     check->done = done;
     check->has_aof = has_aof(server);
-    snprintf(check->dir, sizeof check->dir, "%s", server->config->dir);
+    snprintf(check->dir, sizeof check->dir, "%s", config_process(server->config)->dir);
     server->dir_watch->pending++;
     background_io_submit(shard, &check->bg_io);
 }
@@ -114,8 +117,9 @@ static void check_start(struct shard *shard, void (*done)(struct shard *shard)) 
 bool dir_watch_tick(struct shard *shard) {
     const struct server *server = shard->server;
     struct dir_watch *watch = server->dir_watch;
-    bool uses_dir = server->config->appendonly || server->config->save.count > 0 ||
-                    shard->engine.is_replica || server->gossip != NULL;
+    bool uses_dir = config_aof(server->config)->appendonly ||
+                    config_snapshots(server->config)->save.count > 0 || shard->engine.is_replica ||
+                    server->gossip != NULL;
     if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns && can_check(server))
         check_start(shard, NULL);
     bool has_entered = watch->has_entered;

@@ -6,6 +6,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
 #include "core/io/io_worker.h"
 #include "shards/durability/aof_state.h"
 #include "shards/gate/gate.h"
@@ -86,8 +87,8 @@ void disk_stall_tick(struct server *server, bool is_rewrite) {
     /* New records can depend on a rewrite: it switches the segments and creates the first AOF. */
     server->aof_stall->owns_snapshot_io = is_rewrite;
     server->rdb_stall->owns_snapshot_io = !is_rewrite;
-    server->aof_stall->timeout_ms = server->config->disk_stall_timeout;
-    server->rdb_stall->timeout_ms = server->config->disk_stall_timeout;
+    server->aof_stall->timeout_ms = config_basalt(server->config)->disk_stall_timeout;
+    server->rdb_stall->timeout_ms = config_basalt(server->config)->disk_stall_timeout;
 }
 
 static bool has_open_shard(const struct server *server) {

@@ -6,6 +6,7 @@
 
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/snapshots.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save_run.h"
@@ -179,7 +180,7 @@ void rdb_save_on_flushed(void *ctx, struct exec *x) {
     struct rdb_save *save = server->save;
     if (save->run != NULL && save->run->request.kind == RDB_SAVE_BACKGROUND)
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
-    if (server->config->save.count == 0 || !rdb_save_can_stop(server) ||
+    if (config_snapshots(server->config)->save.count == 0 || !rdb_save_can_stop(server) ||
         atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
         return;
     if (save->next.kind == RDB_SAVE_NONE)
@@ -206,7 +207,7 @@ void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waite
 void rdb_save_tick(struct shard *shard) {
     struct server *server = shard->server;
     struct rdb_save *save = server->save;
-    const struct config_save *points = &server->config->save;
+    const struct config_save *points = &config_snapshots(server->config)->save;
     int64_t now_ns = io_fresh_ns(shard->io);
     if (save->counted_from_ns == 0)
         save->counted_from_ns = now_ns;

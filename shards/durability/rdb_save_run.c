@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/snapshots.h"
 #include "core/io/io_sim.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
@@ -118,7 +119,7 @@ static void run_on_end(struct shard *shard, struct snapshot *snapshot) {
 }
 
 static void run_begin(struct shard *shard, struct rdb_save_run *run) {
-    run->snapshot.has_checksum = shard->server->config->rdbchecksum;
+    run->snapshot.has_checksum = config_snapshots(shard->server->config)->rdbchecksum;
     run->snapshot.on_end = run_on_end;
     run->snapshot.is_final = run->request.kind == RDB_SAVE_FINAL;
     snapshot_begin(shard, &run->snapshot);

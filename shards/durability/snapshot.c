@@ -25,6 +25,9 @@
 #include "core/base/min_max.h"
 #include "core/base/slot_set.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/snapshots.h"
+#include "core/config/sections/testing.h"
 #include "core/search/catalog/search_persist.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
@@ -218,12 +221,12 @@ static void part_end(struct snapshot_part *part) {
 
 /* True while rdb-key-save-delay has not elapsed for the keys saved so far. */
 static bool part_is_delayed(const struct snapshot_part *part, int64_t now_ns) {
-    return UNLIKELY(part->shard->engine.config->rdb_key_save_delay != 0) && now_ns < part->delayed_ns &&
-           !has_failed(part->snapshot);
+    return UNLIKELY(config_testing(part->shard->engine.config)->rdb_key_save_delay != 0) &&
+           now_ns < part->delayed_ns && !has_failed(part->snapshot);
 }
 
 static void part_delay(struct snapshot_part *part, uint64_t keys) {
-    int64_t delay = part->shard->engine.config->rdb_key_save_delay;
+    int64_t delay = config_testing(part->shard->engine.config)->rdb_key_save_delay;
     if (LIKELY(delay == 0))
         return;
     int64_t us = delay > 0 ? delay * (int64_t)keys : (int64_t)keys / -delay;
@@ -336,7 +339,7 @@ static void part_begin(struct shard *shard, void *ctx) {
         .access = shard->engine.evict,
         .target = s->target,
         .shard = shard->index,
-        .is_compressing = shard->engine.config->rdbcompression && !s->is_uncompressed,
+        .is_compressing = config_snapshots(shard->engine.config)->rdbcompression && !s->is_uncompressed,
         .has_checksum = s->has_checksum,
     };
     snapshot_writer_init(&part->writer, &options);
@@ -373,7 +376,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
     s->indexes_version = search_persist_version(&shard->engine);
     struct rdb_file_info info = {
         .indexes = buf_bytes(&indexes),
-        .redis_version = server->config->redis_version,
+        .redis_version = config_basalt(server->config)->redis_version,
         .created_s = shard->engine.now_ms / MS_PER_S,
         .used_bytes = eviction_published_bytes(server),
         .stream_db = s->stream_db,

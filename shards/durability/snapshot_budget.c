@@ -12,6 +12,8 @@
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/memory.h"
 #include "core/os/os_memory.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
@@ -107,11 +109,11 @@ bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *s
             break;
     if (held_bytes <= SNAPSHOT_BUDGET_SCAN_BYTES)
         return true;
-    if (config->snapshot_buffer_limit != 0)
-        return held <= (int64_t)config->snapshot_buffer_limit;
+    if (config_basalt(config)->snapshot_buffer_limit != 0)
+        return held <= (int64_t)config_basalt(config)->snapshot_buffer_limit;
     sample_if_due(shard, budget, grown);
     return grown <= load(&budget->grown_bytes_max) &&
-           is_within_maxmemory(shard->server, held, (int64_t)config->maxmemory);
+           is_within_maxmemory(shard->server, held, (int64_t)config_memory(config)->maxmemory);
 }
 
 void snapshot_budget_end(struct shard *shard) {

@@ -6,6 +6,8 @@
 
 #include "core/base/time_units.h"
 #include "core/config/config.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/snapshots.h"
 #include "core/io/atomic_file.h"
 #include "core/os/runtime_file.h"
 #include "core/os/workdir.h"
@@ -23,8 +25,8 @@ void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct 
                         const struct config *config) {
     p->server = server;
     p->is_in_new_dir = false;
-    snprintf(p->dir, sizeof p->dir, "%s", fs == io_fs_real() ? config->dir : ".");
-    snprintf(p->name, sizeof p->name, "%s", config->dbfilename);
+    snprintf(p->dir, sizeof p->dir, "%s", fs == io_fs_real() ? config_process(config)->dir : ".");
+    snprintf(p->name, sizeof p->name, "%s", config_snapshots(config)->dbfilename);
 }
 
 enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id,
@@ -45,7 +47,7 @@ enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const cha
 }
 
 void snapshot_path_note_initial(struct server *server) {
-    (void)!lstat(server->config->dbfilename,
+    (void)!lstat(config_snapshots(server->config)->dbfilename,
                  &server->dir_watch->last_snapshot); /* all zeros without a file */
 }
 

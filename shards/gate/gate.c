@@ -17,6 +17,9 @@
  *       that needs it finished also drains (drain.h) or waits for a replication round. */
 #include "shards/gate/gate.h"
 
+#include "core/config/sections/aof.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "core/resp/reply_err.h"
 #include "shards/gate/gate_state.h"
 #include "shards/runtime/server.h"
@@ -245,7 +248,8 @@ void gate_pause_keys(struct shard *shard, bool (*is_moving)(const struct shard *
 void gate_configure(struct shard *shard) {
     const struct config *config = shard->engine.config;
     gate__set_local(shard->gate, GATE_TOO_FEW_REPLICAS,
-                    config->min_replicas_to_write != 0 || config->min_replicas_to_ack != 0);
+                    config_replication(config)->min_replicas_to_write != 0 ||
+                        config_replication(config)->min_replicas_to_ack != 0);
 }
 
 ATTR_LINK_INLINE bool gate_stops_lazy_expiry(const struct shard *shard) {
@@ -255,7 +259,7 @@ ATTR_LINK_INLINE bool gate_stops_lazy_expiry(const struct shard *shard) {
 /* ---- from the state to the reasons ---- */
 
 bool gate_needs_snapshots(const struct config *config) {
-    return config->stop_writes_on_bgsave_error && config->save.count != 0;
+    return config_snapshots(config)->stop_writes_on_bgsave_error && config_snapshots(config)->save.count != 0;
 }
 
 static bool has_enough_replicas(const struct shard *shard) {
@@ -263,8 +267,9 @@ static bool has_enough_replicas(const struct shard *shard) {
     const struct server *server = shard->server;
     int acking = atomic_load_explicit(&server->acking_replicas, memory_order_relaxed);
     int good = atomic_load_explicit(&server->good_replicas, memory_order_relaxed);
-    return acking >= config->min_replicas_to_ack &&
-           (config->min_replicas_max_lag == 0 || good >= config->min_replicas_to_write);
+    return acking >= config_replication(config)->min_replicas_to_ack &&
+           (config_replication(config)->min_replicas_max_lag == 0 ||
+            good >= config_replication(config)->min_replicas_to_write);
 }
 
 static uint32_t bit_if(enum gate_reason reason, bool is_closed) {
@@ -277,10 +282,11 @@ static uint32_t find_server_reasons(const struct shard *shard, uint64_t word) {
     bool has_fault = word_fault(word) != ERR_OK;
     uint32_t ignored = bit_if(GATE_SNAPSHOT_ERROR, !gate_needs_snapshots(config)) |
                        bit_if(GATE_SNAPSHOT_STALL, !gate_needs_snapshots(config)) |
-                       bit_if(GATE_AOF_STALL, !config->appendonly);
+                       bit_if(GATE_AOF_STALL, !config_aof(config)->appendonly);
     return ((uint32_t)word & FLAG_REASONS & ~ignored) |
-           bit_if(GATE_AOF_ERROR, has_fault && (config->appendonly || shard->gate->has_aof)) |
-           bit_if(GATE_REPLICA_AOF_ERROR, has_fault && !config->replica_ignore_disk_write_errors) |
+           bit_if(GATE_AOF_ERROR, has_fault && (config_aof(config)->appendonly || shard->gate->has_aof)) |
+           bit_if(GATE_REPLICA_AOF_ERROR,
+                  has_fault && !config_replication(config)->replica_ignore_disk_write_errors) |
            bit_if(GATE_BACKPRESSURE, word_has(word, GATE_BACKPRESSURE)) |
            bit_if(GATE_STREAM_PAUSED, word_has(word, GATE_STREAM_PAUSED));
 }
@@ -291,13 +297,14 @@ ATTR_NOINLINE static uint32_t derive_reasons(const struct shard *shard, uint64_t
     if (is_replica || has_enough_replicas(shard))
         reasons &= ~GATE_BIT(GATE_TOO_FEW_REPLICAS);
     if (shard->engine.is_replica)
-        reasons |= GATE_BIT(GATE_REPLICA) | bit_if(GATE_DEMOTED, config->replica_read_only);
+        reasons |=
+            GATE_BIT(GATE_REPLICA) | bit_if(GATE_DEMOTED, config_replication(config)->replica_read_only);
     if (!is_replica)
         return reasons;
     bool gets_writes =
         atomic_load(&shard->server->is_link_up) && !(reasons & GATE_BIT(GATE_REPLICA_AOF_ERROR));
-    return reasons | bit_if(GATE_READ_ONLY, config->replica_read_only) |
-           bit_if(GATE_STALE, !gets_writes && !config->replica_serve_stale_data);
+    return reasons | bit_if(GATE_READ_ONLY, config_replication(config)->replica_read_only) |
+           bit_if(GATE_STALE, !gets_writes && !config_replication(config)->replica_serve_stale_data);
 }
 
 ATTR_HOT_INLINE uint32_t find_reasons(const struct shard *shard, uint64_t word) {

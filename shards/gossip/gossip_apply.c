@@ -9,6 +9,7 @@
  *
  * Finally the keys of lost slots are deleted, and the CLUSTER commands that have waited for this version are
  * answered. */
+#include "core/config/sections/cluster.h"
 #include "shards/gate/gate.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/health/health.h"
@@ -73,14 +74,15 @@ static void check_stall(struct shard *shard, struct gossip_host *host) {
     const struct cluster_view *view = slots_view(shard);
     int64_t since_ms = atomic_load(&host->saving_ms);
     int64_t stall_ms = since_ms ? gossip_host__now_ms(host) - since_ms : 0;
-    bool is_stuck = stall_ms > STALL_MS_MIN && stall_ms > shard->engine.config->cluster_node_timeout;
+    bool is_stuck =
+        stall_ms > STALL_MS_MIN && stall_ms > config_cluster(shard->engine.config)->cluster_node_timeout;
     health_set(shard->server, HEALTH_CONFIG_STUCK, is_stuck);
     if (!is_stuck || !view->is_ok)
         return;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Saving %s is taking longer than cluster-node-timeout; this node is down until it completes. "
                "Check the disk",
-               shard->engine.config->cluster_config_file);
+               config_cluster(shard->engine.config)->cluster_config_file);
     struct cluster_view *copy = cluster_view_new(view->node_count);
     memcpy(copy, view, sizeof *view + view->node_count * sizeof view->nodes[0]);
     copy->is_ok = false;

@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/cluster.h"
 #include "core/os/whole_file.h"
 #include "shards/gate/gate.h"
 #include "shards/gossip/gossip_internal.h"
@@ -123,7 +124,7 @@ static void write_file(struct gossip_host *host, const char *dir, struct bytes t
     struct buf error = {0};
     atomic_store(&host->saving_ms, gossip_host__now_ms(host));
     enum gossip_file_place place =
-        gossip_file_lock(&host->file, dir, server->config->cluster_config_file, &error);
+        gossip_file_lock(&host->file, dir, config_cluster(server->config)->cluster_config_file, &error);
     if (place != GOSSIP_FILE_LOCKED)
         logger_log(&server->logger, LOGLEVEL_WARNING, "%.*s", (int)error.len, error.ptr);
     buf_deinit(&error);

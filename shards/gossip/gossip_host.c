@@ -1,6 +1,11 @@
 /* gossip_host.c: start-up, shutdown and the calls that only need the mutex. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/tls.h"
 #include "core/io/io_worker.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "core/os/whole_file.h"
@@ -43,23 +48,27 @@ void gossip_host__wake(struct gossip_host *host) {
 /* ---- nodes.conf ---- */
 
 int gossip_host_bus_port(const struct config *config) {
-    int client_port = config->tls_cluster ? config->tls_port : config->port;
-    return config->cluster_port ? config->cluster_port : client_port + BUS_PORT_OFFSET;
+    int client_port =
+        config_tls(config)->tls_cluster ? config_tls(config)->tls_port : config_network(config)->port;
+    return config_cluster(config)->cluster_port ? config_cluster(config)->cluster_port
+                                                : client_port + BUS_PORT_OFFSET;
 }
 
 bool gossip_host_check(const struct config *config, struct buf *error_out) {
     const char *error = NULL;
-    if (config->is_sentinel || (config->port == 0 && config->tls_port == 0))
+    if (config->is_sentinel || (config_network(config)->port == 0 && config_tls(config)->tls_port == 0))
         error = "cluster-enabled needs a TCP port and cannot be used by a sentinel";
-    else if (!config->cluster_port && (config->tls_cluster ? config->tls_port : config->port) == 0)
+    else if (!config_cluster(config)->cluster_port &&
+             (config_tls(config)->tls_cluster ? config_tls(config)->tls_port
+                                              : config_network(config)->port) == 0)
         error = "The cluster bus has no port: set cluster-port, or else port (tls-port with tls-cluster yes)";
-    else if (config->replicaof.count != 0)
+    else if (config_replication(config)->replicaof.count != 0)
         error = "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE";
-    else if (config->cluster_databases != 1)
+    else if (config_cluster(config)->cluster_databases != 1)
         error = "cluster-databases must be 1: a cluster has only database 0";
     else if (gossip_host_bus_port(config) > UINT16_MAX)
         error = "The cluster bus port, port + 10000, exceeds 65535; lower port or set cluster-port";
-    else if (!config->cluster_config_file || !config->cluster_config_file[0])
+    else if (!config_cluster(config)->cluster_config_file || !config_cluster(config)->cluster_config_file[0])
         error = "cluster-config-file can't be empty";
     if (error)
         buf_printf(error_out, "%s", error);
@@ -89,7 +98,7 @@ static bool restore_role(struct gossip_host *host, struct config *config, struct
     gossip_flush(host->gossip);
     struct gossip_role role = gossip_role(host->gossip);
     snprintf(value, sizeof value, "%s %d", gossip_role_host(&role), role.port);
-    return !role.is_replica || config_put(config, CONFIG_replicaof, bytes_cstr(value), error_out);
+    return !role.is_replica || config_put(config, config_id_of("replicaof"), bytes_cstr(value), error_out);
 }
 
 struct gossip_host *gossip_host_open(struct config *config, struct buf *error_out) {
@@ -101,8 +110,8 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
     pthread_cond_init(&host->changed, NULL);
     link_init_head(&host->waiting);
     host->file.lock_fd = -1;
-    snprintf(host->dir, sizeof host->dir, "%s", config->dir);
-    host->is_tls = config->tls_cluster;
+    snprintf(host->dir, sizeof host->dir, "%s", config_process(config)->dir);
+    host->is_tls = config_tls(config)->tls_cluster;
     host->bus_port = gossip_host_bus_port(config);
     host->clock_offset_ms = read_clock_ms(CLOCK_REALTIME) - read_clock_ms(CLOCK_BOOTTIME);
     host->gossip = gossip_new(&(struct gossip_options){
@@ -115,8 +124,8 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
         .now_ms = gossip_host__now_ms(host),
     });
     if (gossip_host_check(config, error_out) &&
-        gossip_file_lock(&host->file, config->dir, config->cluster_config_file, error_out) ==
-            GOSSIP_FILE_LOCKED &&
+        gossip_file_lock(&host->file, config_process(config)->dir,
+                         config_cluster(config)->cluster_config_file, error_out) == GOSSIP_FILE_LOCKED &&
         load_file(host, error_out) && restore_role(host, config, error_out))
         return host;
     gossip_host_close(host);
@@ -142,14 +151,14 @@ void gossip_host_close(struct gossip_host *host) {
 
 static bool open_listeners(struct gossip_host *host) {
     const struct config *config = host->server->config;
-    for (size_t i = 0; i < config->bind.count && host->listener_count < LISTENERS_MAX; i++) {
-        const char *address = config->bind.items[i];
+    for (size_t i = 0; i < config_network(config)->bind.count && host->listener_count < LISTENERS_MAX; i++) {
+        const char *address = config_network(config)->bind.items[i];
         char why[256] = "";
         enum err e = listener_open_tcp(&host->listeners[host->listener_count], address, host->bus_port,
-                                       config->tcp_backlog, why, sizeof why);
+                                       config_network(config)->tcp_backlog, why, sizeof why);
         if (e == ERR_OK)
-            e = listener_mark(&host->listeners[host->listener_count], (uint32_t)config->socket_mark_id, why,
-                              sizeof why);
+            e = listener_mark(&host->listeners[host->listener_count],
+                              (uint32_t)config_network(config)->socket_mark_id, why, sizeof why);
         host->listener_count += e == ERR_OK;
         if (e != ERR_OK && (e != ERR_NO_ADDRESS || address[0] != '-')) {
             logger_log(&host->server->logger, LOGLEVEL_WARNING, "Cannot listen on the cluster bus port: %s",
@@ -234,12 +243,12 @@ void gossip_host_stop(struct shard *shard, bool wants_failover) {
 void gossip_host_configure(struct server *server, const struct config *config) {
     struct gossip_host *host = server->gossip;
     gossip_configure(gossip_host__lock(host), config);
-    if (strcmp(host->dir, config->dir) != 0)
+    if (strcmp(host->dir, config_process(config)->dir) != 0)
         gossip_request_save(host->gossip);
-    snprintf(host->dir, sizeof host->dir, "%s", config->dir);
-    host->is_tls = config->tls_cluster;
+    snprintf(host->dir, sizeof host->dir, "%s", config_process(config)->dir);
+    host->is_tls = config_tls(config)->tls_cluster;
     snprintf(host->source_ip, sizeof host->source_ip, "%s",
-             config->bind_source_addr ? config->bind_source_addr : "");
+             config_network(config)->bind_source_addr ? config_network(config)->bind_source_addr : "");
     gossip_host__unlock(host);
     gossip_host__wake(host);
 }

@@ -4,6 +4,8 @@
 #include "cluster/replication/repl_log.h"
 #include "core/base/buf.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/replication.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
@@ -79,10 +81,10 @@ struct health health_check(const struct server *server) {
 
 void health_configure(struct server *server, const struct config *config) {
     atomic_store(&server->health->ignored,
-                 bit(HEALTH_REPLICA_AOF_ERROR, config->replica_ignore_disk_write_errors) |
-                     bit(HEALTH_AOF_ERROR, !config->appendonly) |
+                 bit(HEALTH_REPLICA_AOF_ERROR, config_replication(config)->replica_ignore_disk_write_errors) |
+                     bit(HEALTH_AOF_ERROR, !config_aof(config)->appendonly) |
                      bit(HEALTH_SNAPSHOT_ERROR, !gate_needs_snapshots(config)) |
-                     bit(HEALTH_LINK_DOWN, config->replica_serve_stale_data));
+                     bit(HEALTH_LINK_DOWN, config_replication(config)->replica_serve_stale_data));
 }
 
 void health_set(struct server *server, enum health_reason reason, bool is_present) {

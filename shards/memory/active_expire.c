@@ -2,6 +2,7 @@
 #include "shards/memory/active_expire.h"
 
 #include "core/base/time_units.h"
+#include "core/config/sections/replication.h"
 #include "core/exec/exec.h"
 #include "core/exec/field_expiry.h"
 #include "core/exec/hidden_slots.h"
@@ -53,7 +54,7 @@ static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
 bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget) {
     struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}};
     bool is_replica = shard->engine.is_replica;
-    if (is_replica && shard->engine.config->replica_read_only)
+    if (is_replica && config_replication(shard->engine.config)->replica_read_only)
         return false;
     size_t removed = 0;
     uint64_t passed = 0;

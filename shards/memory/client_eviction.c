@@ -11,6 +11,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/memory.h"
 #include "net/conn_describe.h"
 #include "shards/memory/output_limit.h"
 #include "shards/runtime/server.h"
@@ -26,9 +28,10 @@ struct client_eviction_call {
 
 /* Returns maxmemory-clients in bytes, or 0 if there is no limit. A negative setting is a percentage of maxmemory. */
 static size_t client_eviction_bytes(const struct config *config) {
-    size_t bytes = config->maxmemory_clients >= 0
-                       ? (size_t)config->maxmemory_clients
-                       : (size_t)((uint64_t)-config->maxmemory_clients * (uint64_t)config->maxmemory / 100);
+    size_t bytes = config_clients(config)->maxmemory_clients >= 0
+                       ? (size_t)config_clients(config)->maxmemory_clients
+                       : (size_t)((uint64_t)-config_clients(config)->maxmemory_clients *
+                                  (uint64_t)config_memory(config)->maxmemory / 100);
     return bytes == 0 ? 0 : MAX_OF(bytes, CLIENT_EVICTION_MIN_BYTES);
 }
 

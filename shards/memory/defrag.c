@@ -11,6 +11,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
 #include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
 
@@ -41,25 +42,25 @@ static int defrag_wanted_percent(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     const struct defrag_shared *total = shard->server->defrag;
     uint64_t bytes = atomic_load_explicit(&total->reclaimable, memory_order_relaxed);
-    uint64_t tolerated = config->maxmemory / DEFRAG_MAXMEMORY_DIVISOR;
-    bool is_over_limit =
-        config->maxmemory != 0 && bytes > tolerated &&
-        atomic_load_explicit(&total->resident, memory_order_relaxed) > config->maxmemory + tolerated;
-    if (is_over_limit && bytes > config->maxmemory / DEFRAG_URGENT_DIVISOR)
+    uint64_t tolerated = config_memory(config)->maxmemory / DEFRAG_MAXMEMORY_DIVISOR;
+    bool is_over_limit = config_memory(config)->maxmemory != 0 && bytes > tolerated &&
+                         atomic_load_explicit(&total->resident, memory_order_relaxed) >
+                             config_memory(config)->maxmemory + tolerated;
+    if (is_over_limit && bytes > config_memory(config)->maxmemory / DEFRAG_URGENT_DIVISOR)
         return DEFRAG_URGENT_PERCENT;
     if (is_over_limit || shard->defrag->mode == MEM_DEFRAG_ALL)
-        return config->active_defrag_cycle_max;
+        return config_memory(config)->active_defrag_cycle_max;
     int64_t percent =
         (int64_t)(bytes * 100 / (atomic_load_explicit(&total->allocated, memory_order_relaxed) + 1));
-    int lower = config->active_defrag_threshold_lower;
-    int upper = config->active_defrag_threshold_upper;
-    if (bytes < config->active_defrag_ignore_bytes || percent < lower)
+    int lower = config_memory(config)->active_defrag_threshold_lower;
+    int upper = config_memory(config)->active_defrag_threshold_upper;
+    if (bytes < config_memory(config)->active_defrag_ignore_bytes || percent < lower)
         return 0;
     if (percent >= upper)
-        return config->active_defrag_cycle_max;
-    return config->active_defrag_cycle_min +
-           (config->active_defrag_cycle_max - config->active_defrag_cycle_min) * ((int)percent - lower) /
-               (upper - lower);
+        return config_memory(config)->active_defrag_cycle_max;
+    return config_memory(config)->active_defrag_cycle_min +
+           (config_memory(config)->active_defrag_cycle_max - config_memory(config)->active_defrag_cycle_min) *
+               ((int)percent - lower) / (upper - lower);
 }
 
 static bool defrag_is_pinned(void *ctx, uint64_t hash) {
@@ -75,7 +76,7 @@ static bool defrag_is_paused(const struct shard *shard) {
 
 static void defrag_step(struct shard *shard) {
     struct defrag *d = shard->defrag;
-    int64_t blocks = shard->engine.config->active_defrag_max_scan_fields;
+    int64_t blocks = config_memory(shard->engine.config)->active_defrag_max_scan_fields;
     struct mem_defrag step = {
         .mode = d->mode, .budget = BUDGET_FIXED(MIN_OF(blocks, DEFRAG_STEP_BLOCKS_MAX) * BUDGET_BLOCK_WORK)};
     const struct engine_indexes *indexes = &shard->engine.indexes;
@@ -107,7 +108,7 @@ static void defrag_end_pass(struct defrag *d, int64_t now_ns) {
 /* task.step: runs one time slice of the pass, and schedules the next so that the pass uses cpu_percent of the CPU. */
 static bool defrag_slice(struct shard *shard, struct task *task, struct budget *budget) {
     struct defrag *d = shard->defrag;
-    bool is_on = shard->engine.config->activedefrag;
+    bool is_on = config_memory(shard->engine.config)->activedefrag;
     bool is_paused = defrag_is_paused(shard);
     int64_t begun_ns = io_fresh_ns(shard->io);
     for (int steps = 0; is_on && !is_paused && steps < DEFRAG_SLICE_STEPS_MAX && !d->is_complete; steps++) {
@@ -129,7 +130,7 @@ static bool defrag_slice(struct shard *shard, struct task *task, struct budget *
 
 void defrag_tick(struct shard *shard) {
     struct defrag *d = shard->defrag;
-    if (!shard->engine.config->activedefrag || !shard->engine.heap)
+    if (!config_memory(shard->engine.config)->activedefrag || !shard->engine.heap)
         return;
     defrag_publish(shard);
     int percent = defrag_wanted_percent(shard);
@@ -150,7 +151,7 @@ void defrag_tick(struct shard *shard) {
     /* Most slabs become empty only near the end of a pass. So a running pass may speed up, but slows down only if it is
      * above active-defrag-cycle-max. */
     if ((unsigned)percent > d->cpu_percent ||
-        d->cpu_percent > (unsigned)shard->engine.config->active_defrag_cycle_max)
+        d->cpu_percent > (unsigned)config_memory(shard->engine.config)->active_defrag_cycle_max)
         d->cpu_percent = (unsigned)percent;
 }
 

@@ -29,6 +29,8 @@
 
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/replication.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction_model.h"
 #include "shards/memory/eviction_victim.h"
@@ -74,8 +76,8 @@ uint64_t eviction_peek_total_bytes(const struct shard *shard) {
 }
 
 bool eviction_has_limit(const struct shard *shard) {
-    return shard->engine.config->maxmemory != 0 &&
-           !(shard->engine.is_replica && shard->engine.config->replica_ignore_maxmemory);
+    return config_memory(shard->engine.config)->maxmemory != 0 &&
+           !(shard->engine.is_replica && config_replication(shard->engine.config)->replica_ignore_maxmemory);
 }
 
 /* ---- publishing ---- */
@@ -136,7 +138,7 @@ void eviction_publish_change(struct shard *shard) {
     /* If nothing can be evicted and memory is nearly full, every change is published, because all shards must agree on
      * whether to refuse writes. After a DEL, the next write must succeed on any shard. */
     bool is_exact = !eviction_is_possible(shard) &&
-                    total + shard->eviction->slack_bytes > shard->engine.config->maxmemory;
+                    total + shard->eviction->slack_bytes > config_memory(shard->engine.config)->maxmemory;
     if (is_exact || eviction_victim_is_offer_stale(shard))
         eviction_publish(shard);
     else
@@ -145,7 +147,7 @@ void eviction_publish_change(struct shard *shard) {
 
 void eviction_configure(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
-    uint64_t limit = shard->engine.config->maxmemory;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     uint64_t slack = limit / EVICTION_SLACK_DIVISOR / shard->server->shard_count;
     if (limit == 0 || slack > EVICTION_SLACK_BYTES_MAX)
         slack = EVICTION_SLACK_BYTES_MAX;
@@ -173,12 +175,13 @@ void eviction_tick(struct shard *shard) {
 
 bool eviction_fits(struct shard *shard, uint64_t bytes) {
     return !eviction_has_limit(shard) ||
-           eviction_total_bytes(shard) + bytes <= shard->engine.config->maxmemory;
+           eviction_total_bytes(shard) + bytes <= config_memory(shard->engine.config)->maxmemory;
 }
 
 /* Returns the total from which the margins count: maxmemory, or inherited_bytes if that is higher. */
 static uint64_t eviction_accepted_bytes(const struct shard *shard) {
-    uint64_t limit = shard->engine.config->maxmemory, inherited = shard->eviction->inherited_bytes;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory,
+             inherited = shard->eviction->inherited_bytes;
     return MAX_OF(limit, inherited);
 }
 
@@ -187,7 +190,7 @@ static uint64_t eviction_accepted_bytes(const struct shard *shard) {
 uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     if (!eviction_has_limit(shard))
         return UINT64_MAX;
-    uint64_t total = eviction_peek_total_bytes(shard), limit = shard->engine.config->maxmemory;
+    uint64_t total = eviction_peek_total_bytes(shard), limit = config_memory(shard->engine.config)->maxmemory;
     /* The data can shrink to a lowered limit. */
     bool may_shrink = shard->engine.evict.policy != EVICT_NOEVICTION;
     if (eviction_is_possible(shard))
@@ -198,7 +201,7 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
 }
 
 static uint64_t eviction_margin_bytes(const struct shard *shard) {
-    uint64_t margin = shard->engine.config->maxmemory / EVICTION_MARGIN_DIVISOR;
+    uint64_t margin = config_memory(shard->engine.config)->maxmemory / EVICTION_MARGIN_DIVISOR;
     return MAX_OF(margin, EVICTION_MARGIN_BYTES_MIN);
 }
 
@@ -231,7 +234,7 @@ static bool eviction_must_be_local(const struct shard *shard) {
     return atomic_load_explicit(&server->eviction->evictable_shards, memory_order_relaxed) ==
                (unsigned)shard->eviction->is_evictable ||
            server->base_bytes + engine_dataset_bytes(&shard->engine) + shard->eviction->lent_bytes >
-               shard->engine.config->maxmemory;
+               config_memory(shard->engine.config)->maxmemory;
 }
 
 /* Evicts this shard's own keys, to undo its growth since its reclaim run started, for as long as the excess is above
@@ -269,7 +272,8 @@ bool eviction_free_memory(struct shard *shard) {
 }
 
 bool eviction_admit(struct shard *shard, uint32_t flags, struct buf *error) {
-    if (LIKELY(shard->engine.config->maxmemory == 0) || !(flags & CMD_DENYOOM) || eviction_free_memory(shard))
+    if (LIKELY(config_memory(shard->engine.config)->maxmemory == 0) || !(flags & CMD_DENYOOM) ||
+        eviction_free_memory(shard))
         return true;
     buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
     return false;

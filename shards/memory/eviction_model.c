@@ -12,6 +12,7 @@
  *       flag: a shard that finds it set keeps its counts, and tries again at a later tick of the clock. */
 #include "shards/memory/eviction_model.h"
 
+#include "core/config/sections/memory.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/runtime/server.h"
@@ -35,7 +36,7 @@ static uint32_t model_advance_clock(struct shard *shard) {
     atomic_uint_fast64_t *clock = &shard->server->eviction->model_clock;
     uint64_t bytes = (model->created_bytes + shard->eviction->evicted_bytes) / 2;
     if (bytes > shard->eviction->slack_bytes) {
-        uint64_t limit = shard->engine.config->maxmemory, base = shard->server->base_bytes;
+        uint64_t limit = config_memory(shard->engine.config)->maxmemory, base = shard->server->base_bytes;
         uint64_t capacity = limit > base + MODEL_CAPACITY_BYTES_MIN ? limit - base : MODEL_CAPACITY_BYTES_MIN;
         double fills = bytes < capacity ? (double)bytes / (double)capacity : 1;
         atomic_fetch_add_explicit(clock,
@@ -64,7 +65,8 @@ ATTR_NOINLINE static void model_rank(struct shard *shard, uint32_t clock) {
 
 void eviction_model_update(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
-    if (shard->engine.evict.policy != EVICT_ALLKEYS_AUTO || shard->engine.config->maxmemory == 0)
+    if (shard->engine.evict.policy != EVICT_ALLKEYS_AUTO ||
+        config_memory(shard->engine.config)->maxmemory == 0)
         return;
     uint32_t clock = shard->engine.evict.model_clock = model_advance_clock(shard);
     if (clock - eviction->exposed_clock < MODEL_EXPOSE_TICKS)

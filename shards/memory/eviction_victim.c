@@ -10,6 +10,7 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/memory.h"
 #include "core/exec/hidden_slots.h"
 #include "core/exec/key_view.h"
 #include "core/value/hash_names.h"
@@ -64,7 +65,7 @@ static bool victim_has_key(struct shard *shard, const struct evict_source *sourc
 }
 
 bool eviction_victim_exists(struct shard *shard) {
-    if (shard->engine.config->maxmemory == 0)
+    if (config_memory(shard->engine.config)->maxmemory == 0)
         return false;
     struct evict_source source = eviction_victim_source(shard);
     enum evict_policy policy = source.rules->policy;

@@ -20,6 +20,8 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/monitoring.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/latency.h"
@@ -54,7 +56,7 @@ static int64_t reclaim_budget_keys(int tenacity) {
  * shard has made during its previous run. */
 static int64_t reclaim_next_budget(struct shard *shard) {
     struct memory_reclaim *reclaim = shard->reclaim;
-    int64_t keys = reclaim_budget_keys(shard->engine.config->maxmemory_eviction_tenacity);
+    int64_t keys = reclaim_budget_keys(config_memory(shard->engine.config)->maxmemory_eviction_tenacity);
     uint64_t dirty = shard->engine.stats.dirty;
     uint64_t writes =
         (reclaim->state == RECLAIM_UNFINISHED ? dirty : reclaim->returned_dirty) - reclaim->started_dirty;
@@ -66,7 +68,7 @@ static int64_t reclaim_next_budget(struct shard *shard) {
 }
 
 static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run *run) {
-    uint64_t room = shard->engine.config->maxmemory / RECLAIM_ROOM_DIVISOR;
+    uint64_t room = config_memory(shard->engine.config)->maxmemory / RECLAIM_ROOM_DIVISOR;
     uint64_t room_max = (uint64_t)RECLAIM_ROOM_BYTES_PER_SHARD * shard->server->shard_count;
     return run->budget_keys <= 0 || !eviction_is_allowed(shard) ||
            eviction_fits(shard, MIN_OF(room, room_max)); /* I2 */
@@ -74,7 +76,7 @@ static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run
 
 /* Evicts keys of this shard, within the bounds of run->choice. */
 static void reclaim_evict(struct shard *shard, struct memory_reclaim_run *run) {
-    bool is_timed = shard->engine.config->latency_monitor_threshold > 0;
+    bool is_timed = config_monitoring(shard->engine.config)->latency_monitor_threshold > 0;
     int64_t begun_ns = is_timed ? io_fresh_ns(shard->io) : 0;
     for (uint64_t i = 0; i < run->choice.keys_max && !reclaim_is_over(shard, run); i++) {
         unsigned work = eviction_victim_evict(shard, run->choice.score_min, UINT64_MAX);

@@ -12,6 +12,7 @@
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
 #include "core/value/hash_names.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
@@ -38,7 +39,7 @@ enum {
 
 /* Returns the bytes of free pages that all heaps together may keep, apart from their fractions of what they use. */
 static uint64_t trim_process_budget(const struct shard *shard) {
-    uint64_t limit = shard->engine.config->maxmemory;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     uint64_t used = eviction_published_bytes(shard->server);
     uint64_t bytes =
         RETAINED_PROCESS_BYTES_MIN + (used < limit ? (limit - used) / RETAINED_HEADROOM_DIVISOR : 0);
@@ -47,7 +48,7 @@ static uint64_t trim_process_budget(const struct shard *shard) {
 
 /* `bytes`, or a fraction of maxmemory if that is less. */
 static size_t trim_scale(const struct shard *shard, size_t bytes, unsigned divisor) {
-    uint64_t limit = shard->engine.config->maxmemory;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     return limit == 0 ? bytes : MIN_OF(limit / divisor, bytes);
 }
 

@@ -10,6 +10,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/clients.h"
 #include "net/conn_describe.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/request/fanout_clock.h"
@@ -33,7 +34,7 @@ size_t output_limit_check_bytes(const struct config *config, bool requires_auth)
     if (requires_auth)
         least = OUTPUT_LIMIT_UNAUTH_BYTES;
     for (int i = 0; i < CONFIG_CLASS_COUNT; i++) {
-        const struct config_output_limit *limit = &config->client_output_buffer_limit.of[i];
+        const struct config_output_limit *limit = &config_clients(config)->client_output_buffer_limit.of[i];
         if (limit->hard_bytes)
             least = MIN_OF(least, limit->hard_bytes - 1);
         if (limit->soft_bytes)
@@ -55,8 +56,8 @@ void output_limit_check(struct conn *conn) {
     bool is_over_unauth_limit =
         !conn->is_authenticated && !conn->login.has_logged_out && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;
     if (!is_over_unauth_limit &&
-        !output_limit_is_over(&config->client_output_buffer_limit.of[conn->client_class], bytes,
-                              conn->host->now_ms, &conn->soft_limit_since_ms))
+        !output_limit_is_over(&config_clients(config)->client_output_buffer_limit.of[conn->client_class],
+                              bytes, conn->host->now_ms, &conn->soft_limit_since_ms))
         return;
     struct buf line;
     buf_init(&line);
@@ -76,7 +77,8 @@ size_t output_limit_of_all_clients(const struct shard *shard, const struct conn 
 /* The lower of the class's hard limit and `clients_bytes`. */
 static size_t output_limit_lower(const struct shard *shard, enum config_client_class client_class,
                                  size_t clients_bytes) {
-    uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[client_class].hard_bytes;
+    uint64_t hard_bytes =
+        config_clients(shard->engine.config)->client_output_buffer_limit.of[client_class].hard_bytes;
     return hard_bytes == 0 ? clients_bytes : MIN_OF(hard_bytes, clients_bytes);
 }
 
@@ -105,7 +107,8 @@ size_t output_limit_counted_bytes(struct buf_span reply, bool is_part) {
 }
 
 bool output_limit_is_exceeded(const struct shard *shard, const struct conn *conn) {
-    uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[conn->client_class].hard_bytes;
+    uint64_t hard_bytes =
+        config_clients(shard->engine.config)->client_output_buffer_limit.of[conn->client_class].hard_bytes;
     size_t bytes = conn_output_bytes(conn);
     return hard_bytes != 0 && bytes > OUTPUT_LIMIT_EXEMPT_BYTES && bytes >= hard_bytes;
 }

@@ -25,6 +25,7 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/monitoring.h"
 #include "net/listener.h"
 #include "shards/health/health.h"
 #include "shards/metrics/metrics_text.h"
@@ -329,11 +330,12 @@ static void destroy(struct metrics_http *http, struct shard *shard) {
 
 struct metrics_http *metrics_http_start(struct server *server) {
     const struct config *config = server->config;
-    const char *address = config->metrics_bind ? config->metrics_bind : "";
+    const char *address =
+        config_monitoring(config)->metrics_bind ? config_monitoring(config)->metrics_bind : "";
     struct listener listener = {0};
     char why[256] = "";
-    if (listener_open_tcp(&listener, address, config->metrics_port, CONNECTIONS_MAX, why, sizeof why) !=
-        ERR_OK) {
+    if (listener_open_tcp(&listener, address, config_monitoring(config)->metrics_port, CONNECTIONS_MAX, why,
+                          sizeof why) != ERR_OK) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot listen for metrics (metrics-bind, metrics-port): %s", why);
         return NULL;
@@ -357,7 +359,7 @@ struct metrics_http *metrics_http_start(struct server *server) {
         return NULL;
     }
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Serving metrics and the status page on %s, port %d",
-               address, config->metrics_port);
+               address, config_monitoring(config)->metrics_port);
     return http;
 }
 

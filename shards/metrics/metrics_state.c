@@ -2,6 +2,10 @@
 #include "shards/metrics/metrics_state.h"
 
 #include "core/base/min_max.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/process.h"
 #include "net/tls_context.h"
 #include "shards/runtime/server.h"
 #include "shards/sentinel/sentinel_host.h"
@@ -31,9 +35,9 @@ static const struct metrics_state *state_of(const struct info *info, unsigned sh
 static void put_logs(const struct info *info, struct buf *lines) {
     static const char *const names[COMMANDLOG_KINDS] = {"slow", "request", "reply"};
     const struct config *config = info->config;
-    const int64_t thresholds[COMMANDLOG_KINDS] = {config->slowlog_log_slower_than,
-                                                  config->commandlog_request_larger_than,
-                                                  config->commandlog_reply_larger_than};
+    const int64_t thresholds[COMMANDLOG_KINDS] = {config_monitoring(config)->slowlog_log_slower_than,
+                                                  config_monitoring(config)->commandlog_request_larger_than,
+                                                  config_monitoring(config)->commandlog_reply_larger_than};
     for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++) {
         uint64_t length = 0, max_len = commandlog_max_len(config, (enum commandlog_kind)kind);
         for (unsigned s = 0; s < info->server->shard_count; s++)
@@ -64,9 +68,9 @@ static void put_spikes(const struct info *info, struct buf *lines) {
 
 static void put_directives(const struct config *config, struct buf *lines) {
     static const char *const classes[CONFIG_CLASS_COUNT] = {"normal", "slave", "pubsub"};
-    buf_printf(lines, "io_threads:%d\r\n", config->io_threads);
+    buf_printf(lines, "io_threads:%d\r\n", config_process(config)->io_threads);
     for (unsigned c = 0; c < CONFIG_CLASS_COUNT; c++) {
-        const struct config_output_limit *limit = &config->client_output_buffer_limit.of[c];
+        const struct config_output_limit *limit = &config_clients(config)->client_output_buffer_limit.of[c];
         buf_printf(lines, "output_limit:class=%s,limit=hard,bytes=%" PRIu64 "\r\n", classes[c],
                    limit->hard_bytes);
         buf_printf(lines, "output_limit:class=%s,limit=soft,bytes=%" PRIu64 ",seconds=%" PRId64 "\r\n",
@@ -75,7 +79,7 @@ static void put_directives(const struct config *config, struct buf *lines) {
 }
 
 static void put_empty_dbs(const struct info *info, struct buf *lines) {
-    int count = info->config->cluster_enabled ? 1 : info->config->databases;
+    int count = config_cluster(info->config)->cluster_enabled ? 1 : config_process(info->config)->databases;
     for (int db = 0; db < count && db < EMPTY_DBS_MAX; db++)
         if (info->sum.dbs[db].keys == 0)
             buf_printf(lines, "db%d:keys=0,expires=0\r\n", db);

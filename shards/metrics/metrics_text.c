@@ -10,6 +10,13 @@
 
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
 #include "shards/gate/gate.h"
 
 #include <inttypes.h>

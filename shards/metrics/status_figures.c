@@ -2,6 +2,10 @@
 #include "shards/metrics/status_figures.h"
 
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "shards/admin/info.h"
 #include "shards/durability/aof.h"
 #include "shards/gate/client_pause.h"
@@ -27,9 +31,10 @@ void status_figures_read(struct shard *shard, const struct info *i, struct buf *
         figures_out->shards[s].at_s = (double)state->at_ns / NS_PER_S;
         figures_out->at_s += figures_out->shards[s].at_s / shard->server->shard_count;
     }
-    buf_printf(lines, "save_points:%zu\r\n", (size_t)i->config->save.count);
+    buf_printf(lines, "save_points:%zu\r\n", (size_t)config_snapshots(i->config)->save.count);
     buf_printf(lines, "min_replicas_to_write:%d\r\nmin_replicas_max_lag:%d\r\n",
-               i->config->min_replicas_to_write, i->config->min_replicas_max_lag);
+               config_replication(i->config)->min_replicas_to_write,
+               config_replication(i->config)->min_replicas_max_lag);
     if (client_pause_until_ms(shard) != 0)
         buf_printf(lines, "pause_left_ms:%" PRId64 "\r\n",
                    client_pause_until_ms(shard) - i->now_us / US_PER_MS);

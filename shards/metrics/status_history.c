@@ -12,6 +12,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"

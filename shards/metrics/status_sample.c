@@ -5,6 +5,8 @@
 #include "shards/metrics/status_sample.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
 #include "shards/gate/gate.h"
 #include "shards/stats/error_codes.h"
 

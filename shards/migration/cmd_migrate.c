@@ -6,6 +6,7 @@
  *   I1  shard_conn.migrate_job changes only while no command is in flight, so the handler may read it on any shard. */
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/cluster.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
 #include "shards/migration/migrate_internal.h"
@@ -42,7 +43,7 @@ static struct migrate_job *add_job(struct shard *shard, struct conn *conn, struc
         .queued_argv = shard_conn_of(conn)->is_queueing ? argv : NULL,
     };
     key_transfer_init(&job->transfer, &options, shard->engine.hash_seed);
-    job->transfer.is_asking = shard->engine.config->cluster_enabled;
+    job->transfer.is_asking = config_cluster(shard->engine.config)->cluster_enabled;
     if (last != NULL)
         last->next = job;
     return job;

@@ -1,5 +1,6 @@
 /* cmd_slot_trim.c: the commands that delete the keys of whole slots. They run on every shard. */
 #include "core/base/mem.h"
+#include "core/config/sections/cluster.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/cmd.h"
 #include "shards/migration/slot_internal.h"
@@ -20,7 +21,8 @@ static void command_free(struct exec_task *task) {
 /* Deletes this shard's keys in the slots, in time slices if the command can be deferred. Later commands of the
  * connection wait for the reply (route.c), so the keys that they write survive. */
 static void trim_and_reply(struct exec *x, const struct slot_set *slots) {
-    if (!exec_can_defer(x) || x->engine->is_replaying || !x->engine->config->cluster_enabled) {
+    if (!exec_can_defer(x) || x->engine->is_replaying ||
+        !config_cluster(x->engine->config)->cluster_enabled) {
         hidden_slots_trim_now(x->engine, slots);
         resp_ok(x->out);
         return;
@@ -50,7 +52,7 @@ void cmd_trimslots(struct exec *x) {
     struct slot_set slots;
     char error[SLOT_TASK_ERROR_SIZE];
     int64_t count;
-    if (!x->engine->config->cluster_enabled && !exec_is_replay(x))
+    if (!config_cluster(x->engine->config)->cluster_enabled && !exec_is_replay(x))
         resp_err(x->out, REPLY_ERR_CLUSTER_OFF);
     else if (!bytes_is_word(x->argv[1], "ranges"))
         resp_errorf(x->out, "ERR missing ranges argument");

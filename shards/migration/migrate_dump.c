@@ -5,6 +5,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/snapshots.h"
 #include "shards/migration/migrate_internal.h"
 
 #include <endian.h>
@@ -61,7 +62,7 @@ static bool step_key(struct shard *shard, struct dump *dump, struct transfer_key
     size_t from = key->payload.len;
     if (from == 0 && !begin_key(shard, dump, key))
         return true;
-    rdb_writer_init(&w, &key->payload, shard->engine.config->rdbcompression);
+    rdb_writer_init(&w, &key->payload, config_snapshots(shard->engine.config)->rdbcompression);
     bool is_complete = rdb_saver_step(&dump->saver, &w, STEP_BYTES);
     if (is_complete)
         rdb_writer_raw(&w, &(uint16_t){htole16(version_of(dump->saver.type))}, sizeof(uint16_t));

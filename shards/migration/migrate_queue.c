@@ -2,6 +2,8 @@
  *
  * Jobs run concurrently, each on its own connection. One that shares a key with an older job waits for it. */
 #include "core/base/mem.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/tls.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/migration/migrate_internal.h"
 #include "shards/runtime/cycles.h"
@@ -280,8 +282,8 @@ void migrate_queue__run(struct shard *shard) {
     if (LIKELY(link_is_empty(&queue->jobs) && queue->idle_count == 0))
         return;
     queue->sockets.io = shard->io;
-    queue->sockets.tls = shard->server->config->tls_cluster ? shard->server->tls : NULL;
-    queue->sockets.source_ip = shard->server->config->bind_source_addr;
+    queue->sockets.tls = config_tls(shard->server->config)->tls_cluster ? shard->server->tls : NULL;
+    queue->sockets.source_ip = config_network(shard->server->config)->bind_source_addr;
     outbound_flush(&queue->sockets);
     close_idle_sockets(shard, queue);
     LINK_FOR_EACH_SAFE (struct migrate_job, job, &queue->jobs, link)

@@ -2,6 +2,7 @@
 #include "shards/migration/migration.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/cluster.h"
 #include "shards/migration/migrate_internal.h"
 #include "shards/migration/slot_internal.h"
 
@@ -11,7 +12,7 @@ void migration_init(struct shard *shard) {
     link_init_head(&local->outputs);
     if (shard->index == 0)
         local->queue = migrate_queue__new(shard);
-    if (shard->index == 0 && shard->engine.config->cluster_enabled) {
+    if (shard->index == 0 && config_cluster(shard->engine.config)->cluster_enabled) {
         local->tasks = mem_zalloc(sizeof *local->tasks);
         link_init_head(&local->tasks->replies);
     }

@@ -16,6 +16,8 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/command/command_names.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/replication.h"
 #include "core/exec/hidden_slots.h"
 #include "core/search/catalog/search_definitions.h"
 #include "shards/migration/slot_internal.h"
@@ -259,7 +261,7 @@ static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
     exporter->sent_bytes += (int64_t)out.len;
     if (task->state == SLOT_TASK_SEND_STREAM && is_current && exporter->acked_bytes >= 0 &&
         exporter->sent_bytes - exporter->acked_bytes <=
-            (int64_t)shard->engine.config->cluster_slot_migration_handoff_max_lag_bytes)
+            (int64_t)config_cluster(shard->engine.config)->cluster_slot_migration_handoff_max_lag_bytes)
         set_state(shard, exporter, SLOT_TASK_HANDOFF);
     if (task->state == SLOT_TASK_HANDOFF && advance_handoff(shard, exporter) && is_current) {
         slot_task_put_command(&out, "STREAM-EOF", 0);
@@ -276,16 +278,17 @@ static const char *find_fault(const struct shard *shard, const struct slot_expor
     const struct config *config = shard->engine.config;
     enum slot_task_state state = exporter->task->state;
     int64_t now_ms = migration__now_ms(shard), waited_ms = now_ms - exporter->state_ms;
-    if (state >= SLOT_TASK_HANDOFF && waited_ms > config->cluster_slot_migration_write_pause_timeout)
+    if (state >= SLOT_TASK_HANDOFF &&
+        waited_ms > config_cluster(config)->cluster_slot_migration_write_pause_timeout)
         return "the destination did not claim the slots within cluster-slot-migration-write-pause-timeout";
     if (state == SLOT_TASK_STREAM_EOF) /* I2 */
         return NULL;
     if (exporter->main.is_closed || (exporter->snapshot.is_closed && state == SLOT_TASK_SEND_BULK_AND_STREAM))
         return "the destination closed the connection";
-    if ((now_ms - exporter->ack_ms) / MS_PER_S > config->repl_timeout)
+    if ((now_ms - exporter->ack_ms) / MS_PER_S > config_replication(config)->repl_timeout)
         return "no progress within repl-timeout";
     if (state == SLOT_TASK_SEND_STREAM &&
-        waited_ms > config->cluster_slot_migration_sync_buffer_drain_timeout)
+        waited_ms > config_cluster(config)->cluster_slot_migration_sync_buffer_drain_timeout)
         return "the destination did not catch up within cluster-slot-migration-sync-buffer-drain-timeout";
     return exporter->tap == NULL ? NULL : repl_tap_find_fault(shard, exporter->tap);
 }

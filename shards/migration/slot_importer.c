@@ -12,6 +12,9 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/tls.h"
 #include "net/outbound.h"
 #include "shards/durability/aof.h"
 #include "shards/gate/gate.h"
@@ -93,7 +96,8 @@ static void note_count(const struct shard *shard, struct slot_importer *importer
 
 static void presize(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
     const struct slot_importer *importer = input;
-    uint64_t keys = importer->expected_keys[shard->index], limit_bytes = shard->engine.config->maxmemory;
+    uint64_t keys = importer->expected_keys[shard->index],
+             limit_bytes = config_memory(shard->engine.config)->maxmemory;
     keys = MIN_OF(keys, PRESIZE_KEYS_MAX);
     if (keys != 0 &&
         (limit_bytes == 0 || keys * PRESIZE_KEY_BYTES <= limit_bytes / shard->server->shard_count))
@@ -206,7 +210,7 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     shard->server->hooks->get_cluster_secret(shard->server, secret);
     slot_import_init(&importer->import, task, secret, migration__now_ms(shard));
     importer->source = *source;
-    bool is_tls = shard->server->config->tls_replication;
+    bool is_tls = config_tls(shard->server->config)->tls_replication;
     importer->source_port = is_tls ? source->tls_port : source->port;
     importer->set =
         (struct outbound_set){.io = shard->io, .ops = &ops, .tls = is_tls ? shard->server->tls : NULL};
@@ -269,7 +273,7 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
         slot_import_poll(import, shard->engine.config, migration__now_ms(shard));
     if (slot_task_has_ended(import->task))
         return try_end_import(shard, importer, is_idle);
-    importer->set.source_ip = shard->server->config->bind_source_addr;
+    importer->set.source_ip = config_network(shard->server->config)->bind_source_addr;
     run_socket(importer, &importer->sockets[SLOT_IMPORT_MAIN], STREAM_BUFFER_BYTES);
     run_socket(importer, &importer->sockets[SLOT_IMPORT_SNAPSHOT], SNAPSHOT_BUFFER_BYTES);
     outbound_flush(&importer->set);

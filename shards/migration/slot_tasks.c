@@ -3,6 +3,7 @@
  * Both sides learn of success from the cluster view. As in Redis, the destination repeats a failed attempt under the
  * same ID until the task is canceled, and tasks do not survive a restart. */
 #include "core/base/mem.h"
+#include "core/config/sections/cluster.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/replication/repl_tap.h"
 #include "shards/request/deferred.h"
@@ -52,7 +53,8 @@ struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *t
 }
 
 static void archive(struct shard *shard, struct slot_tasks *tasks) {
-    size_t count_max = (size_t)shard->engine.config->cluster_slot_migration_max_archived_tasks;
+    size_t count_max =
+        (size_t)config_cluster(shard->engine.config)->cluster_slot_migration_max_archived_tasks;
     tasks->current->end_ms = shard->engine.now_ms;
     DYNARRAY_PUSH(&tasks->archive, *tasks->current);
     if (tasks->archive.count > count_max) {

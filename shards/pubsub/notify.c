@@ -13,6 +13,8 @@
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/monitoring.h"
 #include "core/exec/field_event.h"
 #include "net/conn.h"
 #include "shards/pubsub/publish_txn.h"
@@ -117,7 +119,7 @@ static void notify_message(struct shard *shard, const struct notify_channel *cha
 
 /* Calls notify_message for each message of the event. */
 static void notify_messages(struct shard *shard, const struct key_event *e, struct shard_set *found) {
-    unsigned wanted = shard->engine.config->notify_keyspace_events;
+    unsigned wanted = config_monitoring(shard->engine.config)->notify_keyspace_events;
     if (e->fields.len == 0)
         wanted &= ~(unsigned)CONFIG_NOTIFY_SUBKEY_CHANNELS;
     for (const struct notify_channel *c = notify_channels; c < notify_channels + COUNT_OF(notify_channels);
@@ -134,8 +136,8 @@ static void notify_messages(struct shard *shard, const struct key_event *e, stru
 }
 
 static void notify_deliver(struct shard *shard, const struct key_event *e) {
-    shard->pubsub->skips_ports =
-        shard->engine.config->shard_ports && shard_of_key(shard->server, e->key) != shard->index;
+    shard->pubsub->skips_ports = config_basalt(shard->engine.config)->shard_ports &&
+                                 shard_of_key(shard->server, e->key) != shard->index;
     shard->pubsub->event = e->name;
     notify_messages(shard, e, NULL);
     shard->pubsub->event = NULL;
@@ -297,7 +299,7 @@ void notify_release_held(const struct undo *undo) {
 /* engine_ops.on_event */
 static void notify_on_event(void *ctx, const struct key_event *event) {
     struct shard *shard = ctx;
-    unsigned wanted = shard->engine.config->notify_keyspace_events;
+    unsigned wanted = config_monitoring(shard->engine.config)->notify_keyspace_events;
     if (!(wanted & notify_flag(event->event_class)) || shard->engine.is_replaying)
         return;
     if (UNLIKELY(shard->undo != NULL))
@@ -307,7 +309,7 @@ static void notify_on_event(void *ctx, const struct key_event *event) {
 }
 
 void notify_configure(struct shard *shard) {
-    unsigned wanted = shard->engine.config->notify_keyspace_events;
+    unsigned wanted = config_monitoring(shard->engine.config)->notify_keyspace_events;
     unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT | CONFIG_NOTIFY_SUBKEY_CHANNELS;
     bool is_on = (wanted & channels) && (wanted & ~channels);
     shard->engine.ops.on_event = is_on ? notify_on_event : NULL;

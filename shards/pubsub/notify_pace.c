@@ -6,6 +6,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/clients.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/server.h"
 
@@ -25,7 +26,7 @@ static uint64_t lower_to_limit(uint64_t bytes, uint64_t limit_bytes) {
 
 void notify_pace_note_delivered(struct shard *shard, const struct conn *subscriber, const char *event) {
     const struct config_output_limit *limit =
-        &shard->engine.config->client_output_buffer_limit.of[CONFIG_CLASS_PUBSUB];
+        &config_clients(shard->engine.config)->client_output_buffer_limit.of[CONFIG_CLASS_PUBSUB];
     /* conn_output_bytes is not used, because during a visit the socket belongs to another thread. */
     size_t bytes = subscriber->waiting.bytes + buf_size(&subscriber->out) + subscriber->order.stored_bytes;
     if (bytes >= lower_to_limit(lower_to_limit(LAG_BYTES, limit->hard_bytes), limit->soft_bytes) &&

@@ -18,6 +18,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/clients.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/runtime/server.h"
@@ -356,7 +357,7 @@ static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
 }
 
 void tracking_enforce_limit(struct shard *shard) {
-    uint64_t max = (uint64_t)shard->engine.config->tracking_table_max_keys;
+    uint64_t max = (uint64_t)config_clients(shard->engine.config)->tracking_table_max_keys;
     uint64_t share = max / shard->server->shard_count;
     uint64_t own = shard->tracking->table.keys.count;
     if (LIKELY(max == 0 || own <= share))

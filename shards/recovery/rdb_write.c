@@ -6,6 +6,7 @@
 
 #include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
+#include "core/config/sections/snapshots.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
@@ -31,8 +32,10 @@ struct engine_writer {
 void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, const struct config *config,
                      struct rdb_file_info info, const struct engine *engine) {
     struct rdb_writer w;
-    *file = (struct rdb_write_file){
-        .fs = fs, .fd = fd, .is_compressing = config->rdbcompression, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    *file = (struct rdb_write_file){.fs = fs,
+                                    .fd = fd,
+                                    .is_compressing = config_snapshots(config)->rdbcompression,
+                                    .mutex = PTHREAD_MUTEX_INITIALIZER};
     rdb_writer_init(&w, &file->head, false);
     struct buf indexes = {0};
     search_persist_save(engine, &indexes);

@@ -34,6 +34,8 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/snapshots.h"
 #include "core/io/io_sim.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/aof/aof_dir.h"
@@ -69,10 +71,10 @@ struct recovery *recovery_new(struct server *server) {
     r->server = server;
     r->threads = server->shard_count;
     r->config = config_clone(server->config);
-    r->is_aof = server->config->appendonly;
+    r->is_aof = config_aof(server->config)->appendonly;
     r->what = r->is_aof ? "The AOF" : "The snapshot";
-    r->location = (struct manifest_location){recovery_fs(server), server->config->appenddirname,
-                                             server->config->appendfilename};
+    r->location = (struct manifest_location){recovery_fs(server), config_aof(server->config)->appenddirname,
+                                             config_aof(server->config)->appendfilename};
     pthread_barrier_init(&r->barrier, NULL, r->threads);
     return r;
 }
@@ -94,9 +96,9 @@ void recovery_free(struct recovery *r) {
 bool recovery_is_needed(const struct server *server) {
     struct io_fs *fs = recovery_fs(server);
     int fd;
-    if (server->config->appendonly)
+    if (config_aof(server->config)->appendonly)
         return true;
-    enum err e = io_fs_open(fs, server->config->dbfilename, O_RDONLY, 0, &fd);
+    enum err e = io_fs_open(fs, config_snapshots(server->config)->dbfilename, O_RDONLY, 0, &fd);
     if (e == ERR_OK)
         io_fs_close(fs, fd);
     return e != ERR_NOTFOUND;
@@ -132,22 +134,23 @@ static void recovery_on_single_file(void *ctx, const char *file) {
 
 void recovery_report_unused_aof(struct server *server) {
     const struct config *config = server->config;
-    struct aof_search parts = {.own_name = config->appendfilename}, single = parts;
-    enum err e = io_fs_list(recovery_fs(server), config->appenddirname, recovery_on_manifest, &parts);
+    struct aof_search parts = {.own_name = config_aof(config)->appendfilename}, single = parts;
+    enum err e =
+        io_fs_list(recovery_fs(server), config_aof(config)->appenddirname, recovery_on_manifest, &parts);
     if (e != ERR_OK && e != ERR_NOTFOUND)
         return;
     if (!parts.has_own && io_fs_list(recovery_fs(server), ".", recovery_on_single_file, &single) != ERR_OK)
         return;
     bool has_own = parts.has_own || single.has_own;
     const char *other = parts.other[0] != '\0' ? parts.other : single.other;
-    if (!config->appendonly && has_own)
+    if (!config_aof(config)->appendonly && has_own)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "The AOF in %s is not loaded. To use it, restart with appendonly yes",
-                   parts.has_own ? config->appenddirname : config->appendfilename);
-    else if (config->appendonly && !has_own && other[0] != '\0')
+                   parts.has_own ? config_aof(config)->appenddirname : config_aof(config)->appendfilename);
+    else if (config_aof(config)->appendonly && !has_own && other[0] != '\0')
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "The AOF in %s is not loaded. To use it, restart with appendfilename %s",
-                   other == parts.other ? config->appenddirname : other, other);
+                   other == parts.other ? config_aof(config)->appenddirname : other, other);
 }
 
 void recovery_set_serving(struct recovery *r) {
@@ -293,7 +296,8 @@ static void recovery_prepare(struct recovery *r) {
     atomic_store(&r->server->loading->skipped, 0);
     if (!r->is_aof) {
         r->initial_engine_count = r->threads;
-        recovery__rdb_open(r, r->checked_file ? r->checked_file : r->server->config->dbfilename, false);
+        recovery__rdb_open(
+            r, r->checked_file ? r->checked_file : config_snapshots(r->server->config)->dbfilename, false);
     } else if (r->checked_file) {
         recovery__redis_find(r);
     } else {

@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/config/sections/aof.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"
 #include "shards/recovery/loading.h"
@@ -113,7 +114,7 @@ static bool recovery_check_closed(struct recovery *r) {
 static bool recovery_accept_cut(struct recovery *r, enum err e, unsigned k, const char *why) {
     char path[MANIFEST_PATH_MAX], longer[RECOVERY_WHY_MAX + 64];
     recovery__path(r, k, path);
-    r->is_short = e == ERR_TRUNCATED && r->config->aof_load_truncated;
+    r->is_short = e == ERR_TRUNCATED && config_aof(r->config)->aof_load_truncated;
     snprintf(longer, sizeof longer, "%s%s", why, e == ERR_TRUNCATED ? ", and aof-load-truncated is no" : "");
     if (r->is_short)
         logger_log(
@@ -163,7 +164,7 @@ static bool recovery_cut_open(struct recovery *r) {
 /* A torn tail is an error with aof-load-truncated no. */
 static bool recovery_allows_tails(struct recovery *r) {
     char why[RECOVERY_WHY_MAX];
-    for (unsigned k = 0; k < r->segment_count && !r->config->aof_load_truncated; k++) {
+    for (unsigned k = 0; k < r->segment_count && !config_aof(r->config)->aof_load_truncated; k++) {
         const struct segment_scan *scan = &r->segments[k].scan;
         if (scan->end == scan->size)
             continue;

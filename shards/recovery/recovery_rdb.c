@@ -5,6 +5,9 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "core/search/catalog/search_persist.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
@@ -141,7 +144,8 @@ static void rdb_on_empty(void *ctx, struct bytes key) {
     if (atomic_fetch_add(&r->rdb->empty_logged, 1) >= EMPTY_LOGGED_MAX)
         return;
     buf_init(&name);
-    rdb_file_put_name(&name, r->config->hide_user_data_from_log ? BYTES_LIT("[hidden]") : key);
+    rdb_file_put_name(&name,
+                      config_process(r->config)->hide_user_data_from_log ? BYTES_LIT("[hidden]") : key);
     logger_log(&r->server->logger, LOGLEVEL_WARNING,
                "The RDB file has a value without elements: skipping empty key: %.*s", (int)name.len,
                name.len ? name.ptr : "");
@@ -178,7 +182,8 @@ void recovery__rdb_begin(struct recovery *r) {
         .engines = r->engines,
         .engine_count = r->engine_count,
         .thread_count = r->is_single_thread ? 1 : r->threads,
-        .keeps_expired = r->rdb->is_base || r->config->replicaof.count != 0 || r->is_check,
+        .keeps_expired =
+            r->rdb->is_base || config_replication(r->config)->replicaof.count != 0 || r->is_check,
         .skips_unloadable = recovery__skips(r),
         .discards_values = r->is_check && !r->is_aof,
         .ctx = r,
@@ -205,7 +210,7 @@ void recovery__rdb_verify(struct recovery *r) {
         rdb_fail(r, rdb->path, result->why);
         return;
     }
-    bool is_valid = result->is_checksum_valid || !server->config->rdbchecksum;
+    bool is_valid = result->is_checksum_valid || !config_snapshots(server->config)->rdbchecksum;
     if (rdb->has_expectation)
         is_valid &= rdb->size == rdb->expected_bytes && result->checksum_stored == rdb->expected_crc;
     r->rdb_end = result->end;

@@ -13,6 +13,9 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/snapshots.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/redis_replay.h"
 #include "shards/recovery/loading.h"
@@ -90,7 +93,8 @@ void recovery__redis_find(struct recovery *r) {
     if (r->checked_file)
         redis_files_single(r->checked_file, &redis->files);
     else
-        e = redis_files_find(&r->location, r->server->config->dbfilename, &redis->files, why, sizeof why);
+        e = redis_files_find(&r->location, config_snapshots(r->server->config)->dbfilename, &redis->files,
+                             why, sizeof why);
     if (e != ERR_OK)
         recovery__fail(r, r->location.dir, why);
     if (e != ERR_OK || redis->files.kind == REDIS_FILES_NONE ||
@@ -154,7 +158,7 @@ static bool redis_check_result(struct recovery *r, const char *path, bool is_las
                      aof->valid, is_last ? "" : ". Restore a backup");
         break;
     case REDIS_AOF_TORN:
-        if (is_last && r->server->config->aof_load_truncated) {
+        if (is_last && config_aof(r->server->config)->aof_load_truncated) {
             logger_log(logger, LOGLEVEL_WARNING,
                        "%s ends in the middle of a command or transaction: the data after offset %" PRIu64
                        " is ignored",
@@ -230,7 +234,7 @@ void recovery__redis_begin(struct recovery *r) {
     struct recovery_redis *redis = r->redis;
     const struct config *config = r->server->config;
     struct number_search search = {r->location.name, 0};
-    struct rdb_file_info info = {.redis_version = config->redis_version,
+    struct rdb_file_info info = {.redis_version = config_basalt(config)->redis_version,
                                  .created_s = r->server->shards[0]->engine.now_ms / MS_PER_S,
                                  .is_aof_base = true};
     enum err e = io_fs_list(r->location.fs, r->location.dir, redis_on_name, &search);

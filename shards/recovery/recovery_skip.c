@@ -9,6 +9,7 @@
  *   I3  The position in the replication stream is not restored (recovery_finish), so a full sync follows, whether this
  *       server is the primary or a replica.
  *   I4  The files are written anew, so that a later start needs no option. Until then each start skips these items. */
+#include "core/config/sections/snapshots.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"
 #include "shards/durability/aof_rewrite.h"
@@ -26,7 +27,7 @@ static uint64_t count_skipped(const struct recovery *r) {
 }
 
 bool recovery__skips(const struct recovery *r) {
-    return r->config->load_error_behavior == LOAD_ERROR_SKIP;
+    return config_snapshots(r->config)->load_error_behavior == LOAD_ERROR_SKIP;
 }
 
 /* ---- skipping ---- */
@@ -133,7 +134,7 @@ static void keep_aof(struct recovery *r) {
 void recovery__keep_originals(struct recovery *r) {
     r->has_kept_originals = true;
     if (r->has_snapshot)
-        (void)keep_file(r, r->config->dbfilename);
+        (void)keep_file(r, config_snapshots(r->config)->dbfilename);
     else if (r->redis == NULL)
         keep_aof(r);
 }

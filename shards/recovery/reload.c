@@ -10,6 +10,8 @@
 #include "shards/recovery/reload.h"
 
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
 #include "core/io/io_fs_at.h"
 #include "persist/aof/aof_dir.h"
 #include "shards/durability/aof.h"
@@ -30,7 +32,7 @@ static bool reload_is_aof_elsewhere(const struct server *server) {
     char path[MANIFEST_PATH_MAX], why[MANIFEST_PATH_MAX];
     int fd;
     struct manifest_location location;
-    if (aof_rewrite_resolve(server, server->config->dir, path, &location) != ERR_OK)
+    if (aof_rewrite_resolve(server, config_process(server->config)->dir, path, &location) != ERR_OK)
         return true;
     if (!io_fs_is_real(location.fs))
         return false;
@@ -45,14 +47,15 @@ static const char *reload_check(const struct exec *x, bool is_snapshot) {
     struct shard *shard = x->host;
     struct server *server = shard->server;
     bool is_disabling = atomic_load(&server->aof->closing_count) != 0;
-    bool has_aof = server->config->appendonly ? aof_rewrite_has_aof(shard) : server->rewrite->is_standalone;
+    bool has_aof =
+        config_aof(server->config)->appendonly ? aof_rewrite_has_aof(shard) : server->rewrite->is_standalone;
     if (x->engine->is_replica)
         return "ERR Cannot reload data on a replica";
     if (x->is_nested)
         return "ERR Cannot reload data inside a transaction or script";
     if (!is_snapshot && (is_disabling || !has_aof))
         return "ERR There is no AOF to load: appendonly is no";
-    if (is_snapshot && (is_disabling || server->config->appendonly))
+    if (is_snapshot && (is_disabling || config_aof(server->config)->appendonly))
         return "ERR Cannot load an RDB file while appendonly is yes";
     if (is_snapshot && !recovery_is_needed(server))
         return "ERR Error trying to load the RDB dump, check server logs.";
@@ -60,7 +63,7 @@ static const char *reload_check(const struct exec *x, bool is_snapshot) {
         return "ERR A snapshot is being taken, try again when it is complete";
     if (gate_aof_fault(server) != ERR_OK)
         return "ERR The AOF is incomplete because of a write error";
-    if (server->config->appendonly && reload_is_aof_elsewhere(server))
+    if (config_aof(server->config)->appendonly && reload_is_aof_elsewhere(server))
         return "ERR The AOF directory has been deleted or replaced, try again after BGREWRITEAOF";
     return NULL;
 }
@@ -151,7 +154,7 @@ static bool reload_data(struct shard *shard) {
         server->recovery = recovery_new(server);
         recovery_set_serving(server->recovery);
         function_store_flush(server->functions);
-        if (!server->reload->is_snapshot && !server->config->appendonly)
+        if (!server->reload->is_snapshot && !config_aof(server->config)->appendonly)
             recovery_set_read_only_aof(server->recovery);
     }
     loading_barrier(shard);

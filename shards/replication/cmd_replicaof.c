@@ -1,4 +1,5 @@
 /* cmd_replicaof.c: REPLICAOF, SLAVEOF and FAILOVER, on shard 0. */
+#include "core/config/sections/cluster.h"
 #include "core/handlers/cmd.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/deferred.h"
@@ -37,7 +38,7 @@ bool replication_admit_promotion(const struct server *server, struct resp_out *o
 
 /* REPLICAOF host port | NO ONE. Inside EXEC it cannot wait for the new role, but later writes do. */
 void cmd_replicaof(struct exec *x) {
-    if (x->engine->config->cluster_enabled) {
+    if (config_cluster(x->engine->config)->cluster_enabled) {
         resp_errorf(x->out, "ERR REPLICAOF not allowed in cluster mode.");
         return;
     }
@@ -117,7 +118,7 @@ static const char *find_failover_error(const struct server *server, const struct
 
 /* FAILOVER [TO host port [FORCE]] [TIMEOUT milliseconds] | ABORT */
 void cmd_failover(struct exec *x) {
-    if (x->engine->config->cluster_enabled) {
+    if (config_cluster(x->engine->config)->cluster_enabled) {
         resp_errorf(x->out,
                     "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.");
         return;

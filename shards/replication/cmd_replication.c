@@ -2,6 +2,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
@@ -91,7 +92,7 @@ static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) 
     set_default_host(&link->peer, conn->addr);
     conn->client_class = CONFIG_CLASS_REPLICA;
     shard_conn_of(conn)->is_exempt_from_pause = true;
-    if (x->engine->config->repl_disable_tcp_nodelay)
+    if (config_replication(x->engine->config)->repl_disable_tcp_nodelay)
         io_stream_enable_nagle(shard->io, &conn->stream);
 
     struct repl_session *session = mem_alloc(sizeof *session);

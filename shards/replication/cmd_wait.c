@@ -5,6 +5,7 @@
  * that is durable in every segment (aof_epoch.h). Inside EXEC or a script they cannot block; they make it a global
  * transaction and count the replicas that are up to date. */
 #include "core/base/min_max.h"
+#include "core/config/sections/aof.h"
 #include "core/handlers/cmd.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
@@ -90,7 +91,7 @@ static void reply_acks(struct resp_out *out, bool is_on_disk, int64_t replicas) 
 }
 
 static bool is_aof_disabled(const struct shard *shard, const struct blocked_client *w) {
-    return int_arg(w, 1) != 0 && !shard->engine.config->appendonly;
+    return int_arg(w, 1) != 0 && !config_aof(shard->engine.config)->appendonly;
 }
 
 static bool disk_is_enough(const struct shard *shard, const struct blocked_client *w) {
@@ -130,7 +131,7 @@ void cmd_waitaof(struct exec *x) {
     int64_t local, replicas, timeout_ms;
     if (!parse_waitaof(x, &local, &replicas, &timeout_ms) || refuse_on_replica(x, "WAITAOF"))
         return;
-    bool has_aof = x->engine->config->appendonly;
+    bool has_aof = config_aof(x->engine->config)->appendonly;
     bool is_on_disk = aof_epoch_is_durable(server, 0);
     if (local != 0 && !has_aof)
         reply_aof_disabled(x->out);

@@ -14,6 +14,7 @@
 
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/config/sections/replication.h"
 #include "shards/durability/commit.h"
 #include "shards/replication/repl_witness.h"
 #include "shards/replication/replica_internal.h"
@@ -200,13 +201,13 @@ bool repl_commit__check(struct shard *shard) {
 void repl_commit_tick(struct shard *shard) {
     if (is_holding(shard, COMMIT_REPLICAS))
         pending_replies_expire(shard, now_ms_above_zero(shard),
-                               shard->engine.config->min_replicas_ack_timeout);
+                               config_replication(shard->engine.config)->min_replicas_ack_timeout);
 }
 
 /* `is_inherited`: the data may hold writes that were never acknowledged, and that the next failover would lose. */
 static void switch_acks(struct shard *shard, bool is_inherited) {
     struct repl_commit *local = shard->replication->commit;
-    bool is_wanted = local->is_leading && shard->engine.config->min_replicas_to_ack != 0;
+    bool is_wanted = local->is_leading && config_replication(shard->engine.config)->min_replicas_to_ack != 0;
     if (is_wanted == is_holding(shard, COMMIT_REPLICAS))
         return;
     if (is_wanted) {
@@ -345,7 +346,7 @@ static void advance_acked(struct shard *shard) {
     struct server *server = shard->server;
     const struct config *config = shard->engine.config;
     struct mark_array *ends = &server->primary->goals->ends[GOAL_ACKED];
-    int needed = config->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
+    int needed = config_replication(config)->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
     uint64_t round = 0;
     while (ends->count != 0 && count_acking_replicas(server, (int64_t)ends->items[0].end) >= needed)
         round = take_marks(ends, UINT64_MAX, ends->items[0].end).round;
@@ -359,9 +360,9 @@ static void advance_acked(struct shard *shard) {
 static bool is_overdue(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     const struct mark_array *ends = &shard->server->primary->goals->ends[GOAL_ACKED];
-    return config->min_replicas_to_ack != 0 && ends->count != 0 &&
+    return config_replication(config)->min_replicas_to_ack != 0 && ends->count != 0 &&
            io_now_ns(shard->io) - ends->items[0].since_ns >
-               (int64_t)config->min_replicas_ack_timeout * NS_PER_MS;
+               (int64_t)config_replication(config)->min_replicas_ack_timeout * NS_PER_MS;
 }
 
 void repl_commit__note_round(struct shard *shard) {
@@ -371,7 +372,7 @@ void repl_commit__note_round(struct shard *shard) {
         return;
     struct mark mark = {primary->merged_round, (uint64_t)primary->backlog.write_end, io_fresh_ns(shard->io)};
     add_mark(&ends[GOAL_SENT], mark);
-    if (shard->engine.config->min_replicas_to_ack == 0)
+    if (config_replication(shard->engine.config)->min_replicas_to_ack == 0)
         ends[GOAL_ACKED].count = 0; /* another shard may have the setting already, and wait for this round */
     else
         repl_wait__need_acks(primary);
@@ -382,7 +383,7 @@ void repl_commit__run(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_primary *primary = server->primary;
     struct repl_goals *goals = primary->goals;
-    if (shard->engine.config->min_replicas_to_ack != 0)
+    if (config_replication(shard->engine.config)->min_replicas_to_ack != 0)
         advance_acked(shard);
     else if (goals->ends[GOAL_ACKED].count != 0) /* not overdue when the setting is turned on */
         goals->ends[GOAL_ACKED].items[0].since_ns = io_now_ns(shard->io);
@@ -396,6 +397,7 @@ void repl_commit__run(struct shard *shard) {
     else if (is_overdue(shard))
         set_acking_replicas(server, 0);
     else if (!repl_witness__is_regrouping(shard) ||
-             atomic_load(&server->acking_replicas) < shard->engine.config->min_replicas_to_ack)
+             atomic_load(&server->acking_replicas) <
+                 config_replication(shard->engine.config)->min_replicas_to_ack)
         set_acking_replicas(server, count_acking_replicas(server, INT64_MIN));
 }

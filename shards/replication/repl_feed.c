@@ -8,6 +8,7 @@
 #include "cluster/replication/repl_handshake.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
 #include "shards/gate/gate.h"
@@ -40,7 +41,7 @@ static void offer(struct exec *x, struct repl_link *link) {
     char secret[RUN_ID_CHARS + 1] = "";
     repl_feed__free(link->feeds);
     link->feeds = NULL;
-    if (!x->engine->config->repl_shard_streams || link_is_linked(&link->link)) {
+    if (!config_replication(x->engine->config)->repl_shard_streams || link_is_linked(&link->link)) {
         resp_ok(x->out);
         return;
     }

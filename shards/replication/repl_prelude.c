@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/replication.h"
 #include "shards/durability/snapshot.h"
 #include "shards/replication/repl_feed_internal.h"
 #include "shards/replication/repl_internal.h"
@@ -246,7 +247,7 @@ void repl_prelude__run(struct shard *shard, struct repl_feed *feed) {
         advance(shard, feed);
     else if (feed->stalled_ms == 0)
         feed->stalled_ms = now_ms;
-    else if ((now_ms - feed->stalled_ms) / MS_PER_S > shard->engine.config->repl_timeout)
+    else if ((now_ms - feed->stalled_ms) / MS_PER_S > config_replication(shard->engine.config)->repl_timeout)
         repl_feed__fail(shard, feed, "it has not read its snapshot or missed writes within repl-timeout");
     if (feed->has_loan && feed->phase == FEED_RECORDS && !feed->is_reading)
         return_loan(shard, feed);

@@ -8,6 +8,8 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/replication.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/output_limit.h"
 #include "shards/replication/repl_witness.h"
@@ -127,11 +129,12 @@ void repl_primary__drop(struct shard *shard, struct repl_session *session, const
 /* As in Redis, bytes that the backlog keeps anyway do not reach the hard limit. */
 static bool is_over_limit(const struct shard *shard, struct repl_session *session, int64_t now_ms) {
     const struct config *config = shard->engine.config;
-    struct config_output_limit limit = config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA];
+    struct config_output_limit limit =
+        config_clients(config)->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA];
     if (!repl_replica_needs_stream(&session->replica))
         return false;
-    if (limit.hard_bytes != 0 && limit.hard_bytes <= config->repl_backlog_size)
-        limit.hard_bytes = config->repl_backlog_size + 1;
+    if (limit.hard_bytes != 0 && limit.hard_bytes <= config_replication(config)->repl_backlog_size)
+        limit.hard_bytes = config_replication(config)->repl_backlog_size + 1;
     int64_t lag_bytes = repl_replica_lag_bytes(&session->replica, &shard->server->primary->backlog, now_ms);
     size_t unsent_bytes = repl_feed__unsent_bytes(session);
     return output_limit_is_over(&limit, MAX_OF(unsent_bytes, (size_t)lag_bytes), now_ms,
@@ -151,7 +154,7 @@ static bool needs_redis_8_8(const struct repl_primary *primary, const struct rep
 
 static void serve(struct shard *shard, struct repl_session *session, int64_t now_ms) {
     struct repl_primary *primary = shard->server->primary;
-    int64_t timeout_ms = (int64_t)shard->engine.config->repl_timeout * MS_PER_S;
+    int64_t timeout_ms = (int64_t)config_replication(shard->engine.config)->repl_timeout * MS_PER_S;
     if (needs_redis_8_8(primary, &session->replica)) {
         repl_primary__raise_level(shard, session, primary->backlog.end + 1);
         return;
@@ -186,7 +189,7 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
 }
 
 static void trim_backlog(struct repl_primary *primary, const struct config *config) {
-    int64_t keep_from = primary->backlog.end - (int64_t)config->repl_backlog_size;
+    int64_t keep_from = primary->backlog.end - (int64_t)config_replication(config)->repl_backlog_size;
     REPL_EACH_SESSION(session, primary) {
         const struct repl_replica *replica = &session->replica;
         if (repl_replica_needs_stream(replica) && replica->offset < keep_from)
@@ -203,9 +206,9 @@ static void trim_backlog(struct repl_primary *primary, const struct config *conf
 static void count_good_replicas(struct shard *shard, int64_t now_ms) {
     int count = 0;
     REPL_EACH_SESSION(session, shard->server->primary) {
-        count +=
-            session->replica.state == REPL_STATE_ONLINE &&
-            (now_ms - session->replica.alive_ms) / MS_PER_S <= shard->engine.config->min_replicas_max_lag;
+        count += session->replica.state == REPL_STATE_ONLINE &&
+                 (now_ms - session->replica.alive_ms) / MS_PER_S <=
+                     config_replication(shard->engine.config)->min_replicas_max_lag;
     }
     if (count != atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed))
         atomic_store_explicit(&shard->server->good_replicas, count, memory_order_relaxed);
@@ -217,13 +220,14 @@ void repl_primary__run(struct shard *shard) {
     int64_t now_ms = repl_now_ms(shard);
     if (!link_is_empty(&primary->sessions) || primary->is_following) {
         primary->last_replica_ms = now_ms;
-        if (!primary->is_following &&
-            (now_ms - primary->last_ping_ms) / MS_PER_S >= config->repl_ping_replica_period) {
+        if (!primary->is_following && (now_ms - primary->last_ping_ms) / MS_PER_S >=
+                                          config_replication(config)->repl_ping_replica_period) {
             primary->last_ping_ms = now_ms;
             repl_backlog_append(&primary->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
         }
-    } else if (config->repl_backlog_ttl != 0 && !primary->has_tap &&
-               (now_ms - primary->last_replica_ms) / MS_PER_S >= config->repl_backlog_ttl) {
+    } else if (config_replication(config)->repl_backlog_ttl != 0 && !primary->has_tap &&
+               (now_ms - primary->last_replica_ms) / MS_PER_S >=
+                   config_replication(config)->repl_backlog_ttl) {
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                    "Replication backlog freed: no replica within repl-backlog-ttl");
         repl_primary__deactivate(shard, NULL);

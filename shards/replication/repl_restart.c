@@ -6,6 +6,9 @@
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
  *   I3  its logs are on before any key can change or expire. */
+#include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
 #include "persist/aof/aof_repl_state.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
@@ -89,7 +92,7 @@ void replication_save_state(struct server *server) {
     if (!primary->may_save_state || atomic_load(&server->aof->is_lost) ||
         atomic_load(&server->unpropagated.has_writes) || !repl_round__merge_rest(server)) /* I1 */
         return;
-    repl_backlog_trim(backlog, backlog->end - (int64_t)config->repl_backlog_size);
+    repl_backlog_trim(backlog, backlog->end - (int64_t)config_replication(config)->repl_backlog_size);
     struct bytes tail = replica_link__tail(server->replica);
     struct saved_state state = {
         .format = sizeof state, .start = backlog->start, .db = backlog->db, .tail_bytes = tail.len};
@@ -100,7 +103,8 @@ void replication_save_state(struct server *server) {
     buf_put(&data, &state, sizeof state);
     buf_put_bytes(&data, tail);
     (void)repl_backlog_read(backlog, backlog->start, SIZE_MAX, &data);
-    struct manifest_location location = {io_fs_real(), config->appenddirname, config->appendfilename};
+    struct manifest_location location = {io_fs_real(), config_aof(config)->appenddirname,
+                                         config_aof(config)->appendfilename};
     enum err e = aof_repl_state_write(&location, buf_bytes(&data));
     if (e != ERR_OK)
         logger_log(&server->logger, LOGLEVEL_WARNING,
@@ -112,7 +116,8 @@ void replication_save_state(struct server *server) {
 /* ---- starting ---- */
 
 static bool adopt(struct server *server, const char *id, int64_t offset, int64_t db) {
-    if (id[0] == '\0' || offset < 0 || offset > INT64_MAX / 2 || db < 0 || db >= server->config->databases)
+    if (id[0] == '\0' || offset < 0 || offset > INT64_MAX / 2 || db < 0 ||
+        db >= config_process(server->config)->databases)
         return false;
     replica_role__adopt_history(server, id, offset, (int)db);
     return true;

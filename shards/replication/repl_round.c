@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/replication.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/commit.h"
 #include "shards/gate/gate.h"
@@ -242,7 +243,8 @@ static void on_log_report(struct shard *shard, struct message *message) {
     struct repl_primary *primary = shard->server->primary;
     if (report->round > primary->wanted_round) {
         primary->wanted_round = report->round;
-        if (shard->engine.config->min_replicas_to_ack != 0 && report->round > primary->urgent_round)
+        if (config_replication(shard->engine.config)->min_replicas_to_ack != 0 &&
+            report->round > primary->urgent_round)
             primary->urgent_round = report->round;
         repl_wake(shard);
     }

@@ -12,6 +12,10 @@
 #include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "core/io/io_sim.h"
 #include "core/search/schema/search_rdb.h"
 #include "shards/durability/aof_rewrite.h"
@@ -444,14 +448,14 @@ static bool can_join(const struct repl_session *session, const struct repl_sessi
 
 static bool should_stream(const struct server *server, const struct repl_replica *replica) {
     bool prefers_file = replica->is_tool || server->primary->prefers_file[replica->peer.level];
-    return server->config->repl_diskless_sync && replica->peer.has_eof &&
+    return config_replication(server->config)->repl_diskless_sync && replica->peer.has_eof &&
            (!prefers_file || replica->has_file_failed);
 }
 
 static bool is_due(struct shard *shard, const struct repl_session *leader) {
     const struct repl_replica *first = &leader->replica;
     const struct server *server = shard->server;
-    int count = 0, enough = server->config->repl_diskless_sync_max_replicas;
+    int count = 0, enough = config_replication(server->config)->repl_diskless_sync_max_replicas;
     if (first->state != REPL_STATE_WAITING ||
         repl_now_ms(shard) < server->primary->sync_after_ms[first->peer.level])
         return false;
@@ -459,13 +463,14 @@ static bool is_due(struct shard *shard, const struct repl_session *leader) {
         count += can_join(session, leader);
     }
     return !should_stream(server, first) || (enough != 0 && count >= enough) ||
-           (repl_now_ms(shard) - first->attached_ms) / MS_PER_S >= server->config->repl_diskless_sync_delay;
+           (repl_now_ms(shard) - first->attached_ms) / MS_PER_S >=
+               config_replication(server->config)->repl_diskless_sync_delay;
 }
 
 /* A file without keys, as for redis-cli --functions-rdb and --replica, needs no snapshot. */
 static void send_filtered(struct shard *shard, struct repl_session *session) {
     struct server *server = shard->server;
-    struct rdb_file_info info = {.redis_version = server->config->redis_version,
+    struct rdb_file_info info = {.redis_version = config_basalt(server->config)->redis_version,
                                  .created_s = shard->engine.now_ms / MS_PER_S};
     struct snapshot_frame frame;
     struct rdb_writer w;
@@ -507,8 +512,8 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     enum repl_level level = sync->level = first->peer.level;
     sync->is_for_tools = first->is_tool;
     sync->uses_feeds = accepts_blocks(leader);
-    sync->db_count = server->config->databases;
-    sync->may_stream = server->config->repl_diskless_sync && first->peer.has_eof;
+    sync->db_count = config_process(server->config)->databases;
+    sync->may_stream = config_replication(server->config)->repl_diskless_sync && first->peer.has_eof;
     sync->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
     sync->pipe.snapshot.server = server;
     sync->pipe.snapshot.fd = -1;
@@ -524,7 +529,7 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
                                       ? SNAPSHOT_INDEXES_IN_HEADER
                                       : SNAPSHOT_INDEXES_REFUSED;
     sync->pipe.snapshot.is_uncompressed = should_stream(server, first);
-    sync->pipe.snapshot.has_checksum = server->config->rdbchecksum;
+    sync->pipe.snapshot.has_checksum = config_snapshots(server->config)->rdbchecksum;
     sync->pipe.snapshot.on_snapshot_point = on_snapshot_start;
     sync->pipe.snapshot.on_end = on_snapshot_end;
     add_sessions(server, sync, leader);

@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/clients.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_pipe.h"
@@ -22,7 +23,9 @@ struct repl_tap {
 };
 
 static size_t limit_bytes(const struct shard *shard) {
-    return shard->engine.config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
+    return config_clients(shard->engine.config)
+        ->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA]
+        .hard_bytes;
 }
 
 static void on_snapshot_point(struct shard *shard, struct snapshot *snapshot) {

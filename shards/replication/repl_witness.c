@@ -10,6 +10,8 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_enforce.h"
@@ -52,7 +54,7 @@ void repl_witness__init(struct server *server) {
     struct repl_witness *host = server->primary->witness = mem_zalloc(sizeof *host);
     snprintf(host->path, sizeof host->path, "witness-%u.state",
              (uint16_t)config_replication_port(server->config));
-    if (server->config->min_replicas_to_ack == 0 && server->sim == NULL)
+    if (config_replication(server->config)->min_replicas_to_ack == 0 && server->sim == NULL)
         (void)unlink(host->path);
 }
 
@@ -86,8 +88,8 @@ static struct witness_facts gather_facts(const struct shard *shard) {
     const struct replica *replica = server->replica;
     return (struct witness_facts){
         .now_ms = repl_now_ms(shard),
-        .needed = (unsigned)shard->engine.config->min_replicas_to_ack,
-        .absence_ms = (int64_t)shard->engine.config->repl_timeout * MS_PER_S,
+        .needed = (unsigned)config_replication(shard->engine.config)->min_replicas_to_ack,
+        .absence_ms = (int64_t)config_replication(shard->engine.config)->repl_timeout * MS_PER_S,
         .is_supervised = server->gossip != NULL || server->primary->witness->is_supervised,
         .upstream = atomic_load(&server->is_replica) ? hash_address(replica->host, replica->port) : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
@@ -258,7 +260,7 @@ static void report_superseded(struct server *server, bool is_superseded) {
 static bool can_reconnect(const struct server *server, const struct repl_replica *replica) {
     return replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0 &&
            server->primary->backlog.end - replica->ack.applied <=
-               (int64_t)server->config->repl_backlog_size / 2;
+               (int64_t)config_replication(server->config)->repl_backlog_size / 2;
 }
 
 static unsigned count_replicas(const struct server *server) {
@@ -275,14 +277,16 @@ static void make_reconnect(struct shard *shard, struct repl_witness *host, struc
         host->kept.offset = INT64_MAX;
     }
     host->kept.offset = MIN_OF(host->kept.offset, session->replica.ack.applied);
-    host->kept.until_ms = repl_now_ms(shard) + (int64_t)shard->engine.config->repl_timeout * MS_PER_S;
+    host->kept.until_ms =
+        repl_now_ms(shard) + (int64_t)config_replication(shard->engine.config)->repl_timeout * MS_PER_S;
     repl_primary__drop(shard, session, NULL);
 }
 
 /* The limits are those for a replica that is connected but stalls. */
 static bool must_keep(const struct shard *shard, const struct repl_witness *host) {
     const struct server *server = shard->server;
-    uint64_t bytes_max = shard->engine.config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
+    uint64_t bytes_max =
+        config_clients(shard->engine.config)->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
     return count_replicas(server) < host->kept.replica_count && repl_now_ms(shard) < host->kept.until_ms &&
            (bytes_max == 0 || (uint64_t)(server->primary->backlog.end - host->kept.offset) <= bytes_max);
 }
@@ -294,7 +298,7 @@ int64_t repl_witness__kept_offset(const struct repl_witness *host) {
 void repl_witness__run(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_witness *host = server->primary->witness;
-    if (LIKELY(!host->is_started && shard->engine.config->min_replicas_to_ack == 0))
+    if (LIKELY(!host->is_started && config_replication(shard->engine.config)->min_replicas_to_ack == 0))
         return;
     struct witness *w = update_witness(shard);
     REPL_EACH_SESSION(session, server->primary) {
@@ -335,7 +339,7 @@ bool repl_witness__is_regrouping(const struct shard *shard) {
 }
 
 void repl_witness__describe(const struct server *server, struct buf *text) {
-    if (!server->primary->witness->is_started && server->config->min_replicas_to_ack == 0)
+    if (!server->primary->witness->is_started && config_replication(server->config)->min_replicas_to_ack == 0)
         return;
     struct witness_record record = repl_witness_record(server->shards[0]);
     if (record.id == 0)

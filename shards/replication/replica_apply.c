@@ -4,6 +4,8 @@
  * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
 #include "cluster/replication/repl_names.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/replication.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
@@ -20,14 +22,14 @@
 enum { REPLIES_KEEP_BYTES = 64 << 10 };
 
 bool replica_apply__can_evict(const struct config *config) {
-    return !config->replica_ignore_maxmemory && config->maxmemory != 0;
+    return !config_replication(config)->replica_ignore_maxmemory && config_memory(config)->maxmemory != 0;
 }
 
 /* A replica that evicts or is writable is meant to hold other data than its primary, so failures are expected. */
 bool replica_apply__may_skip(struct shard *shard, const char *failure) {
     const struct config *config = shard->engine.config;
-    if (config->propagation_error_behavior != PROPAGATION_ERROR_IGNORE && config->replica_read_only &&
-        !replica_apply__can_evict(config))
+    if (config_replication(config)->propagation_error_behavior != PROPAGATION_ERROR_IGNORE &&
+        config_replication(config)->replica_read_only && !replica_apply__can_evict(config))
         return false;
     logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, failure,
                       "Skipping a command from the primary");
@@ -184,7 +186,8 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     } else if (request->command != NULL && request->command->id == COMMAND_CLUSTER_SETSLOT) {
         answer(conn, BYTES_LIT("+OK\r\n")); /* from Valkey; as in Redis, a replica tracks no open slots */
     } else if (!replica_apply__is_supported(request->command, request->argc)) {
-        replica->is_halted = shard->engine.config->propagation_error_behavior != PROPAGATION_ERROR_IGNORE;
+        replica->is_halted =
+            config_replication(shard->engine.config)->propagation_error_behavior != PROPAGATION_ERROR_IGNORE;
         multi_mark_aborted(conn);
         answer(conn, BYTES_LIT("-ERR unknown command, or not supported in a replication stream\r\n"));
     } else if (selects_missing_db(shard, request)) {

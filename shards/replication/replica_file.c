@@ -5,6 +5,8 @@
 #include "shards/replication/replica_file.h"
 
 #include "core/base/digest/crc64.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/snapshots.h"
 #include "core/io/io.h"
 #include "shards/runtime/server.h"
 
@@ -26,7 +28,8 @@ void replica_file__check_write(struct replica_file *file, enum err e) {
 void replica_file__init(struct replica_file *file, const struct server *server, const struct config *config) {
     *file = (struct replica_file){
         .fd = -1,
-        .is_kept = !config->rdb_del_sync_files || config->appendonly || config->save.count != 0,
+        .is_kept = !config_snapshots(config)->rdb_del_sync_files || config_aof(config)->appendonly ||
+                   config_snapshots(config)->save.count != 0,
     };
     snapshot_path_init(&file->names, io_fs_real(), server, config);
 }

@@ -7,6 +7,11 @@
  *   I4  failures that can repeat delay the next link, so that the primary does not take snapshots in a loop. */
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/tls.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
@@ -53,9 +58,10 @@ size_t replica_link__buffered_bytes(const struct replica *replica) {
 /* The primary holds the rest of the stream. The default is small, unless that has cost the last link. */
 static uint64_t buffer_limit(const struct server *server) {
     const struct replica *replica = server->replica;
-    if (server->config->replica_full_sync_buffer_limit != 0)
-        return server->config->replica_full_sync_buffer_limit;
-    uint64_t hard = server->config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
+    if (config_replication(server->config)->replica_full_sync_buffer_limit != 0)
+        return config_replication(server->config)->replica_full_sync_buffer_limit;
+    uint64_t hard =
+        config_clients(server->config)->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
     uint64_t large = hard != 0 ? hard : UINT64_MAX, file_bytes = (uint64_t)replica->handshake.read_bytes;
     uint64_t small = MAX_OF(file_bytes, replica->old_data_bytes) / BUFFER_DATA_DIVISOR;
     small = MAX_OF(small, TRANSFER_READ_AHEAD_BYTES);
@@ -137,17 +143,19 @@ static void send_data(struct replica *replica, struct buf *data) {
 /* ---- opening and closing ---- */
 
 static struct repl_handshake_options credentials(const struct config *config) {
-    return (struct repl_handshake_options){
-        .user = config->masteruser, .password = bytes_of(config->masterauth.ptr, config->masterauth.len)};
+    return (struct repl_handshake_options){.user = config_replication(config)->masteruser,
+                                           .password = bytes_of(config_replication(config)->masterauth.ptr,
+                                                                config_replication(config)->masterauth.len)};
 }
 
 static enum repl_streams_use choose_streams(const struct server *server) {
-    if (!server->config->repl_shard_streams)
+    if (!config_replication(server->config)->repl_shard_streams)
         return REPL_STREAMS_UNUSED;
     if (server->sim != NULL) /* simulated file operations cannot reach the received file, a real one */
         return REPL_STREAMS_RECORDS;
-    return server->config->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED ? REPL_STREAMS_STORE_BLOCKS
-                                                                             : REPL_STREAMS_DECODE_BLOCKS;
+    return config_replication(server->config)->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED
+               ? REPL_STREAMS_STORE_BLOCKS
+               : REPL_STREAMS_DECODE_BLOCKS;
 }
 
 static void open_link(struct shard *shard) {
@@ -156,9 +164,9 @@ static void open_link(struct shard *shard) {
     const struct config *config = server->config;
     char ip[INET6_ADDRSTRLEN] = "";
     replica->sockets.io = shard->io;
-    replica->sockets.tls = config->tls_replication ? server->tls : NULL;
+    replica->sockets.tls = config_tls(config)->tls_replication ? server->tls : NULL;
     replica->sockets.sim = server->sim;
-    replica->sockets.source_ip = config->bind_source_addr;
+    replica->sockets.source_ip = config_network(config)->bind_source_addr;
     replica->socket = outbound_open(&replica->sockets, replica->host, replica->port, shard);
     if (replica->socket == NULL) {
         resolver_find_cached(&replica->resolver, replica->host, ip);
@@ -176,13 +184,14 @@ static void open_link(struct shard *shard) {
         .user = credentials(config).user,
         .password = credentials(config).password,
         .streams = choose_streams(server),
-        .announced_ip = config->replica_announce_ip,
-        .announced_port =
-            config->replica_announce_port ? config->replica_announce_port : config_replication_port(config),
+        .announced_ip = config_replication(config)->replica_announce_ip,
+        .announced_port = config_replication(config)->replica_announce_port
+                              ? config_replication(config)->replica_announce_port
+                              : config_replication_port(config),
         .id = server->primary->is_active ? server->repl_id : NULL,
         .offset = server->primary->backlog.end,
-        .is_uncompressed =
-            config->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB || config_flushes_before_sync(config),
+        .is_uncompressed = config_replication(config)->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
+                           config_flushes_before_sync(config),
         .is_failover = replica->failover == REPLICA_FAILOVER_IN_PROGRESS,
     };
     repl_witness__call(shard, &options);
@@ -235,8 +244,8 @@ static void close_link(struct shard *shard, const char *reason) {
 }
 
 static void exit_if_configured(struct server *server) {
-    if (server->config->propagation_error_behavior != PROPAGATION_ERROR_PANIC &&
-        server->config->propagation_error_behavior != PROPAGATION_ERROR_PANIC_ON_REPLICAS)
+    if (config_replication(server->config)->propagation_error_behavior != PROPAGATION_ERROR_PANIC &&
+        config_replication(server->config)->propagation_error_behavior != PROPAGATION_ERROR_PANIC_ON_REPLICAS)
         return;
     logger_log(&server->logger, LOGLEVEL_WARNING, "Exiting, as propagation-error-behavior requires.");
     _exit(1);
@@ -275,7 +284,8 @@ static void finish_closing(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
     bool has_failed = replica->stream.error[0] != '\0';
-    replica->is_stopped = has_failed && server->config->propagation_error_behavior == PROPAGATION_ERROR_STOP;
+    replica->is_stopped = has_failed && config_replication(server->config)->propagation_error_behavior ==
+                                            PROPAGATION_ERROR_STOP;
     if (has_failed) {
         replica->has_diverged = true;
         server->primary->counters.apply_errors++;
@@ -355,7 +365,7 @@ static void maintain_tail(struct shard *shard) {
 static void open_streams(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct repl_handshake_options options = credentials(shard->server->config);
-    replica->sockets.source_ip = shard->server->config->bind_source_addr;
+    replica->sockets.source_ip = config_network(shard->server->config)->bind_source_addr;
     replica->streams = replica_streams__open(shard, &replica->handshake, &options, &replica->sockets,
                                              replica->ip, replica->port);
     replica->state_since_ms = repl_now_ms(shard);
@@ -450,7 +460,7 @@ static void read_handshake(struct shard *shard) {
 /* Returns true if fsynced_offset has advanced. */
 static bool track_fsync(struct server *server, bool may_request) {
     struct replica *replica = server->replica;
-    if (!server->config->appendonly || !aof_rewrite_is_aof_loadable(server)) {
+    if (!config_aof(server->config)->appendonly || !aof_rewrite_is_aof_loadable(server)) {
         replica->fsyncing_epoch = 0;
         return false;
     }
@@ -533,7 +543,7 @@ static const char *find_fault(const struct server *server, int64_t now_ms, char 
                : outbound_was_connected(replica->socket)
                    ? "closed without a reply; check the port and tls-replication"
                    : "cannot connect";
-    return (now_ms - replica->last_input_ms) / MS_PER_S > server->config->repl_timeout
+    return (now_ms - replica->last_input_ms) / MS_PER_S > config_replication(server->config)->repl_timeout
                ? "no data within repl-timeout"
                : NULL;
 }

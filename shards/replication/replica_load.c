@@ -18,6 +18,11 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
+#include "core/config/sections/testing.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_writer.h"
 #include "core/search/catalog/search_persist.h"
@@ -252,8 +257,8 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     if (item == RDB_ITEM_FUNCTION) {
         is_valid = function_store_load(&load->functions, f->value.bytes, how, &name, &error);
     } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "repl-stream-db")) {
-        is_valid =
-            num_parse_int(f->value.bytes, &load->stream_db) && load->stream_db < load->config->databases;
+        is_valid = num_parse_int(f->value.bytes, &load->stream_db) &&
+                   load->stream_db < config_process(load->config)->databases;
         load->stream_db = MAX_OF(load->stream_db, 0);
         BUF_PUT_LIT(&error, "the primary uses more databases than are configured (databases)");
     } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "cluster-asm-task")) {
@@ -400,16 +405,16 @@ void replica_load__begin(struct shard *shard) {
     }
     load->streams = server->replica->streams;
     replica_file__init(&load->file, shard->server, load->config);
-    function_store_init(&load->functions, load->config->redis_version);
+    function_store_init(&load->functions, config_basalt(load->config)->redis_version);
     if (server->replica->handshake.streams ==
         REPL_STREAMS_STORE_BLOCKS) /* the setting may have changed since */
-        load->config->repl_diskless_load = REPL_DISKLESS_LOAD_DISABLED;
-    if (load->config->repl_diskless_load == REPL_DISKLESS_LOAD_ON_EMPTY_DB)
+        config_replication_mut(load->config)->repl_diskless_load = REPL_DISKLESS_LOAD_DISABLED;
+    if (config_replication(load->config)->repl_diskless_load == REPL_DISKLESS_LOAD_ON_EMPTY_DB)
         start_exclusive_step(shard, load, STEP_COUNT_KEYS);
 }
 
 static void begin_receiving(struct shard *shard, struct replica_load *load) {
-    load->is_diskless = load->config->repl_diskless_load != REPL_DISKLESS_LOAD_DISABLED;
+    load->is_diskless = config_replication(load->config)->repl_diskless_load != REPL_DISKLESS_LOAD_DISABLED;
     for (unsigned i = 0; i < load->server->shard_count; i++)
         load->is_diskless &= !load->parts[i].has_keys;
     load->step = STEP_RECEIVE;
@@ -481,15 +486,16 @@ static void begin_flush(struct shard *shard, struct replica_load *load) {
 /* Redis loads a smaller file without answering clients in between, so they never see LOADING. */
 static bool is_small(const struct replica_load *load) {
     int64_t bytes = load->server->replica->handshake.read_bytes;
-    return bytes < load->config->loading_process_events_interval_bytes && bytes < BUFFER_BYTES_MAX;
+    return bytes < config_testing(load->config)->loading_process_events_interval_bytes &&
+           bytes < BUFFER_BYTES_MAX;
 }
 
 static void begin_loading(struct shard *shard, struct replica_load *load) {
     struct server *server = shard->server;
     /* The old data is worth serving for long only if it is an earlier state of the new. */
-    bool refuses_clients =
-        !is_small(load) && (load->config->repl_diskless_load != REPL_DISKLESS_LOAD_SWAPDB ||
-                            strcmp(server->replica->handshake.id, server->repl_id) != 0);
+    bool refuses_clients = !is_small(load) && (config_replication(load->config)->repl_diskless_load !=
+                                                   REPL_DISKLESS_LOAD_SWAPDB ||
+                                               strcmp(server->replica->handshake.id, server->repl_id) != 0);
     if (refuses_clients && !suspend_persistence(shard))
         return;
     load->must_flush = refuses_clients && (!load->is_diskless || config_flushes_before_sync(load->config));
@@ -552,7 +558,8 @@ static void await_blocks(struct shard *shard, struct replica_load *load) {
         load->server->primary->counters.input_bytes += bytes;
         if (!load->has_all_blocks)
             fail(shard, load, "the RDB file is corrupt", "its blocks overlap or lie outside their range");
-    } else if ((repl_now_ms(shard) - load->block_ms) / MS_PER_S > load->config->repl_timeout) {
+    } else if ((repl_now_ms(shard) - load->block_ms) / MS_PER_S >
+               config_replication(load->config)->repl_timeout) {
         fail(shard, load, "the RDB file is incomplete", "no block within repl-timeout");
     }
 }
@@ -620,8 +627,9 @@ static enum replica_load_result finish(struct replica_load *load) {
         logger_log_detail(&load->server->logger, LOGLEVEL_WARNING, load->file.why, "Full sync: %s",
                           load->file.what);
     const struct config *now = load->server->config, *before = load->config;
-    bool is_saved = load->file.is_kept && strcmp(now->dir, before->dir) == 0 &&
-                    strcmp(now->dbfilename, before->dbfilename) == 0;
+    bool is_saved = load->file.is_kept &&
+                    strcmp(config_process(now)->dir, config_process(before)->dir) == 0 &&
+                    strcmp(config_snapshots(now)->dbfilename, config_snapshots(before)->dbfilename) == 0;
     if (is_accepted && !is_saved) /* for the save points */
         load->server->shards[0]->engine.stats.dirty += rdb_load_result(load->loader)->keys + 1;
     load->server->replica->load = NULL;

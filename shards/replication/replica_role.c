@@ -54,7 +54,7 @@ static void publish_role(struct server *server) {
         buf_printf(&value, "%s %d", replica->host, replica->port);
     else
         BUF_PUT_LIT(&value, "no one");
-    bool is_valid = config_put(server->config, CONFIG_replicaof, buf_bytes(&value), &error);
+    bool is_valid = config_put(server->config, config_id_of("replicaof"), buf_bytes(&value), &error);
     must(is_valid);
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Role changed: replica of %.*s", (int)value.len, value.ptr);
     buf_deinit(&value);

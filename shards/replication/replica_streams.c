@@ -9,6 +9,7 @@
 #include "cluster/replication/repl_cut.h"
 #include "cluster/replication/repl_merge.h"
 #include "core/base/mem.h"
+#include "core/config/sections/replication.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/injected_bugs.h"
 
@@ -121,7 +122,7 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
     if (!is_awaited && stream->stop_ms == 0)
         stream->last_input_ms = now_ms;
     int64_t quiet_ms = now_ms - stream->last_input_ms;
-    if (quiet_ms / MS_PER_S > stream->host->engine.config->repl_timeout)
+    if (quiet_ms / MS_PER_S > config_replication(stream->host->engine.config)->repl_timeout)
         replica_streams__fail(stream, "no data within repl-timeout");
     if (quiet_ms >= DRAIN_MS_MAX &&
         atomic_load(&stream->set->failed) != NULL) /* the link waits for the round */

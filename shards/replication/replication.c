@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/replication.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
@@ -47,8 +48,9 @@ static void init_replica(struct shard *shard) {
     replica_link__init(shard);
     if (!shard->engine.is_replica)
         return;
-    snprintf(replica->host, sizeof replica->host, "%s", server->config->replicaof.items[0]);
-    replica->port = (int)strtol(server->config->replicaof.items[1], NULL, 10);
+    snprintf(replica->host, sizeof replica->host, "%s",
+             config_replication(server->config)->replicaof.items[0]);
+    replica->port = (int)strtol(config_replication(server->config)->replicaof.items[1], NULL, 10);
     server->primary->is_following = true;
     server_set_primary(server, replica->host, replica->port);
     report_health(server);
@@ -65,8 +67,8 @@ void replication_init(struct shard *shard) {
     link_init_head(&shard->replication->blocks);
     link_init_head(&shard->replication->streams);
     resp_parser_init(&shard->replication->router.parser);
-    shard->engine.is_replica =
-        shard->server->config->replicaof.count != 0 && !shard->server->config->is_sentinel;
+    shard->engine.is_replica = config_replication(shard->server->config)->replicaof.count != 0 &&
+                               !shard->server->config->is_sentinel;
     repl_commit__init(shard);
     if (shard->index != 0)
         return;
@@ -170,8 +172,9 @@ struct replication_info replication_info(const struct server *server) {
         .first_byte = primary->is_active ? primary->backlog.start + 1 : 0,
         .backlog_bytes = primary->backlog.end - primary->backlog.start,
     };
-    if (info.backlog_bytes > (int64_t)server->config->repl_backlog_size)
-        info.lagging_bytes = info.backlog_bytes - (int64_t)server->config->repl_backlog_size;
+    if (info.backlog_bytes > (int64_t)config_replication(server->config)->repl_backlog_size)
+        info.lagging_bytes =
+            info.backlog_bytes - (int64_t)config_replication(server->config)->repl_backlog_size;
     REPL_EACH_SESSION(session, primary) {
         info.replica_count++;
         info.unsent_bytes += (int64_t)repl_feed__unsent_bytes(session);
@@ -207,7 +210,8 @@ void replication_describe(const struct server *server, struct buf *text) {
     };
     unsigned index = 0;
     repl_witness__describe(server, text);
-    if (server->config->min_replicas_to_write != 0 && server->config->min_replicas_max_lag != 0)
+    if (config_replication(server->config)->min_replicas_to_write != 0 &&
+        config_replication(server->config)->min_replicas_max_lag != 0)
         buf_printf(text, "min_slaves_good_slaves:%d\r\n", atomic_load(&server->good_replicas));
     REPL_EACH_SESSION(session, server->primary) {
         const struct repl_replica *r = &session->replica;
@@ -282,7 +286,8 @@ void replication_describe_link(const struct server *server, struct buf *text) {
                    is_waiting ? (replica->connect_at_ms - now_ms + MS_PER_S - 1) / MS_PER_S : -1);
     }
     /* Priority 0 keeps sentinels from promoting this replica. */
-    buf_printf(text, "slave_priority:%d\r\n", health.effects ? 0 : config->replica_priority);
-    buf_printf(text, "slave_read_only:%d\r\nreplica_announced:%d\r\n", config->replica_read_only,
-               config->replica_announced);
+    buf_printf(text, "slave_priority:%d\r\n",
+               health.effects ? 0 : config_replication(config)->replica_priority);
+    buf_printf(text, "slave_read_only:%d\r\nreplica_announced:%d\r\n",
+               config_replication(config)->replica_read_only, config_replication(config)->replica_announced);
 }

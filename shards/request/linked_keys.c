@@ -19,6 +19,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/cluster.h"
 
 enum { MARK_BITS = 2, MARKS_PER_WORD = 64 / MARK_BITS, WORDS = 1 << 14, SCAN_KEYS_PER_TICK = 2048 };
 
@@ -184,7 +185,7 @@ void linked_keys_end_script(struct server *server) {
 }
 
 bool linked_keys_rely(const struct shard *shard) {
-    if (shard->engine.config->cluster_enabled || shard->server->shard_count == 1)
+    if (config_cluster(shard->engine.config)->cluster_enabled || shard->server->shard_count == 1)
         return true;
     struct linked_keys *table = get_table(shard->server);
     if (!atomic_load(&table->is_relied_on))
@@ -258,14 +259,14 @@ enum linked linked_keys__find(const struct shard *shard, const struct command *c
     struct server *server = shard->server;
     const struct config *config = shard->engine.config;
     bool is_write = command->flags & CMD_WRITE;
-    bool has_drains = !config->cluster_enabled && server->shard_count > 1;
+    bool has_drains = !config_cluster(config)->cluster_enabled && server->shard_count > 1;
     if (!command_has_type(command)
             ? !has_drains && atomic_load(&server->linked_keys) == NULL
             : !is_write && !links_of((enum value_type)command->group)->is_read_followed(command, argc, argv))
         return LINKED_NONE;
     struct linked_keys *table = get_table(server);
     /* In cluster mode and with one shard nothing drains, so keys may be linked while the command waits. */
-    if (config->cluster_enabled || (!has_drains && key_locks_has_shard_lock(&shard->locks)))
+    if (config_cluster(config)->cluster_enabled || (!has_drains && key_locks_has_shard_lock(&shard->locks)))
         return LINKED_LOCAL;
     if (command_has(command, TRAIT_MAKES_LINKS))
         return LINKED_NEW;

@@ -3,6 +3,7 @@
 #include "shards/route/admission.h"
 #include "cluster/migration/slot_task.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/security.h"
 
 #include "core/base/min_max.h"
 #include "core/command/command_absent.h"
@@ -56,7 +57,7 @@ static bool admission_debug(const struct shard *shard, const struct conn *conn, 
                             struct buf *error) {
     if (command->id != COMMAND_DEBUG && command->parent != COMMAND_DEBUG)
         return true;
-    switch (shard->engine.config->enable_debug_command) {
+    switch (config_security(shard->engine.config)->enable_debug_command) {
     case PROTECTED_ACTION_YES: return true;
     case PROTECTED_ACTION_LOCAL:
         if (conn_is_local(conn))

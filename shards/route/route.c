@@ -30,6 +30,7 @@
  *   I5  Only the shard's own thread routes, never a visitor (baton.h). */
 #include "shards/route/route.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/memory.h"
 #include "shards/acl/acl_enforce.h"
 
 #include "cluster/replication/repl_log.h"
@@ -405,8 +406,8 @@ static bool route_may_grow(const struct command *command) {
  * eviction cannot keep, the fewer commands may be in flight. */
 static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *conn,
                                        const struct command *command) {
-    if (LIKELY(shard->engine.config->maxmemory == 0) || shard->server->shard_count == 1 || conn->is_primary ||
-        command->scope == SCOPE_KEY || multi_should_queue(conn, command))
+    if (LIKELY(config_memory(shard->engine.config)->maxmemory == 0) || shard->server->shard_count == 1 ||
+        conn->is_primary || command->scope == SCOPE_KEY || multi_should_queue(conn, command))
         return false;
     return route_may_grow(command) &&
            !eviction_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_ESTIMATE_BYTES);
@@ -425,8 +426,8 @@ static bool route_must_wait(struct shard *shard, struct conn *conn, const struct
 /* True for a CONFIG SET of a directive with CONFIG_ROUTING, which changes how commands are routed. */
 static bool route_changes_routing(const struct request *r) {
     for (int i = 2; command_has(r->command, TRAIT_SETS_DIRECTIVES) && i < r->argc; i += 2) {
-        enum config_id id = config_find(r->argv[i]);
-        if (id != CONFIG_COUNT && (config_flags(id) & CONFIG_ROUTING))
+        unsigned id = config_find(r->argv[i]);
+        if (id != config_id_end && (config_flags(id) & CONFIG_ROUTING))
             return true;
     }
     return false;
@@ -600,7 +601,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
                                           const struct conn_request *parsed) {
     if (UNLIKELY(!reply_has_capacity(conn)) || !turn_admit(shard, conn))
         return false;
-    if (UNLIKELY(shard->engine.config->maxmemory != 0) && parsed->command &&
+    if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0) && parsed->command &&
         memory_reclaim_must_wait(shard, conn, parsed->command, route_may_grow(parsed->command)))
         return false;
     if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
@@ -665,7 +666,7 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
 /* The limits that must be checked per command: reply positions and memory. */
 ATTR_HOT_INLINE bool route_has_capacity(struct shard *shard, const struct conn *conn) {
     return reply_has_capacity(conn) &&
-           (shard->engine.config->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));
+           (config_memory(shard->engine.config)->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));
 }
 
 /* For debug builds: true if the slow path would do what the fast path does (I4). In cluster mode the key's owner checks

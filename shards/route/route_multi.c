@@ -1,7 +1,7 @@
 /* route_multi.c: routes WATCH and EXEC. */
-#include "core/command/command_id.h"
 #include "shards/route/route.h"
 
+#include "core/command/command_id.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/server.h"

@@ -1,10 +1,10 @@
 /* route_plan.c: finds what a multi-key command, script or EXEC needs, and starts it the way that plan.h chooses. */
-#include "core/command/command_id.h"
 #include "shards/route/route.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/command/command_id.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"

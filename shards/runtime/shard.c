@@ -4,6 +4,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/clients.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
@@ -114,7 +115,8 @@ struct push_cause shard_get_cause(const struct shard *shard) {
 /* Stops the pushes to a connection that is over its hard output limit. Only the next flush closes the connection, and
  * one script or transaction can cause any number of messages before that. */
 ATTR_COLD static void shard_limit_pushes(const struct shard *shard, struct conn *conn, size_t unsent_bytes) {
-    uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[conn->client_class].hard_bytes;
+    uint64_t hard_bytes =
+        config_clients(shard->engine.config)->client_output_buffer_limit.of[conn->client_class].hard_bytes;
     if (hard_bytes != 0 && unsent_bytes >= hard_bytes && unsent_bytes > BLOB_SHARE_MIN_BYTES)
         conn->close_after_reply = true;
 }

@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -36,11 +37,11 @@ void turn_deinit(struct shard *shard) {
 }
 
 static inline int64_t slice_work(const struct shard *shard) {
-    return (int64_t)shard->engine.config->client_turn_us * NS_PER_US;
+    return (int64_t)config_basalt(shard->engine.config)->client_turn_us * NS_PER_US;
 }
 
 static inline int64_t minimum_work(const struct shard *shard) {
-    return (int64_t)shard->engine.config->client_turn_us * (NS_PER_US / MINIMUM_PER_SLICE);
+    return (int64_t)config_basalt(shard->engine.config)->client_turn_us * (NS_PER_US / MINIMUM_PER_SLICE);
 }
 
 static inline int64_t work_of(const struct turns *turns, uint64_t ticks) {

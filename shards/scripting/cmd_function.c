@@ -2,6 +2,7 @@
  *
  * The subcommands that change or list libraries run on shard 0. A change is written to the AOF in an idempotent form,
  * such as LOAD with REPLACE, because the snapshot before it may already contain the library. */
+#include "core/config/sections/snapshots.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "core/rdb/rdb_dump.h"
@@ -139,7 +140,7 @@ void cmd_function_dump(struct exec *x) {
     struct buf dump;
     struct rdb_writer w;
     buf_init(&dump);
-    rdb_writer_init(&w, &dump, x->engine->config->rdbcompression);
+    rdb_writer_init(&w, &dump, config_snapshots(x->engine->config)->rdbcompression);
     function_store_save(function_store_of(x), &w);
     rdb_dump_put_footer(&dump, 0, RDB_VERSION_COMMON);
     resp_bulk(x->out, buf_bytes(&dump));

@@ -26,6 +26,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/scripts.h"
 #include "shards/durability/aof.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
@@ -216,7 +217,8 @@ static bool busy_may_stop_for_shutdown(const struct script_run *run) {
  * another busy-reply-threshold, it is killed without a second SCRIPT KILL. */
 static bool busy_is_kill_repeated(struct shard *shard, int64_t now_ns) {
     int64_t killed_ns = busy_of(shard)->killed_ns;
-    return killed_ns != 0 && (now_ns - killed_ns) / NS_PER_MS >= shard->engine.config->busy_reply_threshold;
+    return killed_ns != 0 &&
+           (now_ns - killed_ns) / NS_PER_MS >= config_scripts(shard->engine.config)->busy_reply_threshold;
 }
 
 /* The periodic check of the client's command as a whole. Makes the command busy once it has run for the threshold, and
@@ -225,7 +227,7 @@ static bool busy_is_kill_repeated(struct shard *shard, int64_t now_ns) {
 static bool busy_is_command_killed(struct shard *shard, const struct exec *x, int64_t now_ns) {
     const struct server *server = shard->server;
     int64_t elapsed_ms = busy_elapsed_ms(&busy_of(shard)->seen_ns, now_ns);
-    int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
+    int64_t threshold_ms = config_scripts(shard->engine.config)->busy_reply_threshold;
     if (atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
         return true;
     if (threshold_ms > 0 && elapsed_ms >= BUSY_SLOW_COMMAND_MS)
@@ -251,7 +253,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     if (!run->has_written && busy_is_kill_repeated(shard, now_ns))
         return true;
     uint64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
-    int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
+    int64_t threshold_ms = config_scripts(shard->engine.config)->busy_reply_threshold;
     health_note_script(shard, elapsed_ms);
     if (run->x->undo != NULL && (word != 0 || elapsed_ms >= BUSY_HOLD_LOG_MS))
         undo_write_log_lines(run->x->undo); /* the attempt may never end */

@@ -24,6 +24,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/basalt.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
@@ -185,7 +186,7 @@ struct script_vm *scripting_new_vm(struct shard *shard) {
         .must_stop = scripting_must_stop,
         .refused = scripting_refused,
     };
-    return script_vm_new(&host, shard->engine.config->redis_version, SCRIPTING_MEMORY_MAX);
+    return script_vm_new(&host, config_basalt(shard->engine.config)->redis_version, SCRIPTING_MEMORY_MAX);
 }
 
 struct scripting *scripting_of(struct shard *shard) {
@@ -311,7 +312,7 @@ static void scripting_report(struct shard *shard, const struct script_run *run,
         return;
     struct shard_set stopped = txn_retry_find_shards(undo);
     atomic_store_explicit(call->is_reported, true, memory_order_relaxed);
-    bool has_slots = shard->slots != NULL || shard->engine.config->shard_ports;
+    bool has_slots = shard->slots != NULL || config_basalt(shard->engine.config)->shard_ports;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                "%s %.*s stops %s while it runs, because it needs more than the shards of its declared keys. "
                "Declare all its keys%s",

@@ -14,6 +14,8 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/testing.h"
 #include "core/search/catalog/search_definitions.h"
 #include "core/search/schema/search_args.h"
 #include "shards/acl/acl_enforce.h"
@@ -66,7 +68,7 @@ static bool may_be_lent(void *ctx, uint64_t hash) {
 
 static bool may_scan(void *ctx, bool is_loaded) {
     struct shard *shard = ctx;
-    uint64_t limit = shard->engine.config->maxmemory;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     uint64_t overdraft = limit / (is_loaded ? CEILING_DIVISOR : OVERDRAFT_DIVISOR);
     return !eviction_has_limit(shard) || eviction_total_bytes(shard) <= limit + overdraft;
 }
@@ -90,7 +92,7 @@ static bool may_scan(void *ctx, bool is_loaded) {
  * of all replicas. It calculates with a higher limit than it has, so that it accepts what its primary has accepted. */
 static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_count) {
     struct shard *shard = ctx;
-    uint64_t limit = shard->engine.config->maxmemory;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     if (limit == 0)
         return SIZE_MAX;
     uint64_t total = eviction_total_bytes(shard), ceiling = limit + limit / CEILING_DIVISOR;
@@ -162,7 +164,7 @@ static bool has_backlog(const struct shard *shard) {
  * too. */
 static bool has_scans(const struct shard *shard) {
     return search_catalog_has_scans(shard->engine.indexes.catalog) && is_serving(shard) &&
-           shard->engine.config->key_load_delay == 0;
+           config_testing(shard->engine.config)->key_load_delay == 0;
 }
 
 static bool run_backlog(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {

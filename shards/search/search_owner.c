@@ -10,6 +10,7 @@
  *   I2  `lsn` covers every write that a step may have seen, so the reply shows no write that could still be lost. */
 #include "shards/search/search_owner.h"
 
+#include "core/config/sections/cluster.h"
 #include "core/exec/hidden_slots.h"
 #include "core/search/catalog/search_catalog.h"
 #include "shards/durability/commit.h"
@@ -68,7 +69,7 @@ static bool check_node(const struct shard *shard, const struct search_input *inp
                       "SEARCH_UNSUPPORTED A query is not supported in cluster mode with several primaries, "
                       "or while a slot migrates"));
     else if (shard->slots != NULL && !slots_view(shard)->is_ok &&
-             !shard->engine.config->cluster_allow_reads_when_down)
+             !config_cluster(shard->engine.config)->cluster_allow_reads_when_down)
         buf_put_bytes(why, reply_err_text(REPLY_ERR_CLUSTERDOWN));
     else
         return true;

@@ -26,6 +26,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/search.h"
 #include "shards/request/deferred.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/barrier.h"
@@ -110,7 +111,8 @@ static void run_whole(struct search_run *run, struct shard *shard, struct task *
                       const int64_t *spent_ns) {
     shard_assert_baton(shard);
     int64_t *total_ns = &run->nested->engine->work.query_ns;
-    int64_t limit_ms = run->input.ops == NULL ? run->nested->engine->config->search_timeout : 0;
+    int64_t limit_ms =
+        run->input.ops == NULL ? config_search(run->nested->engine->config)->search_timeout : 0;
     for (bool has_work = true; has_work;) {
         int64_t before_ns = *spent_ns;
         run->input.must_stop |= !exec_spend(run->nested, BUDGET_ALLOWANCE) ||
@@ -423,7 +425,7 @@ static void run_leave_handler(struct exec *x, struct search_run *run, bool has_e
 
 static void run_start(struct exec *x, struct search_run *run) {
     struct shard *shard = x->host;
-    int64_t wait_ms = shard->engine.config->search_indexing_wait;
+    int64_t wait_ms = config_search(shard->engine.config)->search_indexing_wait;
     run->input.wait_ns = (x->is_nested ? MIN_OF(wait_ms, NESTED_WAIT_MS_MAX) : wait_ms) * NS_PER_MS;
     run_leave_handler(x, run, !run_begin(shard, run) || (pass_start(shard, run) && run_proceed(shard, run)));
 }
@@ -434,11 +436,11 @@ void search_run_query(struct exec *x, enum search_command command) {
     struct search_run *run = run_new(x, shard->server->shard_count);
     run->input.command = command;
     run->input.limits = (struct search_limits){
-        .search_rows_max = (uint64_t)config->search_max_search_results,
-        .aggregate_rows_max = (uint64_t)config->search_max_aggregate_results,
+        .search_rows_max = (uint64_t)config_search(config)->search_max_search_results,
+        .aggregate_rows_max = (uint64_t)config_search(config)->search_max_aggregate_results,
         .bytes_max = search_shared_query_bytes_max(shard),
-        .timeout_ms = config->search_timeout,
-        .default_dialect = (unsigned)config->search_default_dialect,
+        .timeout_ms = config_search(config)->search_timeout,
+        .default_dialect = (unsigned)config_search(config)->search_default_dialect,
     };
     run_start(x, run);
 }

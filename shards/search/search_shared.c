@@ -9,6 +9,8 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/search.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
@@ -51,7 +53,8 @@ static size_t used_bytes(const struct search_shared *shared) {
  * 1/FULL_GAP_DIVISOR of the limit is left. */
 static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
     const struct server *server = shard->server;
-    uint64_t limit = shard->engine.config->maxmemory, bytes = used_bytes(server->search) + added_bytes;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory,
+             bytes = used_bytes(server->search) + added_bytes;
     return !eviction_has_limit(shard) || bytes <= limit / MAXMEMORY_DIVISOR + COUNTED_UNIT_BYTES ||
            eviction_peek_total_bytes(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
 }
@@ -59,15 +62,18 @@ static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
 uint64_t search_shared_query_bytes_max(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     if (!eviction_has_limit(shard))
-        return config->search_max_query_memory;
-    uint64_t total = eviction_peek_total_bytes(shard), share = config->maxmemory / MAXMEMORY_DIVISOR;
-    uint64_t free_bytes = config->maxmemory > total ? config->maxmemory - total : 0;
+        return config_search(config)->search_max_query_memory;
+    uint64_t total = eviction_peek_total_bytes(shard),
+             share = config_memory(config)->maxmemory / MAXMEMORY_DIVISOR;
+    uint64_t free_bytes =
+        config_memory(config)->maxmemory > total ? config_memory(config)->maxmemory - total : 0;
     uint64_t room = MAX_OF(free_bytes, share) + 2 * COUNTED_UNIT_BYTES;
-    return MIN_OF(room, config->search_max_query_memory);
+    return MIN_OF(room, config_search(config)->search_max_query_memory);
 }
 
 static bool is_within_limit(const struct shard *shard, size_t total_bytes) {
-    return total_bytes / SEARCH_SHARED_QUERIES <= shard->engine.config->search_max_query_memory;
+    return total_bytes / SEARCH_SHARED_QUERIES <=
+           config_search(shard->engine.config)->search_max_query_memory;
 }
 
 bool search_shared_count(const struct shard *shard, size_t *counted, size_t bytes) {
@@ -101,7 +107,7 @@ struct search_cursor_counts search_cursor_count(void *ctx, uint64_t index_id) {
 
 static bool has_room(const struct shard *shard, const struct search_cursor *cursor, struct buf *why) {
     const struct search_shared *shared = shard->server->search;
-    int64_t limit = shard->engine.config->search_index_cursor_limit;
+    int64_t limit = config_search(shard->engine.config)->search_index_cursor_limit;
     if ((int64_t)count_of_index(shared, cursor->index_id) >= limit)
         buf_printf(why, "SEARCH_LIMIT_OVER INDEX_CURSOR_LIMIT of %" PRId64 " has been reached for an index",
                    limit);
@@ -118,7 +124,7 @@ static bool has_room(const struct shard *shard, const struct search_cursor *curs
 
 static int64_t idle_ms_max(const struct shard *shard, const struct search_rows *rows) {
     int64_t asked_ms = search_rows_cursor_options(rows).idle_ms_max;
-    int64_t limit_ms = shard->engine.config->search_cursor_max_idle;
+    int64_t limit_ms = config_search(shard->engine.config)->search_cursor_max_idle;
     return asked_ms == 0 ? limit_ms : MIN_OF(asked_ms, limit_ms);
 }
 

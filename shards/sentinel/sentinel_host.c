@@ -19,6 +19,13 @@
 #include "cluster/sentinel/sentinel.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/security.h"
+#include "core/config/sections/snapshots.h"
+#include "core/config/sections/tls.h"
 #include "core/os/whole_file.h"
 #include "net/outbound.h"
 #include "shards/acl/acl_update.h"
@@ -135,7 +142,7 @@ static void env_event(void *ctx, enum loglevel level, const char *type, struct b
 
 static void env_set_loglevel(void *ctx, enum loglevel level) {
     struct sentinel_host *host = ctx;
-    host->server->config->loglevel = level;
+    config_process_mut(host->server->config)->loglevel = level;
     logger_set_level(&host->server->logger, level);
 }
 
@@ -162,9 +169,9 @@ static const struct sentinel_env env = {
 };
 
 bool sentinel_host_configure(struct config *config) {
-    config->shards = 1;
-    config->appendonly = false;
-    config->save.count = 0;
+    config_basalt_mut(config)->shards = 1;
+    config_aof_mut(config)->appendonly = false;
+    config_snapshots_mut(config)->save.count = 0;
     return config->config_file != NULL;
 }
 
@@ -200,9 +207,9 @@ bool sentinel_host_start(struct shard *shard) {
     dcheck(server->shard_count == 1); /* I1 */
     config->sentinel_lines = (struct config_lines){0};
     host->server = server;
-    host->links =
-        (struct outbound_set){.io = shard->io, .ops = &link_ops, .source_ip = config->bind_source_addr};
-    host->links.tls = config->tls_replication ? server->tls : NULL;
+    host->links = (struct outbound_set){
+        .io = shard->io, .ops = &link_ops, .source_ip = config_network(config)->bind_source_addr};
+    host->links.tls = config_tls(config)->tls_replication ? server->tls : NULL;
     link_init_head(&host->links.all);
     resolver_init(&host->resolver, shard);
     host->sentinel = sentinel_new(&(struct sentinel_options){
@@ -210,8 +217,9 @@ bool sentinel_host_start(struct shard *shard) {
         .ctx = host,
         .seed = server_random(),
         .port = config_replication_port(config),
-        .requirepass = bytes_of(config->requirepass.ptr, config->requirepass.len),
-        .loglevel = config->loglevel,
+        .requirepass =
+            bytes_of(config_security(config)->requirepass.ptr, config_security(config)->requirepass.len),
+        .loglevel = config_process(config)->loglevel,
     });
     bool is_loaded = sentinel_load(host->sentinel, &lines, &error);
     if (!is_loaded) {

@@ -3,6 +3,11 @@
 
 #include "core/base/heap.h"
 #include "core/base/num.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "core/os/address_space.h"
 #include "shards/admin/info.h"
 #include "shards/control/config_warnings.h"
@@ -15,9 +20,9 @@
 
 static bool banner_is_wanted(const struct server *server) {
     const struct config *config = server->config;
-    bool has_file = config->syslog_enabled || server->logger.path;
-    return config->log_format == LOG_FORMAT_LEGACY &&
-           (config->always_show_logo || (!has_file && isatty(STDOUT_FILENO)));
+    bool has_file = config_process(config)->syslog_enabled || server->logger.path;
+    return config_process(config)->log_format == LOG_FORMAT_LEGACY &&
+           (config_process(config)->always_show_logo || (!has_file && isatty(STDOUT_FILENO)));
 }
 
 /* Logs a line that has been built in `text`, and frees its memory. */
@@ -47,17 +52,19 @@ static const char *banner_action_at_limit(enum maxmemory_policy policy) {
 static void banner_log_memory(const struct server *server) {
     const struct config *config = server->config;
     struct buf text = {0};
-    if (config->maxmemory == 0) {
+    if (config_memory(config)->maxmemory == 0) {
         BUF_PUT_LIT(&text, "Memory is not limited (maxmemory 0), so the eviction policy does not apply");
     } else {
         BUF_PUT_LIT(&text, "Memory is limited to ");
-        info_put_human(&text, config->maxmemory);
-        buf_printf(&text, " (maxmemory). At the limit, %s", banner_action_at_limit(config->maxmemory_policy));
+        info_put_human(&text, config_memory(config)->maxmemory);
+        buf_printf(&text, " (maxmemory). At the limit, %s",
+                   banner_action_at_limit(config_memory(config)->maxmemory_policy));
     }
     BUF_PUT_LIT(&text, " (maxmemory-policy ");
-    config_print(config, CONFIG_maxmemory_policy, &text);
+    config_print(config, config_id_of("maxmemory-policy"), &text);
     buf_put_char(&text, ')');
-    if (config->maxmemory != 0 && config->replicaof.count != 0 && config->replica_ignore_maxmemory)
+    if (config_memory(config)->maxmemory != 0 && config_replication(config)->replicaof.count != 0 &&
+        config_replication(config)->replica_ignore_maxmemory)
         BUF_PUT_LIT(&text, ". While this server is a replica, it ignores the limit");
     banner_log_text(server, &text);
 }
@@ -74,28 +81,29 @@ static void banner_put_save_points(const struct config_save *save, struct buf *t
 
 static void banner_log_persistence(const struct server *server) {
     const struct config *config = server->config;
-    bool has_points = config->save.count != 0;
-    bool saves_on_sigterm = (config->shutdown_on_sigterm & CONFIG_SHUTDOWN_SAVE) ||
-                            (has_points && !(config->shutdown_on_sigterm & CONFIG_SHUTDOWN_NOSAVE));
+    bool has_points = config_snapshots(config)->save.count != 0;
+    bool saves_on_sigterm =
+        (config_process(config)->shutdown_on_sigterm & CONFIG_SHUTDOWN_SAVE) ||
+        (has_points && !(config_process(config)->shutdown_on_sigterm & CONFIG_SHUTDOWN_NOSAVE));
     struct buf text = {0};
     if (has_points) {
-        buf_printf(&text, "A snapshot is saved to %s %s", config->dbfilename,
+        buf_printf(&text, "A snapshot is saved to %s %s", config_snapshots(config)->dbfilename,
                    saves_on_sigterm ? "at shutdown, and " : "");
-        banner_put_save_points(&config->save, &text);
+        banner_put_save_points(&config_snapshots(config)->save, &text);
         BUF_PUT_LIT(&text, " (save)");
     } else if (saves_on_sigterm) {
         buf_printf(
             &text,
             "A snapshot is saved to %s on SIGTERM (shutdown-on-sigterm), but not periodically (save \"\")",
-            config->dbfilename);
+            config_snapshots(config)->dbfilename);
     } else {
         BUF_PUT_LIT(&text, "No snapshot is saved automatically (save \"\")");
     }
     banner_log_text(server, &text);
-    if (config->appendonly) {
+    if (config_aof(config)->appendonly) {
         buf_printf(&text, "Every write is appended to the AOF in %s (appendonly yes, appendfsync ",
-                   config->appenddirname);
-        config_print(config, CONFIG_appendfsync, &text);
+                   config_aof(config)->appenddirname);
+        config_print(config, config_id_of("appendfsync"), &text);
         buf_put_char(&text, ')');
     } else {
         buf_printf(&text, "The AOF is off (appendonly no), so %s",
@@ -111,7 +119,8 @@ void banner_log_start(const struct server *server) {
                BASALT_VERSION, server->shard_count, num_plural(server->shard_count), config_main_port(config),
                (int)getpid());
     if (!config->is_sentinel) {
-        logger_log(&server->logger, LOGLEVEL_NOTICE, "The data directory is %s (dir)", config->dir);
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "The data directory is %s (dir)",
+                   config_process(config)->dir);
         banner_log_memory(server);
         banner_log_persistence(server);
     }

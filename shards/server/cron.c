@@ -10,6 +10,10 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/tls.h"
 #include "net/tls_context.h"
 #include "shards/clients/conn_move.h"
 #include "shards/control/shutdown.h"
@@ -64,7 +68,8 @@ void cron_remove_keys(struct shard *shard) {
     uint64_t expired_before = cron_count_expired(shard);
     bool is_paced = notify_pace_begin_cycle(shard);
     int64_t slice_ns =
-        is_paced ? CRON_PACED_SLICE_NS : (int64_t)CRON_SLICE_NS * shard->engine.config->active_expire_effort;
+        is_paced ? CRON_PACED_SLICE_NS
+                 : (int64_t)CRON_SLICE_NS * config_memory(shard->engine.config)->active_expire_effort;
     struct task_slice slice = task_slice_until(shard, begun_ns + slice_ns);
     notify_begin_batch(shard);
     bool is_behind =
@@ -78,7 +83,7 @@ void cron_remove_keys(struct shard *shard) {
 }
 
 static bool cron_client_is_idle(const struct shard *shard, const struct conn *conn) {
-    int64_t limit_ms = (int64_t)shard->engine.config->timeout * MS_PER_S;
+    int64_t limit_ms = (int64_t)config_network(shard->engine.config)->timeout * MS_PER_S;
     return limit_ms != 0 && !conn->is_monitor && !conn->is_internal &&
            conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_blocked && conn->in_flight == 0 &&
            !link_is_linked(&conn->output_link) && shard->host.now_ms - conn->activity.last_ms > limit_ms;
@@ -94,7 +99,7 @@ static void cron_client(struct shard *shard, struct conn *conn) {
     }
     if (io_stream_awaits_handshake(&conn->stream) &&
         shard->host.now_ms - conn->activity.created_ms >
-            (int64_t)shard->engine.config->tls_handshake_timeout * MS_PER_S) {
+            (int64_t)config_tls(shard->engine.config)->tls_handshake_timeout * MS_PER_S) {
         logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "TLS handshake with %s timed out", conn->addr);
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
         return;
@@ -149,7 +154,7 @@ static void cron_sample_server(struct shard *shard) {
 }
 
 void cron_run(struct shard *shard) {
-    int hz = shard->engine.config->hz > 0 ? shard->engine.config->hz : 10;
+    int hz = config_process(shard->engine.config)->hz > 0 ? config_process(shard->engine.config)->hz : 10;
     int64_t period_ns = NS_PER_S / hz;
     if (shard->server->sentinel)
         period_ns = sentinel_host_tick(shard->server->sentinel);

@@ -29,6 +29,7 @@
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/clients/accept.h"
@@ -148,8 +149,8 @@ static void event_loop_plan_coalescing(struct shard *shard) {
     struct conn_host *host = &shard->host;
     struct wake_coalescing_sample now = {
         .at_ns = io_now_ns(shard->io), .reads = host->reads, .senders = host->senders};
-    if (config->wake_coalescing && config->visiting && shard->aof == NULL && io_can_poll_many(shard->io) &&
-        wake_coalescing_is_busy(&shard->coalesce, &now))
+    if (config_basalt(config)->wake_coalescing && config_basalt(config)->visiting && shard->aof == NULL &&
+        io_can_poll_many(shard->io) && wake_coalescing_is_busy(&shard->coalesce, &now))
         now.run_delay_ns = cpu_run_delay_ns();
     wake_coalescing_plan(&shard->coalesce, &now);
     host->period++;

@@ -8,6 +8,8 @@
 
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/snapshots.h"
 #include "core/io/atomic_file.h"
 #include "core/io/io_worker.h"
 #include "shards/recovery/rdb_write.h"
@@ -53,7 +55,7 @@ static enum err export_on_piece(void *ctx) {
 
 static void export_begin(struct export *x) {
     const struct config *config = x->server->config;
-    struct rdb_file_info info = {.redis_version = config->redis_version,
+    struct rdb_file_info info = {.redis_version = config_basalt(config)->redis_version,
                                  .created_s = io_wall_ms(x->server->shards[0]->io) / MS_PER_S};
     x->output = (struct atomic_file){
         .fs = io_fs_real(), .path = x->path, .temporary = x->temporary, .kind = ATOMIC_FILE_KEEP_OWNER};
@@ -157,7 +159,7 @@ static int export_load_and_write(struct server *server, const char *path) {
 int export_run(struct server *server, const char *path) {
     if (!recovery_is_needed(server)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",
-                   server->config->dbfilename);
+                   config_snapshots(server->config)->dbfilename);
         return 1;
     }
     server->recovery = recovery_new(server);

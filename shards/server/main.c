@@ -1,5 +1,9 @@
 /* main.c: the entry point of basalt-server: reads the configuration and runs one server. */
 #include "core/base/mem.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
 #include "core/io/failpoint.h"
 #include "core/os/address_space.h"
 #include "core/os/process.h"
@@ -31,8 +35,8 @@
 static bool main_enter_dir(struct config *config) {
     char path[PATH_MAX];
     struct buf error;
-    if (config->dir && chdir(config->dir) != 0) {
-        fprintf(stderr, "Can't chdir to '%s': %s\n", config->dir, err_explain_errno(errno));
+    if (config_process(config)->dir && chdir(config_process(config)->dir) != 0) {
+        fprintf(stderr, "Can't chdir to '%s': %s\n", config_process(config)->dir, err_explain_errno(errno));
         return false;
     }
     if (!getcwd(path, sizeof path)) {
@@ -40,7 +44,7 @@ static bool main_enter_dir(struct config *config) {
         return false;
     }
     buf_init(&error);
-    bool is_put = config_put(config, CONFIG_dir, bytes_cstr(path), &error);
+    bool is_put = config_put(config, config_id_of("dir"), bytes_cstr(path), &error);
     if (!is_put)
         fprintf(stderr, "Can't use the working directory '%s': %.*s\n", path, (int)error.len, error.ptr);
     buf_deinit(&error);
@@ -50,7 +54,7 @@ static bool main_enter_dir(struct config *config) {
 /* Applies optional kernel settings. Failures are only logged. */
 static void main_tune_kernel(struct server *server) {
     const struct config *config = server->config;
-    if (config->disable_thp && prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) != 0)
+    if (config_process(config)->disable_thp && prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING, "Transparent huge pages could not be turned off: %s",
                    strerror(errno));
     (void)oom_score_apply(&server->oom_score, config, &server->logger);
@@ -75,7 +79,7 @@ static int main_run_shards(struct server *server, int parent_fd) {
     main_probe_syscalls(server);
     snapshot_path_note_initial(server);
     server_add_shards(server);
-    if (server->config->crash_log_enabled)
+    if (config_process(server->config)->crash_log_enabled)
         crash_start(server);
     else
         crash_stop();
@@ -92,7 +96,7 @@ static int main_run_shards(struct server *server, int parent_fd) {
 static int main_serve(struct server *server) {
     const struct config *config = server->config;
     enum supervised_mode supervisor = process_supervisor(config);
-    bool is_background = config->daemonize && supervisor == SUPERVISED_NONE;
+    bool is_background = config_process(config)->daemonize && supervisor == SUPERVISED_NONE;
     int parent_fd = -1;
     if (is_background && !process_daemonize(server->logger.path, &parent_fd)) {
         fprintf(stderr, "Can't daemonize: %s\n",
@@ -105,7 +109,8 @@ static int main_serve(struct server *server) {
     if (supervisor == SUPERVISED_UPSTART)
         process_stop_for_upstart();
     banner_log_start(server);
-    if (!config_main_port(config) && !(config->unixsocket && config->unixsocket[0])) {
+    if (!config_main_port(config) &&
+        !(config_network(config)->unixsocket && config_network(config)->unixsocket[0])) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Configured to not listen anywhere, exiting. Set port, tls-port or unixsocket.");
         return 1;
@@ -177,7 +182,7 @@ static int main_run(struct config *config, int argc, char **argv) {
         fprintf(stderr, "The open file limit is too low to accept clients: increase 'ulimit -n'.\n");
         goto out;
     }
-    if (config->cluster_enabled && !main_open_cluster(config, &gossip))
+    if (config_cluster(config)->cluster_enabled && !main_open_cluster(config, &gossip))
         goto out;
     struct server *server = server_new_empty(config, argv[0], why, sizeof why);
     if (!server) {
@@ -187,7 +192,7 @@ static int main_run(struct config *config, int argc, char **argv) {
     }
     server->names = names;
     server->gossip = gossip;
-    if (config->set_proc_title) {
+    if (config_process(config)->set_proc_title) {
         process_title_init(&server->title, argc, argv);
         (void)process_title_show(&server->title, config);
     }
@@ -205,7 +210,8 @@ static int main_run(struct config *config, int argc, char **argv) {
             fprintf(stderr, "basalt-server: failed; the reason is at the end of %s\n", server->logger.path);
         logger_close(&server->logger);
     } else {
-        fprintf(stderr, "Can't open the log file '%s': %s\n", config->logfile, err_explain_errno(errno));
+        fprintf(stderr, "Can't open the log file '%s': %s\n", config_process(config)->logfile,
+                err_explain_errno(errno));
     }
     process_title_deinit(&server->title);
     gossip_host_close(gossip);
@@ -233,8 +239,8 @@ int main(int argc, char **argv) {
     case CONFIG_ARGS_RUN: code = main_run(&config, argc, argv); break;
     case CONFIG_ARGS_VERSION:
         /* Launchers take the first number for the version of Redis. */
-        printf("%s v=%s basalt_version=%s bits=%d\n", tool_version_title(argv[0]), config.redis_version,
-               BASALT_VERSION, (int)sizeof(void *) * 8);
+        printf("%s v=%s basalt_version=%s bits=%d\n", tool_version_title(argv[0]),
+               config_basalt(&config)->redis_version, BASALT_VERSION, (int)sizeof(void *) * 8);
         code = 0;
         break;
     case CONFIG_ARGS_HELP:

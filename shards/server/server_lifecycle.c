@@ -13,6 +13,9 @@
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/command/command_names.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/process.h"
 #include "core/io/io_worker.h"
 #include "core/log/logger.h"
 #include "core/os/address_space.h"
@@ -79,7 +82,7 @@
 enum { WRITE_BUFFER_PROCESS_BYTES = 64 << 20, WRITE_BUFFER_BYTES_MIN = 6 << 20 };
 
 static enum io_backend server_backend(const struct config *config) {
-    switch (config->io_backend) {
+    switch (config_basalt(config)->io_backend) {
     case IO_BACKEND_URING: return IO_URING;
     case IO_BACKEND_EPOLL: return IO_EPOLL;
     case IO_BACKEND_AUTO: break;
@@ -195,8 +198,8 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     }
     struct server *server = server_alloc();
     server->supervisor = SUPERVISED_NONE;
-    if (!cpu_plan_make(&server->cpus, (unsigned)config->shards, config->cpu_list, SHARDS_MAX, why,
-                       why_size)) {
+    if (!cpu_plan_make(&server->cpus, (unsigned)config_basalt(config)->shards,
+                       config_basalt(config)->cpu_list, SHARDS_MAX, why, why_size)) {
         mem_free(server);
         return NULL;
     }
@@ -211,7 +214,9 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->placement = engine_placement(config, server->shard_count);
     server->write_buffer_bytes =
         server_budget_share(server, WRITE_BUFFER_PROCESS_BYTES, WRITE_BUFFER_BYTES_MIN);
-    server->hash_seed = config->hash_seed ? keyhash_hash(bytes_cstr(config->hash_seed), 0) : server_random();
+    server->hash_seed = config_process(config)->hash_seed
+                            ? keyhash_hash(bytes_cstr(config_process(config)->hash_seed), 0)
+                            : server_random();
     server->handlers = config->is_sentinel ? dispatch_sentinel_handlers() : dispatch_handlers();
     server->hooks = server_hooks();
     server->backend = server_backend(config);
@@ -222,18 +227,18 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     memcpy(server->executable, executable, strlen(executable) + 1);
     server_make_id(server->run_id);
     server_make_id(server->repl_id);
-    atomic_init(&server->shutdown->on_sigint, config->shutdown_on_sigint);
-    atomic_init(&server->shutdown->on_sigterm, config->shutdown_on_sigterm);
+    atomic_init(&server->shutdown->on_sigint, config_process(config)->shutdown_on_sigint);
+    atomic_init(&server->shutdown->on_sigterm, config_process(config)->shutdown_on_sigterm);
     link_init_head(&server->shutdown->stops);
     stamp_clock_init(&server->stamp_clock);
-    atomic_init(&server->is_visiting_on, config->visiting);
+    atomic_init(&server->is_visiting_on, config_basalt(config)->visiting);
     pthread_mutex_init(&server->start_mutex, NULL);
     pthread_mutex_init(&server->scripting->busy_mutex, NULL);
     pthread_cond_init(&server->start_changed, NULL);
     subscriber_index_init(server->subscribers, server->shard_count, server->hash_seed);
     search_shared_init(server->search);
     script_store_init(server->scripts);
-    function_store_init(server->functions, config->redis_version);
+    function_store_init(server->functions, config_basalt(config)->redis_version);
     server->functions->logger = &server->logger;
     server->shards = mem_zalloc(server->shard_count * sizeof(struct shard *));
     return server;
@@ -509,7 +514,7 @@ static unsigned server_create_threads(struct server *server) {
 /* Starts the HTTP thread while the shards wait for may_serve. A failure counts like that of a shard. */
 static bool server_start_metrics(struct server *server) {
     struct server_block *block = CONTAINER_OF(server, struct server_block, server);
-    if (server->config->metrics_port && !(block->http = metrics_http_start(server)))
+    if (config_monitoring(server->config)->metrics_port && !(block->http = metrics_http_start(server)))
         server_progress_of(server)->failed++;
     return server_progress_of(server)->failed == 0;
 }

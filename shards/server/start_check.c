@@ -7,6 +7,14 @@
 #include "core/base/buf.h"
 #include "core/base/min_max.h"
 #include "core/config/config.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/snapshots.h"
+#include "core/config/sections/tls.h"
 #include "core/log/logger.h"
 #include "core/os/workdir.h"
 #include "net/listener.h"
@@ -24,25 +32,27 @@ void start_check_persistence(const struct config *config, struct buf *errors) {
     char dir[PATH_MAX];
     if (config->is_sentinel)
         return;
-    (void)!workdir_resolve(config->dir, dir); /* for messages */
-    bool has_aof = config->appendonly && access(config->appenddirname, F_OK) == 0;
-    if (!has_aof && access(config->dbfilename, R_OK) != 0 && errno == EACCES)
+    (void)!workdir_resolve(config_process(config)->dir, dir); /* for messages */
+    bool has_aof = config_aof(config)->appendonly && access(config_aof(config)->appenddirname, F_OK) == 0;
+    if (!has_aof && access(config_snapshots(config)->dbfilename, R_OK) != 0 && errno == EACCES)
         buf_printf(errors,
                    "dir: the snapshot %s/%s cannot be read: %s; give it to the server's user with chown\n",
-                   dir, config->dbfilename, strerror(EACCES));
-    enum err e = config->save.count > 0 ? workdir_check_replaceable(config->dbfilename) : ERR_OK;
+                   dir, config_snapshots(config)->dbfilename, strerror(EACCES));
+    enum err e = config_snapshots(config)->save.count > 0
+                     ? workdir_check_replaceable(config_snapshots(config)->dbfilename)
+                     : ERR_OK;
     if (e != ERR_OK)
         buf_printf(errors,
                    "dir: the snapshot %s/%s cannot be saved: %s. "
                    "Until that is corrected, a shutdown fails, and writes are refused after the first failed "
                    "save. If you need no snapshots, set save \"\"\n",
-                   dir, config->dbfilename, err_explain(e));
-    e = config->appendonly ? workdir_check_writable(config->appenddirname) : ERR_OK;
+                   dir, config_snapshots(config)->dbfilename, err_explain(e));
+    e = config_aof(config)->appendonly ? workdir_check_writable(config_aof(config)->appenddirname) : ERR_OK;
     if (e == ERR_NOTFOUND)
         e = workdir_check_writable(".");
     if (e != ERR_OK)
-        buf_printf(errors, "dir: the AOF cannot be written to %s/%s: %s\n", dir, config->appenddirname,
-                   err_explain(e));
+        buf_printf(errors, "dir: the AOF cannot be written to %s/%s: %s\n", dir,
+                   config_aof(config)->appenddirname, err_explain(e));
 }
 
 /* ---- ports ---- */
@@ -57,19 +67,22 @@ struct port_ranges {
 
 static struct port_ranges list_ports(const struct config *config, unsigned shard_count) {
     return (struct port_ranges){{
-        {"port", config->port, 1, NULL},
-        {"tls-port", config->tls_port, 1, NULL},
-        {"the cluster bus", config->cluster_enabled ? gossip_host_bus_port(config) : 0, 1, NULL},
-        {"shard-ports", config->shard_ports ? shard_ports_port(config, 0) : 0, (int)shard_count, NULL},
-        {"metrics-port", config->metrics_port, 1, config->metrics_bind ? config->metrics_bind : ""},
+        {"port", config_network(config)->port, 1, NULL},
+        {"tls-port", config_tls(config)->tls_port, 1, NULL},
+        {"the cluster bus", config_cluster(config)->cluster_enabled ? gossip_host_bus_port(config) : 0, 1,
+         NULL},
+        {"shard-ports", config_basalt(config)->shard_ports ? shard_ports_port(config, 0) : 0,
+         (int)shard_count, NULL},
+        {"metrics-port", config_monitoring(config)->metrics_port, 1,
+         config_monitoring(config)->metrics_bind ? config_monitoring(config)->metrics_bind : ""},
     }};
 }
 
 /* True if the range is used, and certainly on an address of `bind`. Otherwise it may repeat another port. */
 static bool is_on_bind_address(const struct config *config, const struct port_range *range) {
     bool is_on = range->address == NULL;
-    for (size_t i = 0; !is_on && i < config->bind.count; i++) {
-        const char *address = config->bind.items[i];
+    for (size_t i = 0; !is_on && i < config_network(config)->bind.count; i++) {
+        const char *address = config_network(config)->bind.items[i];
         is_on = strcmp(address, range->address) == 0 ||
                 (strcmp(address, "*") == 0 && !strchr(range->address, ':'));
     }
@@ -85,7 +98,7 @@ void start_check_ports(const struct config *config, unsigned shard_count, struct
                 buf_printf(errors, "%s and %s both use port %d\n", a->name, b->name, port);
         }
     }
-    if (config->shard_ports && shard_ports_port(config, shard_count - 1) > UINT16_MAX)
+    if (config_basalt(config)->shard_ports && shard_ports_port(config, shard_count - 1) > UINT16_MAX)
         buf_printf(errors, "shard-ports needs %u consecutive ports up to 65535: set shard-port-base\n",
                    shard_count);
 }
@@ -93,8 +106,8 @@ void start_check_ports(const struct config *config, unsigned shard_count, struct
 static bool is_in_use(const struct config *config, const struct port_range *range, int port) {
     if (range->address)
         return listener_is_port_in_use(range->address, port);
-    for (size_t i = 0; i < config->bind.count; i++)
-        if (listener_is_port_in_use(config->bind.items[i], port))
+    for (size_t i = 0; i < config_network(config)->bind.count; i++)
+        if (listener_is_port_in_use(config_network(config)->bind.items[i], port))
             return true;
     return false;
 }

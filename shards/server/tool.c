@@ -116,7 +116,7 @@ int tool_with_server(struct config *config, const char *program,
                      int (*run)(struct server *server, const void *ctx), const void *ctx) {
     char why[512] = "";
     struct buf error = {0};
-    bool is_put = config_put(config, CONFIG_logfile, BYTES_NONE, &error);
+    bool is_put = config_put(config, config_id_of("logfile"), BYTES_NONE, &error);
     must(is_put);
     struct server *server = server_new(config, program, why, sizeof why);
     if (!server) {

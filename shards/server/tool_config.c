@@ -1,4 +1,9 @@
 /* tool_config.c: basalt-server --check-config. It makes the checks of a start, but opens no port or data file. */
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
 #include "core/os/cgroup.h"
 #include "core/os/syscall_probe.h"
 #include "net/listener.h"
@@ -63,23 +68,27 @@ static void check_address(const char *directive, const char *address, struct buf
 }
 
 static void check_addresses(const struct config *config, struct buf *errors) {
-    const char *metrics = config->metrics_bind ? config->metrics_bind : "";
-    for (size_t i = 0; config_main_port(config) && i < config->bind.count; i++)
-        check_address("bind", config->bind.items[i], errors);
-    if (config->unixsocket && strlen(config->unixsocket) >= sizeof((struct sockaddr_un){0}).sun_path)
-        buf_printf(errors, "unixsocket: the path '%s' is too long\n", config->unixsocket);
+    const char *metrics =
+        config_monitoring(config)->metrics_bind ? config_monitoring(config)->metrics_bind : "";
+    for (size_t i = 0; config_main_port(config) && i < config_network(config)->bind.count; i++)
+        check_address("bind", config_network(config)->bind.items[i], errors);
+    if (config_network(config)->unixsocket &&
+        strlen(config_network(config)->unixsocket) >= sizeof((struct sockaddr_un){0}).sun_path)
+        buf_printf(errors, "unixsocket: the path '%s' is too long\n", config_network(config)->unixsocket);
     gid_t group;
-    if (config->unixsocket && config->unixsocketgroup &&
-        !listener_find_group(config->unixsocketgroup, &group))
-        buf_printf(errors, "unixsocketgroup: there is no group '%s'\n", config->unixsocketgroup);
-    if (config->metrics_port)
+    if (config_network(config)->unixsocket && config_network(config)->unixsocketgroup &&
+        !listener_find_group(config_network(config)->unixsocketgroup, &group))
+        buf_printf(errors, "unixsocketgroup: there is no group '%s'\n",
+                   config_network(config)->unixsocketgroup);
+    if (config_monitoring(config)->metrics_port)
         check_address("metrics-bind", metrics, errors);
 }
 
 static void check_backend(const struct config *config, struct buf *errors) {
     char why[256] = "";
     struct io *io;
-    if (config->io_backend != IO_BACKEND_URING || !syscall_probe_io_uring()) /* a start then uses epoll */
+    if (config_basalt(config)->io_backend != IO_BACKEND_URING ||
+        !syscall_probe_io_uring()) /* a start then uses epoll */
         return;
     if (io_open(&(struct io_options){.backend = IO_URING, .why = why, .why_size = sizeof why}, &io) == ERR_OK)
         io_close(io);
@@ -94,10 +103,11 @@ static void check_layout(struct config *config, struct buf *errors) {
     const char *conflict = slots_prepare_config(config);
     if (conflict)
         buf_printf(errors, "%s\n", conflict);
-    if (config->cluster_enabled && !gossip_host_check(config, errors))
+    if (config_cluster(config)->cluster_enabled && !gossip_host_check(config, errors))
         buf_put_char(errors, '\n');
     unsigned shard_count = 1;
-    if (cpu_plan_make(&plan, (unsigned)config->shards, config->cpu_list, SHARDS_MAX, why, sizeof why)) {
+    if (cpu_plan_make(&plan, (unsigned)config_basalt(config)->shards, config_basalt(config)->cpu_list,
+                      SHARDS_MAX, why, sizeof why)) {
         shard_count = plan.shard_count;
         if (cpu_plan_is_overcommitted(&plan, why, sizeof why))
             printf("warning: %s\n", why);
@@ -106,9 +116,9 @@ static void check_layout(struct config *config, struct buf *errors) {
         buf_printf(errors, "%s\n", why);
     }
     start_check_ports(config, shard_count, errors);
-    config->cluster_enabled = config->shard_ports = false;
-    config->shards = 1;
-    must(config_put(config, CONFIG_cpu_list, BYTES_LIT(""), errors));
+    config_cluster_mut(config)->cluster_enabled = config_basalt_mut(config)->shard_ports = false;
+    config_basalt_mut(config)->shards = 1;
+    must(config_put(config, config_id_of("cpu-list"), BYTES_LIT(""), errors));
 }
 
 /* Loads the users and the certificates. */
@@ -128,15 +138,18 @@ static void check_credentials(struct config *config, const char *program, struct
 }
 
 static void check_whole(struct config *config, const char *program, struct buf *errors) {
-    if (config->dir && chdir(config->dir) != 0)
-        buf_printf(errors, "dir: cannot enter '%s': %s\n", config->dir, err_explain_errno(errno));
+    if (config_process(config)->dir && chdir(config_process(config)->dir) != 0)
+        buf_printf(errors, "dir: cannot enter '%s': %s\n", config_process(config)->dir,
+                   err_explain_errno(errno));
     else
         start_check_persistence(config, errors);
-    if (!config_main_port(config) && !(config->unixsocket && config->unixsocket[0]))
+    if (!config_main_port(config) &&
+        !(config_network(config)->unixsocket && config_network(config)->unixsocket[0]))
         BUF_PUT_LIT(errors, "Configured to not listen anywhere: set port, tls-port or unixsocket.\n");
-    check_writable("logfile", config->logfile, errors);
-    check_writable("cluster-config-file", config->cluster_enabled ? config->cluster_config_file : NULL,
-                   errors);
+    check_writable("logfile", config_process(config)->logfile, errors);
+    check_writable(
+        "cluster-config-file",
+        config_cluster(config)->cluster_enabled ? config_cluster(config)->cluster_config_file : NULL, errors);
     check_addresses(config, errors);
     check_backend(config, errors);
     check_renames(config, errors);

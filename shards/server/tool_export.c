@@ -2,6 +2,8 @@
  *
  * The options select the source: the AOF with appendonly yes, otherwise the RDB file. The exported Redis 7 AOF has
  * an RDB base file, an empty incremental file and a manifest, which is written last. */
+#include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
 #include "shards/runtime/server.h"
 #include "shards/server/export.h"
 #include "shards/server/tool.h"
@@ -29,8 +31,8 @@ static int export_from(struct server *server, const void *path) {
 }
 
 static int export_with(struct config *config, char *program, const char *path) {
-    if (config->dir && chdir(config->dir) != 0) {
-        fprintf(stderr, "Can't chdir to '%s': %s\n", config->dir, err_explain_errno(errno));
+    if (config_process(config)->dir && chdir(config_process(config)->dir) != 0) {
+        fprintf(stderr, "Can't chdir to '%s': %s\n", config_process(config)->dir, err_explain_errno(errno));
         return 1;
     }
     return tool_with_server(config, program, export_from, path);
@@ -70,10 +72,10 @@ static int export_aof(struct config *config, char *program, const char *dir) {
         fprintf(stderr, "Can't create the directory '%s': %s\n", dir, err_explain_errno(errno));
         return 1;
     }
-    snprintf(path, sizeof path, "%s/%s.1.base.rdb", dir, config->appendfilename);
+    snprintf(path, sizeof path, "%s/%s.1.base.rdb", dir, config_aof(config)->appendfilename);
     if (export_with(config, program, path) != 0)
         return 1;
-    enum err e = write_incr_and_manifest(dir, config->appendfilename);
+    enum err e = write_incr_and_manifest(dir, config_aof(config)->appendfilename);
     if (e != ERR_OK)
         fprintf(stderr, "The files in %s could not be written: %s\n", dir, err_explain(e));
     return e != ERR_OK;

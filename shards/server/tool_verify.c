@@ -6,6 +6,8 @@
  *
  * The options are read before anything else. Otherwise a second path, as from `*.seg`, could be ignored, and the tool
  * would report success for a file that it has not read. */
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/process.h"
 #include "persist/tools/tool_check.h"
 #include "persist/tools/tool_fix.h"
 #include "shards/recovery/loading.h"
@@ -38,8 +40,9 @@ static int try_load(struct server *server, const void *check) {
 
 static int load(struct verification *v, struct recovery_check check) {
     fflush(stdout); /* the log bypasses the buffer of stdout */
-    v->config.loglevel = LOGLEVEL_WARNING;
-    v->config.io_backend = IO_BACKEND_EPOLL; /* there are no clients, and epoll needs no permission */
+    config_process_mut(&v->config)->loglevel = LOGLEVEL_WARNING;
+    config_basalt_mut(&v->config)->io_backend =
+        IO_BACKEND_EPOLL; /* there are no clients, and epoll needs no permission */
     return tool_with_server(&v->config, v->program, try_load, &check);
 }
 
@@ -74,7 +77,7 @@ static int run_with_options(int argc, char **argv, FILE *answers, int (*run)(str
     int code = 1;
     config_init_defaults(&v.config);
     if (!has_config_file)
-        v.config.databases = ASSUMED_DATABASES;
+        config_process_mut(&v.config)->databases = ASSUMED_DATABASES;
     if (tool_read_options(argc, argv, &v.config))
         code = run(&v);
     else if (has_config_file)

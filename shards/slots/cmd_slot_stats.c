@@ -2,6 +2,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/cluster.h"
 #include "core/handlers/cmd.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "shards/request/scatter_gather.h"
@@ -173,10 +174,10 @@ static bool parse_query(struct exec *x, struct query *q) {
 /* CLUSTER SLOT-STATS SLOTSRANGE first last | ORDERBY metric [LIMIT count] [ASC | DESC] */
 void cmd_cluster_slot_stats(struct exec *x) {
     struct query q = {.last = KEYHASH_SLOT_COUNT - 1,
-                      .enabled = x->engine->config->cluster_slot_stats_enabled,
+                      .enabled = config_cluster(x->engine->config)->cluster_slot_stats_enabled,
                       .order = METRIC_COUNT,
                       .limit = KEYHASH_SLOT_COUNT};
-    if (!x->engine->config->cluster_enabled)
+    if (!config_cluster(x->engine->config)->cluster_enabled)
         resp_err(x->out, REPLY_ERR_CLUSTER_OFF);
     else if (parse_query(x, &q))
         scatter_gather_start(x, &stats_ops, memcpy(mem_alloc(sizeof q), &q, sizeof q));

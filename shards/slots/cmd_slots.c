@@ -1,6 +1,7 @@
 /* cmd_slots.c: ASKING, READONLY, READWRITE, and the CLUSTER subcommands about keys. */
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/cluster.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/cmd.h"
 #include "core/keyspace/keyspace_slots.h"
@@ -10,9 +11,9 @@
 
 /* Returns false after replying with an error, unless cluster mode is on. */
 static bool require_cluster(struct exec *x) {
-    if (!x->engine->config->cluster_enabled)
+    if (!config_cluster(x->engine->config)->cluster_enabled)
         shard_ports_refuse(x);
-    return x->engine->config->cluster_enabled;
+    return config_cluster(x->engine->config)->cluster_enabled;
 }
 
 /* Like require_cluster, but a request from a shard port also passes. */
@@ -33,7 +34,7 @@ void cmd_readonly(struct exec *x) {
     bool follows_redirects = x->conn && x->conn->options.follows_redirects;
     if (!follows_redirects && !require_cluster_or_port(x))
         return;
-    if (follows_redirects || (x->conn && x->engine->config->cluster_enabled))
+    if (follows_redirects || (x->conn && config_cluster(x->engine->config)->cluster_enabled))
         x->conn->options.is_readonly = x->command->id == COMMAND_READONLY;
     resp_ok(x->out);
 }
@@ -69,8 +70,9 @@ static size_t search_port_keys(const struct exec *x, unsigned slot, struct keysp
 }
 
 static size_t count_keys(const struct exec *x, unsigned slot) {
-    return x->engine->config->cluster_enabled ? hidden_slots_visible_in_slot(x->engine, slot)
-                                              : search_port_keys(x, slot, (struct keyspace_visitor){0});
+    return config_cluster(x->engine->config)->cluster_enabled
+               ? hidden_slots_visible_in_slot(x->engine, slot)
+               : search_port_keys(x, slot, (struct keyspace_visitor){0});
 }
 
 /* CLUSTER COUNTKEYSINSLOT slot */
@@ -113,7 +115,7 @@ void cmd_cluster_getkeysinslot(struct exec *x) {
     struct key_listing listing = {x->out, MIN_OF(count, (size_t)wanted)};
     resp_array(x->out, listing.left);
     struct keyspace_visitor visitor = {list_key, &listing};
-    if (listing.left > 0 && x->engine->config->cluster_enabled)
+    if (listing.left > 0 && config_cluster(x->engine->config)->cluster_enabled)
         keyspace_slot_list(ks, (unsigned)slot, listing.left, visitor);
     else if (listing.left > 0)
         (void)search_port_keys(x, (unsigned)slot, visitor);

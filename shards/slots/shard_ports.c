@@ -5,6 +5,10 @@
 #include "shards/slots/shard_ports.h"
 
 #include "core/command/command_id.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/tls.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/server.h"
 
@@ -25,8 +29,8 @@ struct port_node {
 };
 
 static struct bytes announced_host(const struct config *config, const struct conn *conn) {
-    if (config->cluster_announce_ip && config->cluster_announce_ip[0])
-        return bytes_cstr(config->cluster_announce_ip);
+    if (config_cluster(config)->cluster_announce_ip && config_cluster(config)->cluster_announce_ip[0])
+        return bytes_cstr(config_cluster(config)->cluster_announce_ip);
     const char *colon = strrchr(conn->laddr, ':');
     size_t bracket = conn->laddr[0] == '[';
     return bytes_of(conn->laddr + bracket, colon ? (size_t)(colon - conn->laddr) - 2 * bracket : 0);
@@ -171,4 +175,18 @@ void shard_ports_refuse(struct exec *x) {
         resp_errorf(x->out, "ERR Command '%s' is not supported on a shard port", x->command->fullname);
     else
         resp_err(x->out, REPLY_ERR_CLUSTER_OFF);
+}
+
+bool shard_ports_is_tls(const struct config *config) {
+    return config_tls(config)->tls_cluster || (config_tls(config)->tls_port && !config_network(config)->port);
+}
+
+int shard_ports_main_port(const struct config *config) {
+    return shard_ports_is_tls(config) ? config_tls(config)->tls_port : config_network(config)->port;
+}
+
+int shard_ports_port(const struct config *config, unsigned index) {
+    return (config_basalt(config)->shard_port_base ? config_basalt(config)->shard_port_base
+                                                   : shard_ports_main_port(config) + 1) +
+           (int)index;
 }

@@ -5,20 +5,13 @@
 #include "shards/runtime/shard.h"
 
 /* True if the shard ports use TLS. */
-static inline bool shard_ports_is_tls(const struct config *config) {
-    return config->tls_cluster || (config->tls_port && !config->port);
-}
+bool shard_ports_is_tls(const struct config *config);
 
 /* The port that the shard ports follow by default; 0: none. */
-static inline int shard_ports_main_port(const struct config *config) {
-    return shard_ports_is_tls(config) ? config->tls_port : config->port;
-}
+int shard_ports_main_port(const struct config *config);
 
 /* The TCP port of a shard. It may exceed 65535. */
-static inline int shard_ports_port(const struct config *config, unsigned index) {
-    return (config->shard_port_base ? config->shard_port_base : shard_ports_main_port(config) + 1) +
-           (int)index;
-}
+int shard_ports_port(const struct config *config, unsigned index);
 
 /* Appends the error that sends the client to the port of `slot`. */
 void shard_ports_put_moved(const struct shard *shard, const struct conn *conn, unsigned slot,

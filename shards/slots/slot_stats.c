@@ -2,13 +2,14 @@
 #include "shards/slots/slot_stats.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/cluster.h"
 #include "shards/request/multi_batch.h"
 #include "shards/stats/stats.h"
 
 void slot_stats_configure(struct shard *shard) {
     struct slots *slots = shard->slots;
-    bool is_wanted =
-        shard->engine.config->cluster_slot_stats_enabled & (CONFIG_SLOT_STATS_CPU | CONFIG_SLOT_STATS_NET);
+    bool is_wanted = config_cluster(shard->engine.config)->cluster_slot_stats_enabled &
+                     (CONFIG_SLOT_STATS_CPU | CONFIG_SLOT_STATS_NET);
     if (!slots || is_wanted == slot_stats_is_on(shard))
         return;
     mem_free(slots->counters);

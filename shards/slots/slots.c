@@ -9,6 +9,9 @@
 #include "cluster/view/redirect.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/process.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_stats.h"
@@ -23,15 +26,18 @@ struct slots_update {
 };
 
 const char *slots_prepare_config(struct config *config) {
-    if (config->shard_ports && (config->cluster_enabled || config->is_sentinel))
+    if (config_basalt(config)->shard_ports &&
+        (config_cluster(config)->cluster_enabled || config->is_sentinel))
         return "shard-ports works only on a standalone server: set it to no";
-    const char *prefixes = config->key_placement_prefixes ? config->key_placement_prefixes : "";
-    if (prefixes[0] != '\0' && (config->cluster_enabled || config->shard_ports))
+    const char *prefixes =
+        config_basalt(config)->key_placement_prefixes ? config_basalt(config)->key_placement_prefixes : "";
+    if (prefixes[0] != '\0' &&
+        (config_cluster(config)->cluster_enabled || config_basalt(config)->shard_ports))
         return "key-placement-prefixes cannot be used with cluster-enabled or shard-ports, whose clients "
                "place keys "
                "by hash slot: remove it and use hash tags";
-    if (config->cluster_enabled)
-        config->databases = 1;
+    if (config_cluster(config)->cluster_enabled)
+        config_process_mut(config)->databases = 1;
     return placement_check_prefixes(prefixes);
 }
 
@@ -69,7 +75,7 @@ static void update_release(struct slots_update *update) {
 }
 
 void slots_init(struct shard *shard) {
-    if (!shard->engine.config->cluster_enabled)
+    if (!config_cluster(shard->engine.config)->cluster_enabled)
         return;
     struct slots *slots = shard->slots = mem_zalloc(sizeof *slots);
     slots->update = update_new(slots, cluster_view_new(1));

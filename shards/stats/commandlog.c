@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/monitoring.h"
 #include "core/resp/resp_write.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/redact.h"
@@ -74,17 +75,17 @@ void commandlog_deinit(struct commandlog *log) {
 /* ---- limits ---- */
 
 uint64_t commandlog_max_len(const struct config *config, enum commandlog_kind kind) {
-    const int64_t lengths[COMMANDLOG_KINDS] = {config->slowlog_max_len,
-                                               config->commandlog_large_request_max_len,
-                                               config->commandlog_large_reply_max_len};
+    const int64_t lengths[COMMANDLOG_KINDS] = {config_monitoring(config)->slowlog_max_len,
+                                               config_monitoring(config)->commandlog_large_request_max_len,
+                                               config_monitoring(config)->commandlog_large_reply_max_len};
     return (uint64_t)lengths[kind];
 }
 
 /* The threshold of a log. -1, which disables the log, becomes a value that is never reached. */
 static uint64_t commandlog_threshold(const struct config *config, enum commandlog_kind kind) {
-    const int64_t thresholds[COMMANDLOG_KINDS] = {config->slowlog_log_slower_than,
-                                                  config->commandlog_request_larger_than,
-                                                  config->commandlog_reply_larger_than};
+    const int64_t thresholds[COMMANDLOG_KINDS] = {config_monitoring(config)->slowlog_log_slower_than,
+                                                  config_monitoring(config)->commandlog_request_larger_than,
+                                                  config_monitoring(config)->commandlog_reply_larger_than};
     return (uint64_t)thresholds[kind];
 }
 
@@ -109,10 +110,12 @@ void commandlog_configure(struct shard *shard) {
 struct commandlog_args commandlog_args_of(const struct config *config, const struct request *r) {
     if (r->command->flags & CMD_SKIP_SLOWLOG)
         return (struct commandlog_args){0};
-    int count = r->argc > config->slowlog_entry_max_argc ? config->slowlog_entry_max_argc - 1 : r->argc;
+    int count = r->argc > config_monitoring(config)->slowlog_entry_max_argc
+                    ? config_monitoring(config)->slowlog_entry_max_argc - 1
+                    : r->argc;
     return (struct commandlog_args){r->argv, count, r->argc - count,
                                     redact_from(r->command, r->argc, r->argv),
-                                    (size_t)config->slowlog_entry_max_string_len};
+                                    (size_t)config_monitoring(config)->slowlog_entry_max_string_len};
 }
 
 static size_t commandlog_shown_bytes(const struct commandlog_args *args, int i) {

@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/monitoring.h"
 #include "shards/runtime/shard.h"
 
 void latency_deinit(struct latency *latency) {
@@ -27,7 +28,7 @@ void latency_add(struct latency_series *series, struct latency_sample sample) {
 }
 
 void latency_record(struct shard *shard, enum latency_event event, uint64_t ms) {
-    int64_t threshold = shard->engine.config->latency_monitor_threshold;
+    int64_t threshold = config_monitoring(shard->engine.config)->latency_monitor_threshold;
     if (threshold <= 0 || ms < (uint64_t)threshold)
         return;
     struct latency_series **series = &shard->latency->of[event];

@@ -21,8 +21,8 @@ static int after_migrate_auth(int argc, const struct bytes *argv) {
 
 static int sensitive_value(int argc, const struct bytes *argv) {
     for (int i = 2; i + 1 < argc; i += 2) {
-        enum config_id id = config_find(argv[i]);
-        if (id != CONFIG_COUNT && (config_flags(id) & CONFIG_SENSITIVE))
+        unsigned id = config_find(argv[i]);
+        if (id != config_id_end && (config_flags(id) & CONFIG_SENSITIVE))
             return i + 1;
     }
     return argc;

@@ -17,6 +17,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/monitoring.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/commandlog.h"
 #include "shards/stats/error_codes.h"
@@ -43,12 +44,13 @@ void stats_configure(struct shard *shard) {
     const struct config *config = shard->engine.config;
     struct stats *stats = shard->stats;
     double per_us = shard->server->ticks_per_us;
-    stats->is_timing = config->latency_tracking;
+    stats->is_timing = config_monitoring(config)->latency_tracking;
     stats->slow_ticks = UINT64_MAX;
-    if (config->slowlog_log_slower_than >= 0)
-        stats->slow_ticks = (uint64_t)((double)config->slowlog_log_slower_than * per_us);
-    if (config->latency_monitor_threshold > 0) {
-        uint64_t ticks = (uint64_t)((double)config->latency_monitor_threshold * US_PER_MS * per_us);
+    if (config_monitoring(config)->slowlog_log_slower_than >= 0)
+        stats->slow_ticks = (uint64_t)((double)config_monitoring(config)->slowlog_log_slower_than * per_us);
+    if (config_monitoring(config)->latency_monitor_threshold > 0) {
+        uint64_t ticks =
+            (uint64_t)((double)config_monitoring(config)->latency_monitor_threshold * US_PER_MS * per_us);
         stats->slow_ticks = MIN_OF(ticks, stats->slow_ticks);
     }
     stats->inspect_ticks = hotkeys_is_tracking(stats->hotkeys) ? 0 : stats->slow_ticks;
@@ -290,7 +292,7 @@ void stats_tick(struct shard *shard) {
                                     .iterations = shard->counters.iterations,
                                     .iteration_ticks = shard->counters.iteration_ticks};
     stats->cpu_times = cpu_thread_times();
-    if (shard->engine.config->metrics_port != 0)
+    if (config_monitoring(shard->engine.config)->metrics_port != 0)
         stats->cpu_wait_ns = cpu_run_delay_ns();
     stats_end_client_scan(shard);
     if (hotkeys_expire(shard))

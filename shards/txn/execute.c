@@ -39,6 +39,7 @@
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/memory.h"
 #include "core/exec/lent.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/call/call.h"
@@ -175,7 +176,7 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
 
 ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct request *r, struct buf *out,
                                                uint64_t *lsn_out) {
-    return (shard->engine.config->maxmemory != 0 && !execute_check_maxmemory(shard, r, out)) ||
+    return (config_memory(shard->engine.config)->maxmemory != 0 && !execute_check_maxmemory(shard, r, out)) ||
            execute_request_unlocked(shard, r, out, lsn_out);
 }
 
@@ -199,7 +200,7 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
     *lsn_out = 0;
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY)) || !key_locks_is_empty(&shard->locks)))
         return execute_beside_txns(shard, r, out, lsn_out);
-    if (UNLIKELY(shard->engine.config->maxmemory != 0 && execute_has_waited(shard, r)) ||
+    if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0 && execute_has_waited(shard, r)) ||
         UNLIKELY(slot_check_is_needed(shard, r)))
         return execute_within_limit(shard, r, out, lsn_out);
     return execute_call(shard, &(struct call){.request = r, .reply = out}, lsn_out);

@@ -7,6 +7,8 @@
 #include "cluster/gossip/node.h"
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/network.h"
 
 enum { OPERATIONS_MAX = 64, START_MS = 1000000 };
 
@@ -49,8 +51,10 @@ static void env_log(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level, ATTR
 /* NULL: the file was rejected. */
 static struct gossip *load(struct bytes file, uint64_t seed) {
     static const struct gossip_env env = {env_connect, env_send, env_close, env_deliver, env_log};
-    static const struct config config = {
-        .port = 1, .cluster_node_timeout = 1000, .cluster_allow_replica_migration = true};
+    struct config config = {0};
+    config_network_mut(&config)->port = 1;
+    config_cluster_mut(&config)->cluster_node_timeout = 1000;
+    config_cluster_mut(&config)->cluster_allow_replica_migration = true;
     struct gossip *g =
         gossip_new(&(struct gossip_options){.env = &env,
                                             .seed = seed,

@@ -14,8 +14,8 @@ static bool has_include(const char *text, size_t len) {
 }
 
 static void print_all(const struct config *cfg, struct buf *out) {
-    for (unsigned id = 0; id < CONFIG_COUNT; id++) {
-        config_print(cfg, (enum config_id)id, out);
+    for (unsigned id = 0; id < config_id_end; id++) {
+        config_print(cfg, id, out);
         buf_put_char(out, '\n');
     }
     for (size_t i = 0; i < cfg->user_count; i++)

@@ -3,6 +3,8 @@
  *
  * Most byte mutations cause syntax errors, so half of the mutations operate on Lua tokens. */
 #include "core/base/rng.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/clients.h"
 #include "core/resp/resp_parse.h"
 #include "core/resp/resp_read.h"
 #include "core/script/lua_readonly.h"
@@ -94,8 +96,8 @@ static void fuzz_open(struct fuzz_server *server) {
     };
     *server = (struct fuzz_server){0};
     config_init_defaults(&server->config);
-    server->config.proto_max_bulk_len = FUZZ_VALUE_MAX;
-    server->config.probabilistic_max_bytes = FUZZ_VALUE_MAX;
+    config_clients_mut(&server->config)->proto_max_bulk_len = FUZZ_VALUE_MAX;
+    config_basalt_mut(&server->config)->probabilistic_max_bytes = FUZZ_VALUE_MAX;
     engine_init(&server->engine, &server->config, 1, 0, 1, dispatch_handlers());
     engine_set_clock(&server->engine, (int64_t)FUZZ_START_MS * 1000);
     server->vm = script_vm_new(&host, "7.4.0", FUZZ_MEMORY_MAX);

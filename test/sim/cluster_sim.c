@@ -16,6 +16,8 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/network.h"
 #include "test/sim/sync_group.h"
 
 #include <inttypes.h>
@@ -254,12 +256,12 @@ static void start(struct host *h) {
     if (h->g)
         return;
     snprintf(secret, sizeof secret, "%040" PRIx64, rng_next(&w->rng));
-    w->config.port = (int)h->index + 1;
+    config_network_mut(&w->config)->port = (int)h->index + 1;
     h->g = gossip_new(&(struct gossip_options){.env = &env,
                                                .ctx = h,
                                                .seed = rng_next(&w->rng),
                                                .secret = secret,
-                                               .bus_port = (uint16_t)w->config.port,
+                                               .bus_port = (uint16_t)config_network(&w->config)->port,
                                                .now_ms = w->now_ms});
     expect(w, gossip_load(h->g, buf_bytes(&h->disk), &error), "the saved file to load");
     gossip_configure(h->g, &w->config);
@@ -614,7 +616,7 @@ static void run_seed(struct world *w) {
     bool is_sync = w->bug || w->seed % 3 == 0;
     w->count = 2 * primaries + (is_sync ? 1 : pick(w, 2));
     w->has_disks = true;
-    w->config.cluster_node_timeout = TIMEOUT_MS;
+    config_cluster_mut(&w->config)->cluster_node_timeout = TIMEOUT_MS;
     create(w, primaries, pick(w, 2));
     if (is_sync) {
         run_sync_seed(w, primaries);
@@ -637,7 +639,7 @@ static void run_large(struct world *w) {
     enum { IDLE_S = 15 };
     printf("%u nodes, %u primaries, %d ms one-way delay\n", w->count, w->count / 2, STEP_MS);
     printf("creation: %.1f s\n", create(w, w->count / 2, true));
-    run_for(w, w->config.cluster_node_timeout / 2);
+    run_for(w, config_cluster(&w->config)->cluster_node_timeout / 2);
     w->packets = w->bytes = 0;
     run_for(w, IDLE_S * 1000);
     printf("idle, sent per node: %.1f packets/s, %.1f KiB/s\n", (double)w->packets / w->count / IDLE_S,

@@ -15,6 +15,10 @@
  * Usage: power_sim [SEEDS [FIRST]]. Replay a failure with "power_sim 1 SEED". */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
 #include "core/io/io_sim.h"
 #include "core/resp/resp_read.h"
 #include "core/value/str.h"
@@ -104,16 +108,18 @@ static bool power_start(struct power_run *run, unsigned shards) {
     char why[256] = "";
     run->config = mem_zalloc(sizeof *run->config);
     config_init_defaults(run->config);
-    run->config->protected_mode = false; /* simulated clients have no address */
-    run->config->shards = (int)shards;
-    run->config->visiting = rng_below(&run->rng, 2) != 0;
-    run->config->appendonly = true;
-    run->config->auto_aof_rewrite_percentage = rng_below(&run->rng, 2) ? 1 : 0; /* 1: rewrite continuously */
-    run->config->auto_aof_rewrite_min_size = 1;
-    run->config->hz = rng_below(&run->rng, 2) ? 500 : 10; /* 500: frequent epoch markers and expiry */
-    run->config->appendfsync = run->is_always || (run->is_mixed && rng_below(&run->rng, 2))
-                                   ? APPENDFSYNC_ALWAYS
-                                   : APPENDFSYNC_EVERYSEC;
+    config_network_mut(run->config)->protected_mode = false; /* simulated clients have no address */
+    config_basalt_mut(run->config)->shards = (int)shards;
+    config_basalt_mut(run->config)->visiting = rng_below(&run->rng, 2) != 0;
+    config_aof_mut(run->config)->appendonly = true;
+    config_aof_mut(run->config)->auto_aof_rewrite_percentage =
+        rng_below(&run->rng, 2) ? 1 : 0; /* 1: rewrite continuously */
+    config_aof_mut(run->config)->auto_aof_rewrite_min_size = 1;
+    config_process_mut(run->config)->hz =
+        rng_below(&run->rng, 2) ? 500 : 10; /* 500: frequent epoch markers and expiry */
+    config_aof_mut(run->config)->appendfsync = run->is_always || (run->is_mixed && rng_below(&run->rng, 2))
+                                                   ? APPENDFSYNC_ALWAYS
+                                                   : APPENDFSYNC_EVERYSEC;
     run->server = server_new(run->config, "sim", why, sizeof why);
     must(run->server != NULL);
     run->server->backend = IO_SIM;
@@ -434,9 +440,9 @@ static struct power_digest power_digest(const struct power_run *run) {
 static void power_work(struct power_run *run, uint64_t steps, bool may_send) {
     for (uint64_t i = 0; i < steps; i++) {
         if (run->is_mixed && rng_below(&run->rng, 200) == 0)
-            run->server->config->appendfsync = run->server->config->appendfsync == APPENDFSYNC_ALWAYS
-                                                   ? APPENDFSYNC_EVERYSEC
-                                                   : APPENDFSYNC_ALWAYS;
+            config_aof_mut(run->server->config)->appendfsync =
+                config_aof(run->server->config)->appendfsync == APPENDFSYNC_ALWAYS ? APPENDFSYNC_EVERYSEC
+                                                                                   : APPENDFSYNC_ALWAYS;
         if (rng_below(&run->rng, 3)) {
             power_client_step(run, &run->clients[rng_below(&run->rng, ROLES)], may_send);
             continue;

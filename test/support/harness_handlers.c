@@ -1,7 +1,9 @@
-/* harness_handlers.c: the handler table of test/unit/core/handlers/cmd_harness.h.
+/* harness_handlers.c: the parts of test/unit/core/handlers/cmd_harness.h that depend on the tables of commands and
+ * directives, so that its tests do not.
  *
  * Connection and server handlers are mostly in upper layers, so they are declared weak and tests link without them. */
 #include "core/command/command_id.h"
+#include "core/config/sections/clients.h"
 #include "core/exec/exec.h"
 
 #define HARNESS_SCOPE_KEY
@@ -46,3 +48,7 @@ __attribute__((weak)) exec_handler cmd_debug_reload, cmd_migrate, cmd_trimslots,
 exec_handler *const harness_handlers[COMMAND_COUNT] = {
 #include "core/command/commands.def"
 };
+
+void harness_set_bulk_limit(struct config *config, uint64_t bytes) {
+    config_clients_mut(config)->proto_max_bulk_len = bytes;
+}

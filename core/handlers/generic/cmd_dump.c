@@ -5,6 +5,9 @@
  *
  * Payloads are always fully validated (core/rdb), regardless of `sanitize-dump-payload`. */
 #include "core/handlers/generic/cmd_dump.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/encodings.h"
+#include "core/config/sections/snapshots.h"
 #include "core/exec/key_links.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
@@ -28,8 +31,8 @@ void cmd_dump(struct exec *x) {
     struct entry *unlinked = key_links_has_any(kv.entry) ? entry_dup(kv.entry, kv.key) : NULL;
     if (unlinked != NULL)
         key_links_clear(unlinked);
-    rdb_dump(unlinked != NULL ? unlinked : kv.entry, RDB_TARGET_PORTABLE, x->engine->config->rdbcompression,
-             &dump);
+    rdb_dump(unlinked != NULL ? unlinked : kv.entry, RDB_TARGET_PORTABLE,
+             config_snapshots(x->engine->config)->rdbcompression, &dump);
     entry_free(unlinked);
     resp_bulk(x->out, buf_bytes(&dump));
     buf_deinit(&dump);
@@ -101,17 +104,17 @@ static bool parse_ttl(struct exec *x, struct restore *args) {
 struct rdb_rules cmd_dump_rules(struct engine *engine) {
     const struct config *config = engine->config;
     return (struct rdb_rules){
-        .list = {.max_listpack_size = config->list_max_listpack_size,
-                 .compress_depth = config->list_compress_depth},
-        .set = {.intset_max = (size_t)config->set_max_intset_entries,
-                .listpack_max = (size_t)config->set_max_listpack_entries,
-                .listpack_value_max = (size_t)config->set_max_listpack_value,
+        .list = {.max_listpack_size = config_encodings(config)->list_max_listpack_size,
+                 .compress_depth = config_encodings(config)->list_compress_depth},
+        .set = {.intset_max = (size_t)config_encodings(config)->set_max_intset_entries,
+                .listpack_max = (size_t)config_encodings(config)->set_max_listpack_entries,
+                .listpack_value_max = (size_t)config_encodings(config)->set_max_listpack_value,
                 .seed = engine->hash_seed ^ rng_next(&engine->rng)},
-        .zset = {.entries_max = (size_t)config->zset_max_listpack_entries,
-                 .value_max = (size_t)config->zset_max_listpack_value,
+        .zset = {.entries_max = (size_t)config_encodings(config)->zset_max_listpack_entries,
+                 .value_max = (size_t)config_encodings(config)->zset_max_listpack_value,
                  .seed = engine->hash_seed},
-        .hash = {.fields_max = (size_t)config->hash_max_listpack_entries,
-                 .string_bytes_max = (size_t)config->hash_max_listpack_value,
+        .hash = {.fields_max = (size_t)config_encodings(config)->hash_max_listpack_entries,
+                 .string_bytes_max = (size_t)config_encodings(config)->hash_max_listpack_value,
                  .seed = engine->hash_seed ^ rng_next(&engine->rng)},
     };
 }
@@ -151,8 +154,8 @@ static bool reply_excess(struct exec *x, const struct entry *e) {
 static struct entry *read_payload(struct exec *x, const struct restore *args) {
     if (!(x->engine->is_checksum_skipped ? rdb_dump_has_min_length(x->argv[3])
                                          : rdb_dump_is_valid(x->argv[3])) ||
-        (x->engine->config->rdb_version_check == RDB_VERSION_CHECK_STRICT && !exec_is_replay(x) &&
-         !rdb_format_is_known_version(rdb_dump_version(x->argv[3])))) {
+        (config_snapshots(x->engine->config)->rdb_version_check == RDB_VERSION_CHECK_STRICT &&
+         !exec_is_replay(x) && !rdb_format_is_known_version(rdb_dump_version(x->argv[3])))) {
         resp_err(x->out, REPLY_ERR_DUMP_PAYLOAD);
         return NULL;
     }
@@ -208,7 +211,7 @@ static void put_effect(struct key_view *kv, const struct restore *args) {
  * them. Returns true if any were dropped. */
 static bool drop_links(const struct exec *x, struct entry *e) {
     if (!key_links_has_any(e) || !key_links_are_followed(x) || x->engine->is_replaying ||
-        x->engine->config->cluster_enabled)
+        config_cluster(x->engine->config)->cluster_enabled)
         return false;
     key_links_clear(e);
     return true;

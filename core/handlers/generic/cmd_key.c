@@ -2,6 +2,7 @@
  *
  * RENAME, COPY and MOVE are propagated verbatim within one shard. Across shards they emit the destination's full
  * value and, where it is removed, a DEL of the source, so that each AOF segment replays independently. */
+#include "core/config/sections/cluster.h"
 #include "core/exec/key_links.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
@@ -186,7 +187,7 @@ void cmd_copy(struct exec *x) {
 
 /* MOVE key db */
 void cmd_move(struct exec *x) {
-    if (x->engine->config->cluster_enabled) {
+    if (config_cluster(x->engine->config)->cluster_enabled) {
         resp_errorf(x->out, "ERR MOVE is not allowed in cluster mode");
         return;
     }

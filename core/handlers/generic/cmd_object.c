@@ -3,6 +3,7 @@
  * None of them updates LRU/LFU data. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/snapshots.h"
 #include "core/handlers/list/cmd_list.h"
 #include "core/handlers/opts.h"
 #include "core/rdb/rdb_value.h"
@@ -107,7 +108,7 @@ static size_t serialized_bytes(const struct exec *x, const struct entry *e) {
     size_t bytes = 0;
     bool is_done = false;
     buf_init(&body);
-    rdb_writer_init(&w, &body, x->engine->config->rdbcompression);
+    rdb_writer_init(&w, &body, config_snapshots(x->engine->config)->rdbcompression);
     rdb_saver_begin(&saver, e, RDB_TARGET_PORTABLE);
     while (!is_done) {
         is_done = rdb_saver_step(&saver, &w, SIZE_MAX);

@@ -3,6 +3,7 @@
  * Sorted sets are visited in score order, which matters only when sorting is disabled or weights are equal. */
 #include "core/handlers/generic/sort_elements.h"
 
+#include "core/config/sections/encodings.h"
 #include "core/value/set.h"
 #include "core/value/zset.h"
 
@@ -67,8 +68,8 @@ void sort_elements_list_begin(struct sort_elements_list *l, const struct exec *x
     const struct config *config = x->engine->config;
     *l = (struct sort_elements_list){
         .list = list_new(),
-        .rules = {.max_listpack_size = config->list_max_listpack_size,
-                  .compress_depth = config->list_compress_depth},
+        .rules = {.max_listpack_size = config_encodings(config)->list_max_listpack_size,
+                  .compress_depth = config_encodings(config)->list_compress_depth},
     };
 }
 

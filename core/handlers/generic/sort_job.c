@@ -14,6 +14,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/cluster.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/generic/sort_elements.h"
 #include "core/value/hash.h"
@@ -155,7 +156,7 @@ bool sort_job_begin(struct sort_job *job, struct exec *x) {
     *job = (struct sort_job){0};
     if (!sort_plan_parse(&job->plan, x->command, x->argc, x->argv, x->out))
         return false;
-    if (x->engine->config->cluster_enabled && !exec_is_replay(x) &&
+    if (config_cluster(x->engine->config)->cluster_enabled && !exec_is_replay(x) &&
         !sort_plan_check_slots(&job->plan, x->argv, x->out))
         return false;
     if (key_open_read(x, x->argv[1], &kv)) {

@@ -5,6 +5,7 @@
 #include "core/handlers/hash/cmd_hash.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/encodings.h"
 
 #include <math.h>
 
@@ -13,8 +14,8 @@ enum { CMD_HASH_EFFECT_FIXED_ARGS = 2 /* name and key */ };
 ATTR_LINK_INLINE struct hash_limits cmd_hash_limits(const struct key_view *kv) {
     const struct config *config = kv->x->engine->config;
     return (struct hash_limits){
-        .fields_max = (size_t)config->hash_max_listpack_entries,
-        .string_bytes_max = (size_t)config->hash_max_listpack_value,
+        .fields_max = (size_t)config_encodings(config)->hash_max_listpack_entries,
+        .string_bytes_max = (size_t)config_encodings(config)->hash_max_listpack_value,
         .seed = kv->hash, /* differs per key, and is as unpredictable as the server's hash seed */
         .pool = key_engine(kv)->hash_names,
     };

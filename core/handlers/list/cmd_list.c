@@ -5,11 +5,12 @@
 #include "core/handlers/list/cmd_list.h"
 
 #include "core/base/min_max.h"
+#include "core/config/sections/encodings.h"
 
 struct list_rules cmd_list_rules(const struct exec *x) {
     const struct config *config = x->engine->config;
-    return (struct list_rules){config->list_max_listpack_size, config->list_compress_depth,
-                               x->engine->list_element_max};
+    return (struct list_rules){config_encodings(config)->list_max_listpack_size,
+                               config_encodings(config)->list_compress_depth, x->engine->list_element_max};
 }
 
 bool cmd_list_arg_end(struct exec *x, int i, enum list_end *end_out) {

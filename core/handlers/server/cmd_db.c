@@ -2,6 +2,7 @@
  *
  * A flush detaches the keyspace in O(1). Unless it is ASYNC, a small database is then freed at once. The rest is
  * freed lazily, and counts as used memory until then. */
+#include "core/config/sections/cluster.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/cmd.h"
 
@@ -117,7 +118,7 @@ static bool read_index(struct exec *x, int i, const char *text, int64_t *index_o
 
 /* SWAPDB index1 index2 */
 void cmd_swapdb(struct exec *x) {
-    if (x->engine->config->cluster_enabled) {
+    if (config_cluster(x->engine->config)->cluster_enabled) {
         resp_errorf(x->out, "ERR SWAPDB is not allowed in cluster mode");
         return;
     }

@@ -4,6 +4,7 @@
  * loader chooses. This does the same key by key in memory. The data does not change, so nothing is propagated. A
  * value that fails the round trip is left as it was and reported as an error. */
 #include "core/base/dynarray.h"
+#include "core/config/sections/snapshots.h"
 #include "core/handlers/cmd.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/rdb/rdb_dump.h"
@@ -29,7 +30,7 @@ static bool reload_key(struct exec *x, struct keyspace *ks, const struct reload_
         .key = entry_key(key->entry), .expire_ms = entry_expire_ms(key->entry), .rules = &rules};
     enum rdb_loaded result;
     dump->len = 0;
-    rdb_dump(key->entry, RDB_TARGET_BASALT, x->engine->config->rdbcompression, dump);
+    rdb_dump(key->entry, RDB_TARGET_BASALT, config_snapshots(x->engine->config)->rdbcompression, dump);
     if (!rdb_dump_is_valid(buf_bytes(dump)))
         return false;
     struct entry *fresh = rdb_dump_load(buf_bytes(dump), &how, &result);

@@ -7,15 +7,16 @@
 #include "core/handlers/set/cmd_set.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/encodings.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/scan_args.h"
 
 struct set_rules cmd_set_rules(struct exec *x) {
     const struct config *config = x->engine->config;
     return (struct set_rules){
-        .intset_max = (size_t)config->set_max_intset_entries,
-        .listpack_max = (size_t)config->set_max_listpack_entries,
-        .listpack_value_max = (size_t)config->set_max_listpack_value,
+        .intset_max = (size_t)config_encodings(config)->set_max_intset_entries,
+        .listpack_max = (size_t)config_encodings(config)->set_max_listpack_entries,
+        .listpack_value_max = (size_t)config_encodings(config)->set_max_listpack_value,
         .seed = x->engine->hash_seed ^ rng_next(&x->engine->rng),
     };
 }

@@ -7,6 +7,7 @@
  * PFMERGE across shards is propagated as the resulting string. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/encodings.h"
 #include "core/ds/hll.h"
 #include "core/handlers/cmd.h"
 
@@ -15,7 +16,7 @@
 enum { PF_SELFTEST_ELEMENTS = 1000000 };
 
 static size_t sparse_max(const struct exec *x) {
-    return (size_t)x->engine->config->hll_sparse_max_bytes;
+    return (size_t)config_encodings(x->engine->config)->hll_sparse_max_bytes;
 }
 
 /* Outputs the bytes of an existing key after checking its HyperLogLog header. Returns false after replying with an

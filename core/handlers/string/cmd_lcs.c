@@ -11,6 +11,8 @@
  * Cost: O(a.len * b.len) time and memory. The table is limited to proto-max-bulk-len bytes. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/memory.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
@@ -147,13 +149,13 @@ static bool make_table(struct exec *x, struct lcs *l) {
     }
     if (__builtin_mul_overflow(l->a.len + 1, l->b.len + 1, &cells) ||
         __builtin_mul_overflow(cells, sizeof(*l->len), &bytes) ||
-        bytes > x->engine->config->proto_max_bulk_len) {
+        bytes > config_clients(x->engine->config)->proto_max_bulk_len) {
         resp_error(x->out, BYTES_LIT("ERR Insufficient memory, transient memory for LCS exceeds "
                                      "proto-max-bulk-len"));
         return false;
     }
     /* A full server must still serve reads, so the table is refused only if it is larger than maxmemory itself. */
-    if (bytes > x->engine->config->maxmemory && !cmd_memory_fits_limit(x, bytes)) {
+    if (bytes > config_memory(x->engine->config)->maxmemory && !cmd_memory_fits_limit(x, bytes)) {
         resp_error(x->out, BYTES_LIT("ERR Insufficient memory, transient memory for LCS exceeds maxmemory"));
         return false;
     }

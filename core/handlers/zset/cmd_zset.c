@@ -5,6 +5,7 @@
 #include "core/handlers/zset/cmd_zset.h"
 
 #include "core/base/min_max.h"
+#include "core/config/sections/encodings.h"
 #include "core/handlers/cmd_memory.h"
 
 #include <math.h>
@@ -35,8 +36,8 @@ enum cmd_zset_found cmd_zset_open_write(struct exec *x, struct bytes key, struct
 
 struct zset_limits cmd_zset_limits(const struct exec *x) {
     const struct config *config = x->engine->config;
-    return (struct zset_limits){.entries_max = (size_t)config->zset_max_listpack_entries,
-                                .value_max = (size_t)config->zset_max_listpack_value,
+    return (struct zset_limits){.entries_max = (size_t)config_encodings(config)->zset_max_listpack_entries,
+                                .value_max = (size_t)config_encodings(config)->zset_max_listpack_value,
                                 .seed = x->engine->hash_seed};
 }
 

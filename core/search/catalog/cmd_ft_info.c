@@ -4,6 +4,7 @@
  * position, so its first fields are those of RediSearch 2.2, in their order. Structures that Basalt lacks have size
  * 0. */
 #include "core/base/mem.h"
+#include "core/config/sections/search.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
@@ -161,7 +162,7 @@ static void put_cursors(struct resp_out *out, const struct engine *engine, uint6
     struct map map = begin_map(out);
     put_count(&map, "global_idle", counts.total);
     put_count(&map, "global_total", counts.total);
-    put_count(&map, "index_capacity", (uint64_t)engine->config->search_index_cursor_limit);
+    put_count(&map, "index_capacity", (uint64_t)config_search(engine->config)->search_index_cursor_limit);
     put_count(&map, "index_total", counts.of_index);
     end_map(&map);
 }

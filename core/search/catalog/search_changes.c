@@ -22,6 +22,7 @@
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/memory.h"
 
 enum { COUNTED_OTHERS_MAX = 4096, VISIT_WORK = 10 };
 
@@ -207,7 +208,7 @@ static void limit_growth(const struct search_change *change, const struct entry 
     const struct engine_ops *ops = &engine->ops;
     size_t bytes = SIZE_MAX;
     if (e != NULL && ops->search != NULL && ops->search->growth_bytes_max != NULL &&
-        engine->config->maxmemory != 0)
+        config_memory(engine->config)->maxmemory != 0)
         bytes = ops->search->growth_bytes_max(ops->ctx, entry_bytes(e), count_indexes(change, budget));
     search_index_limit_growth(change->handle->index, bytes);
 }

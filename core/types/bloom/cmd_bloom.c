@@ -4,6 +4,7 @@
  * defaults. Additions are propagated verbatim, but only the items before the first one that could not be added. */
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/bloom/bloom.h"
+#include "core/types/bloom/config.h"
 
 #include "core/types/bloom/errors.def"
 
@@ -29,9 +30,9 @@ struct settings {
 
 static struct settings default_settings(const struct exec *x) {
     const struct config *config = x->engine->config;
-    return (struct settings){.error = config->bf_error_rate,
-                             .capacity = config->bf_initial_size,
-                             .expansion = config->bf_expansion_factor};
+    return (struct settings){.error = config_bloom(config)->bf_error_rate,
+                             .capacity = config_bloom(config)->bf_initial_size,
+                             .expansion = config_bloom(config)->bf_expansion_factor};
 }
 
 /* ---- creating ---- */

@@ -4,6 +4,7 @@
  * defaults. Additions are propagated verbatim, but only the items before the first one that was refused. */
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_sketch.h"
+#include "core/types/cuckoo/config.h"
 #include "core/types/cuckoo/cuckoo.h"
 
 #include "core/types/cuckoo/errors.def"
@@ -40,11 +41,11 @@ struct settings {
 
 static struct settings default_settings(const struct exec *x) {
     const struct config *config = x->engine->config;
-    int least = 2 * config->cf_bucket_size;
-    return (struct settings){.capacity = MAX_OF(config->cf_initial_size, least),
-                             .of = {[ITERATIONS] = config->cf_max_iterations,
-                                    [BUCKET_SIZE] = config->cf_bucket_size,
-                                    [EXPANSION] = config->cf_expansion_factor}};
+    int least = 2 * config_cuckoo(config)->cf_bucket_size;
+    return (struct settings){.capacity = MAX_OF(config_cuckoo(config)->cf_initial_size, least),
+                             .of = {[ITERATIONS] = config_cuckoo(config)->cf_max_iterations,
+                                    [BUCKET_SIZE] = config_cuckoo(config)->cf_bucket_size,
+                                    [EXPANSION] = config_cuckoo(config)->cf_expansion_factor}};
 }
 
 /* ---- creating ---- */
@@ -54,7 +55,8 @@ static bool push_table(struct cmd_sketch *c, uint64_t buckets) {
     const struct exec *x = c->kv.x;
     const struct sketch *tables = c->object;
     c->refusal = REPLY_ERR_CUCKOO_EXPANSIONS;
-    if (tables->count >= cuckoo_client_tables_max(x->engine->config->cf_max_expansions) && !exec_is_replay(x))
+    if (tables->count >= cuckoo_client_tables_max(config_cuckoo(x->engine->config)->cf_max_expansions) &&
+        !exec_is_replay(x))
         return false;
     struct cuckoo *filter = c->object;
     struct sketch_array slots = cmd_sketch_alloc(c, buckets, filter->shape.bucket_size);
@@ -185,8 +187,9 @@ static void add_items(struct exec *x, const struct settings *s, int first, unsig
     bool is_new = filter == NULL;
     unsigned tables = is_new ? 1 : filter->sketch.count;
     if (!cmd_require(x, !is_new || !s->is_nocreate, REPLY_ERR_FILTER_MISSING) ||
-        !cmd_require(x, tables < (unsigned)x->engine->config->cf_max_expansions || exec_is_replay(x),
-                     REPLY_ERR_CUCKOO_EXPANSIONS) ||
+        !cmd_require(
+            x, tables < (unsigned)config_cuckoo(x->engine->config)->cf_max_expansions || exec_is_replay(x),
+            REPLY_ERR_CUCKOO_EXPANSIONS) ||
         (is_new && !create(&c, s)))
         return;
     filter = c.object;

@@ -7,6 +7,7 @@
 #include "core/handlers/cmd_sketch.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
+#include "core/types/cuckoo/config.h"
 #include "core/types/cuckoo/cuckoo.h"
 
 /* Where save_step continues: a table, and a position in its slots. */
@@ -56,7 +57,7 @@ static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, 
 
 static const char *find_excess(const void *object, const struct config *config) {
     const struct cuckoo *c = object;
-    return c->sketch.count > cuckoo_client_tables_max(config->cf_max_expansions)
+    return c->sketch.count > cuckoo_client_tables_max(config_cuckoo(config)->cf_max_expansions)
                ? "cf-max-expansions"
                : cmd_sketch_find_excess(object, config);
 }

@@ -18,6 +18,7 @@
 #include "core/types/json/cmd_json.h"
 
 #include "core/base/min_max.h"
+#include "core/config/sections/clients.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/json/json_string.h"
 
@@ -208,7 +209,7 @@ bool json_reply_value(struct resp_out *out, const struct json_value *v, enum jso
 }
 
 size_t json_call_reply_max(const struct json_call *call) {
-    return json_call_size(call) + call->x->engine->config->proto_max_bulk_len;
+    return json_call_size(call) + config_clients(call->x->engine->config)->proto_max_bulk_len;
 }
 
 bool json_call_reply_fits(struct json_call *call, size_t mark) {

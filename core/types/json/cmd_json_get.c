@@ -1,5 +1,6 @@
 /* cmd_json_get.c: JSON.GET and JSON.MGET. */
 #include "core/base/min_max.h"
+#include "core/config/sections/clients.h"
 #include "core/json/json_string.h"
 #include "core/types/json/cmd_json.h"
 
@@ -205,7 +206,7 @@ static void reply_one_key(struct json_call *call, struct json_path *path, struct
 void cmd_json_mget(struct exec *x) {
     struct json_path path;
     struct buf text = {0};
-    struct spare spare = {json_base_steps(x), x->engine->config->proto_max_bulk_len};
+    struct spare spare = {json_base_steps(x), config_clients(x->engine->config)->proto_max_bulk_len};
     bool is_valid = json_path_init(&path, x->argv[x->argc - 1], &text);
     int64_t work = 0; /* the work done for the previous key */
     resp_array(x->out, (size_t)x->argc - 2);

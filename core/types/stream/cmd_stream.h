@@ -5,6 +5,7 @@
 #pragma once
 
 #include "core/handlers/opts.h"
+#include "core/types/stream/config.h"
 #include "core/types/stream/stream_group.h"
 #include "core/types/stream/stream_idmp.h"
 #include "core/types/stream/stream_iter.h"
@@ -72,9 +73,10 @@ static inline struct stream *cmd_stream(const struct key_view *kv) {
 static inline struct stream *cmd_stream_new(const struct exec *x) {
     const struct config *config = x->engine->config;
     struct stream *s = stream_new();
-    if (config->stream_idmp_duration != STREAM_IDMP_DURATION_S ||
-        config->stream_idmp_maxsize != STREAM_IDMP_MAX_SIZE)
-        stream_idmp_configure(s, config->stream_idmp_duration, (uint64_t)config->stream_idmp_maxsize);
+    if (config_stream(config)->stream_idmp_duration != STREAM_IDMP_DURATION_S ||
+        config_stream(config)->stream_idmp_maxsize != STREAM_IDMP_MAX_SIZE)
+        stream_idmp_configure(s, config_stream(config)->stream_idmp_duration,
+                              (uint64_t)config_stream(config)->stream_idmp_maxsize);
     return s;
 }
 

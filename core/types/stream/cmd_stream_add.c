@@ -4,6 +4,7 @@
  * differ on a replica. So they are propagated as an exact trim that deletes the same entries. */
 #include "core/base/mem.h"
 #include "core/types/stream/cmd_stream.h"
+#include "core/types/stream/config.h"
 #include "core/types/stream/stream_idmp.h"
 
 #include "core/types/stream/errors.def"
@@ -98,7 +99,7 @@ static bool resolve_limit(struct exec *x, struct add_args *args) {
         return trim->is_approx ||
                cmd_stream_fail(x, "ERR syntax error, LIMIT cannot be used without the special ~ option");
     if (trim->is_approx) {
-        int64_t entries = x->engine->config->stream_node_max_entries;
+        int64_t entries = config_stream(x->engine->config)->stream_node_max_entries;
         bool is_small = entries > 0 && entries <= LIMIT_MAX / LIMIT_NODES;
         trim->limit = is_small ? (uint64_t)entries * LIMIT_NODES : entries <= 0 ? LIMIT_DEFAULT : LIMIT_MAX;
     }
@@ -169,8 +170,8 @@ static bool next_id(const struct exec *x, const struct stream *s, const struct a
 
 static bool append(struct exec *x, struct stream *s, struct stream_id id, int first) {
     const struct config *config = x->engine->config;
-    struct stream_node_limits limits = {(uint64_t)config->stream_node_max_bytes,
-                                        (uint64_t)config->stream_node_max_entries};
+    struct stream_node_limits limits = {(uint64_t)config_stream(config)->stream_node_max_bytes,
+                                        (uint64_t)config_stream(config)->stream_node_max_entries};
     switch (stream_append(s, id, x->argv + first, (size_t)(x->argc - first) / 2, limits)) {
     case STREAM_APPENDED: return true;
     case STREAM_APPEND_TOO_BIG: return cmd_stream_fail(x, "ERR Elements are too large to be stored");

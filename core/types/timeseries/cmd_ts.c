@@ -1,6 +1,7 @@
 /* cmd_ts.c: shared parsing and replies, and TS.GET and TS.INFO. */
 #include "core/types/timeseries/cmd_ts.h"
 
+#include "core/types/timeseries/config.h"
 #include "core/types/timeseries/ts_rule.h"
 #include "core/types/timeseries/ts_value.h"
 

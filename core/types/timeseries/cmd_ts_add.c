@@ -10,6 +10,7 @@
 
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
+#include "core/types/timeseries/config.h"
 #include "core/types/timeseries/ts_rule.h"
 #include "core/types/timeseries/ts_value.h"
 
@@ -158,7 +159,7 @@ static void add(struct addition *a) {
     if (a->duplicates == TS_DUPLICATES_DEFAULT)
         a->duplicates = series->options.duplicates;
     if (UNLIKELY(a->duplicates == TS_DUPLICATES_DEFAULT))
-        a->duplicates = (int8_t)x->engine->config->ts_duplicate_policy;
+        a->duplicates = (int8_t)config_timeseries(x->engine->config)->ts_duplicate_policy;
     if (!is_newest && a->sample.time < ts_series_kept_from(series) && !exec_is_replay(x)) {
         resp_err(x->out, REPLY_ERR_TS_TOO_OLD);
         return;

@@ -5,6 +5,8 @@
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/base/dynarray.h"
+#include "core/config/sections/cluster.h"
+#include "core/types/timeseries/config.h"
 #include "core/types/timeseries/ts_policy.h"
 #include "core/types/timeseries/ts_rule.h"
 
@@ -21,11 +23,11 @@ struct settings {
 /* ---- parsing ---- */
 
 static struct ts_options default_options(const struct config *config) {
-    return (struct ts_options){.retention_ms = config->ts_retention_policy,
-                               .ignore_ms = config->ts_ignore_max_time_diff,
-                               .ignore_value = config->ts_ignore_max_val_diff,
-                               .chunk_size = (uint32_t)config->ts_chunk_size_bytes,
-                               .duplicates = (int8_t)config->ts_duplicate_policy};
+    return (struct ts_options){.retention_ms = config_timeseries(config)->ts_retention_policy,
+                               .ignore_ms = config_timeseries(config)->ts_ignore_max_time_diff,
+                               .ignore_value = config_timeseries(config)->ts_ignore_max_val_diff,
+                               .chunk_size = (uint32_t)config_timeseries(config)->ts_chunk_size_bytes,
+                               .duplicates = (int8_t)config_timeseries(config)->ts_duplicate_policy};
 }
 
 static bool has_any(struct bytes text, const char *characters) {
@@ -194,7 +196,7 @@ static bool reach_dests(const struct key_view *kv, struct ts_policy *policy, str
         struct bytes name = dest_name(kv->key, &policy->rules[i], text);
         if (!key_links_can_join(x, kv->key, name) || key_links_try(x, name, true) != EXEC_REACH_NEVER)
             continue;
-        if (x->engine->config->cluster_enabled)
+        if (config_cluster(x->engine->config)->cluster_enabled)
             return cmd_ts_fail(x, REPLY_ERR_LINK_UNREACHED);
         policy->count = 0;
     }
@@ -217,12 +219,13 @@ static void create_dest(struct key_view *source, const struct settings *of_sourc
     for (size_t i = 0; i < 2 * of_source->label_count; i++)
         DYNARRAY_PUSH(&labels, of_source->labels[i]);
     memcpy(DYNARRAY_EXTEND(&labels, COUNT_OF(more)), more, sizeof more);
-    struct settings s = {.options = {.retention_ms = rule->retention_ms,
-                                     .chunk_size = (uint32_t)config->ts_chunk_size_bytes,
-                                     .duplicates = (int8_t)config->ts_duplicate_policy,
-                                     .is_uncompressed = config->ts_encoding == TS_ENCODING_UNCOMPRESSED},
-                         .labels = labels.items,
-                         .label_count = of_source->label_count + COUNT_OF(more) / 2};
+    struct settings s = {
+        .options = {.retention_ms = rule->retention_ms,
+                    .chunk_size = (uint32_t)config_timeseries(config)->ts_chunk_size_bytes,
+                    .duplicates = (int8_t)config_timeseries(config)->ts_duplicate_policy,
+                    .is_uncompressed = config_timeseries(config)->ts_encoding == TS_ENCODING_UNCOMPRESSED},
+        .labels = labels.items,
+        .label_count = of_source->label_count + COUNT_OF(more) / 2};
     if (!ts_labels_fit(s.labels, s.label_count))
         s.label_count = of_source->label_count;
     create(&dest, &s);
@@ -235,9 +238,10 @@ bool cmd_ts_create_implicitly(struct key_view *kv, int begin) {
     const struct config *config = kv->x->engine->config;
     struct settings s = {.options = default_options(config)};
     struct ts_policy policy;
-    bool has_policy = config->ts_compaction_policy != NULL && key_links_are_followed(kv->x);
-    bool is_valid =
-        ts_policy_parse(has_policy ? bytes_cstr(config->ts_compaction_policy) : BYTES_NONE, &policy);
+    bool has_policy =
+        config_timeseries(config)->ts_compaction_policy != NULL && key_links_are_followed(kv->x);
+    bool is_valid = ts_policy_parse(
+        has_policy ? bytes_cstr(config_timeseries(config)->ts_compaction_policy) : BYTES_NONE, &policy);
     must(is_valid);
     struct buf text = {0};
     bool is_ready = parse_settings(kv->x, begin, &s) && reach_dests(kv, &policy, &text);

@@ -3,9 +3,9 @@
  * These commands name no key, and may read any number of series on all shards. They therefore run in steps, between
  * other commands, as described in core/exec/exec_query.h. This file parses them. The shards then find and copy the
  * series (ts_lookup.h), and the connection's shard writes the reply (cmd_ts_report.h). */
-#include "core/command/command_id.h"
 #include "core/types/timeseries/cmd_ts.h"
 
+#include "core/command/command_id.h"
 #include "core/types/timeseries/cmd_ts_report.h"
 
 #include "core/types/timeseries/errors.def"

@@ -16,6 +16,7 @@
 #include "core/base/dynarray.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_types.h"
+#include "core/types/timeseries/config.h"
 #include "core/types/timeseries/ts_rule.h"
 
 #include <math.h>

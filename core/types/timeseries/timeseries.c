@@ -1,6 +1,7 @@
 /* timeseries.c: the value_ops of a series. It has no digest, like Redis's. */
 #include "core/command/command.h"
 #include "core/command/command_id.h"
+#include "core/types/timeseries/config.h"
 #include "core/types/timeseries/ts_series.h"
 
 static bool free_blocks(struct ts_blocks *list, struct budget *budget) {
@@ -132,7 +133,7 @@ static void link_replace(void *object, size_t nth, const struct bytes *key) {
 }
 
 static bool link_has_defaults(const struct config *config) {
-    return config->ts_compaction_policy != NULL;
+    return config_timeseries(config)->ts_compaction_policy != NULL;
 }
 
 static bool link_is_read_followed(const struct command *command, int argc, const struct bytes *argv) {

@@ -4,6 +4,14 @@
 #include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/security.h"
 #include "core/io/io_sim_internal.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/clients/accept.h"
@@ -54,29 +62,30 @@ static void node_task(void *ctx) {
 
 static void node_configure(struct config *config, const struct node_options *options) {
     config_init_defaults(config);
-    config->protected_mode = false; /* simulated clients have no address */
-    config->shards = (int)options->shards;
-    config->visiting = options->is_visiting_on;
-    config->cluster_enabled = options->is_cluster;
-    config->appendonly = options->has_aof;
-    config->appendfsync = options->appendfsync;
-    config->auto_aof_rewrite_percentage = 0;
-    config->enable_debug_command = PROTECTED_ACTION_YES;
-    config->repl_backlog_size = INT32_MAX;
+    config_network_mut(config)->protected_mode = false; /* simulated clients have no address */
+    config_basalt_mut(config)->shards = (int)options->shards;
+    config_basalt_mut(config)->visiting = options->is_visiting_on;
+    config_cluster_mut(config)->cluster_enabled = options->is_cluster;
+    config_aof_mut(config)->appendonly = options->has_aof;
+    config_aof_mut(config)->appendfsync = options->appendfsync;
+    config_aof_mut(config)->auto_aof_rewrite_percentage = 0;
+    config_security_mut(config)->enable_debug_command = PROTECTED_ACTION_YES;
+    config_replication_mut(config)->repl_backlog_size = INT32_MAX;
     struct buf error = {0};
-    must(config_put(config, CONFIG_save, BYTES_LIT(""), &error)); /* saving needs real threads and files */
+    must(config_put(config, config_id_of("save"), BYTES_LIT(""),
+                    &error)); /* saving needs real threads and files */
     if (options->is_replica) {
         struct buf address = {0};
         buf_printf(&address, "127.0.0.1 %d", options->is_chained ? NODE_REPLICA_PORT : NODE_PORT);
-        must(config_put(config, CONFIG_replicaof, buf_bytes(&address), &error));
+        must(config_put(config, config_id_of("replicaof"), buf_bytes(&address), &error));
         buf_deinit(&address);
     }
     if (!options->is_ticking_fast)
         return;
-    config->hz = 500;
-    config->activedefrag = true;
-    config->auto_aof_rewrite_percentage = 1; /* rewrite the AOF continuously */
-    config->auto_aof_rewrite_min_size = 1;
+    config_process_mut(config)->hz = 500;
+    config_memory_mut(config)->activedefrag = true;
+    config_aof_mut(config)->auto_aof_rewrite_percentage = 1; /* rewrite the AOF continuously */
+    config_aof_mut(config)->auto_aof_rewrite_min_size = 1;
 }
 
 static void node_listen(struct node *node) {
@@ -161,7 +170,7 @@ const char *node_find_lost_wakeup(const struct node *node) {
 }
 
 bool node_is_quiet(const struct node *node) {
-    uint64_t limit = node->server->config->maxmemory;
+    uint64_t limit = config_memory(node->server->config)->maxmemory;
     if (limit != 0 && eviction_published_bytes(node->server) > limit)
         return false;
     for (unsigned i = 0; i < node->server->shard_count; i++) {

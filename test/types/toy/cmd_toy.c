@@ -1,5 +1,6 @@
 /* cmd_toy.c: the commands of the toy type. All writes are deterministic and are propagated verbatim. */
 #include "core/handlers/cmd.h"
+#include "test/types/toy/config.h"
 #include "test/types/toy/toy.h"
 
 #include "test/types/toy/errors.def"
@@ -58,7 +59,7 @@ void cmd_toy_resize(struct exec *x) {
     if (!key_check_type(&kv, VALUE_TOY))
         return;
     struct toy *toy = kv.entry != NULL ? entry_object(kv.entry) : NULL;
-    bool may_shrink = x->engine->config->toy_resize == TOY_RESIZE_ANY || exec_is_replay(x);
+    bool may_shrink = config_toy(x->engine->config)->toy_resize == TOY_RESIZE_ANY || exec_is_replay(x);
     uint64_t count_min = toy == NULL || may_shrink ? 1 : toy->counters->len;
     if (!num_parse_uint(x->argv[2], &count) || count < count_min || count > TOY_COUNTERS_MAX) {
         resp_err(x->out, REPLY_ERR_TOY_COUNT);

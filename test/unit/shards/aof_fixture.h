@@ -2,6 +2,8 @@
 #pragma once
 
 #include "core/base/mem.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
 #include "core/io/io_sim.h"
 #include "core/value/str.h"
 #include "shards/durability/aof.h"
@@ -47,10 +49,11 @@ static inline bool fixture_start(struct aof_fixture *fixture, int shards) {
     char why[256] = "";
     fixture->config = mem_zalloc(sizeof *fixture->config);
     config_init_defaults(fixture->config);
-    fixture->config->shards = shards;
-    fixture->config->appendonly = true;
-    fixture->config->aof_load_truncated = !fixture->refuses_tails;
-    fixture->config->appendfsync = fixture->is_everysec ? APPENDFSYNC_EVERYSEC : APPENDFSYNC_ALWAYS;
+    config_basalt_mut(fixture->config)->shards = shards;
+    config_aof_mut(fixture->config)->appendonly = true;
+    config_aof_mut(fixture->config)->aof_load_truncated = !fixture->refuses_tails;
+    config_aof_mut(fixture->config)->appendfsync =
+        fixture->is_everysec ? APPENDFSYNC_EVERYSEC : APPENDFSYNC_ALWAYS;
     fixture->server = server_new(fixture->config, "test", why, sizeof why);
     cr_assert(fixture->server != NULL, "%s", why);
     cr_assert_lt(killed_count, COUNT_OF(killed_servers));

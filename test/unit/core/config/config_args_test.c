@@ -1,5 +1,6 @@
 /* The command line. */
 #include "core/config/config_internal.h"
+#include "core/config/sections/network.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>
@@ -52,7 +53,7 @@ static void expect_reason(const char *tail) {
 Test(config_args, no_arguments_leave_the_defaults) {
     cr_expect_eq(load(NULL, 0, NULL), CONFIG_ARGS_RUN);
     cr_expect_null(cfg.config_file);
-    cr_expect_eq(cfg.port, 6379);
+    cr_expect_eq(config_network(&cfg)->port, 6379);
 }
 
 Test(config_args, options_take_one_or_more_values) {

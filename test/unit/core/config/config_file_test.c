@@ -1,5 +1,11 @@
 /* Reading configuration files. */
 #include "core/config/config_internal.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/security.h"
+#include "core/config/sections/snapshots.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>
@@ -70,27 +76,27 @@ Test(config_file, comments_blanks_case_and_quotes_are_as_in_redis_conf) {
                                    "bind 127.0.0.1 -::1\nunixsocketperm 700\nlua-replicate-commands yes\n"
                                    "rename-command CONFIG \"\"\nslaveof no one\nloglevel Debug"),
                          &error));
-    cr_expect_eq(cfg.port, 7000);
-    cr_expect_str_eq(cfg.requirepass.ptr, "a bA");
-    cr_expect_eq(cfg.maxmemory, (uint64_t)2 << 30);
-    cr_expect(!cfg.replica_read_only);
-    cr_expect_eq(cfg.bind.count, 2);
-    cr_expect_eq(cfg.unixsocketperm, 0700);
+    cr_expect_eq(config_network(&cfg)->port, 7000);
+    cr_expect_str_eq(config_security(&cfg)->requirepass.ptr, "a bA");
+    cr_expect_eq(config_memory(&cfg)->maxmemory, (uint64_t)2 << 30);
+    cr_expect(!config_replication(&cfg)->replica_read_only);
+    cr_expect_eq(config_network(&cfg)->bind.count, 2);
+    cr_expect_eq(config_network(&cfg)->unixsocketperm, 0700);
     cr_expect_eq(cfg.rename_count, 1);
     cr_expect_eq(cfg.user_count, 1);
     cr_expect_str_eq(cfg.users[0].items[2], ">x");
-    cr_expect_eq(cfg.loglevel, LOGLEVEL_DEBUG);
+    cr_expect_eq(config_process(&cfg)->loglevel, LOGLEVEL_DEBUG);
 }
 
 Test(config_file, save_lines_accumulate_after_the_first) {
     cr_assert(config_load_text(&cfg, BYTES_LIT("save 900 1\nsave 300 10 60 1000\n"), &error));
-    cr_expect_eq(cfg.save.count, 3);
-    cr_expect_eq(cfg.save.points[0].seconds, 900);
+    cr_expect_eq(config_snapshots(&cfg)->save.count, 3);
+    cr_expect_eq(config_snapshots(&cfg)->save.points[0].seconds, 900);
     cr_assert(config_load_text(&cfg, BYTES_LIT("save \"\"\nsave \"5 6\""), &error));
-    cr_expect_eq(cfg.save.count, 1);
-    cr_expect_eq(cfg.save.points[0].changes, 6);
+    cr_expect_eq(config_snapshots(&cfg)->save.count, 1);
+    cr_expect_eq(config_snapshots(&cfg)->save.points[0].changes, 6);
     cr_assert(config_load_text(&cfg, BYTES_LIT("save"), &error));
-    cr_expect_eq(cfg.save.count, 0);
+    cr_expect_eq(config_snapshots(&cfg)->save.count, 0);
 }
 
 Test(config_file, an_error_is_reported_with_its_line) {
@@ -126,7 +132,7 @@ Test(config_file, loading_a_built_in_module_does_nothing) {
     const char *path = write_file("a.conf", "loadmodule ./modules/redisbloom/redisbloom.so\n"
                                             "loadmodule /usr/lib/redis/modules/librejson.so\nport 2\n");
     cr_assert(config_load_file(&cfg, path, &error));
-    cr_expect_eq(cfg.port, 2);
+    cr_expect_eq(config_network(&cfg)->port, 2);
     const char *line = "loadmodule redistimeseries.so RETENTION_POLICY 20";
     expect_error(line, 1, line, "this module is built in; replace its arguments with its directives");
 }
@@ -139,9 +145,9 @@ Test(config_file, includes_are_read_in_place_and_patterns_may_match_nothing) {
              directory);
     const char *path = write_file("a.conf", text);
     cr_assert(config_load_file(&cfg, path, &error));
-    cr_expect_eq(cfg.hz, 30);
-    cr_expect_eq(cfg.port, 2);
-    cr_expect_eq(cfg.maxmemory, 5);
+    cr_expect_eq(config_process(&cfg)->hz, 30);
+    cr_expect_eq(config_network(&cfg)->port, 2);
+    cr_expect_eq(config_memory(&cfg)->maxmemory, 5);
 }
 
 Test(config_file, an_error_in_an_include_is_reported_once_with_its_own_line) {

@@ -10,8 +10,8 @@ Test(config_help, names_directives_that_have_an_effect_and_no_others) {
     FILE *out = open_memstream(&text, &size);
     config_print_directives(out);
     fclose(out);
-    for (unsigned i = 0; i < CONFIG_COUNT; i++) {
-        enum config_id id = (enum config_id)i;
+    for (unsigned i = 0; i < config_id_end; i++) {
+        unsigned id = i;
         char line[80];
         snprintf(line, sizeof(line), "\n  --%s\n", config_name(id));
         bool is_effective = !(config_flags(id) & (CONFIG_ACCEPTED | CONFIG_ONLY_DEFAULT));

@@ -1,6 +1,8 @@
 /* CONFIG REWRITE. */
 #include "core/base/num.h"
+#include "core/config/config_id.h"
 #include "core/config/config_internal.h"
+#include "core/config/sections/cluster.h"
 
 #include <criterion/criterion.h>
 
@@ -82,7 +84,7 @@ Test(config_rewrite, rewrite_all_includes_defaults) {
     config_init_defaults(&read);
     cr_assert(config_load_text(&read, buf_bytes(&out), &error), "%.*s", (int)error.len, error.ptr);
     for (unsigned i = 0; i < CONFIG_COUNT; i++)
-        cr_expect(config__is_default(&read, (enum config_id)i), "%s", config_name((enum config_id)i));
+        cr_expect(config__is_default(&read, i), "%s", config_name(i));
     cr_expect_not_null(memmem(out.ptr, out.len, "\nmaxmemory-samples 5\n", 21));
     config_deinit(&read);
 }
@@ -117,12 +119,12 @@ Test(config_rewrite, user_lines_reflect_the_current_users) {
 }
 
 /* Returns a non-default value in config_print format, or NULL if the directive accepts none. */
-static const char *other_value(enum config_id id) {
+static const char *other_value(unsigned id) {
     const struct config__row *row = &config__rows[id];
     if (row->flags & CONFIG_ONLY_DEFAULT)
         return NULL;
     static const struct {
-        enum config_id id;
+        unsigned id;
         const char *text;
     } table[] = {
         {CONFIG_bind, "127.0.0.1 -::1"},
@@ -182,7 +184,7 @@ static const char *other_value(enum config_id id) {
 Test(config_rewrite, every_directive_round_trips_through_the_file) {
     unsigned changed = 0;
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
-        enum config_id id = (enum config_id)i;
+        unsigned id = i;
         const char *value = other_value(id);
         if (!value)
             continue;
@@ -194,7 +196,7 @@ Test(config_rewrite, every_directive_round_trips_through_the_file) {
     config_rewrite(&cfg, BYTES_NONE, &out);
     cr_expect_null(memmem(out.ptr, out.len, "replicaof", strlen("replicaof")),
                    "a cluster node's role is in nodes.conf");
-    cfg.cluster_enabled = false;
+    config_cluster_mut(&cfg)->cluster_enabled = false;
     out.len = 0;
     config_rewrite(&cfg, BYTES_NONE, &out);
     struct config read;
@@ -204,9 +206,9 @@ Test(config_rewrite, every_directive_round_trips_through_the_file) {
         struct buf a, b;
         buf_init(&a);
         buf_init(&b);
-        config_print(&cfg, (enum config_id)i, &a);
-        config_print(&read, (enum config_id)i, &b);
-        cr_expect(bytes_equal(buf_bytes(&a), buf_bytes(&b)), "%s", config_name((enum config_id)i));
+        config_print(&cfg, i, &a);
+        config_print(&read, i, &b);
+        cr_expect(bytes_equal(buf_bytes(&a), buf_bytes(&b)), "%s", config_name(i));
         buf_deinit(&a);
         buf_deinit(&b);
     }

@@ -1,5 +1,11 @@
 /* CONFIG SET: error messages, atomicity, and the apply hook. */
+#include "core/config/config_id.h"
 #include "core/config/config_internal.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/security.h"
+#include "core/config/sections/snapshots.h"
 
 #include <criterion/criterion.h>
 
@@ -108,13 +114,12 @@ Test(config_set, errors_match_redis) {
     for (size_t i = 0; i < COUNT_OF(table); i++)
         SET(NULL, table[i].error, table[i].name, table[i].value);
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
-        cr_expect(config__is_default(&cfg, (enum config_id)id), "%s was changed",
-                  config_name((enum config_id)id));
+        cr_expect(config__is_default(&cfg, id), "%s was changed", config_name(id));
 }
 
 Test(config_set, every_value_in_a_hint_is_valid) {
     unsigned count = 0;
-    for (enum config_id id = 0; id < CONFIG_COUNT; id++) {
+    for (unsigned id = 0; id < CONFIG_COUNT; id++) {
         static const char prefix[] = " (hint: a valid value is ";
         struct buf hint = {0}, line = {0}, error = {0};
         config__put_hint(id, 1, &hint);
@@ -184,37 +189,37 @@ Test(config_set, values_are_shown_in_their_canonical_form) {
 Test(config_set, duplicates_are_refused_by_name) {
     SET(NULL, FAILED("hz", "duplicate parameter"), "hz", "30", "HZ", "40");
     SET(NULL, NULL, "slave-priority", "5", "replica-priority", "6");
-    cr_expect_eq(cfg.replica_priority, 6);
+    cr_expect_eq(config_replication(&cfg)->replica_priority, 6);
 }
 
 Test(config_set, one_invalid_pair_rolls_back_all) {
     SET(NULL, FAILED("maxmemory", "argument must be a memory value"), "hz", "20", "save", "1 2",
         "requirepass", "x", "maxmemory", "x");
-    cr_expect_eq(cfg.hz, 10);
-    cr_expect_eq(cfg.save.count, 3);
-    cr_expect_null(cfg.requirepass.ptr);
+    cr_expect_eq(config_process(&cfg)->hz, 10);
+    cr_expect_eq(config_snapshots(&cfg)->save.count, 3);
+    cr_expect_null(config_security(&cfg)->requirepass.ptr);
     SET(NULL, "ERR Unknown option or number of arguments for CONFIG SET - 'nosuch'", "hz", "20", "nosuch",
         "3");
-    cr_expect_eq(cfg.hz, 10);
+    cr_expect_eq(config_process(&cfg)->hz, 10);
     SET(NULL, FAILED("port", BETWEEN("0", "65535")), "slave-priority", "5", "replica-priority", "6", "port",
         "-1");
-    cr_expect_eq(cfg.replica_priority, 100);
+    cr_expect_eq(config_replication(&cfg)->replica_priority, 100);
 }
 
 Test(config_set, only_modified_directives_are_reported_as_changed) {
     struct config_ids changed = SET(NULL, NULL, "hz", "10", "port", "1", "maxmemory", "0", "save", "1 2");
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
-        cr_expect_eq(config_ids_has(&changed, (enum config_id)id), id == CONFIG_port || id == CONFIG_save,
-                     "%s", config_name((enum config_id)id));
+        cr_expect_eq(config_ids_has(&changed, id), id == CONFIG_port || id == CONFIG_save, "%s",
+                     config_name(id));
 }
 
 /* A fake server that records apply calls and rejects one directive. */
 struct server {
-    enum config_id refused;
+    unsigned refused;
     char calls[200];
 };
 
-static bool server_apply(void *owner, const struct config *config, enum config_id id, struct buf *error_out) {
+static bool server_apply(void *owner, const struct config *config, unsigned id, struct buf *error_out) {
     struct server *server = owner;
     struct buf value;
     buf_init(&value);
@@ -242,7 +247,7 @@ Test(config_set, a_failed_apply_reapplies_the_old_values) {
     struct config_ids changed =
         SET(&apply, FAILED("port", "no way"), "hz", "20", "port", "1", "maxmemory", "5");
     cr_expect_str_eq(server.calls, "hz=20 port=1 hz=10 port=6379 ");
-    cr_expect_eq(cfg.maxmemory, 0);
+    cr_expect_eq(config_memory(&cfg)->maxmemory, 0);
     cr_expect(!config_ids_has(&changed, CONFIG_hz));
 }
 
@@ -250,12 +255,12 @@ Test(config_set, protected_directives_follow_enable_protected_configs) {
     struct config_apply local = {NULL, NULL, true}, remote = {NULL, NULL, false};
     const char *refused = FAILED("dbfilename", "can't set protected config");
     SET(&local, refused, "dbfilename", "a");
-    cfg.enable_protected_configs = PROTECTED_ACTION_LOCAL;
+    config_security_mut(&cfg)->enable_protected_configs = PROTECTED_ACTION_LOCAL;
     SET(&remote, refused, "dbfilename", "a");
     SET(&local, NULL, "dbfilename", "a");
-    cfg.enable_protected_configs = PROTECTED_ACTION_YES;
+    config_security_mut(&cfg)->enable_protected_configs = PROTECTED_ACTION_YES;
     SET(&remote, NULL, "dbfilename", "b");
-    cr_expect_str_eq(cfg.dbfilename, "b");
+    cr_expect_str_eq(config_snapshots(&cfg)->dbfilename, "b");
     SET(&remote, FAILED("dbfilename", "dbfilename can't be a path, just a filename"), "dbfilename", "a/b");
     SET(&remote, FAILED("dir", "No such file or directory"), "dir", "/nonexistent-dir");
 }
@@ -267,9 +272,9 @@ Test(config_set, only_passwords_may_contain_nul) {
     struct buf error;
     buf_init(&error);
     cr_expect(!config_set(&cfg, &pairs[1], 1, NULL, &changed, &error));
-    cr_expect_null(cfg.locale_collate);
+    cr_expect_null(config_process(&cfg)->locale_collate);
     cr_expect(config_set(&cfg, &pairs[0], 1, NULL, &changed, &error));
-    cr_expect_eq(cfg.requirepass.len, 3);
-    cr_expect_eq(memcmp(cfg.requirepass.ptr, "a\0b", 3), 0);
+    cr_expect_eq(config_security(&cfg)->requirepass.len, 3);
+    cr_expect_eq(memcmp(config_security(&cfg)->requirepass.ptr, "a\0b", 3), 0);
     buf_deinit(&error);
 }

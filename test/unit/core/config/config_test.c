@@ -2,6 +2,14 @@
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
+#include "core/config/config_id.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/security.h"
+#include "core/config/sections/snapshots.h"
 
 #include <criterion/criterion.h>
 
@@ -46,27 +54,28 @@ static void teardown(void) {
 TestSuite(config, .init = setup, .fini = teardown);
 
 Test(config, fields_carry_the_defaults) {
-    cr_expect_eq(cfg.port, 6379);
-    cr_expect_eq(cfg.maxclients, 10000);
-    cr_expect_eq(cfg.appendfsync, APPENDFSYNC_EVERYSEC);
-    cr_expect_eq(cfg.maxmemory_policy, MAXMEMORY_NOEVICTION);
-    cr_expect_eq(cfg.proto_max_bulk_len, 512u << 20);
-    cr_expect_str_eq(cfg.dbfilename, "dump.rdb");
-    cr_expect_null(cfg.requirepass.ptr);
-    cr_expect_eq(cfg.save.count, 3);
-    cr_expect_eq(cfg.save.points[2].seconds, 60);
-    cr_expect_eq(cfg.save.points[2].changes, 10000);
-    cr_expect_eq(cfg.bind.count, 2);
-    cr_expect_str_eq(cfg.bind.items[1], "-::*");
-    cr_expect_eq(cfg.client_output_buffer_limit.of[CONFIG_CLASS_PUBSUB].soft_bytes, 8u << 20);
+    cr_expect_eq(config_network(&cfg)->port, 6379);
+    cr_expect_eq(config_network(&cfg)->maxclients, 10000);
+    cr_expect_eq(config_aof(&cfg)->appendfsync, APPENDFSYNC_EVERYSEC);
+    cr_expect_eq(config_memory(&cfg)->maxmemory_policy, MAXMEMORY_NOEVICTION);
+    cr_expect_eq(config_clients(&cfg)->proto_max_bulk_len, 512u << 20);
+    cr_expect_str_eq(config_snapshots(&cfg)->dbfilename, "dump.rdb");
+    cr_expect_null(config_security(&cfg)->requirepass.ptr);
+    cr_expect_eq(config_snapshots(&cfg)->save.count, 3);
+    cr_expect_eq(config_snapshots(&cfg)->save.points[2].seconds, 60);
+    cr_expect_eq(config_snapshots(&cfg)->save.points[2].changes, 10000);
+    cr_expect_eq(config_network(&cfg)->bind.count, 2);
+    cr_expect_str_eq(config_network(&cfg)->bind.items[1], "-::*");
+    cr_expect_eq(config_clients(&cfg)->client_output_buffer_limit.of[CONFIG_CLASS_PUBSUB].soft_bytes,
+                 8u << 20);
 }
 
 Test(config, names_and_aliases_are_unique_and_found_in_any_case) {
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
         const struct config__row *row = &config__rows[i];
-        cr_expect_eq(config_find(bytes_cstr(row->name)), (enum config_id)i, "%s", row->name);
+        cr_expect_eq(config_find(bytes_cstr(row->name)), i, "%s", row->name);
         if (row->alias)
-            cr_expect_eq(config_find(bytes_cstr(row->alias)), (enum config_id)i, "%s", row->alias);
+            cr_expect_eq(config_find(bytes_cstr(row->alias)), i, "%s", row->alias);
         cr_expect(strlen(row->help) > 10 && row->help[strlen(row->help) - 1] == '.', "%s needs a sentence",
                   row->name);
     }
@@ -77,7 +86,7 @@ Test(config, names_and_aliases_are_unique_and_found_in_any_case) {
 
 Test(config, every_default_survives_being_printed_and_set) {
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
-        enum config_id id = (enum config_id)i;
+        unsigned id = i;
         struct buf text, again, error;
         buf_init(&text);
         buf_init(&again);
@@ -127,18 +136,18 @@ Test(config, a_copy_is_equal_and_independent) {
         struct buf a, b;
         buf_init(&a);
         buf_init(&b);
-        config_print(&cfg, (enum config_id)i, &a);
-        config_print(&copy, (enum config_id)i, &b);
-        cr_expect(bytes_equal(buf_bytes(&a), buf_bytes(&b)), "%s", config_name((enum config_id)i));
+        config_print(&cfg, i, &a);
+        config_print(&copy, i, &b);
+        cr_expect(bytes_equal(buf_bytes(&a), buf_bytes(&b)), "%s", config_name(i));
         buf_deinit(&a);
         buf_deinit(&b);
     }
-    cr_expect_eq(copy.latency_tracking_info_percentiles.values[0],
-                 cfg.latency_tracking_info_percentiles.values[0]);
+    cr_expect_eq(config_monitoring(&copy)->latency_tracking_info_percentiles.values[0],
+                 config_monitoring(&cfg)->latency_tracking_info_percentiles.values[0]);
     config_deinit(&cfg);
     config_init_defaults(&cfg);
-    cr_expect_str_eq(copy.requirepass.ptr, "abc");
-    cr_expect_eq(copy.save.count, 1);
+    cr_expect_str_eq(config_security(&copy)->requirepass.ptr, "abc");
+    cr_expect_eq(config_snapshots(&copy)->save.count, 1);
     cr_expect_str_eq(copy.users[0].items[2], "a b");
     cr_expect_str_eq(copy.renames[0].from, "GET");
     cr_expect_str_eq(copy.renames[0].to, "");

@@ -2,6 +2,7 @@
 #include "core/exec/engine_snapshot.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/process.h"
 #include "core/value/str.h"
 
 #include <criterion/criterion.h>
@@ -107,7 +108,7 @@ Test(engine_snapshot, reports_all_databases_as_of_its_start) {
         memset(m, 0, sizeof *m);
         rng_init(&m->rng, seed);
         config_init_defaults(&m->config);
-        m->config.databases = DBS;
+        config_process_mut(&m->config)->databases = DBS;
         engine_init(&m->engine, &m->config, seed, 0, 1, NULL);
         for (int db = 0; db < DBS; db++)
             flush_db(m->now[db]);

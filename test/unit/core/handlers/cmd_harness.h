@@ -31,6 +31,9 @@
 extern exec_handler *const harness_handlers[];
 #endif
 
+/* Sets proto-max-bulk-len, also below its minimum. */
+void harness_set_bulk_limit(struct config *config, uint64_t bytes);
+
 enum { HARNESS_START_MS = 1000000 };
 
 struct harness {
@@ -210,7 +213,7 @@ static inline bool harness_control(struct harness *h, const char *line) {
     else if (strcmp(word, "policy") == 0)
         h->engine.evict.policy = (enum evict_policy)value;
     else if (strcmp(word, "bulk") == 0)
-        h->config.proto_max_bulk_len = (uint64_t)value;
+        harness_set_bulk_limit(&h->config, (uint64_t)value);
     else
         cr_assert_fail("unknown control line: %s", word);
     return true;

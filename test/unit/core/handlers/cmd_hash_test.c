@@ -1,4 +1,5 @@
 /* Hash commands: replies, effects, events, field expiry and encoding conversions. */
+#include "core/config/sections/encodings.h"
 #include "core/handlers/cmd.h"
 #include "test/unit/core/handlers/cmd_harness.h"
 
@@ -298,7 +299,7 @@ STEPS_TEST(cmd_hash, getdel_reads_and_deletes,
 Test(cmd_hash, a_hash_outgrows_its_listpack_by_fields_or_by_their_length) {
     struct harness h;
     harness_init(&h);
-    h.config.hash_max_listpack_entries = 4;
+    config_encodings_mut(&h.config)->hash_max_listpack_entries = 4;
     h.twin.config = &h.config;
     /* clang-format off */
     static const struct step steps[] = {
@@ -382,7 +383,7 @@ static void active_expiry_with(int64_t listpack_entries) {
     };
     struct harness h;
     harness_init(&h);
-    h.config.hash_max_listpack_entries = listpack_entries;
+    config_encodings_mut(&h.config)->hash_max_listpack_entries = listpack_entries;
     harness_steps(&h, before, COUNT_OF(before));
     struct keyspace *ks = engine_find_db(&h.engine, 0);
     cr_assert_eq(keyspace_subexpiring_count(ks), 2);

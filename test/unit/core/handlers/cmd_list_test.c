@@ -1,4 +1,5 @@
 /* List commands: replies, effects, events and encodings. */
+#include "core/config/sections/encodings.h"
 #include "test/unit/core/handlers/cmd_harness.h"
 #include "test/unit/seed.h"
 
@@ -153,7 +154,7 @@ Test(cmd_list, encoding_converts_on_growing_and_shrinking) {
     for (size_t c = 0; c < COUNT_OF(cases); c++) {
         struct harness h;
         harness_init(&h);
-        h.config.list_max_listpack_size = cases[c].size;
+        config_encodings_mut(&h.config)->list_max_listpack_size = cases[c].size;
         for (int i = 0; i < cases[c].fits; i++)
             step_run(&h, "RPUSH l eight_by");
         step_expect(&h, "OBJECT ENCODING l", "$8 listpack");
@@ -218,8 +219,8 @@ Test(cmd_list, random_commands_replay_to_the_same_lists, .timeout = 60) {
         harness_init(&h);
         struct rng rng;
         rng_init(&rng, seed);
-        h.config.list_max_listpack_size = seed % 3 == 0 ? 3 : seed % 3 == 1 ? 10 : -1;
-        h.config.list_compress_depth = (int)(seed % 2);
+        config_encodings_mut(&h.config)->list_max_listpack_size = seed % 3 == 0 ? 3 : seed % 3 == 1 ? 10 : -1;
+        config_encodings_mut(&h.config)->list_compress_depth = (int)(seed % 2);
         for (int step = 0; step < (int)test_rounds(1500); step++) {
             char line[200];
             struct buf effects = {0};

@@ -6,6 +6,7 @@
  *
  * Any other allocation failure aborts the process with a message, so it never continues after a partial change. The
  * second table lists the data structures; each allocation is failed in its own child process. */
+#include "core/config/sections/encodings.h"
 #include "core/ds/hashtable.h"
 #include "core/ds/hll.h"
 #include "core/ds/intset.h"
@@ -139,7 +140,7 @@ Test(cmd_memory, an_oom_error_changes_nothing) {
     buf_init(&line);
     buf_init(&effects);
     harness_init(&h);
-    h.config.list_max_listpack_size = -1;
+    config_encodings_mut(&h.config)->list_max_listpack_size = -1;
     for (size_t i = 0; i < COUNT_OF(setup_commands); i++) {
         put_line(&line, setup_commands[i]);
         cr_assert_neq(harness_run(&h, line.ptr, &effects)[0], '-', "%s", setup_commands[i]);

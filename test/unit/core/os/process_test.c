@@ -1,10 +1,11 @@
 /* The process title and the rules of pid files. */
+#include "core/config/sections/process.h"
 #include "core/os/process.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-static void set(struct config *config, enum config_id id, const char *value) {
+static void set(struct config *config, unsigned id, const char *value) {
     struct buf error;
     buf_init(&error);
     cr_assert(config_put(config, id, bytes_cstr(value), &error), "%.*s", (int)error.len, error.ptr);
@@ -23,14 +24,14 @@ static void expect_title(const struct config *config, const char *title) {
 Test(process, titles_are_made_from_their_template) {
     struct config config;
     config_init_defaults(&config);
-    set(&config, CONFIG_bind, "127.0.0.1 ::1");
+    set(&config, config_id_of("bind"), "127.0.0.1 ::1");
     expect_title(&config, "/bin/basalt 127.0.0.1:6379");
-    set(&config, CONFIG_port, "7000");
-    set(&config, CONFIG_proc_title_template, "a{port}b {title} {config-file}{server-mode}  ");
+    set(&config, config_id_of("port"), "7000");
+    set(&config, config_id_of("proc-title-template"), "a{port}b {title} {config-file}{server-mode}  ");
     expect_title(&config, "a7000b /bin/basalt");
-    set(&config, CONFIG_port, "0");
-    set(&config, CONFIG_unixsocket, "/tmp/sock");
-    set(&config, CONFIG_proc_title_template, "{listen-addr} {unixsocket} {tls-port}");
+    set(&config, config_id_of("port"), "0");
+    set(&config, config_id_of("unixsocket"), "/tmp/sock");
+    set(&config, config_id_of("proc-title-template"), "{listen-addr} {unixsocket} {tls-port}");
     expect_title(&config, "/tmp/sock /tmp/sock 0");
     config_deinit(&config);
 }
@@ -40,7 +41,7 @@ Test(process, a_pid_file_is_written_where_asked_for_or_in_the_background) {
     config_init_defaults(&config);
     cr_assert_null(process_pid_path(&config, false));
     cr_assert_str_eq(process_pid_path(&config, true), "/var/run/basalt.pid");
-    set(&config, CONFIG_pidfile, "/tmp/x.pid");
+    set(&config, config_id_of("pidfile"), "/tmp/x.pid");
     cr_assert_str_eq(process_pid_path(&config, false), "/tmp/x.pid");
     cr_assert_str_eq(process_pid_path(&config, true), "/tmp/x.pid");
     config_deinit(&config);
@@ -70,7 +71,7 @@ Test(process, the_supervisor_is_detected_from_the_environment) {
             setenv("UPSTART_JOB", "x", 1);
         if (rows[i].has_systemd)
             setenv("NOTIFY_SOCKET", "/nowhere", 1);
-        config.supervised = rows[i].configured;
+        config_process_mut(&config)->supervised = rows[i].configured;
         cr_assert_eq(process_supervisor(&config), rows[i].found, "row %zu", i);
     }
     config_deinit(&config);

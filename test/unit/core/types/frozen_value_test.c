@@ -3,8 +3,10 @@
 #include "test/unit/core/handlers/cmd_harness.h"
 
 #include "core/base/keyhash.h"
+#include "core/config/sections/encodings.h"
 #include "core/keyspace/keyspace_defrag.h"
 #include "core/rdb/rdb_value.h"
+#include "core/types/stream/config.h"
 #include "core/value/entry_undo.h"
 #include "test/unit/seed.h"
 
@@ -212,9 +214,9 @@ static void run_case(const struct kind *kind, unsigned mask, uint64_t seed) {
     r.h.engine.effects_on = false;
     r.h.engine.ops.on_event = NULL;
     r.h.engine.list_element_max = 150;
-    r.h.config.list_max_listpack_size = pick(&r, 2) ? 4 : 40;
-    r.h.config.list_compress_depth = (int)pick(&r, 3);
-    r.h.config.stream_node_max_entries = 5;
+    config_encodings_mut(&r.h.config)->list_max_listpack_size = pick(&r, 2) ? 4 : 40;
+    config_encodings_mut(&r.h.config)->list_compress_depth = (int)pick(&r, 3);
+    config_stream_mut(&r.h.config)->stream_node_max_entries = 5;
     for (unsigned i = 0; i < r.size; i++)
         for (size_t f = 0; kind->fill[f] != NULL; f++)
             command(&r, kind->fill[f]);
@@ -240,8 +242,8 @@ Test(frozen_value, a_rollback_restores_the_structure) {
         harness_init(&r.h);
         r.h.engine.effects_on = false;
         r.h.engine.ops.on_event = NULL;
-        r.h.config.list_max_listpack_size = 4;
-        r.h.config.stream_node_max_entries = 2;
+        config_encodings_mut(&r.h.config)->list_max_listpack_size = 4;
+        config_stream_mut(&r.h.config)->stream_node_max_entries = 2;
         for (unsigned i = 1; i <= r.size; i++) {
             for (size_t f = 0; kind->fill[f] != NULL; f++)
                 command(&r, kind->fill[f]);

@@ -2,6 +2,10 @@
 #include "test/unit/core/handlers/cmd_harness.h"
 
 #include "core/base/keyhash.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/snapshots.h"
+#include "core/types/bloom/config.h"
+#include "core/types/cuckoo/config.h"
 #include "core/types/cuckoo/cuckoo.h"
 #include "core/types/topk/topk.h"
 
@@ -28,10 +32,11 @@ Test(sketch, effects_do_not_depend_on_the_settings_of_the_replica) {
     struct config other;
     harness_init(&h);
     config_init_defaults(&other);
-    other.bf_error_rate = 0.2;
-    other.bf_initial_size = other.bf_expansion_factor = other.cf_bucket_size = other.cf_expansion_factor = 7;
-    other.cf_max_expansions = other.cf_max_iterations = 1;
-    other.probabilistic_max_bytes = 1;
+    config_bloom_mut(&other)->bf_error_rate = 0.2;
+    config_bloom_mut(&other)->bf_initial_size = config_bloom_mut(&other)->bf_expansion_factor =
+        config_cuckoo_mut(&other)->cf_bucket_size = config_cuckoo_mut(&other)->cf_expansion_factor = 7;
+    config_cuckoo_mut(&other)->cf_max_expansions = config_cuckoo_mut(&other)->cf_max_iterations = 1;
+    config_basalt_mut(&other)->probabilistic_max_bytes = 1;
     h.twin.config = &other;
     RUN(&h, {"BF.ADD k a", ":1", "BF.RESERVE k 0.01 100 EXPANSION 2 | BF.ADD k a", ""},
         {"BF.ADD k a", ":0", ""}, {"DEL k"},
@@ -51,7 +56,7 @@ Test(sketch, effects_do_not_depend_on_the_settings_of_the_replica) {
 Test(sketch, what_a_limit_refuses_is_not_propagated) {
     struct harness h;
     harness_init(&h);
-    h.config.probabilistic_max_bytes = 1024;
+    config_basalt_mut(&h.config)->probabilistic_max_bytes = 1024;
     RUN(&h, {"BF.RESERVE k 0.01 1000", TOO_LARGE, ""}, {"CF.INSERT k CAPACITY 2000 ITEMS a", TOO_LARGE, ""},
         {"CMS.INITBYDIM k 9223372036854775807 9", TOO_LARGE, ""}, {"TOPK.RESERVE k 100", TOO_LARGE, ""},
         {"CMS.INITBYDIM k 1 1025", "-CMS: invalid depth"}, {"TOPK.RESERVE k 1048577", "-TopK: invalid k"},
@@ -277,8 +282,8 @@ Test(sketch, damaged_payloads_and_headers_are_refused_or_valid) {
         run(&h, "%s", creations[i][1]);
         h.engine.effects_on = false;
         h.engine.is_checksum_skipped = true;
-        h.config.rdbcompression = false;
-        h.config.probabilistic_max_bytes = 20000;
+        config_snapshots_mut(&h.config)->rdbcompression = false;
+        config_basalt_mut(&h.config)->probabilistic_max_bytes = 20000;
         damage(&h, (struct bytes[4]){BYTES_LIT("RESTORE"), BYTES_LIT("h"), BYTES_LIT("0")},
                last_string(&h, "DUMP k\n"));
         if (i < COUNT_OF(chunk_commands))

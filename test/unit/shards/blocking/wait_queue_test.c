@@ -3,6 +3,7 @@
 #include "shards/blocking/wait_queue.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/basalt.h"
 #include "core/io/io_backend.h"
 #include "shards/blocking/blocking.h"
 #include "shards/request/key_list.h"
@@ -53,7 +54,7 @@ static void begin(struct model *t, int shards, uint64_t seed) {
     rng_init(&t->rng, seed);
     t->config = mem_zalloc(sizeof *t->config);
     config_init_defaults(t->config);
-    t->config->shards = shards;
+    config_basalt_mut(t->config)->shards = shards;
     t->server = server_new(t->config, "test", why, sizeof why);
     cr_assert(t->server != NULL, "%s", why);
     t->server->logger = (struct logger){.fd = -1};

@@ -3,6 +3,7 @@
 
 #include "core/base/digest/crc64.h"
 #include "core/base/rng.h"
+#include "core/config/sections/aof.h"
 #include "persist/aof/segment_reader.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
@@ -136,11 +137,11 @@ Test(aof, frames_before_always_are_acknowledged_once_all_shards_have_the_marker)
     struct aof_fixture fixture;
     fixture_begin(&fixture);
     cr_assert(fixture_start(&fixture, 2));
-    fixture.config->appendfsync = APPENDFSYNC_EVERYSEC;
+    config_aof_mut(fixture.config)->appendfsync = APPENDFSYNC_EVERYSEC;
     fixture_iterate(&fixture);
     lsn_of(&fixture, "SET", "a", "1");
     fixture_iterate(&fixture);
-    fixture.config->appendfsync = APPENDFSYNC_ALWAYS;
+    config_aof_mut(fixture.config)->appendfsync = APPENDFSYNC_ALWAYS;
     struct segment_frame frame = write_on_first(&fixture);
     cr_assert(frame.is_always && frame.known == 0, "%d %d", frame.is_always, (int)frame.known);
     fixture_iterate(&fixture);

@@ -1,6 +1,9 @@
 /* gate_test.c: every cell of the gate's table, and the state that closes each reason.
  *
  * The expected table is the one in shards/gate/README.md, so run this from the root of the repository. */
+#include "core/config/sections/aof.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "shards/gate/client_pause.h"
 #include "shards/gate/gate_state.h"
 #include "test/unit/shards/aof_fixture.h"
@@ -16,7 +19,7 @@ static void begin(void) {
     server = fixture.server;
     shard = server->shards[0];
     config = *shard->engine.config;
-    config.save.count = 1;
+    config_snapshots_mut(&config)->save.count = 1;
     shard->engine.config = &config;
 }
 
@@ -98,10 +101,10 @@ static bool is_any_key(ATTR_UNUSED const struct shard *owner, ATTR_UNUSED struct
 
 /* Brings the server into or out of the state in which this reason is in force, and as few others as possible. */
 static void set_state(enum gate_reason reason, bool is_on) {
-    config.replica_read_only = reason == GATE_DEMOTED || reason == GATE_READ_ONLY;
-    config.replica_serve_stale_data = reason != GATE_STALE;
-    config.replica_ignore_disk_write_errors = reason != GATE_REPLICA_AOF_ERROR;
-    config.min_replicas_to_write = is_on && reason == GATE_TOO_FEW_REPLICAS;
+    config_replication_mut(&config)->replica_read_only = reason == GATE_DEMOTED || reason == GATE_READ_ONLY;
+    config_replication_mut(&config)->replica_serve_stale_data = reason != GATE_STALE;
+    config_replication_mut(&config)->replica_ignore_disk_write_errors = reason != GATE_REPLICA_AOF_ERROR;
+    config_replication_mut(&config)->min_replicas_to_write = is_on && reason == GATE_TOO_FEW_REPLICAS;
     gate_configure(shard);
     switch (reason) {
     case GATE_LOADING:
@@ -208,8 +211,8 @@ Test(gate, the_configuration_can_ignore_disk_errors) {
     gate_close(server, GATE_SNAPSHOT_STALL);
     gate_close(server, GATE_AOF_STALL);
     gate_set_aof_fault(server, ERR_IO);
-    config.stop_writes_on_bgsave_error = config.appendonly = false;
-    config.replica_ignore_disk_write_errors = true;
+    config_snapshots_mut(&config)->stop_writes_on_bgsave_error = config_aof_mut(&config)->appendonly = false;
+    config_replication_mut(&config)->replica_ignore_disk_write_errors = true;
     cr_assert_eq(gate__find_reasons(shard), GATE_BIT(GATE_AOF_ERROR), "the AOF is still open");
     gate_set_has_aof(shard, false);
     cr_assert_eq(gate__find_reasons(shard), 0);
@@ -219,6 +222,6 @@ Test(gate, enough_replicas_keep_the_fast_path) {
     set_state(GATE_TOO_FEW_REPLICAS, true);
     atomic_store(&server->good_replicas, 1);
     cr_assert(gate_is_open(shard) && gate__find_reasons(shard) == 0);
-    config.min_replicas_to_ack = 1;
+    config_replication_mut(&config)->min_replicas_to_ack = 1;
     cr_assert(!gate_is_open(shard) && gate_is_in_force(shard, GATE_TOO_FEW_REPLICAS));
 }

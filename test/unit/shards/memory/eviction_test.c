@@ -1,6 +1,7 @@
 /* eviction_test.c: all shards agree on whether a write fits, in the simulator. */
 #include "shards/memory/eviction.h"
 
+#include "core/config/sections/memory.h"
 #include "shards/control/live_config.h"
 #include "shards/memory/memory_reclaim.h"
 #include "test/unit/shards/aof_fixture.h"
@@ -15,8 +16,8 @@ Test(eviction, writes_are_admitted_only_while_some_shard_can_evict) {
     fixture_run(&fixture, 0, 3, (const char *[]){"SET", "b", "1"});
     fixture_run(&fixture, 0, 5, (const char *[]){"SET", "a", "1", "EX", "1000"});
     struct config config = *server->shards[0]->engine.config;
-    config.maxmemory = 1;
-    config.maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
+    config_memory_mut(&config)->maxmemory = 1;
+    config_memory_mut(&config)->maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
     for (unsigned i = 0; i < SHARDS; i++)
         live_config_install(server->shards[i], &config);
     cr_assert_eq(atomic_load(&server->eviction->evictable_shards), 1);
@@ -33,8 +34,8 @@ Test(eviction, writes_are_admitted_only_while_some_shard_can_evict) {
 
 static void set_limit(struct server *server, struct config *config_out, uint64_t bytes) {
     *config_out = *server->shards[0]->engine.config;
-    config_out->maxmemory = bytes;
-    config_out->maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
+    config_memory_mut(config_out)->maxmemory = bytes;
+    config_memory_mut(config_out)->maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
     for (unsigned i = 0; i < SHARDS; i++)
         live_config_install(server->shards[i], config_out);
 }
@@ -98,8 +99,8 @@ Test(eviction, an_unfinished_run_continues_with_a_budget_for_the_writes_since) {
     struct shard *shard = fixture.server->shards[0];
     write_keys(&fixture, 0, 1000);
     struct config config = *shard->engine.config;
-    config.maxmemory = 1;
-    config.maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
+    config_memory_mut(&config)->maxmemory = 1;
+    config_memory_mut(&config)->maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
     live_config_install(shard, &config);
     eviction_enforce(shard);
     cr_assert_eq(shard->engine.stats.evicted, 256);

@@ -1,4 +1,5 @@
 /* Output buffer limits, and the size from which they are checked. */
+#include "core/config/sections/clients.h"
 #include "shards/memory/output_limit.h"
 
 #include <criterion/criterion.h>
@@ -37,11 +38,11 @@ Test(output_limit, checks_start_at_the_smallest_limit) {
     struct config config;
     config_init_defaults(&config);
     cr_assert_eq(output_limit_check_bytes(&config, false), 8388608 - 1); /* pubsub's soft limit */
-    config.client_output_buffer_limit = (struct config_output_limits){0};
+    config_clients_mut(&config)->client_output_buffer_limit = (struct config_output_limits){0};
     cr_assert_eq(output_limit_check_bytes(&config, false), SIZE_MAX);
-    config.client_output_buffer_limit.of[CONFIG_CLASS_NORMAL].hard_bytes = 5000;
+    config_clients_mut(&config)->client_output_buffer_limit.of[CONFIG_CLASS_NORMAL].hard_bytes = 5000;
     cr_assert_eq(output_limit_check_bytes(&config, false), 4999);
-    config.client_output_buffer_limit.of[CONFIG_CLASS_NORMAL].hard_bytes = 1 << 20;
+    config_clients_mut(&config)->client_output_buffer_limit.of[CONFIG_CLASS_NORMAL].hard_bytes = 1 << 20;
     cr_assert_eq(output_limit_check_bytes(&config, true), OUTPUT_LIMIT_UNAUTH_BYTES);
     config_deinit(&config);
 }

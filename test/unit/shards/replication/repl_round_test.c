@@ -1,4 +1,6 @@
 /* repl_round_test.c: backpressure between writers, the merge and a replica, in the simulator's time. */
+#include "core/config/sections/clients.h"
+#include "core/config/sections/network.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
 #include "shards/control/live_config.h"
@@ -19,8 +21,8 @@ static void begin(void) {
     cr_assert(fixture_start(&fixture, SHARDS));
     struct shard **shards = fixture.server->shards;
     config = *shards[0]->engine.config;
-    config.protected_mode = false; /* simulated clients have no address */
-    config.client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes = 2 << 20;
+    config_network_mut(&config)->protected_mode = false; /* simulated clients have no address */
+    config_clients_mut(&config)->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes = 2 << 20;
     for (unsigned i = 0; i < SHARDS; i++)
         live_config_install(shards[i], &config);
     struct listener *listener = &fixture.server->listeners->items[0];

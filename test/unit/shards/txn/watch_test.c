@@ -4,6 +4,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "core/config/sections/basalt.h"
 #include "core/exec/key_view.h"
 #include "core/value/str.h"
 #include "shards/runtime/server.h"
@@ -23,7 +24,7 @@ struct site {
 static void begin(struct site *site) {
     char why[256] = "";
     config_init_defaults(&site->config);
-    site->config.shards = 1;
+    config_basalt_mut(&site->config)->shards = 1;
     site->server = server_new(&site->config, "test", why, sizeof why);
     cr_assert(site->server != NULL, "%s", why);
     site->server->logger = (struct logger){.fd = -1};

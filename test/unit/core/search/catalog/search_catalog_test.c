@@ -1,5 +1,6 @@
 /* Indexing runs in bounded steps whatever has changed, writers are held while it is behind, and indexes that are
  * defined together share one scan. Work is counted, not timed. */
+#include "core/config/sections/memory.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
 #include "test/unit/core/handlers/cmd_harness.h"
@@ -293,7 +294,7 @@ static int64_t work_of_one_write(unsigned index_count) {
     struct fixture f;
     char definition[32];
     init(&f);
-    f.h.config.maxmemory = 1 << 30;
+    config_memory_mut(&f.h.config)->maxmemory = 1 << 30;
     for (unsigned i = 0; i < index_count; i++) {
         (void)snprintf(definition, sizeof definition, "i%u SCHEMA f TAG", i);
         (void)define_empty(&f, definition);
