@@ -132,7 +132,7 @@ endif()
 # The simulators that use test/sim/harness run the real shards in one thread, and switch between them at their yield
 # points (shards/runtime/yield.h).
 if(BASALT_YIELD)
-    file(GLOB sim_harness CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/harness/*.c ${CMAKE_SOURCE_DIR}/test/admin/*.c
+    file(GLOB sim_harness CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/harness/*.c ${CMAKE_SOURCE_DIR}/test/workloads/*.c
          ${CMAKE_SOURCE_DIR}/test/history/check.c)
     list(FILTER sim_harness EXCLUDE REGEX "/seeds[.]c$") # it has none of those hooks, so any simulator can use it
     add_library(sim_harness OBJECT EXCLUDE_FROM_ALL ${sim_harness})

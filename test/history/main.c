@@ -11,8 +11,8 @@
  * Exit status: 0 consistent, 1 anomaly (described on stdout), 2 usage error, 3 connection or protocol error. */
 #include "test/history/recorded.h"
 #include "test/history/selftest.h"
+#include "test/history/traffic_driver.h"
 #include "test/history/workload.h"
-#include "test/history/workload_admin.h"
 
 #include <getopt.h>
 #include <stdlib.h>

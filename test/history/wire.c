@@ -52,7 +52,7 @@ int64_t wire_now_ns(void) {
 void wire_open(struct wire *wire, int port) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port)};
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    *wire = (struct wire){.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)};
+    *wire = (struct wire){.port = port, .fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)};
     if (wire->fd < 0)
         wire_fail("no socket: %s", strerror(errno));
     (void)!connect(wire->fd, (struct sockaddr *)&address, sizeof address);

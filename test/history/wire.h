@@ -10,7 +10,7 @@
 #include <stdint.h>
 
 struct wire {
-    int fd;
+    int fd, port;
     char *out;
     size_t out_size, out_cap;
     char *in;

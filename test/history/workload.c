@@ -1,9 +1,8 @@
 /* workload.c: the workload table, and shared thread and random number helpers. */
 #include "test/history/workload.h"
 
+#include "test/history/traffic_driver.h"
 #include "test/history/wire.h"
-#include "test/history/workload_admin.h"
-#include "test/history/workload_atomic.h"
 #include "test/history/workload_bank.h"
 #include "test/history/workload_counters.h"
 #include "test/history/workload_jobs.h"
@@ -28,7 +27,7 @@ const struct workload workload_table[] = {
     {"causal", "INCR a, INCR b: nobody sees b ahead of a", workload_causal},
     {"counters", "no increment is lost or done twice, and a connection sees its own", workload_counters},
     {"ring", "RENAME and RENAMENX never lose, double or tear a token", workload_ring},
-    {"whole", "keys that are set, deleted, flushed and swapped together are seen together", workload_atomic},
+    {"whole", "keys that are set, deleted, flushed and swapped together are seen together", workload_whole},
     {"expiring", "keys of one MSETEX expire together (needs MSETEX)", workload_expiring},
     {"queues", "blocking pops deliver each element once and lose no wake-up", workload_queues},
     /* It watches blocked_clients, which counts paused clients too. */

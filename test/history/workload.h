@@ -22,7 +22,7 @@ struct workload_result {
     long commands;
 };
 
-/* The administrative commands that may run beside a workload (test/admin/admin.h). */
+/* The administrative commands that may run beside a workload (test/workloads/traffic.h). */
 enum workload_noise { WORKLOAD_ANY_NOISE, WORKLOAD_QUIET_NOISE, WORKLOAD_NO_NOISE };
 
 struct workload {

@@ -4,9 +4,9 @@
  * At the end nothing may be in flight or locked, memory accounting must balance, and the server must shut down
  * cleanly, sometimes under load. See seeds.h for usage. */
 #include "shards/runtime/injected_bugs.h"
-#include "test/admin/admin.h"
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/seeds.h"
+#include "test/workloads/traffic.h"
 
 enum {
     SHARDS_STEPS_MAX = 6000000,
@@ -125,11 +125,11 @@ static bool add_workloads(struct harness *h) {
 
 static void add_admin_workload(struct harness *h) {
     static const struct {
-        const struct admin_workload *workload;
+        const struct traffic_workload *workload;
         unsigned pipelines;
     } rows[] = {{&admin_registers, 12}, {&admin_sequence, 8}, {&admin_fences, 40}, {&admin_census, 10}};
     size_t row = h->seed / SHARDS_ADMIN_ONE_IN % COUNT_OF(rows);
-    harness_add_admin(h, rows[row].workload, rows[row].pipelines);
+    harness_add_traffic(h, rows[row].workload, rows[row].pipelines);
 }
 
 static void add_replica(struct harness *h, bool has_clients) {
@@ -217,7 +217,7 @@ static bool shards_one(uint64_t seed) {
     if (is_admin)
         add_admin_workload(&h);
     if (may_add_noise && rng_below(&rng, SHARDS_NOISE_ONE_IN) == 0)
-        harness_add_admin(&h, &admin_noise, 10);
+        harness_add_traffic(&h, &admin_noise, 10);
     h.disconnect_one_in = rng_below(&rng, 3) == 0 ? 3 + (unsigned)rng_below(&rng, 30) : 0;
     bool is_cut_short = rng_below(&rng, 6) == 0;
     uint64_t steps = is_cut_short ? rng_below(&rng, 20000) : SHARDS_STEPS_MAX;

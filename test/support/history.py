@@ -5,7 +5,7 @@ import subprocess
 
 from support.server import ROOT
 
-SOURCES = (ROOT / "test" / "history", ROOT / "test" / "admin")
+SOURCES = (ROOT / "test" / "history", ROOT / "test" / "workloads")
 
 
 def build(directory):

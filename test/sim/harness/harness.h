@@ -10,7 +10,7 @@
 
 enum { HARNESS_CLIENTS_MAX = 16, HARNESS_KEYS = 4, HARNESS_KEY_MAX = 24 };
 
-struct admin_workload;
+struct traffic_workload;
 struct harness;
 struct client;
 
@@ -121,8 +121,9 @@ void harness_add_workload(struct harness *harness, const struct workload *worklo
 void *harness_add_clients(struct harness *harness, const struct workload *workload, unsigned clients,
                           unsigned ops);
 
-/* Adds one round of a workload of test/admin, which does not allow for crashes (workload_admin.c). */
-void harness_add_admin(struct harness *harness, const struct admin_workload *workload, unsigned pipelines);
+/* Adds one round of a workload of test/workloads (traffic_driver.c). */
+void harness_add_traffic(struct harness *harness, const struct traffic_workload *workload,
+                         unsigned pipelines);
 
 /* Creates the simulator and the server; returns false if the server cannot start. */
 bool harness_open(struct harness *harness, uint64_t seed, const struct node_options *options);

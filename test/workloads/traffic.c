@@ -1,5 +1,5 @@
-/* admin.c: the phases of a round, the encoding of commands, and the matching of replies to them. */
-#include "test/admin/admin.h"
+/* traffic.c: the phases of a round, the encoding of commands, and the matching of replies to them. */
+#include "test/workloads/traffic.h"
 
 #include <ctype.h>
 #include <fnmatch.h>
@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { ADMIN_TEXT_MAX = 2048, ADMIN_KEY_NAMES = 10 };
+enum { TRAFFIC_TEXT_MAX = 2048, TRAFFIC_KEY_NAMES = 10 };
 
 static void *allocated(void *memory) {
     if (!memory)
@@ -16,19 +16,19 @@ static void *allocated(void *memory) {
 }
 
 /* Keeps a zero byte after the contents. */
-static void append(struct admin_bytes *bytes, const char *text, size_t len) {
+static void append(struct traffic_bytes *bytes, const char *text, size_t len) {
     bytes->ptr = allocated(realloc(bytes->ptr, bytes->len + len + 1));
     memcpy(bytes->ptr + bytes->len, text, len);
     bytes->len += len;
     bytes->ptr[bytes->len] = '\0';
 }
 
-static void append_number(struct admin_bytes *bytes, const char *before, long number, const char *after) {
+static void append_number(struct traffic_bytes *bytes, const char *before, long number, const char *after) {
     char text[48];
     append(bytes, text, (size_t)snprintf(text, sizeof text, "%s%ld%s", before, number, after));
 }
 
-static void consume(struct admin_bytes *bytes, size_t len) {
+static void consume(struct traffic_bytes *bytes, size_t len) {
     if (len == 0)
         return;
     bytes->len -= len;
@@ -37,20 +37,20 @@ static void consume(struct admin_bytes *bytes, size_t len) {
 
 /* ---- commands ---- */
 
-unsigned admin_pick(struct admin_client *client, unsigned limit) {
+unsigned traffic_pick(struct traffic_client *client, unsigned limit) {
     client->random = client->random * UINT64_C(6364136223846793005) + UINT64_C(1442695040888963407);
     return (unsigned)((client->random >> 32) * limit >> 32);
 }
 
-void admin_pick_keys(struct admin_client *client) {
-    client->a = admin_pick(client, ADMIN_KEYS);
-    client->b = (client->a + 1 + admin_pick(client, ADMIN_KEYS - 1)) % ADMIN_KEYS;
+void traffic_pick_keys(struct traffic_client *client) {
+    client->a = traffic_pick(client, TRAFFIC_KEYS);
+    client->b = (client->a + 1 + traffic_pick(client, TRAFFIC_KEYS - 1)) % TRAFFIC_KEYS;
 }
 
 /* Key names depend on the seed, so that rounds spread their keys differently over the shards. */
-static char *expand(const struct admin_client *client, const char *text) {
-    struct admin_bytes result = {0};
-    long first_key = (long)(client->round->options.seed % 1000) * ADMIN_KEY_NAMES;
+static char *expand(const struct traffic_client *client, const char *text) {
+    struct traffic_bytes result = {0};
+    long first_key = (long)(client->round->options.seed % 1000) * TRAFFIC_KEY_NAMES;
     for (const char *at = text; *at; at++) {
         if (*at != '$')
             append(&result, at, 1);
@@ -64,8 +64,8 @@ static char *expand(const struct admin_client *client, const char *text) {
     return result.ptr;
 }
 
-static void encode(struct admin_bytes *output, const char *text) {
-    struct admin_bytes words = {0};
+static void encode(struct traffic_bytes *output, const char *text) {
+    struct traffic_bytes words = {0};
     long count = 0;
     for (const char *at = text; *at; at += strspn(at, " "), count++) {
         bool is_quoted = *at == '"';
@@ -80,76 +80,77 @@ static void encode(struct admin_bytes *output, const char *text) {
     free(words.ptr);
 }
 
-static bool is_named(const struct admin_call *call, const char *name) {
+static bool is_named(const struct traffic_call *call, const char *name) {
     return strcmp(call->text, name) == 0;
 }
 
-struct admin_call *admin_add(struct admin_client *client, const char *expected, const char *format, ...) {
-    char text[ADMIN_TEXT_MAX], *rest = NULL;
+struct traffic_call *traffic_add(struct traffic_client *client, const char *expected, const char *format,
+                                 ...) {
+    char text[TRAFFIC_TEXT_MAX], *rest = NULL;
     va_list args;
     va_start(args, format);
     int len = vsnprintf(text, sizeof text, format, args);
     va_end(args);
     for (char *command = strtok_r(text, ";", &rest); command; command = strtok_r(NULL, ";", &rest)) {
-        if (len >= ADMIN_TEXT_MAX || client->call_count == ADMIN_CALLS_MAX)
+        if (len >= TRAFFIC_TEXT_MAX || client->call_count == TRAFFIC_CALLS_MAX)
             abort();
-        struct admin_call *call = &client->calls[client->call_count++];
-        *call = (struct admin_call){.text = expand(client, command + strspn(command, " "))};
+        struct traffic_call *call = &client->calls[client->call_count++];
+        *call = (struct traffic_call){.text = expand(client, command + strspn(command, " "))};
         bool is_bracket = is_named(call, "MULTI") || is_named(call, "EXEC");
-        call->expected = expand(client, is_bracket ? ADMIN_ANY : expected);
+        call->expected = expand(client, is_bracket ? TRAFFIC_ANY : expected);
         client->is_in_multi ^= is_bracket;
         encode(&client->output, call->text);
     }
     return &client->calls[client->call_count - 1];
 }
 
-void admin_add_write(struct admin_client *client, const char *expected, const char *value) {
+void traffic_add_write(struct traffic_client *client, const char *expected, const char *value) {
     static const char both_keys[] = "redis.call('set', KEYS[1], ARGV[1]) redis.call('set', KEYS[2], ARGV[1])";
     static const char one_key[] = "redis.call('set', KEYS[1], ARGV[1]) redis.call('set', ARGV[2], ARGV[1])";
-    switch (admin_pick(client, client->is_in_multi ? 4 : 8)) {
-    case 0: admin_add(client, expected, "MSET $a %s $b %s", value, value); break;
-    case 1: admin_add(client, expected, "EVAL \"%s\" 2 $a $b %s", both_keys, value); break;
+    switch (traffic_pick(client, client->is_in_multi ? 4 : 8)) {
+    case 0: traffic_add(client, expected, "MSET $a %s $b %s", value, value); break;
+    case 1: traffic_add(client, expected, "EVAL \"%s\" 2 $a $b %s", both_keys, value); break;
     case 2: /* keeps its keys lent for a while */
-        admin_add(client, expected, "EVAL \"for i = 1, 20000 do end %s\" 2 $a $b %s", both_keys, value);
+        traffic_add(client, expected, "EVAL \"for i = 1, 20000 do end %s\" 2 $a $b %s", both_keys, value);
         break;
     case 3: /* is retried, and has a new body so that the server cannot know that in advance */
-        admin_add(client, expected, "EVAL \"%s return %u\" 1 $a %s $b", one_key, admin_pick(client, 1000),
-                  value);
+        traffic_add(client, expected, "EVAL \"%s return %u\" 1 $a %s $b", one_key, traffic_pick(client, 1000),
+                    value);
         break;
     case 4:
-    case 5: admin_add(client, expected, "MULTI; SET $a %s; SET $b %s; EXEC", value, value); break;
-    case 6: admin_add(client, expected, "MULTI; SET $a %s; COPY $a $b REPLACE; EXEC", value); break;
+    case 5: traffic_add(client, expected, "MULTI; SET $a %s; SET $b %s; EXEC", value, value); break;
+    case 6: traffic_add(client, expected, "MULTI; SET $a %s; COPY $a $b REPLACE; EXEC", value); break;
     default: /* a global transaction */
-        admin_add(client, expected, "MULTI; SET $a %s; CONFIG GET port; SET $b %s; EXEC", value, value);
+        traffic_add(client, expected, "MULTI; SET $a %s; CONFIG GET port; SET $b %s; EXEC", value, value);
     }
 }
 
 /* ---- replies ---- */
 
-void admin_fail(struct admin_client *client, const char *format, ...) {
-    struct admin_round *round = client->round;
+void traffic_fail(struct traffic_client *client, const char *format, ...) {
+    struct traffic_round *round = client->round;
     if (round->has_failed)
         return;
     FILE *why = round->options.why;
     round->has_failed = true;
-    round->phase = ADMIN_OVER;
+    round->phase = TRAFFIC_OVER;
     fprintf(why, "%s, client %u: ", round->workload->name, client->role);
     va_list args;
     va_start(args, format);
     vfprintf(why, format, args);
     va_end(args);
     fputc('\n', why);
-    for (const struct admin_call *call = client->calls; call < client->calls + client->call_count; call++)
+    for (const struct traffic_call *call = client->calls; call < client->calls + client->call_count; call++)
         fprintf(why, "  %2d %.160s -> %.160s\n", (int)(call - client->calls), call->text,
                 call->reply ? call->reply : "no reply");
 }
 
-long admin_number(struct admin_client *client, const struct admin_call *call, const char *marker) {
+long traffic_number(struct traffic_client *client, const struct traffic_call *call, const char *marker) {
     const char *at = marker ? strstr(call->reply, marker) : strrchr(call->reply, ' ');
     at = at ? at + (marker ? strlen(marker) : 1) : call->reply + (call->reply[0] == ':');
     if (isdigit((unsigned char)*at))
         return strtol(at, NULL, 10);
-    admin_fail(client, "no number in the reply to %s", call->text);
+    traffic_fail(client, "no number in the reply to %s", call->text);
     return 0;
 }
 
@@ -171,7 +172,7 @@ static size_t reply_length(const char *text, size_t len) {
     return at <= len ? at : 0;
 }
 
-static void set_reply(struct admin_call *call, const char *text, size_t len) {
+static void set_reply(struct traffic_call *call, const char *text, size_t len) {
     char *reply = allocated(malloc(len + 1)), *to = reply;
     for (size_t i = 0; i + 2 < len; i++)
         if (text[i] != '\r')
@@ -182,13 +183,14 @@ static void set_reply(struct admin_call *call, const char *text, size_t len) {
 }
 
 /* Gives the commands that were queued before `exec` their replies. */
-static void distribute(struct admin_client *client, struct admin_call *exec, const char *text, size_t len) {
-    struct admin_call *call = exec;
+static void distribute(struct traffic_client *client, struct traffic_call *exec, const char *text,
+                       size_t len) {
+    struct traffic_call *call = exec;
     while (!is_named(call - 1, "MULTI"))
         call--;
     bool is_array = text[0] == '*';
     if (is_array && strtol(text + 1, NULL, 10) != exec - call) {
-        admin_fail(client, "EXEC has the wrong number of replies");
+        traffic_fail(client, "EXEC has the wrong number of replies");
         return;
     }
     for (size_t at = strcspn(text, "\n") + 1; call < exec; call++) {
@@ -199,8 +201,8 @@ static void distribute(struct admin_client *client, struct admin_call *exec, con
     }
 }
 
-static bool is_expected(const struct admin_call *call) {
-    char patterns[ADMIN_TEXT_MAX], *rest = NULL;
+static bool is_expected(const struct traffic_call *call) {
+    char patterns[TRAFFIC_TEXT_MAX], *rest = NULL;
     bool is_negated = call->expected[0] == '!';
     snprintf(patterns, sizeof patterns, "%s", call->expected + is_negated);
     for (char *pattern = strtok_r(patterns, "|", &rest); pattern; pattern = strtok_r(NULL, "|", &rest))
@@ -209,7 +211,7 @@ static bool is_expected(const struct admin_call *call) {
     return is_negated;
 }
 
-static void forget_pipeline(struct admin_client *client) {
+static void forget_pipeline(struct traffic_client *client) {
     for (unsigned i = 0; i < client->call_count; i++) {
         free(client->calls[i].text);
         free(client->calls[i].expected);
@@ -219,14 +221,23 @@ static void forget_pipeline(struct admin_client *client) {
     consume(&client->output, client->output.len);
 }
 
-static void end_pipeline(struct admin_client *client) {
-    struct admin_round *round = client->round;
+static bool is_refused(const struct traffic_client *client) {
+    for (unsigned i = 0; i < client->call_count; i++)
+        if (client->calls[i].reply[0] == '-' && strstr(client->calls[i].reply, "MISCONF"))
+            return true;
+    return false;
+}
+
+static void end_pipeline(struct traffic_client *client) {
+    struct traffic_round *round = client->round;
     round->clock++;
     round->commands += client->call_count;
     client->is_new = false;
+    if (round->options.has_disk_faults && is_refused(client))
+        forget_pipeline(client);
     for (unsigned i = 0; i < client->call_count; i++)
         if (!is_expected(&client->calls[i]))
-            admin_fail(client, "reply %u is not %s", i, client->calls[i].expected);
+            traffic_fail(client, "reply %u is not %s", i, client->calls[i].expected);
     for (unsigned i = 0; i < client->call_count && !round->has_failed; i++)
         if (client->calls[i].on_reply)
             client->calls[i].on_reply(client, &client->calls[i]);
@@ -234,8 +245,8 @@ static void end_pipeline(struct admin_client *client) {
     forget_pipeline(client);
 }
 
-void admin_on_received(struct admin_client *client, const char *bytes, size_t len) {
-    struct admin_bytes *input = &client->input;
+void traffic_on_received(struct traffic_client *client, const char *bytes, size_t len) {
+    struct traffic_bytes *input = &client->input;
     append(input, bytes, len);
     for (; !client->round->has_failed && (len = reply_length(input->ptr, input->len)) != 0;
          consume(input, len)) {
@@ -244,10 +255,10 @@ void admin_on_received(struct admin_client *client, const char *bytes, size_t le
             continue;
         }
         if (client->reply_count == client->call_count) {
-            admin_fail(client, "a reply to no command: %.80s", input->ptr);
+            traffic_fail(client, "a reply to no command: %.80s", input->ptr);
             return;
         }
-        struct admin_call *call = &client->calls[client->reply_count++];
+        struct traffic_call *call = &client->calls[client->reply_count++];
         set_reply(call, input->ptr, len);
         if (is_named(call, "EXEC"))
             distribute(client, call, input->ptr, len);
@@ -256,13 +267,17 @@ void admin_on_received(struct admin_client *client, const char *bytes, size_t le
     }
 }
 
-void admin_on_sent(struct admin_client *client, size_t len) {
+void traffic_on_sent(struct traffic_client *client, size_t len) {
     consume(&client->output, len);
 }
 
-void admin_on_closed(struct admin_client *client) {
+void traffic_on_closed(struct traffic_client *client) {
     if (!client->round->workload->may_close || client->role == 0)
-        admin_fail(client, "the server has closed the connection");
+        traffic_fail(client, "the server has closed the connection");
+    traffic_abandon(client);
+}
+
+void traffic_abandon(struct traffic_client *client) {
     forget_pipeline(client);
     consume(&client->input, client->input.len);
     client->is_new = true;
@@ -270,35 +285,35 @@ void admin_on_closed(struct admin_client *client) {
 
 /* ---- rounds ---- */
 
-bool admin_is_last(const struct admin_client *client) {
-    const struct admin_round *round = client->round;
-    for (const struct admin_client *other = round->clients; other < round->clients + round->options.clients;
+bool traffic_is_last(const struct traffic_client *client) {
+    const struct traffic_round *round = client->round;
+    for (const struct traffic_client *other = round->clients; other < round->clients + round->options.clients;
          other++)
         if (other != client && (other->pipelines_left != 0 || other->call_count != 0))
             return false;
     return true;
 }
 
-static void next_phase(struct admin_round *round) {
-    if (round->phase != ADMIN_OVER)
+static void next_phase(struct traffic_round *round) {
+    if (round->phase != TRAFFIC_OVER)
         round->phase++;
     round->clients[0].step = 0;
 }
 
-bool admin_poll(struct admin_client *client) {
-    struct admin_round *round = client->round;
-    if (round->phase == ADMIN_OVER || client->call_count != 0)
-        return round->phase != ADMIN_OVER;
+bool traffic_poll(struct traffic_client *client) {
+    struct traffic_round *round = client->round;
+    if (round->phase == TRAFFIC_OVER || client->call_count != 0)
+        return round->phase != TRAFFIC_OVER;
     client->begun = ++round->clock;
-    if (round->phase == ADMIN_RUNNING && client->pipelines_left != 0) {
+    if (round->phase == TRAFFIC_RUNNING && client->pipelines_left != 0) {
         round->workload->request(client);
         client->pipelines_left -= client->call_count != 0 && client->pipelines_left != 0;
-    } else if (round->phase == ADMIN_RUNNING) {
-        if (admin_is_last(client))
+    } else if (round->phase == TRAFFIC_RUNNING) {
+        if (traffic_is_last(client))
             next_phase(round);
     } else if (client->role == 0) {
-        void (*add)(struct admin_client *) =
-            round->phase == ADMIN_SETUP ? round->workload->setup : round->workload->finish;
+        void (*add)(struct traffic_client *) =
+            round->phase == TRAFFIC_SETUP ? round->workload->setup : round->workload->finish;
         if (add)
             add(client);
         if (client->call_count == 0)
@@ -307,29 +322,29 @@ bool admin_poll(struct admin_client *client) {
     return client->call_count != 0;
 }
 
-struct admin_round *admin_round_new(const struct admin_workload *workload,
-                                    const struct admin_options *options) {
-    struct admin_round *round = allocated(calloc(1, sizeof *round));
+struct traffic_round *traffic_round_new(const struct traffic_workload *workload,
+                                        const struct traffic_options *options) {
+    struct traffic_round *round = allocated(calloc(1, sizeof *round));
     round->workload = workload;
     round->options = *options;
     if (options->clients < workload->clients_min)
         round->options.clients = workload->clients_min;
-    if (options->clients > ADMIN_CLIENTS_MAX)
-        round->options.clients = ADMIN_CLIENTS_MAX;
+    if (options->clients > TRAFFIC_CLIENTS_MAX)
+        round->options.clients = TRAFFIC_CLIENTS_MAX;
     round->shared = allocated(calloc(1, workload->shared_bytes + 1));
     for (unsigned i = 0; i < round->options.clients; i++) {
-        struct admin_client *client = &round->clients[i];
+        struct traffic_client *client = &round->clients[i];
         client->round = round;
         client->role = i;
         client->own = allocated(calloc(1, workload->client_bytes + 1));
-        client->random = (options->seed * ADMIN_CLIENTS_MAX + i) * UINT64_C(0x9e3779b97f4a7c15);
+        client->random = (options->seed * TRAFFIC_CLIENTS_MAX + i) * UINT64_C(0x9e3779b97f4a7c15);
         client->pipelines_left = options->pipelines;
         client->is_new = true;
     }
     return round;
 }
 
-void admin_round_free(struct admin_round *round) {
+void traffic_round_free(struct traffic_round *round) {
     for (unsigned i = 0; i < round->options.clients; i++) {
         forget_pipeline(&round->clients[i]);
         free(round->clients[i].output.ptr);

@@ -2,7 +2,7 @@
  *
  * Client 0 writes a numbered mark on each side of the command and then searches the file, where short strings are not
  * compressed. The others keep its keys locked. */
-#include "test/admin/admin.h"
+#include "test/workloads/traffic.h"
 
 #include <limits.h>
 #include <string.h>
@@ -15,7 +15,7 @@ struct saves {
     bool is_saving;
 };
 
-static void on_path_part(struct admin_client *client, const struct admin_call *call) {
+static void on_path_part(struct traffic_client *client, const struct traffic_call *call) {
     struct saves *saves = client->round->shared;
     size_t len = strlen(saves->path);
     int skipped = 0;
@@ -23,12 +23,12 @@ static void on_path_part(struct admin_client *client, const struct admin_call *c
     snprintf(saves->path + len, sizeof saves->path - len, "%s%s", len ? "/" : "", call->reply + skipped);
 }
 
-static void saves_setup(struct admin_client *client) {
+static void saves_setup(struct traffic_client *client) {
     if (client->step != 0)
         return;
-    admin_add(client, ADMIN_OK, "FLUSHALL");
-    admin_add(client, ADMIN_NO_ERROR, "CONFIG GET dir")->on_reply = on_path_part;
-    admin_add(client, ADMIN_NO_ERROR, "CONFIG GET dbfilename")->on_reply = on_path_part;
+    traffic_add(client, TRAFFIC_OK, "FLUSHALL");
+    traffic_add(client, TRAFFIC_NO_ERROR, "CONFIG GET dir")->on_reply = on_path_part;
+    traffic_add(client, TRAFFIC_NO_ERROR, "CONFIG GET dbfilename")->on_reply = on_path_part;
 }
 
 static unsigned count_marks(const char *data, size_t len, const char *side, long number) {
@@ -40,10 +40,10 @@ static unsigned count_marks(const char *data, size_t len, const char *side, long
     return count;
 }
 
-static void on_progress(struct admin_client *client, const struct admin_call *call) {
+static void on_progress(struct traffic_client *client, const struct traffic_call *call) {
     struct saves *saves = client->round->shared;
     char data[FILE_BYTES_MAX];
-    saves->is_saving = admin_number(client, call, "rdb_bgsave_in_progress:") != 0;
+    saves->is_saving = traffic_number(client, call, "rdb_bgsave_in_progress:") != 0;
     if (saves->is_saving)
         return;
     FILE *file = fopen(saves->path, "rbe");
@@ -53,40 +53,40 @@ static void on_progress(struct admin_client *client, const struct admin_call *ca
     unsigned before = count_marks(data, len, "before", saves->number);
     unsigned after = count_marks(data, len, "after", saves->number);
     if (before != 2 || after != 0)
-        admin_fail(client, "%s has %u of 2 earlier writes and %u later ones", saves->path, before, after);
+        traffic_fail(client, "%s has %u of 2 earlier writes and %u later ones", saves->path, before, after);
 }
 
 /* The command is refused while another snapshot or a rewrite runs. */
-static void on_save(struct admin_client *client, const struct admin_call *call) {
+static void on_save(struct traffic_client *client, const struct traffic_call *call) {
     struct saves *saves = client->round->shared;
     saves->is_saving = call->reply[0] == '+';
 }
 
-static void saves_request(struct admin_client *client) {
+static void saves_request(struct traffic_client *client) {
     struct saves *saves = client->round->shared;
-    admin_pick_keys(client);
+    traffic_pick_keys(client);
     if (client->role != 0) {
         client->pipelines_left = client->round->clients[0].pipelines_left;
-        admin_add(client, ADMIN_NO_ERROR,
-                  "EVAL \"for i = 1, 20000 do end redis.call('get', KEYS[1])\" 2 $a $b");
+        traffic_add(client, TRAFFIC_NO_ERROR,
+                    "EVAL \"for i = 1, 20000 do end redis.call('get', KEYS[1])\" 2 $a $b");
     } else if (saves->is_saving) {
-        admin_add(client, ADMIN_NO_ERROR, "INFO persistence")->on_reply = on_progress;
+        traffic_add(client, TRAFFIC_NO_ERROR, "INFO persistence")->on_reply = on_progress;
     } else {
-        client->number = saves->number = admin_pick(client, INT_MAX);
-        admin_add_write(client, ADMIN_NO_ERROR, "before-$n.");
-        admin_add(client, ADMIN_ANY, admin_pick(client, 2) ? "SAVE" : "BGSAVE")->on_reply = on_save;
-        admin_add_write(client, ADMIN_NO_ERROR, "after-$n.");
+        client->number = saves->number = traffic_pick(client, INT_MAX);
+        traffic_add_write(client, TRAFFIC_NO_ERROR, "before-$n.");
+        traffic_add(client, TRAFFIC_ANY, traffic_pick(client, 2) ? "SAVE" : "BGSAVE")->on_reply = on_save;
+        traffic_add_write(client, TRAFFIC_NO_ERROR, "after-$n.");
     }
 }
 
 /* A round that left a snapshot running would have the next round's commands refused. */
-static void saves_finish(struct admin_client *client) {
+static void saves_finish(struct traffic_client *client) {
     const struct saves *saves = client->round->shared;
     if (saves->is_saving)
         saves_request(client);
 }
 
-const struct admin_workload admin_saves = {
+const struct traffic_workload admin_saves = {
     .name = "admin-saves",
     .shared_bytes = sizeof(struct saves),
     .clients_min = 3,

@@ -3,7 +3,7 @@
  * Clients of one user write in every way, block and subscribe. Client 0 repeatedly raises a fence, which is a command
  * that forbids some of this, observes the server several times and lowers the fence. The observations must be equal,
  * starting with one in the fence's own pipeline or MULTI. No fence may cut a transaction in two. */
-#include "test/admin/admin.h"
+#include "test/workloads/traffic.h"
 
 #include <string.h>
 
@@ -59,16 +59,16 @@ struct fenced_client {
 
 /* ---- client 0 ---- */
 
-static void report(struct admin_client *client, const char *what) {
+static void report(struct traffic_client *client, const char *what) {
     const struct fenced *fenced = client->round->shared;
-    admin_fail(client, "%s after %s%s", what, fenced->fence->raise, fenced->is_in_multi ? " in MULTI" : "");
+    traffic_fail(client, "%s after %s%s", what, fenced->fence->raise, fenced->is_in_multi ? " in MULTI" : "");
 }
 
-static void on_strings(struct admin_client *client, const struct admin_call *call) {
+static void on_strings(struct traffic_client *client, const struct traffic_call *call) {
     struct fenced *fenced = client->round->shared;
-    char values[ADMIN_KEYS][VALUE_MAX];
+    char values[TRAFFIC_KEYS][VALUE_MAX];
     if (sscanf(call->reply, "%*s %*s %20s %*s %20s %*s %20s %*s %20s", values[0], values[1], values[2],
-               values[3]) != ADMIN_KEYS ||
+               values[3]) != TRAFFIC_KEYS ||
         strcmp(values[0], values[1]) != 0 || strcmp(values[2], values[3]) != 0)
         report(client, "a part of a transaction");
     if (fenced->seen[GAUGE_STRINGS]++ < 0)
@@ -77,30 +77,30 @@ static void on_strings(struct admin_client *client, const struct admin_call *cal
         report(client, "a write");
 }
 
-static void on_gauge(struct admin_client *client, const struct admin_call *call) {
+static void on_gauge(struct traffic_client *client, const struct traffic_call *call) {
     static const char *const markers[GAUGE_COUNT] = {
         [GAUGE_CHANGES] = "rdb_changes_since_last_save:", [GAUGE_OFFSET] = "master_repl_offset:"};
     struct fenced *fenced = client->round->shared;
-    long value = admin_number(client, call, markers[call->tag]), *seen = &fenced->seen[call->tag];
+    long value = traffic_number(client, call, markers[call->tag]), *seen = &fenced->seen[call->tag];
     if (*seen >= 0 && value > *seen)
         report(client, call->tag == GAUGE_LIST ? "a move by a blocked client" : markers[call->tag]);
     *seen = value;
 }
 
-static void on_own_write(struct admin_client *client, const struct admin_call *call) {
+static void on_own_write(struct traffic_client *client, const struct traffic_call *call) {
     struct fenced *fenced = client->round->shared;
     (void)call;
     fenced->seen[GAUGE_CHANGES] = -1;
 }
 
-static void add_gauge(struct admin_client *client, enum gauge gauge, const char *command) {
-    struct admin_call *call = admin_add(client, ADMIN_NO_ERROR, "%s", command);
+static void add_gauge(struct traffic_client *client, enum gauge gauge, const char *command) {
+    struct traffic_call *call = traffic_add(client, TRAFFIC_NO_ERROR, "%s", command);
     call->on_reply = gauge == GAUGE_STRINGS ? on_strings : on_gauge;
     call->tag = gauge;
 }
 
 /* The counters come first, because a read of the keys may wait for the writes that they would expose. */
-static void add_observation(struct admin_client *client, const struct fence *fence) {
+static void add_observation(struct traffic_client *client, const struct fence *fence) {
     if ((fence->effects & STOPS_REPLICATION) && !client->is_in_multi)
         add_gauge(client, GAUGE_OFFSET, "INFO replication");
     if (!(fence->effects & STOPS_WRITES))
@@ -110,100 +110,100 @@ static void add_observation(struct admin_client *client, const struct fence *fen
     add_gauge(client, GAUGE_LIST, "LLEN $7");
 }
 
-static void raise_fence(struct admin_client *client, struct fenced *fenced) {
+static void raise_fence(struct traffic_client *client, struct fenced *fenced) {
     const struct fence *fence;
     do
-        fence = fenced->fence = &fences[admin_pick(client, ADMIN_COUNT(fences))];
+        fence = fenced->fence = &fences[traffic_pick(client, TRAFFIC_COUNT(fences))];
     while (client->round->options.keeps_role && strstr(fence->raise, "REPLICAOF"));
-    fenced->is_in_multi = admin_pick(client, 3) == 0;
+    fenced->is_in_multi = traffic_pick(client, 3) == 0;
     fenced->observations = 0;
     fenced->raised_count++;
     memset(fenced->seen, -1, sizeof fenced->seen);
     client->a = 8;
     client->b = 9;
-    if (admin_pick(client, 2))
-        admin_add_write(client, ADMIN_NO_ERROR, "x");
-    if (admin_pick(client, 2))
-        admin_add(client, ADMIN_NO_ERROR, "RPUSH $6 x");
+    if (traffic_pick(client, 2))
+        traffic_add_write(client, TRAFFIC_NO_ERROR, "x");
+    if (traffic_pick(client, 2))
+        traffic_add(client, TRAFFIC_NO_ERROR, "RPUSH $6 x");
     if (fenced->is_in_multi)
-        admin_add(client, ADMIN_ANY, "MULTI");
-    admin_add(client, ADMIN_NO_ERROR, "%s", fence->raise);
-    if (admin_pick(client, 2))
+        traffic_add(client, TRAFFIC_ANY, "MULTI");
+    traffic_add(client, TRAFFIC_NO_ERROR, "%s", fence->raise);
+    if (traffic_pick(client, 2))
         add_observation(client, fence);
     if (fenced->is_in_multi)
-        admin_add(client, ADMIN_ANY, "EXEC");
-    if (fence->refusal && admin_pick(client, 2))
-        admin_add(client, fence->refusal, "SET $a x");
+        traffic_add(client, TRAFFIC_ANY, "EXEC");
+    if (fence->refusal && traffic_pick(client, 2))
+        traffic_add(client, fence->refusal, "SET $a x");
 }
 
 /* Redis frees a killed client after the pipeline that killed it, so these checks start with the next one. */
-static void observe(struct admin_client *client, struct fenced *fenced) {
+static void observe(struct traffic_client *client, struct fenced *fenced) {
     const struct fence *fence = fenced->fence;
     add_observation(client, fence);
     if (fence->effects & STOPS_SUBSCRIPTIONS)
-        admin_add(client, "* :0", "PUBSUB NUMSUB fenced%u", fenced->raised_count - 1);
+        traffic_add(client, "* :0", "PUBSUB NUMSUB fenced%u", fenced->raised_count - 1);
     if (fence->effects & STOPS_CONNECTIONS)
-        admin_add(client, "!* user=fenced *", "CLIENT LIST");
+        traffic_add(client, "!* user=fenced *", "CLIENT LIST");
     if (!(fence->effects & STOPS_ALL_WRITES) && fenced->observations == 0)
-        admin_add(client, ADMIN_NO_ERROR, "RPUSH $6 x")->on_reply = on_own_write;
+        traffic_add(client, TRAFFIC_NO_ERROR, "RPUSH $6 x")->on_reply = on_own_write;
     fenced->observations++;
 }
 
 /* It outlasts the others, so that none stays paused or blocked. */
-static void request_of_admin(struct admin_client *client, struct fenced *fenced) {
+static void request_of_admin(struct traffic_client *client, struct fenced *fenced) {
     if (fenced->fence && fenced->observations < OBSERVATIONS) {
         observe(client, fenced);
     } else if (fenced->fence) {
-        admin_add(client, ADMIN_NO_ERROR, "%s; DEL $6", fenced->fence->lower);
+        traffic_add(client, TRAFFIC_NO_ERROR, "%s; DEL $6", fenced->fence->lower);
         fenced->fence = NULL;
     } else if (client->step >= client->round->options.pipelines) {
         fenced->is_over = true;
-        admin_add(client, ADMIN_NO_ERROR, "RPUSH $6 x");
-    } else if (admin_pick(client, 3) != 0) { /* lets the others resume */
-        admin_add(client, ADMIN_NO_ERROR, admin_pick(client, 2) ? "RPUSH $6 x" : "MGET $0 $1 $2 $3");
+        traffic_add(client, TRAFFIC_NO_ERROR, "RPUSH $6 x");
+    } else if (traffic_pick(client, 3) != 0) { /* lets the others resume */
+        traffic_add(client, TRAFFIC_NO_ERROR, traffic_pick(client, 2) ? "RPUSH $6 x" : "MGET $0 $1 $2 $3");
     } else {
         raise_fence(client, fenced);
     }
-    client->pipelines_left = fenced->is_over && admin_is_last(client) ? 0 : 2;
+    client->pipelines_left = fenced->is_over && traffic_is_last(client) ? 0 : 2;
 }
 
 /* ---- the others ---- */
 
-static void on_login(struct admin_client *client, const struct admin_call *call) {
+static void on_login(struct traffic_client *client, const struct traffic_call *call) {
     struct fenced_client *own = client->own;
     own->is_logged_in = call->reply[0] == '+';
 }
 
-static void on_subscribe(struct admin_client *client, const struct admin_call *call) {
+static void on_subscribe(struct traffic_client *client, const struct traffic_call *call) {
     struct fenced_client *own = client->own;
     own->is_subscribed = call->reply[0] == '*';
 }
 
 /* Mostly stays subscribed until the next fence has been observed. */
-static void request_of_subscriber(struct admin_client *client, const struct fenced *fenced) {
+static void request_of_subscriber(struct traffic_client *client, const struct fenced *fenced) {
     struct fenced_client *own = client->own;
     unsigned next_fence = fenced->raised_count - (fenced->fence != NULL);
     if (!own->is_subscribed) {
         own->subscribed_at = next_fence;
-        admin_add(client, ADMIN_ANY, "SUBSCRIBE fenced%u", next_fence)->on_reply = on_subscribe;
+        traffic_add(client, TRAFFIC_ANY, "SUBSCRIBE fenced%u", next_fence)->on_reply = on_subscribe;
     } else if (own->subscribed_at != next_fence || !fenced->fence) {
-        admin_add(client, ADMIN_ANY, "UNSUBSCRIBE fenced%u", own->subscribed_at);
+        traffic_add(client, TRAFFIC_ANY, "UNSUBSCRIBE fenced%u", own->subscribed_at);
         own->is_subscribed = false;
     }
 }
 
-static void add_write(struct admin_client *client, struct fenced *fenced) {
-    unsigned choice = admin_pick(client, 8);
+static void add_write(struct traffic_client *client, struct fenced *fenced) {
+    unsigned choice = traffic_pick(client, 8);
     client->number = ++fenced->last_value;
-    client->a = admin_pick(client, ADMIN_KEYS);
+    client->a = traffic_pick(client, TRAFFIC_KEYS);
     client->b = client->a ^ 1;
     if (choice < 2)
-        admin_add(client, ADMIN_ANY, choice ? "SET $4 $n" : "COPY $a $5 REPLACE");
+        traffic_add(client, TRAFFIC_ANY, choice ? "SET $4 $n" : "COPY $a $5 REPLACE");
     else
-        admin_add_write(client, ADMIN_ANY, "$n");
+        traffic_add_write(client, TRAFFIC_ANY, "$n");
 }
 
-static void fences_request(struct admin_client *client) {
+static void fences_request(struct traffic_client *client) {
     struct fenced *fenced = client->round->shared;
     struct fenced_client *own = client->own;
     if (client->role == ROLE_ADMIN) {
@@ -218,30 +218,30 @@ static void fences_request(struct admin_client *client) {
     if (client->role == ROLE_NOISE)
         admin_noise_add(client, true);
     else if (!own->is_logged_in)
-        admin_add(client, ADMIN_ANY, "AUTH fenced any")->on_reply = on_login;
+        traffic_add(client, TRAFFIC_ANY, "AUTH fenced any")->on_reply = on_login;
     else if (client->role == ROLE_MOVER)
-        admin_add(client, ADMIN_ANY, "BLMOVE $6 $7 LEFT RIGHT 0");
+        traffic_add(client, TRAFFIC_ANY, "BLMOVE $6 $7 LEFT RIGHT 0");
     else if (client->role == ROLE_SUBSCRIBER)
         request_of_subscriber(client, fenced);
     else
-        for (unsigned left = 1 + admin_pick(client, PIPELINE_MAX); left > 0; left--)
+        for (unsigned left = 1 + traffic_pick(client, PIPELINE_MAX); left > 0; left--)
             add_write(client, fenced);
 }
 
 /* A primary's pings to its replicas would advance the offset. */
-static void fences_setup(struct admin_client *client) {
+static void fences_setup(struct traffic_client *client) {
     if (client->step == 0)
-        admin_add(
-            client, ADMIN_OK,
+        traffic_add(
+            client, TRAFFIC_OK,
             "FLUSHALL; MSET $0 0 $1 0 $2 0 $3 0; CONFIG SET repl-ping-replica-period 3600;" CREATE_USER);
 }
 
-static void fences_finish(struct admin_client *client) {
+static void fences_finish(struct traffic_client *client) {
     if (client->step == 0)
-        admin_add(client, ADMIN_OK, "FLUSHALL; CONFIG SET repl-ping-replica-period 10");
+        traffic_add(client, TRAFFIC_OK, "FLUSHALL; CONFIG SET repl-ping-replica-period 10");
 }
 
-const struct admin_workload admin_fences = {
+const struct traffic_workload admin_fences = {
     .name = "admin-fences",
     .shared_bytes = sizeof(struct fenced),
     .client_bytes = sizeof(struct fenced_client),

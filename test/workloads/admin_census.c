@@ -3,7 +3,7 @@
  * Transactions take the data apart and restore it. Only client 0 changes it, by adding and removing one key. Its own
  * DBSIZE, INFO keyspace and DEBUG DIGEST must show the state at their place in its pipeline, and those of the others
  * one of the two states. */
-#include "test/admin/admin.h"
+#include "test/workloads/traffic.h"
 
 #include <string.h>
 
@@ -14,45 +14,45 @@ struct census {
     bool has_extra_key;          /* after the commands that client 0 has sent */
 };
 
-static void on_digest(struct admin_client *client, const struct admin_call *call) {
+static void on_digest(struct traffic_client *client, const struct traffic_call *call) {
     struct census *census = client->round->shared;
     snprintf(census->digests[call->tag], DIGEST_MAX, "%s", call->reply);
     if (strcmp(census->digests[0], census->digests[1]) == 0)
-        admin_fail(client, "two data sets have one digest");
+        traffic_fail(client, "two data sets have one digest");
 }
 
 /* One command at a time, so that the digests do not depend on what is tested. */
-static void census_setup(struct admin_client *client) {
+static void census_setup(struct traffic_client *client) {
     static const char *const commands[] = {"FLUSHALL", "MSET $0 x $1 x $2 x $3 x $4 x", "DEBUG DIGEST",
                                            "DEL $4", "DEBUG DIGEST"};
-    if (client->step == ADMIN_COUNT(commands))
+    if (client->step == TRAFFIC_COUNT(commands))
         return;
-    struct admin_call *call = admin_add(client, ADMIN_NO_ERROR, "%s", commands[client->step]);
-    call->tag = client->step + 1 != ADMIN_COUNT(commands);
+    struct traffic_call *call = traffic_add(client, TRAFFIC_NO_ERROR, "%s", commands[client->step]);
+    call->tag = client->step + 1 != TRAFFIC_COUNT(commands);
     if (strcmp(call->text, "DEBUG DIGEST") == 0)
         call->on_reply = on_digest;
 }
 
-static void add_observation(struct admin_client *client, const struct census *census) {
+static void add_observation(struct traffic_client *client, const struct census *census) {
     char expected[2 * DIGEST_MAX + 1];
     int low = client->role == 0 && census->has_extra_key, high = client->role != 0 || census->has_extra_key;
-    switch (admin_pick(client, 3)) {
+    switch (traffic_pick(client, 3)) {
     case 0:
-        snprintf(expected, sizeof expected, ":%d|:%d", ADMIN_KEYS + low, ADMIN_KEYS + high);
-        admin_add(client, expected, "DBSIZE");
+        snprintf(expected, sizeof expected, ":%d|:%d", TRAFFIC_KEYS + low, TRAFFIC_KEYS + high);
+        traffic_add(client, expected, "DBSIZE");
         break;
     case 1:
-        snprintf(expected, sizeof expected, "* db0:keys=%d,*|* db0:keys=%d,*", ADMIN_KEYS + low,
-                 ADMIN_KEYS + high);
-        admin_add(client, expected, "INFO keyspace");
+        snprintf(expected, sizeof expected, "* db0:keys=%d,*|* db0:keys=%d,*", TRAFFIC_KEYS + low,
+                 TRAFFIC_KEYS + high);
+        traffic_add(client, expected, "INFO keyspace");
         break;
     default:
         snprintf(expected, sizeof expected, "%s|%s", census->digests[low], census->digests[high]);
-        admin_add(client, expected, "DEBUG DIGEST");
+        traffic_add(client, expected, "DEBUG DIGEST");
     }
 }
 
-static void add_step(struct admin_client *client, struct census *census) {
+static void add_step(struct traffic_client *client, struct census *census) {
     static const char *const round_trips[] = {
         "COPY $a $b REPLACE",
         "MULTI; RENAME $a $5; RENAME $5 $a; EXEC",
@@ -60,34 +60,35 @@ static void add_step(struct admin_client *client, struct census *census) {
         "MULTI; DEL $a; ACL SETUSER noise; SET $a x; EXEC",
         "EVAL \"redis.call('del', KEYS[1]) redis.call('copy', ARGV[1], KEYS[1])\" 1 $a $b",
     };
-    unsigned choice = admin_pick(client, 6);
-    admin_pick_keys(client);
+    unsigned choice = traffic_pick(client, 6);
+    traffic_pick_keys(client);
     if (choice == 0) {
-        admin_add_write(client, ADMIN_NO_ERROR, "x");
+        traffic_add_write(client, TRAFFIC_NO_ERROR, "x");
     } else if (choice == 1 || (choice == 2 && client->role != 0)) {
-        admin_add(client, ADMIN_NO_ERROR, "%s", round_trips[admin_pick(client, ADMIN_COUNT(round_trips))]);
+        traffic_add(client, TRAFFIC_NO_ERROR, "%s",
+                    round_trips[traffic_pick(client, TRAFFIC_COUNT(round_trips))]);
     } else if (choice == 2) {
         census->has_extra_key = !census->has_extra_key;
-        admin_add(client, ":1", census->has_extra_key ? "COPY $a $4" : "DEL $4");
+        traffic_add(client, ":1", census->has_extra_key ? "COPY $a $4" : "DEL $4");
     } else if (choice == 3) {
-        admin_add(client, ADMIN_NO_ERROR, "MULTI; COPY $a $b REPLACE");
+        traffic_add(client, TRAFFIC_NO_ERROR, "MULTI; COPY $a $b REPLACE");
         add_observation(client, census);
-        admin_add(client, ADMIN_ANY, "EXEC");
+        traffic_add(client, TRAFFIC_ANY, "EXEC");
     } else {
         add_observation(client, census);
     }
 }
 
-static void census_request(struct admin_client *client) {
+static void census_request(struct traffic_client *client) {
     if (client->role == ROLE_NOISE) {
         admin_noise_add(client, true);
         return;
     }
-    for (unsigned left = 1 + admin_pick(client, PIPELINE_MAX); left > 0; left--)
+    for (unsigned left = 1 + traffic_pick(client, PIPELINE_MAX); left > 0; left--)
         add_step(client, client->round->shared);
 }
 
-const struct admin_workload admin_census = {
+const struct traffic_workload admin_census = {
     .name = "admin-census",
     .shared_bytes = sizeof(struct census),
     .clients_min = 4,

@@ -1,12 +1,12 @@
 /* admin_noise.c: pipelines of administrative commands, inside and outside MULTI, that must not disturb other clients.
  * The invariants are those of the workload that runs beside it. */
-#include "test/admin/admin.h"
+#include "test/workloads/traffic.h"
 
 enum { PIPELINE_MAX = 3, MULTI_MAX = 3 };
 
 enum noise_flag {
     LOUD = 1 << 0,  /* not in admin_noise_quiet */
-    FILES = 1 << 1, /* needs admin_options.has_files; may be refused, and is never queued */
+    FILES = 1 << 1, /* needs traffic_options.has_files; may be refused, and is never queued */
 };
 
 static const struct {
@@ -50,44 +50,44 @@ static const struct {
     {"BGREWRITEAOF", LOUD | FILES},
 };
 
-static void add_command(struct admin_client *client, unsigned excluded) {
+static void add_command(struct traffic_client *client, unsigned excluded) {
     unsigned i;
     do
-        i = admin_pick(client, ADMIN_COUNT(noises));
+        i = traffic_pick(client, TRAFFIC_COUNT(noises));
     while (noises[i].flags & excluded);
-    client->number = 1 + admin_pick(client, 9);
-    admin_add(client, noises[i].flags & FILES ? "+*|-ERR *" : ADMIN_NO_ERROR, "%s", noises[i].command);
+    client->number = 1 + traffic_pick(client, 9);
+    traffic_add(client, noises[i].flags & FILES ? "+*|-ERR *" : TRAFFIC_NO_ERROR, "%s", noises[i].command);
 }
 
-void admin_noise_add(struct admin_client *client, bool is_quiet) {
+void admin_noise_add(struct traffic_client *client, bool is_quiet) {
     unsigned excluded = (is_quiet ? LOUD : 0) | (client->round->options.has_files ? 0 : FILES);
-    for (unsigned left = 1 + admin_pick(client, PIPELINE_MAX); left > 0; left--) {
-        if (admin_pick(client, 3) != 0) {
+    for (unsigned left = 1 + traffic_pick(client, PIPELINE_MAX); left > 0; left--) {
+        if (traffic_pick(client, 3) != 0) {
             add_command(client, excluded);
             continue;
         }
-        admin_add(client, ADMIN_ANY, "MULTI");
-        for (unsigned queued = 1 + admin_pick(client, MULTI_MAX); queued > 0; queued--)
+        traffic_add(client, TRAFFIC_ANY, "MULTI");
+        for (unsigned queued = 1 + traffic_pick(client, MULTI_MAX); queued > 0; queued--)
             add_command(client, excluded | FILES);
-        admin_add(client, ADMIN_ANY, "EXEC");
+        traffic_add(client, TRAFFIC_ANY, "EXEC");
     }
 }
 
-static void noise_request(struct admin_client *client) {
+static void noise_request(struct traffic_client *client) {
     admin_noise_add(client, false);
 }
 
-static void quiet_request(struct admin_client *client) {
+static void quiet_request(struct traffic_client *client) {
     admin_noise_add(client, true);
 }
 
-const struct admin_workload admin_noise_quiet = {
+const struct traffic_workload admin_noise_quiet = {
     .name = "admin-noise",
     .clients_min = 2,
     .request = quiet_request,
 };
 
-const struct admin_workload admin_noise = {
+const struct traffic_workload admin_noise = {
     .name = "admin-noise",
     .clients_min = 2,
     .request = noise_request,
