@@ -98,8 +98,8 @@ bool aof_append_marker_while_busy(struct shard *shard, uint64_t epoch, uint64_t 
 void aof_flush_while_busy(struct shard *shard);
 
 /* Call at each tick with the last epoch that all shards have appended. While it does not advance, a power loss would
- * drop ever more of the later frames, so after 0.8 seconds the AOF counts as full and writes wait. `is_awaited` is
- * false while no markers are sent. */
+ * drop ever more of the later frames, so after 0.8 seconds or three ticks, whichever is longer, the AOF counts as full
+ * and writes wait. `is_awaited` is false while no markers are sent. */
 void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_awaited);
 
 /* The current appendfsync policy. */

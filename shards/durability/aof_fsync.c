@@ -5,6 +5,7 @@
 #include "shards/durability/aof.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
@@ -22,8 +23,11 @@
 
 /* A power loss drops the writes after the last marker that is durable on all shards. Under everysec that window is 1 s
  * between fsyncs, 0.1 s between markers at the default hz, plus MARKER_LAG_MAX_NS if a shard stalls. The total must
- * stay below 2 s. */
-enum { MARKER_LAG_MAX_NS = 800 * NS_PER_MS };
+ * stay below 2 s.
+ *
+ * Without any stall, a write waits up to one tick for its marker, and a shard notices that marker up to one tick later.
+ * So at a low hz the limit is MARKER_LAG_MAX_TICKS instead, if that is longer. */
+enum { MARKER_LAG_MAX_NS = 800 * NS_PER_MS, MARKER_LAG_MAX_TICKS = 3 };
 
 /* ---- durability ---- */
 
@@ -245,6 +249,11 @@ void aof_flush(struct shard *shard) {
     gate_set(shard->server, GATE_BACKPRESSURE, is_full);
 }
 
+static int64_t marker_lag_limit_ns(const struct shard *shard) {
+    int64_t tick_ns = NS_PER_S / MAX_OF(config_process(shard->engine.config)->hz, 1);
+    return MAX_OF(MARKER_LAG_MAX_TICKS * tick_ns, (int64_t)MARKER_LAG_MAX_NS);
+}
+
 void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_awaited) {
     struct aof *aof = shard->aof;
     int64_t now_ns = io_now_ns(shard->io);
@@ -252,7 +261,7 @@ void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_aw
     if (!is_awaited || is_covered || aof->sync == AOF_SYNC_ALWAYS || common_epoch != aof->common_epoch)
         aof->covered_ns = now_ns;
     aof->common_epoch = common_epoch;
-    aof->is_marker_overdue = now_ns - aof->covered_ns > MARKER_LAG_MAX_NS;
+    aof->is_marker_overdue = now_ns - aof->covered_ns > marker_lag_limit_ns(shard);
 }
 
 void aof__free(struct aof *aof) {

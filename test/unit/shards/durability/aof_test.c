@@ -151,6 +151,33 @@ Test(aof, frames_before_always_are_acknowledged_once_all_shards_have_the_marker)
     fixture_end(&fixture);
 }
 
+/* Runs the first `count` shards for `ms` of simulated time, or until writes must wait. Returns true if they must. */
+static bool run_until_full(struct aof_fixture *fixture, unsigned count, int ms) {
+    for (; ms > 0; ms -= 10) {
+        for (unsigned k = 0; k < count; k++)
+            event_loop_run_once(fixture->server->shards[k], false);
+        if (gate_is_in_force(fixture->server->shards[0], GATE_BACKPRESSURE))
+            return true;
+        io_sim_advance(fixture->sim, 10000000);
+    }
+    return false;
+}
+
+Test(aof, a_long_tick_is_not_taken_for_a_stalled_shard) {
+    struct aof_fixture fixture;
+    fixture_begin(&fixture);
+    fixture.is_everysec = true;
+    fixture.hz = 1;
+    cr_assert(fixture_start(&fixture, 3));
+    cr_assert_not(run_until_full(&fixture, 3, 2500));
+    RUN(&fixture, 0, "SET", "b", "1");
+    cr_assert_not(run_until_full(&fixture, 3, 5000), "all shards append their markers");
+    RUN(&fixture, 0, "SET", "b", "2");
+    cr_assert(run_until_full(&fixture, 2, 4000), "shard 2 appends no marker");
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
 /* The shards share the lowest epoch that one of them has computed, which must not hide a shard that stalls later. */
 Test(aof, is_full_while_one_shard_appends_no_markers) {
     struct aof_fixture fixture;
