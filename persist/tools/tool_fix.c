@@ -39,7 +39,36 @@ enum { FIX_WHY_MAX = 1024 };
 #define DAMAGED_SUFFIX ".damaged"
 #define WHOLE_SUFFIX   ".whole"
 
+/* What to do to an AOF. */
+struct request {
+    bool is_cut;
+    uint64_t until_s;           /* of a cut */
+    FILE *answers;              /* of a repair; may be NULL */
+    const char *suffix;         /* of the backups */
+    struct tool_fix_loss *loss; /* receives what is dropped */
+};
+
 /* ---- files ---- */
+
+static enum err read_size(const char *path, uint64_t *bytes_out) {
+    int fd;
+    enum err e = io_fs_open(io_fs_real(), path, O_RDONLY, 0, &fd);
+    if (e != ERR_OK)
+        return e;
+    e = io_fs_size(io_fs_real(), fd, bytes_out);
+    io_fs_close(io_fs_real(), fd);
+    return e;
+}
+
+/* Prints and counts that only the first `kept_bytes` of a file remain in the AOF. */
+static void report_loss(const char *path, uint64_t original_bytes, uint64_t kept_bytes,
+                        struct tool_fix_loss *loss) {
+    printf("%s: dropped %" PRIu64 " of %" PRIu64 " bytes\n", path, original_bytes - kept_bytes,
+           original_bytes);
+    loss->files++;
+    loss->original_bytes += original_bytes;
+    loss->dropped_bytes += original_bytes - kept_bytes;
+}
 
 /* Fills the open `file` durably with the first `bytes` of the file that it will replace. */
 static enum err copy_prefix(struct atomic_file *file, uint64_t bytes) {
@@ -52,15 +81,20 @@ static enum err copy_prefix(struct atomic_file *file, uint64_t bytes) {
     return e == ERR_OK ? atomic_file_sync(file) : e;
 }
 
-/* Renames the file to an unused backup name. */
-static enum err rename_to_backup(const char *path, const char *suffix) {
+/* Drops the whole file by renaming it to an unused backup name. */
+static enum err rename_to_backup(const char *path, const struct request *request) {
     char backup[MANIFEST_PATH_MAX];
-    enum err e = aof_dropped_choose_name(io_fs_real(), path, suffix, backup);
+    uint64_t original_bytes = 0;
+    enum err e = read_size(path, &original_bytes);
+    if (e == ERR_OK)
+        e = aof_dropped_choose_name(io_fs_real(), path, request->suffix, backup);
     if (e == ERR_OK)
         e = io_fs_rename(io_fs_real(), path, backup);
-    if (e == ERR_OK)
-        printf("%s: kept as %s\n", path, backup);
-    return e;
+    if (e != ERR_OK)
+        return e;
+    printf("%s: kept as %s\n", path, backup);
+    report_loss(path, original_bytes, 0, request->loss);
+    return ERR_OK;
 }
 
 /* Commits `file`, and keeps the version that it replaces under an unused backup name. The backup is a hard link, so
@@ -82,22 +116,27 @@ static enum err commit_with_backup(struct atomic_file *file, const char *suffix)
 }
 
 /* Replaces the file by its first `bytes`, and keeps the original under a backup name (I1). Prints the outcome. */
-static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
+static bool keep_prefix(const char *path, uint64_t bytes, const struct request *request) {
     char fixed[MANIFEST_PATH_MAX];
+    uint64_t original_bytes = 0;
     struct atomic_file file = {
         .fs = io_fs_real(), .path = path, .temporary = fixed, .kind = ATOMIC_FILE_KEEP_OWNER};
     snprintf(fixed, sizeof fixed, "%s.fixed", path);
     enum err e = atomic_file_open(&file);
     if (e == ERR_OK)
+        e = read_size(path, &original_bytes);
+    if (e == ERR_OK)
         e = copy_prefix(&file, bytes);
     if (e == ERR_OK)
-        e = commit_with_backup(&file, suffix);
+        e = commit_with_backup(&file, request->suffix);
     atomic_file_close(&file);
-    if (e != ERR_OK)
+    if (e != ERR_OK) {
         printf("%s: could not be fixed: %s\n", path, err_explain(e));
-    else
-        printf("%s: truncated at offset %" PRIu64 "\n", path, bytes);
-    return e == ERR_OK;
+        return false;
+    }
+    printf("%s: truncated at offset %" PRIu64 "\n", path, bytes);
+    report_loss(path, original_bytes, bytes, request->loss);
+    return true;
 }
 
 /* Asks the operator before the first change. Returns true without asking if `answers` is NULL. */
@@ -128,7 +167,7 @@ static void explain_no_timestamps(void) {
 /* ---- Redis AOF ---- */
 
 /* `paths` are in load order. Only the last file can be truncated, or later commands would follow a gap. */
-static bool fix_redis_files(char *const *paths, size_t count, FILE *answers) {
+static bool fix_redis_files(char *const *paths, size_t count, const struct request *request) {
     for (size_t i = 0; i + 1 < count; i++) {
         if (tool_check_redis_file(paths[i], UINT64_MAX).ok)
             continue;
@@ -143,21 +182,21 @@ static bool fix_redis_files(char *const *paths, size_t count, FILE *answers) {
         printf("%s: no valid data to recover\n", path);
         return false;
     }
-    return is_confirmed(answers) && keep_prefix(path, check.valid, DAMAGED_SUFFIX);
+    return is_confirmed(request->answers) && keep_prefix(path, check.valid, request);
 }
 
 /* `paths` are in load order. As in Redis, only the last file can be truncated. */
-static bool cut_redis_files(char *const *paths, size_t count, uint64_t until_s) {
+static bool cut_redis_files(char *const *paths, size_t count, const struct request *request) {
     bool has_time = false;
     for (size_t i = 0; i < count; i++) {
-        struct tool_check check = tool_check_redis_file(paths[i], until_s);
+        struct tool_check check = tool_check_redis_file(paths[i], request->until_s);
         has_time |= check.timestamp_s != 0;
         if (!check.ok)
             return false;
-        if (check.timestamp_s <= until_s)
+        if (check.timestamp_s <= request->until_s)
             continue;
         if (i + 1 == count && check.valid > 0)
-            return keep_prefix(paths[i], check.valid, WHOLE_SUFFIX);
+            return keep_prefix(paths[i], check.valid, request);
         puts("The last file of the AOF begins after that time.");
         return false;
     }
@@ -171,6 +210,7 @@ static bool cut_redis_files(char *const *paths, size_t count, uint64_t until_s) 
 /* ---- Basalt AOF ---- */
 
 struct fix {
+    const struct request *request;
     const struct manifest_location *location;
     struct manifest manifest;
     size_t at; /* index of the current generation */
@@ -274,18 +314,18 @@ static bool fix_keep_tails(const struct fix *fix) {
 }
 
 /* Applies the cut in fix->tails: sets the later generations aside, truncates this one and replaces the manifest. */
-static bool fix_write(struct fix *fix, const char *suffix) {
+static bool fix_write(struct fix *fix) {
     char path[MANIFEST_PATH_MAX];
     struct manifest_generation *g = fix_generation(fix);
     for (size_t i = fix->at + 1; i < fix->manifest.count; i++)
         for (unsigned k = 0; k < fix->manifest.generations[i].shard_count; k++) {
             manifest_segment_path(fix->location, &fix->manifest.generations[i], k, path);
-            if (access(path, F_OK) == 0 && rename_to_backup(path, suffix) != ERR_OK)
+            if (access(path, F_OK) == 0 && rename_to_backup(path, fix->request) != ERR_OK)
                 return false;
         }
     for (unsigned k = 0; k < g->shard_count; k++) {
         manifest_segment_path(fix->location, g, k, path);
-        if (fix->tails[k].end != fix->scans[k].size && !keep_prefix(path, fix->tails[k].end, suffix))
+        if (fix->tails[k].end != fix->scans[k].size && !keep_prefix(path, fix->tails[k].end, fix->request))
             return false;
         g->segments[k].is_closed = false;
     }
@@ -300,14 +340,14 @@ static bool fix_write(struct fix *fix, const char *suffix) {
 }
 
 /* Truncates the AOF in the first damaged generation. */
-static bool fix_segments(struct fix *fix, FILE *answers) {
+static bool fix_segments(struct fix *fix) {
     bool ok = true, is_damaged = false;
     for (fix->at = 0; ok && !is_damaged && fix->at < fix->manifest.count; fix->at++) {
         ok = fix_open(fix, &is_damaged);
         if (ok && (is_damaged || !fix_generation(fix)->segments[0].is_closed))
             ok = fix_cut(fix, &is_damaged);
         if (ok && is_damaged)
-            ok = is_confirmed(answers) && fix_keep_tails(fix) && fix_write(fix, DAMAGED_SUFFIX);
+            ok = is_confirmed(fix->request->answers) && fix_keep_tails(fix) && fix_write(fix);
         fix_close(fix);
     }
     return ok;
@@ -363,7 +403,7 @@ static bool end_at(struct fix *fix, uint64_t epoch) {
         return false;
     for (unsigned k = 0; k < count; k++)
         fix->tails[k].end = segment_scan_find_marker(&fix->scans[k], common)->end;
-    return fix_write(fix, WHOLE_SUFFIX);
+    return fix_write(fix);
 }
 
 static bool cut_segments(struct fix *fix, uint64_t until_ms) {
@@ -398,20 +438,12 @@ static bool cut_segments(struct fix *fix, uint64_t until_ms) {
     return ok;
 }
 
-/* What to do to an AOF. */
-struct request {
-    bool is_cut;
-    uint64_t until_s; /* of a cut */
-    FILE *answers;    /* of a repair; may be NULL */
-};
-
 static bool truncate_redis_files(char *const *paths, size_t count, const struct request *request) {
-    return request->is_cut ? cut_redis_files(paths, count, request->until_s)
-                           : fix_redis_files(paths, count, request->answers);
+    return request->is_cut ? cut_redis_files(paths, count, request) : fix_redis_files(paths, count, request);
 }
 
 static bool truncate_directory(const struct manifest_location *location, const struct request *request) {
-    struct fix fix = {.location = location};
+    struct fix fix = {.request = request, .location = location};
     struct redis_files files = {0};
     struct buf text;
     char why[FIX_WHY_MAX] = "";
@@ -425,7 +457,7 @@ static bool truncate_directory(const struct manifest_location *location, const s
     else if (ok)
         ok = manifest_read(location, &fix.manifest, why, sizeof why) == ERR_OK &&
              (request->is_cut ? cut_segments(&fix, request->until_s * MS_PER_S + MS_PER_S - 1)
-                              : fix_segments(&fix, request->answers));
+                              : fix_segments(&fix));
     if (why[0])
         printf("%s: %s\n", location->dir, why);
     if (lock >= 0)
@@ -444,15 +476,27 @@ static bool truncate_path(char *path, const struct request *request) {
     return !tool_check_is_directory(path) && !refuse_segment(path) && truncate_redis_files(&path, 1, request);
 }
 
-bool tool_fix_aof(char *path, FILE *answers) {
-    return truncate_path(path, &(struct request){.answers = answers});
+bool tool_fix_aof(char *path, FILE *answers, struct tool_fix_loss *loss) {
+    return truncate_path(path, &(struct request){.answers = answers, .suffix = DAMAGED_SUFFIX, .loss = loss});
+}
+
+void tool_fix_print_loss(const struct tool_fix_loss *loss) {
+    if (loss->files == 0)
+        return;
+    printf("Dropped %" PRIu64 " of %" PRIu64 " bytes from %" PRIu64
+           " file%s. The writes in those bytes are no longer "
+           "in the AOF. They remain in the originals, which are kept under the names above.\n",
+           loss->dropped_bytes, loss->original_bytes, loss->files, num_plural(loss->files));
 }
 
 int tool_cut_aof(int argc, char **argv) {
-    struct request request = {.is_cut = true};
+    struct tool_fix_loss loss = {0};
+    struct request request = {.is_cut = true, .suffix = WHOLE_SUFFIX, .loss = &loss};
     if (argc != 4 || !num_parse_uint(bytes_cstr(argv[2]), &request.until_s) || request.until_s > UINT32_MAX) {
         puts("Expected a Unix time in seconds and an AOF.");
         return 2;
     }
-    return truncate_path(argv[3], &request) ? 0 : 1;
+    bool ok = truncate_path(argv[3], &request);
+    tool_fix_print_loss(&loss);
+    return ok ? 0 : 1;
 }

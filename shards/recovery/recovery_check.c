@@ -26,10 +26,13 @@ void recovery__name_repair(const struct recovery *r, const char *path) {
     if (realpath(path, absolute))
         path = absolute;
     const char *quote = path[strspn(path, plain)] ? "'" : "";
-    logger_log(&r->server->logger, LOGLEVEL_WARNING,
-               "Restore a backup, or drop all writes from that point on, keeping the original files, with: "
-               "basalt-server --fix-aof %s%s%s",
-               quote, path, quote);
+    logger_log(
+        &r->server->logger, LOGLEVEL_WARNING,
+        "Copy the data directory before you repair the AOF. A replica or a recent snapshot is usually a "
+        "better source, because the repair drops all writes after the damage and can drop earlier ones. "
+        "If you have neither, repair the AOF with: "
+        "basalt-server --fix-aof %s%s%s",
+        quote, path, quote);
 }
 
 /* Fails because of something in segment k that --fix-aof removes. */

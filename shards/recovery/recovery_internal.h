@@ -189,7 +189,7 @@ void recovery__finish_skipped(struct recovery *r);
 
 /* ---- recovery_check.c: validating the current generation ---- */
 
-/* Logs the --fix-aof command for a file or directory. */
+/* Logs what to do about a damaged AOF, ending with the --fix-aof command for its file or directory. */
 void recovery__name_repair(const struct recovery *r, const char *path);
 
 /* Adds all segment sizes to loading.total_bytes, before INFO can be served. */

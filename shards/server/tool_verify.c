@@ -67,7 +67,10 @@ static int check_aof(struct verification *v) {
 }
 
 static int fix_and_check_aof(struct verification *v) {
-    return tool_fix_aof(v->path, v->answers) ? check_aof(v) : 1;
+    struct tool_fix_loss loss = {0};
+    int code = tool_fix_aof(v->path, v->answers, &loss) ? check_aof(v) : 1;
+    tool_fix_print_loss(&loss); /* last, so that NO_ERRORS does not read as "nothing was lost" */
+    return code;
 }
 
 /* Reads the server options that follow the path, and calls `run`. Returns the exit code. */

@@ -38,6 +38,30 @@ def test_a_corrupt_aof_is_repaired(new_server):
     assert "No errors found" in tool("--check-aof", data_dir)
 
 
+@pytest.mark.parametrize("shard_counts", [[2], [2, 3]], ids=["one_generation", "two_generations"])
+def test_a_repair_says_how_much_it_drops(new_server, shard_counts):
+    """A start with another shard count begins a new generation, which the repair drops whole."""
+    server = new_server(start=False, args={"appendonly": "yes"})
+    directory = server.data_dir / "appendonlydir"
+    damaged = None
+    for shards in shard_counts:
+        assert set(server.start(shards=shards).client().pipeline(*(f"SET key{i} value" for i in range(200)))) == {"OK"}
+        assert server.terminate() == 0
+        damaged = damaged or min(directory.glob("*.seg"))
+    data = bytearray(damaged.read_bytes())
+    data[len(data) // 2] ^= 1
+    damaged.write_bytes(data)
+    before = {path: path.stat().st_size for path in directory.glob("*.seg")}
+    assert len(before) == sum(shard_counts)
+    lines = tool("--fix-aof", directory).splitlines()
+    dropped = {path: size - (path.stat().st_size if path.exists() else 0) for path, size in before.items()}
+    for path, size in before.items():
+        assert f"{path}: dropped {dropped[path]} of {size} bytes" in lines
+        assert f"{path}: kept as {path}.damaged" in lines
+    assert lines[-1].startswith(f"Dropped {sum(dropped.values())} of {sum(before.values())} bytes from {len(before)} files.")
+    assert "dropped" not in tool("--fix-aof", directory).lower()
+
+
 def test_a_repair_that_fails_leaves_the_original_in_place(tmp_path, monkeypatch):
     path = tmp_path / "appendonly.aof"
     valid = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"
@@ -48,7 +72,7 @@ def test_a_repair_that_fails_leaves_the_original_in_place(tmp_path, monkeypatch)
         assert "could not be fixed" in tool("--fix-aof", path, code=1)
     assert path.read_bytes() == original
     assert not list(tmp_path.glob("*.damaged*")), "a second name of the file in use is no backup"
-    tool("--fix-aof", path)
+    assert f"Dropped {len(original) - len(valid)} of {len(original)} bytes from 1 file." in tool("--fix-aof", path)
     assert path.read_bytes() == valid and path.with_suffix(".aof.damaged").read_bytes() == original
 
 

@@ -77,7 +77,8 @@ def test_damaged_files_stop_the_start(new_server):
     assert {client("SELECT", 9), *(client("SET", i, "value") for i in range(20)), client("SAVE")} == {"OK"}
     assert server.terminate() == 0 and logs(server, "scheduling shutdown")
     damage(next(server.data_dir.glob("appendonlydir/*.seg")))
-    fails_to_start(server, "Restore a backup")
+    fails_to_start(server, "Copy the data directory")
+    assert "A replica or a recent snapshot" in server.log_since_start()
     tool(*re.search(r"basalt-server (--fix-aof) (\S+)", server.log()).groups())
     server.start().client().send("SHUTDOWN")
     assert server.wait_for_exit() == 0 and logs(server, "User requested")
