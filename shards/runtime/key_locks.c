@@ -240,7 +240,7 @@ void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct bu
                    first->waiter->waiting ? ", which waits for other keys too" : "");
     }
     if (!link_is_empty(&locks->shard_lock_queue))
-        buf_printf(text, "  a barrier waits, and %u behind it\n",
+        buf_printf(text, "  a shard lock waits, and %u behind it\n",
                    (unsigned)link_count(&locks->shard_lock_queue) - 1);
 }
 

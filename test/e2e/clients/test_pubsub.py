@@ -101,7 +101,7 @@ def test_a_transaction_sees_its_own_subscriptions(server):
 
 
 def test_a_transaction_sees_its_subscriptions_while_another_is_unconfirmed(new_server):
-    """The other client, on the same shard, subscribes after shard 1 has granted the transaction's barrier."""
+    """The other client, on the same shard, subscribes after shard 1 has granted the transaction's shard lock."""
     server = new_server(shards=3, args=stall.ARGS)
     client, other = client_on(server, 0, resp=3), client_on(server, 0)
     idle = [client_on(server, shard) for shard in (0, 1)]

@@ -51,7 +51,7 @@ def test_a_script_that_waits_for_a_cross_shard_transaction(new_server):
 @pytest.mark.parametrize("tenacity", [10, 100])
 @pytest.mark.parametrize("key", ["KEYS[1]", "'{a}large'"])
 def test_eviction_by_a_script_that_has_waited(new_server, key, tenacity):
-    """DBSIZE is a barrier, which locks every candidate: an unlimited search would never end."""
+    """DBSIZE takes a shard lock, which locks every candidate: an unlimited search would never end."""
     server = new_server(shards=1, args={**AOF, "maxmemory-policy": "volatile-random", "maxmemory-eviction-tenacity": tenacity})
     client = start_slow_snapshot(server)
     client.pipeline("SET source 1 EX 1000", "CONFIG SET maxmemory 40mb")

@@ -279,7 +279,7 @@ def test_a_busy_attempt_is_rolled_back(new_server):
 
 @pytest.mark.parametrize("killer_shard", [0, 1, 2])
 def test_a_busy_script_on_the_thread_of_a_stopped_shard_can_be_killed(new_server, killer_shard):
-    """Shard 2 grants the barrier, and then runs a script on other keys. Shards 0 and 1 must not wait for it for ever."""
+    """Shard 2 grants the shard lock, and then runs a script on other keys. Shards 0 and 1 must not wait for it for ever."""
     server = new_server(shards=8, args={"busy-reply-threshold": 20, **stall.ARGS})
     waiting, beside, killer, busy = (client_on(server, shard) for shard in (0, 0, killer_shard, 2))
     keys = keys_on([1, 2, 3], 8)

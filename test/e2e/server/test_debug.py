@@ -286,6 +286,19 @@ def test_locks_shows_the_queue_of_a_key(new_server):
     wait_until(lambda: observer("DEBUG", "LOCKS") == b"shard 0:\nshard 1:\nshard 2:\n")
 
 
+def test_locks_shows_a_waiting_shard_lock(new_server):
+    """FLUSHALL waits for the source of a RENAME whose other shard is stopped."""
+    server = new_server(shards=3, args=DEBUG | stall.ARGS)
+    (source,), (target,) = keys_of(0, 3), keys_of(2, 3)
+    renamer, flusher, observer, idle = [client_on(server, 0) for _ in range(4)]
+    renamer("SET", source, "v")
+    with stall.stalled(server, 2):
+        for client, command in ((renamer, ("RENAME", source, target)), (flusher, ("FLUSHALL",)), (observer, ("DEBUG", "LOCKS"))):
+            client.send(*command)
+            stall.settle(idle)
+    assert "  a shard lock waits, and 0 behind it\n" in observer.reply().decode()
+
+
 def test_help_names_the_subcommands(client):
     lines = client("DEBUG", "HELP")
     assert lines[0] == "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
