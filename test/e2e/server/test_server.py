@@ -192,7 +192,7 @@ def test_idle_server_uses_no_cpu(new_server):
 def test_the_backend_is_logged(new_server):
     for backend in ("io_uring", "epoll"):
         server = new_server(shards=2, backend=backend)
-        lines = [line for line in server.log().splitlines() if "multiplexing" in line]
+        lines = [line for line in server.log().splitlines() if "for network I/O" in line]
         assert len(lines) == 1 and backend in lines[0]
 
 
