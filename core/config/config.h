@@ -43,6 +43,7 @@ enum config_flag {
     CONFIG_TLS = 1 << 9,           /* a change reloads the certificates */
     CONFIG_REAPPLIED = 1 << 10,    /* names a file: CONFIG SET applies it even if the value is the same */
     CONFIG_ROUTING = 1 << 11,      /* commands are routed by it, so none may be in flight while it changes */
+    CONFIG_ONE_START = 1 << 12,    /* meant for one start: CONFIG REWRITE updates its line, but adds none */
 };
 
 /* A bitmap of directives. */

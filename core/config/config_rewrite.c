@@ -5,7 +5,8 @@
  * Extra new lines are appended unless they only state a default, and extra old lines are removed. Comments, include,
  * rename-command and unparsable lines stay where they are.
  *
- *   I1  Loading the result on top of the defaults reproduces the value of every directive in config.def.
+ *   I1  Loading the result on top of the defaults reproduces the value of every directive in config.def, except
+ *       those with CONFIG_ONE_START.
  *   I2  Rewriting is idempotent.
  *
  * Cost: O(directives * lines). */
@@ -185,7 +186,7 @@ static void put_row(struct rewrite *rewrite, const struct config *cfg, unsigned 
     text->len = 0;
     buf_printf(text, "%s ", row->name);
     put_value(cfg, id, text);
-    put_line(rewrite, id, buf_bytes(text), !is_default);
+    put_line(rewrite, id, buf_bytes(text), !is_default && !(row->flags & CONFIG_ONE_START));
 }
 
 static void put_list(struct rewrite *rewrite, unsigned owner, const struct config_list *list,
