@@ -474,6 +474,12 @@ def stage_amplification(_tier, tally):
     search_with_generator("amplification", tally, "build/counting/basalt-server")
 
 
+def stage_tenant_costs(_tier, tally):
+    """The counted work of a command does not grow with the databases, users and clients"""
+    call(PYTHON, "test/generators/work_counter.py")
+    pytest(tally, "test/generators/tenant_costs.py", env={"BASALT_SERVER": str(ROOT / "build/counting/basalt-server")})
+
+
 def stage_model(tier, tally):
     """The scaling model builds and runs"""
     build("model", tier, "basalt-model")
@@ -544,7 +550,7 @@ STAGES = {
     "soak-e2e": pytest_stage("Longer end-to-end tests, and those that are too slow for CI", "test/e2e", "--matrix=1",
                              marks=SCALED, BASALT_LONG="5"),
     **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines),
-    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_model),
+    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_tenant_costs, stage_model),
     **{f"bare-{target}": portability_stage(target) for target in portability.TARGETS},
 }
 IDLE_BUILDS = ("asan", "tsan", "fuzz")
