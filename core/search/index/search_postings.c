@@ -21,6 +21,8 @@
 #include "core/search/index/search_memory.h"
 #include "core/search/index/search_varint.h"
 
+#include <endian.h>
+
 enum {
     CODE_BYTES_MAX = 2 + SEARCH_VARINT_BYTES_MAX + 5,
     APPEND_BYTES_MAX = 496,
@@ -117,10 +119,41 @@ struct place {
     struct search_posting previous, posting;
 };
 
+static inline uint32_t sum_of_bytes(uint64_t word) {
+    const uint64_t even_bytes = 0x00ff00ff00ff00ff;
+    uint64_t pairs = (word & even_bytes) + (word >> 8 & even_bytes);
+    return (uint32_t)(pairs * 0x0001000100010001 >> 48); /* the top 16 bits collect the four pairs */
+}
+
+/* Skips postings that are before `wanted`, eight bytes at a time, and updates *previous. Stops early at a new value or
+ * at a code of three bytes, which are rare in the long lists of words and tags. Returns the first code that is left. */
+static inline const uint8_t *skip_before(const uint8_t *at, const uint8_t *end, struct search_posting wanted,
+                                         struct search_posting *previous) {
+    const uint64_t ones = 0x0101010101010101, high_bits = ones << 7;
+    while (end - at >= 8) {
+        uint64_t word;
+        memcpy(&word, at, sizeof word);
+        word = le64toh(word);
+        uint64_t more = word & high_bits; /* marks the first bytes of two-byte codes */
+        bool has_zero_byte = ((word - ones) & ~word & high_bits) != 0;
+        if (has_zero_byte || (more & more << 8) != 0)
+            break;
+        uint64_t is_cut = word >> 63; /* the last byte begins a code, so it is left for the next round */
+        uint64_t digits = word & ~high_bits & UINT64_MAX >> 8 * is_cut;
+        uint64_t high_digits = digits & (more >> 7) * 0xff;
+        uint32_t sum = sum_of_bytes(digits ^ high_digits) + 128 * sum_of_bytes(high_digits);
+        if (!is_before((struct search_posting){previous->value, previous->number + sum}, wanted))
+            break;
+        previous->number += sum;
+        at += 8 - is_cut;
+    }
+    return at;
+}
+
 /* Finds the first posting of the block that is not before `wanted`. There must be one. */
 static struct place block_seek(const struct search_block *block, struct search_posting wanted) {
     struct search_posting previous = origin;
-    for (const uint8_t *at = block->data;;) {
+    for (const uint8_t *at = skip_before(block->data, block->data + block->len, wanted, &previous);;) {
         const uint8_t *from = at;
         struct search_posting posting = decode(&at, previous);
         if (!is_before(posting, wanted))

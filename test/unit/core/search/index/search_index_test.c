@@ -329,8 +329,11 @@ Test(search_index, work_is_bounded) {
 
 /* ---- postings ---- */
 
+/* The numbers of a run differ by 37, 128, 237 or over 20,000, which gives codes of each length and with a zero byte. */
 static struct search_posting posting_of(unsigned nth, unsigned run_length) {
-    return (struct search_posting){nth / run_length * UINT64_C(0x7000300050), nth % run_length * 37};
+    unsigned k = nth % run_length;
+    return (struct search_posting){nth / run_length * UINT64_C(0x7000300050),
+                                   k * 37 + k / 61 * 91 + k / 11 * 200 + k / 300 * 20000};
 }
 
 Test(search_postings, against_an_array) {
