@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/command/command_absent.h"
+#include "core/ds/glob.h"
 
 #include <ctype.h>
 #include <limits.h>
@@ -33,6 +34,8 @@ const char *acl_error_text(enum acl_error error) {
             "characters",
         [ACL_ERROR_SUBCOMMAND] = "Allowing first-arg of a subcommand is not supported",
         [ACL_ERROR_DATABASE] = "The provided database ID is out of range",
+        [ACL_ERROR_COMPLEX_PATTERN] = "The pattern is too complex: a part between two '*' that has '?' or "
+                                      "'[' may match at most 256 bytes",
     };
     return texts[error];
 }
@@ -349,6 +352,8 @@ static enum acl_error apply_key(struct acl_selector *selector, struct bytes rule
     struct bytes pattern = bytes_of(rule.ptr + at, rule.len - at);
     if (at == 0 || acl_text_has_whitespace(pattern))
         return ACL_ERROR_SYNTAX;
+    if (!glob_is_linear(pattern))
+        return ACL_ERROR_COMPLEX_PATTERN;
     struct acl_pattern *old = patterns_find(&selector->keys, pattern);
     if (old)
         old->tag |= permissions;
@@ -363,6 +368,8 @@ static enum acl_error apply_channel(struct acl_selector *selector, struct bytes 
         return ACL_ERROR_ALL_CHANNELS;
     if (acl_text_has_whitespace(pattern))
         return ACL_ERROR_SYNTAX;
+    if (!glob_is_linear(pattern))
+        return ACL_ERROR_COMPLEX_PATTERN;
     if (!patterns_find(&selector->channels, pattern))
         patterns_add(&selector->channels, pattern, 0);
     return ACL_ERROR_NONE;

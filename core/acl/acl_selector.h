@@ -11,12 +11,13 @@ enum acl_error {
     ACL_ERROR_NONE,
     ACL_ERROR_COMMAND, /* unknown command or category */
     ACL_ERROR_SYNTAX,
-    ACL_ERROR_ALL_KEYS,     /* key pattern added after allkeys */
-    ACL_ERROR_ALL_CHANNELS, /* channel pattern added after allchannels */
-    ACL_ERROR_NO_PASSWORD,  /* the password to remove does not exist */
-    ACL_ERROR_HASH,         /* not 64 lower-case hexadecimal digits */
-    ACL_ERROR_SUBCOMMAND,   /* first-argument rule on a subcommand */
-    ACL_ERROR_DATABASE,     /* negative, or above INT_MAX */
+    ACL_ERROR_ALL_KEYS,        /* key pattern added after allkeys */
+    ACL_ERROR_ALL_CHANNELS,    /* channel pattern added after allchannels */
+    ACL_ERROR_NO_PASSWORD,     /* the password to remove does not exist */
+    ACL_ERROR_HASH,            /* not 64 lower-case hexadecimal digits */
+    ACL_ERROR_SUBCOMMAND,      /* first-argument rule on a subcommand */
+    ACL_ERROR_DATABASE,        /* negative, or above INT_MAX */
+    ACL_ERROR_COMPLEX_PATTERN, /* see glob_is_linear */
     ACL_ERROR_COUNT
 };
 

@@ -48,6 +48,10 @@ struct bytes scan_args_pattern(struct bytes pattern) {
     return bytes_equal(pattern, BYTES_LIT("*")) ? BYTES_NONE : pattern.ptr == NULL ? BYTES_LIT("") : pattern;
 }
 
+bool scan_args_check_pattern(struct exec *x, struct bytes pattern) {
+    return cmd_require(x, glob_is_linear(pattern), REPLY_ERR_COMPLEX_PATTERN);
+}
+
 bool scan_args_options(struct exec *x, int from, struct scan_args *args) {
     static const struct opt options[] = {
         {"match", SCAN_ARGS_MATCH, 0, true},        {"count", SCAN_ARGS_COUNT, 0, true},
@@ -80,7 +84,7 @@ bool scan_args_options(struct exec *x, int from, struct scan_args *args) {
     args->type = opts.seen & SCAN_ARGS_TYPE ? opts_value(x, &opts, SCAN_ARGS_TYPE) : BYTES_NONE;
     if (opts.seen & SCAN_ARGS_MATCH)
         args->pattern = scan_args_pattern(opts_value(x, &opts, SCAN_ARGS_MATCH));
-    return true;
+    return scan_args_check_pattern(x, args->pattern);
 }
 
 bool scan_args_match(const struct scan_args *args, struct bytes text) {

@@ -33,3 +33,7 @@ struct bytes scan_args_pattern(struct bytes pattern);
 
 /* Starts the reply with the next cursor and an array header. The caller then writes `count` elements. */
 void scan_args_reply(struct exec *x, uint64_t cursor, size_t count);
+
+/* For every command that matches a client's glob pattern against long texts. Returns false after replying with an
+ * error, if a match could take more than linear time. */
+bool scan_args_check_pattern(struct exec *x, struct bytes pattern) ATTR_MUST_USE;

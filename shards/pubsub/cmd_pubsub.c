@@ -7,6 +7,7 @@
 #include "core/command/command_id.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
+#include "core/handlers/scan_args.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
@@ -163,6 +164,9 @@ void cmd_subscribe(struct exec *x) {
 }
 
 void cmd_psubscribe(struct exec *x) {
+    for (int i = 1; i < x->argc; i++)
+        if (!scan_args_check_pattern(x, x->argv[i]))
+            return;
     subscribe(x);
 }
 
@@ -245,11 +249,24 @@ static enum topic_kind query_kind(const struct request *r) {
 
 struct channels_result {
     struct buf names; /* the channel names, encoded as RESP */
-    size_t count;
+    size_t count;     /* SIZE_MAX: matching has exceeded command-work-limit */
 };
 
+enum { CHANNEL_MATCH_WORK = 1024, CHANNEL_BYTE_WORK = 16 };
+
+/* Matches the name of a topic. A match may read the whole pattern, however short the name is. So the work beyond what
+ * the name justifies counts towards *work_left, which becomes negative when it is used up. */
+static bool match_topic(struct bytes pattern, struct bytes name, int64_t *work_left) {
+    int64_t justified = CHANNEL_MATCH_WORK + CHANNEL_BYTE_WORK * (int64_t)name.len;
+    struct budget budget = budget_fixed(*work_left + justified);
+    bool is_match = glob_match_spending(pattern, name, GLOB_CASE, &budget);
+    *work_left = budget_has_ended(&budget) ? -1 : MIN_OF(*work_left, budget_allowance(&budget));
+    return is_match;
+}
+
 /* Counts the topics that match `pattern` (NULL: all), and writes their names to `out` unless it is NULL. One shard
- * reports a topic: its home or, for a shard port, the port's shard if it has subscribers there. */
+ * reports a topic: its home or, for a shard port, the port's shard if it has subscribers there. Returns SIZE_MAX
+ * if matching needs too much work. */
 static size_t report_topics(struct shard *shard, const struct request *r, enum topic_kind kind,
                             const struct bytes *pattern, struct resp_out *out) {
     if (!port_request_covers(r, shard->index))
@@ -257,17 +274,20 @@ static size_t report_topics(struct shard *shard, const struct request *r, enum t
     struct pubsub *pubsub = shard->pubsub;
     const struct link *all = port_request_is(r) ? &pubsub->of[kind].all : &pubsub->home[kind].all;
     size_t count = 0;
+    int64_t work_left = engine_work_max(&shard->engine);
     pthread_mutex_lock(&pubsub->home_mutex);
     LINK_FOR_EACH (const struct topic, topic, all, link) {
+        if (work_left < 0)
+            break;
         if ((port_request_is(r) && topic->count == 0) ||
-            (pattern != NULL && !glob_match(*pattern, topic_name(topic), GLOB_CASE)))
+            (pattern != NULL && !match_topic(*pattern, topic_name(topic), &work_left)))
             continue;
         if (out != NULL)
             resp_bulk(out, topic_name(topic));
         count++;
     }
     pthread_mutex_unlock(&pubsub->home_mutex);
-    return count;
+    return work_left >= 0 ? count : SIZE_MAX;
 }
 
 static void channels_collect(struct shard *shard, const void *input, void *result) {
@@ -281,12 +301,18 @@ static void channels_collect(struct shard *shard, const void *input, void *resul
 static void channels_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     size_t count = 0;
     (void)shard;
-    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
-        count += ((const struct channels_result *)scatter_gather_result(gather, i))->count;
-    resp_array(out, count);
+    for (unsigned i = 0; i < scatter_gather_count(gather) && count != SIZE_MAX; i++) {
+        size_t of_shard = ((const struct channels_result *)scatter_gather_result(gather, i))->count;
+        count = of_shard != SIZE_MAX ? count + of_shard : SIZE_MAX;
+    }
+    if (count == SIZE_MAX)
+        resp_err(out, REPLY_ERR_WORK_LIMIT);
+    else
+        resp_array(out, count);
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
         struct channels_result *a = scatter_gather_result(gather, i);
-        resp_raw(out, buf_bytes(&a->names));
+        if (count != SIZE_MAX)
+            resp_raw(out, buf_bytes(&a->names));
         buf_deinit(&a->names);
     }
 }
@@ -301,7 +327,8 @@ static void reply_channels(struct exec *x) {
                     (int)x->argv[1].len, x->argv[1].ptr);
         return;
     }
-    scatter_gather_start_with_request(x, &channels_ops);
+    if (x->argc == 2 || scan_args_check_pattern(x, x->argv[2]))
+        scatter_gather_start_with_request(x, &channels_ops);
 }
 
 void cmd_pubsub_channels(struct exec *x) {

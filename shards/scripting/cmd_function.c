@@ -5,6 +5,7 @@
 #include "core/config/sections/snapshots.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
+#include "core/handlers/scan_args.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/script/script_flags.h"
 #include "shards/request/port_request.h"
@@ -204,11 +205,13 @@ void cmd_function_list(struct exec *x) {
             return;
         }
     }
+    if (pattern && !scan_args_check_pattern(x, *pattern))
+        return;
     struct function_list list = function_store_list(function_store_of(x));
     size_t mark = resp_defer(x->out);
     size_t count = 0;
-    for (size_t i = 0; i < list.count; i++) {
-        if (pattern && !glob_match(*pattern, list.items[i]->name, GLOB_NOCASE))
+    for (size_t i = 0; i < list.count && !exec_is_stopped(x); i++) {
+        if (pattern && !glob_match_spending(*pattern, list.items[i]->name, GLOB_NOCASE, exec_budget(x)))
             continue;
         function_reply_library(x->out, list.items[i], has_code);
         count++;

@@ -21,7 +21,9 @@
 
 enum {
     SCAN_RANDOM_TRIES = 1000,
-    KEYS_STEP = 256,      /* keys scanned per step */
+    KEYS_STEP = 256, /* keys scanned per step */
+    KEYS_STEP_PATTERN_BYTES =
+        64 * KEYS_STEP,   /* a match may read the whole pattern, so a long one gets fewer keys */
     KEYS_FIRST_STEPS = 4, /* steps run inline before deferring the rest */
 };
 
@@ -165,9 +167,10 @@ static bool keys_step(struct engine *engine, struct exec_task *task, struct resp
                         .budget = BUDGET_UNLIMITED, /* a match cannot pause */
                         .part = &task->part,
                         .found = keys->found};
+    size_t count = CLAMP(KEYS_STEP_PATTERN_BYTES / (keys->pattern.len + 1), 1, KEYS_STEP);
     while (ks != NULL && keys->position < KEYSPACE_POSITION_END) {
         keys->position =
-            keyspace_scan(ks, keys->position, KEYS_STEP, (struct keyspace_visitor){scan_visit, &scan});
+            keyspace_scan(ks, keys->position, count, (struct keyspace_visitor){scan_visit, &scan});
         keys->found = scan.found;
         if (resp_is_dropped(&keys_out))
             break;
@@ -189,6 +192,8 @@ static void keys_free(struct exec_task *task) {
 
 /* KEYS pattern */
 void cmd_keys(struct exec *x) {
+    if (!scan_args_check_pattern(x, x->argv[1]))
+        return;
     struct keys_task *keys = mem_zalloc(sizeof *keys);
     keys->task = (struct exec_task){.step = keys_step, .free = keys_free};
     keys->db = x->db;

@@ -304,7 +304,8 @@ void cmd_command_list(struct exec *x) {
         else if (by_category)
             is_wanted = is_wanted && has_category(c, x->argv[4]);
         else if (by_pattern)
-            is_wanted = is_wanted && glob_match(x->argv[4], bytes_cstr(c->fullname), GLOB_NOCASE);
+            is_wanted = is_wanted && !exec_is_stopped(x) &&
+                        glob_match_spending(x->argv[4], bytes_cstr(c->fullname), GLOB_NOCASE, exec_budget(x));
         if (is_wanted) {
             resp_bulk_cstr(x->out, c->fullname);
             count++;

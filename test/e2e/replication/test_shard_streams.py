@@ -145,6 +145,12 @@ def test_a_kill_during_a_script_loses_nothing(node, layout, where):
     assert replica("GET", written) is None
 
 
+def send_long_read(client, key):
+    """Keeps the key's shard busy for seconds, because the long member is hashed for each source."""
+    assert client("ZADD", key, 1, "a" * 4000000) == 1
+    client.send("ZUNION", 20000, *[key] * 20000)
+
+
 @pytest.mark.parametrize("layout, where", [((4, 4), "first"), ((4, 1), "link"), ((16, 3), "other")])
 def test_other_shards_acknowledge_and_replicate_during_a_long_command(node, layout, where):
     primary = node(layout[0], visiting="no", move_clients="no")
@@ -152,9 +158,7 @@ def test_other_shards_acknowledge_and_replicate_during_a_long_command(node, layo
     shard = stuck_shard(primary, where)
     stuck, others = client_on(server, shard), [(shard + i) % server.shards for i in (1, 2)]
     writers, keys = [client_on(server, other) for other in others], [keys_of(other, server.shards)[0] for other in others]
-    pattern = "*" + "a" * 100000 + "b"  # takes quadratic time
-    assert stuck("SADD", name := keys_of(shard, server.shards)[0], "a" * 1000000) == 1
-    stuck.send("SSCAN", name, 0, "MATCH", pattern)
+    send_long_read(stuck, keys_of(shard, server.shards)[0])
     for count in range(1, 31):
         assert [writer("INCR", key) for writer, key in zip(writers, keys)] == [count] * 2
         let_time_pass(0.002, "the load is paced")
@@ -169,8 +173,7 @@ def test_a_write_that_travels_with_an_incomplete_cross_shard_write_is_not_acknow
     primary = node(visiting="no", move_clients="no")
     replica, server = follow(node(2), primary), primary.server
     stuck, writer = client_on(server, 3), client_on(server, 1)
-    assert stuck("SADD", name := keys_of(3, 4, 2)[1], "a" * 1000000) == 1
-    stuck.send("SSCAN", name, 0, "MATCH", "*" + "a" * 100000 + "b")
+    send_long_read(stuck, keys_of(3, 4, 2)[1])
     assert stuck.is_silent(0.05)
     writer.sock.sendall(encode("INCR", KEYS[2]) + encode("MSET", keys_of(2, 4, 2)[1], 1, KEYS[3], 1))
     count = 0 if writer.is_silent(0.3) else writer.reply()

@@ -96,3 +96,35 @@ def test_what_repetitions_store_is_compared_with_maxmemory(new_server, setup, co
     client.pipeline(*setup)
     with growth_below(server, 30 << 20):
         assert client(*command).startswith("OOM")
+
+
+# ---- glob patterns; test/unit/core/ds/glob_test.c counts the work of the matcher ----
+
+@pytest.mark.parametrize("command", ["KEYS", "SCAN 0 MATCH", "HSCAN h 0 MATCH", "PSUBSCRIBE x", "PUBSUB CHANNELS", "PUBSUB SHARDCHANNELS",
+                                     "FUNCTION LIST LIBRARYNAME", "ARGREP a - + GLOB"])
+def test_a_pattern_that_cannot_be_matched_in_linear_time_is_refused(client, command):
+    assert client.do("HSET h f v") == 1
+    assert "pattern is too complex" in client(*command.split(), "*" + "?" * 257 + "*")
+    assert client("PING") == "PONG"
+
+
+def test_long_patterns_that_are_linear_match(client):
+    name = "x" * 700 + "y"
+    client("SET", name, 1)
+    for pattern in "*" + "?" * 255 + "y*", "*" + "x" * 600 + "y*", "*" + "[x]" * 600 + "y", "?" * 600 + "*":
+        assert client("KEYS", pattern) == [name.encode()]
+
+
+@pytest.mark.parametrize("kind", ["~", "%R~", "&"])
+def test_an_acl_rule_with_such_a_pattern_changes_nothing(new_server, kind):
+    client = new_server(shards=1).client()
+    assert "pattern is too complex" in client("ACL", "SETUSER", "u", "on", kind + "*" + "?" * 257 + "*")
+    assert client.do("ACL USERS") == [b"default"]
+
+
+def test_pubsub_channels_limits_the_work_of_a_long_pattern(new_server):
+    server = new_server(shards=2, args={"command-work-limit": "1"})
+    client, subscriber = server.client(), server.client()
+    subscriber("SUBSCRIBE", *range(1000))
+    assert "too much work" in client("PUBSUB", "CHANNELS", "[%s]" % ("7" * 10000))
+    assert client("PUBSUB", "CHANNELS", "[%s]" % ("7" * 500)) == [b"7"]

@@ -1,6 +1,7 @@
 /* Glob patterns: tables, and a model test against a recursive matcher written from the rules. */
 #include "core/ds/glob.h"
 
+#include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "test/unit/seed.h"
@@ -173,8 +174,57 @@ Test(glob, exhausted_budget_stops_matching) {
     memset(text, 'a', sizeof text);
     steps = 500;
     cr_assert_not(
-        glob_match_within(BYTES_LIT("*[abcdefgh]b"), bytes_of(text, sizeof text), GLOB_CASE, &steps));
+        glob_match_within(BYTES_LIT("*[abcdefgh]b*"), bytes_of(text, sizeof text), GLOB_CASE, &steps));
     cr_assert_eq(steps, 0);
+}
+
+/* Appends `before`, `count` copies of `element`, and `after`. */
+static struct bytes repeat(struct buf *b, const char *before, const char *element, size_t count,
+                           const char *after) {
+    buf_put_bytes(b, bytes_cstr(before));
+    while (count-- > 0)
+        buf_put_bytes(b, bytes_cstr(element));
+    buf_put_bytes(b, bytes_cstr(after));
+    return buf_bytes(b);
+}
+
+/* Backtracking alone would need about 30 to 300 times the work that is allowed here. */
+Test(glob, work_is_linear_in_pattern_and_text) {
+    static const struct {
+        const char *element, *after;
+        size_t count;
+    } shapes[] = {{"a", "b", 600},    {"?", "b", 600},  {"[a-c]", "b", 600}, {"a", "b*", 600},
+                  {"\\a", "b*", 600}, {"a", "b*", 255}, {"?", "b*", 255},    {"[^b-z]", "b*", 255}};
+    for (size_t i = 0; i < COUNT_OF(shapes) * 4; i++) {
+        struct buf p = {0}, t = {0};
+        bool want = i % 2, nocase = i / 2 % 2;
+        struct bytes pattern =
+            repeat(&p, "*", shapes[i / 4].element, shapes[i / 4].count, shapes[i / 4].after);
+        struct bytes text = repeat(&t, "", nocase ? "A" : "a", 20000, want ? "b" : "c");
+        struct budget budget = budget_fixed(8 * (int64_t)(pattern.len + text.len));
+        cr_expect(glob_is_linear(pattern), "case %zu", i);
+        cr_expect_eq(glob_match_spending(pattern, text, nocase ? GLOB_NOCASE : GLOB_CASE, &budget), want,
+                     "case %zu", i);
+        cr_expect_not(budget_has_ended(&budget), "case %zu", i);
+        buf_deinit(&p);
+        buf_deinit(&t);
+    }
+}
+
+Test(glob, only_a_long_part_with_wildcards_between_stars_is_not_linear) {
+    static const struct {
+        const char *before, *element, *after;
+        bool want;
+    } shapes[] = {{"*", "?", "*", true},        {"*", "[*x]", "*", true}, {"*a", "?", "*", false},
+                  {"a**[a]", "a", "*b", false}, {"a", "?", "*", true},    {"*a", "?", "", true},
+                  {"*a", "\\?", "*", true},     {"*a", "?", "\\*", true}};
+    for (size_t i = 0; i < COUNT_OF(shapes); i++) {
+        struct buf p = {0};
+        struct bytes pattern =
+            repeat(&p, shapes[i].before, shapes[i].element, GLOB_SEGMENT_MAX, shapes[i].after);
+        cr_expect_eq(glob_is_linear(pattern), shapes[i].want, "case %zu", i);
+        buf_deinit(&p);
+    }
 }
 
 /* ---- Model: a set of byte values for each pattern element, and plain recursion over the elements ---- */
@@ -273,4 +323,53 @@ Test(glob, random_patterns_agree_with_a_recursive_matcher) {
     }
     cr_assert_gt(matches, (size_t)rounds / 30, "%zu",
                  matches); /* the generator makes patterns that match, too */
+}
+
+/* The model for long inputs: can[j] says whether the elements so far match the first j bytes. */
+static bool model_match_long(const struct element *e, size_t count, struct bytes text) {
+    bool *can = mem_zalloc(text.len + 1);
+    can[0] = true;
+    for (; count-- > 0; e++) {
+        for (size_t j = 1; e->is_star && j <= text.len; j++)
+            can[j] |= can[j - 1];
+        for (size_t j = text.len + 1; !e->is_star && j-- > 0;)
+            can[j] = j > 0 && can[j - 1] && e->has[(unsigned char)text.ptr[j - 1]];
+    }
+    bool is_match = can[text.len];
+    mem_free(can);
+    return is_match;
+}
+
+/* The text is mostly 'a', so that the matcher backtracks often enough to change its method. */
+Test(glob, random_long_patterns_agree_with_the_model) {
+    static const char *const common[] = {"a", "\\a", "?", "[a-c]", "[^b]", "[\\aA]", "[z-_]"};
+    static const char *const rare[] = {"b", "B", "\\*", "[B-C]", "[^a]", "[\\b]", "[Z-a]"};
+    struct rng rng;
+    rng_init(&rng, 7);
+    size_t matches = 0, rounds = 400;
+    for (size_t round = 0; round < rounds; round++) {
+        struct buf p = {0}, t = {0};
+        bool nocase = rng_below(&rng, 2);
+        for (uint64_t parts = 1 + rng_below(&rng, 2); parts > 0; parts--) {
+            uint64_t kinds = rng_below(&rng, 2) ? 2 : COUNT_OF(common);
+            BUF_PUT_LIT(&p, "*");
+            for (uint64_t count = rng_below(&rng, 330); count > 0; count--)
+                buf_put_bytes(&p, bytes_cstr(common[rng_below(&rng, kinds)]));
+            buf_put_bytes(&p, bytes_cstr(rare[rng_below(&rng, kinds == 2 ? 3 : COUNT_OF(rare))]));
+        }
+        buf_put(&p, "*", rng_below(&rng, 3) != 0);
+        for (int runs = 0; runs < 6; runs++) {
+            (void)repeat(&t, "", nocase && runs % 2 ? "A" : "a", rng_below(&rng, 500), "");
+            buf_put(&t, &"bbB*\xc3"[rng_below(&rng, 5)], 1);
+        }
+        struct element *elements = mem_alloc(p.len * sizeof *elements);
+        bool want = model_match_long(elements, read_elements(p.ptr, p.len, elements, nocase), buf_bytes(&t));
+        cr_assert_eq(glob_match(buf_bytes(&p), buf_bytes(&t), nocase ? GLOB_NOCASE : GLOB_CASE), want,
+                     "round %zu", round);
+        matches += want;
+        mem_free(elements);
+        buf_deinit(&p);
+        buf_deinit(&t);
+    }
+    cr_assert(matches > rounds / 10 && matches < rounds * 9 / 10, "%zu", matches);
 }
