@@ -26,8 +26,9 @@ struct regex {
     pcre2_match_context *context;
     pcre2_match_data *match; /* may be NULL */
     uint64_t steps_left;
-    size_t position; /* the offset in the text at the previous step */
-    uint64_t weight; /* how many steps each step of a search counts as */
+    struct budget *budget; /* of the running search */
+    size_t position;       /* the offset in the text at the previous step */
+    uint64_t weight;       /* how many steps each step of a search counts as */
 };
 
 /* ---- rewriting ---- */
@@ -281,7 +282,7 @@ static int on_step(pcre2_callout_block *block, void *ctx) {
     size_t position = block->current_position;
     uint64_t steps = regex->weight * (1 + (position > regex->position ? position - regex->position : 0));
     regex->position = position;
-    if (steps >= regex->steps_left)
+    if (steps >= regex->steps_left || !budget_spend(regex->budget, (int64_t)steps * REGEX_STEP_WORK))
         return PCRE2_ERROR_CALLOUT;
     regex->steps_left -= steps;
     return 0;
@@ -427,10 +428,11 @@ void regex_free(struct regex *regex) {
     mem_free(regex);
 }
 
-bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left) {
+bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left, struct budget *budget) {
     if (regex->match == NULL)
         regex->match = pcre2_match_data_create(1, regex->allocator);
     regex->steps_left = *steps_left;
+    regex->budget = budget;
     regex->position = 0;
     int result = pcre2_match(regex->code, (PCRE2_SPTR)(text.len != 0 ? text.ptr : ""), text.len, 0, 0,
                              regex->match, regex->context);

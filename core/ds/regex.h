@@ -4,9 +4,13 @@
  * (?:...), (?i) and (?#...). There are no back references. Not thread-safe. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/bytes.h"
 
-enum { REGEX_ERROR_MAX = 160 };
+enum {
+    REGEX_ERROR_MAX = 160,
+    REGEX_STEP_WORK = 20, /* estimated nanoseconds */
+};
 
 struct regex;
 
@@ -25,5 +29,6 @@ struct regex *regex_new_unicode(struct bytes pattern, bool is_whole, uint64_t *s
 void regex_free(struct regex *regex);
 
 /* True if a part of `text` matches. Each pattern item tried and each byte passed subtracts one step from *steps_left.
- * If the steps or the memory for backtracking run out, it returns false and sets *steps_left to 0. */
-bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left);
+ * Each step is also spent from `budget`. If the steps, the budget or the memory for backtracking run out, it returns
+ * false and sets *steps_left to 0. */
+bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left, struct budget *budget);

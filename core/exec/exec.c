@@ -43,10 +43,10 @@ void exec_set_failures(struct exec *x, uint64_t failures) {
  * The budget is not reset between commands, so a short command pays nothing for it. Whichever command uses up an
  * allowance calls exec_check_in, which sets needs_review. exec_run does extra work only for such a command. */
 
-bool exec_check_in(struct exec *x) {
+bool exec_check_in(struct exec *x, bool may_stop) {
     const struct engine_ops *ops = &x->engine->ops;
     x->out->needs_review = true;
-    return ops->on_check_in == NULL || exec_is_replay(x) || ops->on_check_in(ops->ctx, x);
+    return ops->on_check_in == NULL || exec_is_replay(x) || ops->on_check_in(ops->ctx, x, may_stop);
 }
 
 static bool is_outermost(const struct exec *x) {
@@ -58,9 +58,8 @@ static bool is_outermost(const struct exec *x) {
  * it. */
 static int64_t renew_work(struct budget *budget) {
     struct exec *x = CONTAINER_OF(budget, struct engine_work, budget)->x;
-    bool is_killed = !exec_check_in(x);
-    bool must_stop =
-        command_may_write(x->command) ? is_killed && is_outermost(x) : is_killed || resp_is_dropped(x->out);
+    bool is_read = !command_may_write(x->command), may_stop = is_read || is_outermost(x);
+    bool must_stop = (!exec_check_in(x, may_stop) && may_stop) || (is_read && resp_is_dropped(x->out));
     return must_stop ? 0 : BUDGET_ALLOWANCE;
 }
 
@@ -70,7 +69,7 @@ void exec_init_work(struct engine_work *work) {
 
 void exec__renew_unstoppable(struct exec *x) {
     dcheck(!exec_is_stopped(x));
-    (void)exec_check_in(x);
+    (void)exec_check_in(x, false);
     exec_init_work(&x->engine->work);
 }
 

@@ -179,7 +179,7 @@ struct engine_ops {
     uint64_t (*room_bytes)(void *ctx, uint64_t overdraft_bytes);
     /* Called from time to time during a long command (exec_check_in). Returns false if the command has been killed. If
      * the callback is NULL, commands are never killed. */
-    bool (*on_check_in)(void *ctx, struct exec *x);
+    bool (*on_check_in)(void *ctx, struct exec *x, bool may_stop);
     /* Called when a command that has called on_check_in ends, unless it is part of EXEC or a script. Set both callbacks
      * or neither. */
     void (*on_check_out)(void *ctx);
@@ -226,6 +226,7 @@ struct engine_work {
     struct budget budget; /* private; see exec_budget */
     struct exec *x;       /* private: the command that has last asked for the budget */
     int64_t query_ns;     /* time of the search queries since the running EXEC or script began */
+    bool may_stop_later;  /* the running EXEC has a later command that a kill could stop */
 };
 
 struct engine {
@@ -462,9 +463,9 @@ static inline bool exec_is_stopped(const struct exec *x) {
 }
 
 /* Tells the shard that the command is still running, so that it can answer other clients with BUSY. exec_spend calls
- * this from time to time. EXEC calls it directly, and goes on whatever the result is. Returns false if the command has
- * been killed. */
-bool exec_check_in(struct exec *x);
+ * this from time to time. EXEC calls it directly, and goes on whatever the result is. `may_stop` says whether a kill
+ * would save the caller any work. Returns false if the command has been killed. */
+bool exec_check_in(struct exec *x, bool may_stop);
 
 /* The most work, in estimated nanoseconds, that a short command may cause by repetition, such as a merge of the same
  * source many times. The directive command-work-limit sets it. A handler may add what the size of its input justifies,

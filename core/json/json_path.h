@@ -15,6 +15,7 @@
  * Not thread-safe, not even the evaluation, which caches regular expressions in the path. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/dynarray.h"
 #include "core/json/json_doc.h"
 
@@ -58,6 +59,8 @@ struct json_match {
     uint32_t place_steps;
 };
 
+enum { JSON_PATH_STEP_WORK = 6 }; /* estimated nanoseconds */
+
 /* The inputs and results of json_path_find. Zero the struct, and then set the inputs: the fields up to count_max. */
 struct json_matches {
     bool wants_places;  /* record where each match is, for json_matches_place */
@@ -66,6 +69,7 @@ struct json_matches {
     /* Follow RedisJSON 8.8 where it contradicts the RFC: an index before the start selects the first element, absent
      * values are unequal, false is less than true, and containers have no order. */
     bool is_like_redis;
+    struct budget *budget; /* also pays for the steps, and sets steps_left to 0 when it ends; may be NULL */
     uint64_t steps_left;   /* the work allowed; a step is about one value visited */
     uint64_t count_max;    /* the most matches allowed */
     struct json_match *at; /* the `count` matches; valid until the next search */
@@ -80,6 +84,9 @@ struct json_matches {
  * it reaches steps_left or count_max. */
 bool json_path_find(struct json_path *path, const struct json_value *root,
                     struct json_matches *matches) ATTR_MUST_USE;
+
+/* Charges the caller's own steps, as json_path_find does. Needs a budget. Returns false if no steps are left. */
+bool json_matches_spend(struct json_matches *matches, uint64_t steps);
 
 /* The place of match number `nth`; requires wants_places. The names in the place are borrowed from `matches`, so they
  * stay valid when the document changes. */

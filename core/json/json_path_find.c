@@ -42,6 +42,7 @@ struct run {
     struct json_path *path;
     const struct json_value *root;
     struct json_matches *matches;
+    struct budget *budget;
 };
 
 /* Receives the values of a query. */
@@ -57,11 +58,18 @@ static const struct json_part *part_of(const struct run *run, uint32_t number) {
     return json_path__part(run->path, number);
 }
 
+static inline bool spend_steps(uint64_t *left, struct budget *budget, uint64_t steps) {
+    *left = *left > steps && budget_spend(budget, (int64_t)steps * JSON_PATH_STEP_WORK) ? *left - steps : 0;
+    return *left != 0;
+}
+
+bool json_matches_spend(struct json_matches *matches, uint64_t steps) {
+    return spend_steps(&matches->steps_left, matches->budget, steps);
+}
+
 /* Charges work. Returns false if none is left. */
 static bool spend(struct run *run, uint64_t steps) {
-    uint64_t *left = &run->matches->steps_left;
-    *left = *left > steps ? *left - steps : 0;
-    return *left != 0;
+    return spend_steps(&run->matches->steps_left, run->budget, steps);
 }
 
 /* ---- queries ---- */
@@ -218,10 +226,11 @@ static bool has_match(struct run *run, const struct json_part *part, struct byte
         regex_free(cached->regex);
         cached->regex = regex_new_unicode(pattern, part->kind == PART_MATCH, &run->matches->steps_left);
         cached->is_set = true;
+        budget_charge(run->budget, BUDGET_ALLOWANCE); /* the time for compiling is unknown */
         cached->text.len = 0;
         buf_put_bytes(&cached->text, pattern);
     }
-    return cached->regex != NULL && regex_search(cached->regex, text, &run->matches->steps_left);
+    return cached->regex != NULL && regex_search(cached->regex, text, &run->matches->steps_left, run->budget);
 }
 
 static bool is_less(struct run *run, const struct json_value *a, const struct json_value *b) {
@@ -355,7 +364,8 @@ static bool put_match(struct sink *sink, struct trail *trail) {
 }
 
 bool json_path_find(struct json_path *path, const struct json_value *root, struct json_matches *matches) {
-    struct run run = {path, root, matches};
+    struct budget unlimited = budget_fixed(INT64_MAX);
+    struct run run = {path, root, matches, matches->budget != NULL ? matches->budget : &unlimited};
     struct sink sink = {
         .run = &run, .put = put_match, .end = matches->wants_parents ? path->last_segment : 0};
     matches->list.count = matches->steps.count = matches->names.len = 0;

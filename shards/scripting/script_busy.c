@@ -8,6 +8,7 @@
  *   0 -> HAS_WRITTEN              the threshold has passed, and the script has written before
  *   MAY_BE_KILLED -> HAS_WRITTEN  the script's first write
  *   MAY_BE_KILLED -> KILLED       SCRIPT KILL
+ *   HAS_WRITTEN <-> MAY_BE_KILLED  only for a command: whether a kill could stop any of its remaining work
  *   any -> 0                      the script ends
  *
  * The word describes the running script once that script alone has run for the threshold. Otherwise it describes the
@@ -144,11 +145,21 @@ static void busy_announce_script(struct shard *shard, const struct script_run *r
         run->name.ptr);
 }
 
-static void busy_announce_command(struct shard *shard, const struct exec *x, int64_t elapsed_ms) {
+/* Sets the state of a busy command, unless it has been killed. */
+static void busy_set_command_state(struct shard *shard, enum busy_state state) {
+    uint_fast64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
+    if ((word & BUSY_IS_COMMAND) && (word & BUSY_STATE_BITS) != BUSY_KILLED)
+        (void)atomic_compare_exchange_strong_explicit(&shard->busy->word, &word, /* I2 */
+                                                      (word & ~(uint_fast64_t)BUSY_STATE_BITS) | state,
+                                                      memory_order_acq_rel, memory_order_relaxed);
+}
+
+static void busy_announce_command(struct shard *shard, const struct exec *x, enum busy_state state,
+                                  int64_t elapsed_ms) {
     const struct request *r = ((const struct shard *)x->host)->current;
     /* A nested command does not know the rest of its transaction. */
     bool may_write = x->is_in_exec || request_may_write(r);
-    busy_announce(shard, x, BUSY_MAY_BE_KILLED | BUSY_IS_COMMAND | (may_write ? BUSY_MAY_WRITE : 0));
+    busy_announce(shard, x, state | BUSY_IS_COMMAND | (may_write ? BUSY_MAY_WRITE : 0));
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Slow command detected: still in execution after %lld milliseconds. You can try killing it "
                "using the SCRIPT KILL command. Command name is: %s.",
@@ -223,8 +234,8 @@ static bool busy_is_kill_repeated(struct shard *shard, int64_t now_ns) {
 
 /* The periodic check of the client's command as a whole. Makes the command busy once it has run for the threshold, and
  * from then on serves the shard's clients. Returns true if the command has been killed. A shutdown signal also kills a
- * busy command, so that the shutdown can begin. */
-static bool busy_is_command_killed(struct shard *shard, const struct exec *x, int64_t now_ns) {
+ * busy command, so that the shutdown can begin. `may_stop` says whether a kill would stop `x` itself. */
+static bool busy_is_command_killed(struct shard *shard, const struct exec *x, bool may_stop, int64_t now_ns) {
     const struct server *server = shard->server;
     int64_t elapsed_ms = busy_elapsed_ms(&busy_of(shard)->seen_ns, now_ns);
     int64_t threshold_ms = config_scripts(shard->engine.config)->busy_reply_threshold;
@@ -234,8 +245,12 @@ static bool busy_is_command_killed(struct shard *shard, const struct exec *x, in
         script_wait_note_slow(shard, x);
     if (threshold_ms == 0 || elapsed_ms < threshold_ms)
         return false;
+    may_stop |= x->is_in_exec && shard->engine.work.may_stop_later;
+    enum busy_state state = may_stop ? BUSY_MAY_BE_KILLED : BUSY_HAS_WRITTEN;
     if (atomic_load_explicit(&shard->busy->word, memory_order_relaxed) == 0)
-        busy_announce_command(shard, x, elapsed_ms);
+        busy_announce_command(shard, x, state, elapsed_ms);
+    else
+        busy_set_command_state(shard, state);
     return busy_serve(shard, x, now_ns) || busy_is_kill_repeated(shard, now_ns) ||
            atomic_load_explicit(&server->stop_signal, memory_order_relaxed) != 0;
 }
@@ -265,7 +280,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
         busy_withdraw(shard);
         busy_announce_script(shard, run, elapsed_ms);
     } else if (run->x->is_in_exec) {
-        busy->is_command_killed |= busy_is_command_killed(shard, run->x, now_ns);
+        busy->is_command_killed |= busy_is_command_killed(shard, run->x, !run->has_written, now_ns);
     }
     return false;
 }
@@ -288,14 +303,14 @@ static struct shard *busy_find_coordinator(struct shard *shard) {
 }
 
 /* In the simulator no command becomes busy, because script_busy_is_due reads the real clock. */
-bool script_busy_check_command(void *ctx, struct exec *x) {
+bool script_busy_check_command(void *ctx, struct exec *x, bool may_stop) {
     struct shard *shard = busy_find_coordinator(ctx);
     struct script_busy *busy = busy_of(shard);
     bool is_killed = false;
     if (UNLIKELY(script_busy_is_due(shard)) && x->host != NULL && shard->server->sim == NULL) {
         struct heap *heap = mem_use_heap(shard->engine.heap);
         is_killed = busy->script != NULL ? busy_is_call_killed(shard, x)
-                                         : busy_is_command_killed(shard, x, io_fresh_ns(shard->io));
+                                         : busy_is_command_killed(shard, x, may_stop, io_fresh_ns(shard->io));
         mem_use_heap(heap);
     }
     if (busy->script != NULL)

@@ -56,7 +56,7 @@ void script_busy_end(struct shard *shard, struct exec *x);
 
 /* engine_ops.on_check_in and on_check_out; `ctx` is the shard. The first is the periodic check of a long command, and
  * returns false if the command must stop. The second is called when such a command ends. */
-bool script_busy_check_command(void *ctx, struct exec *x);
+bool script_busy_check_command(void *ctx, struct exec *x, bool may_stop);
 void script_busy_end_command(void *ctx);
 
 /* True if the running script has lasted until its first periodic check. */
@@ -69,7 +69,7 @@ static inline bool script_busy_is_noticed(const struct script_busy *busy) {
 bool script_busy_show(struct server *server, struct resp_out *out);
 
 /* SCRIPT KILL and FUNCTION KILL: kills all busy scripts of that kind that have not written, and replies. SCRIPT KILL
- * also kills busy commands and transactions. Any thread. */
+ * also kills busy commands and transactions, if it can stop any of their remaining work. Any thread. */
 void script_busy_kill(struct server *server, bool is_function, struct resp_out *out);
 
 /* Adds to `shards` those on which a script would hold up the request. The connection's shard is added only if the

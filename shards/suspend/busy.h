@@ -20,12 +20,12 @@ struct server;
 /* The low bits of busy.word: a state in BUSY_STATE_BITS, and flags. The run number begins at BUSY_RUN_SHIFT. */
 enum busy_state {
     BUSY_MAY_BE_KILLED = 1,
-    BUSY_HAS_WRITTEN = 2,
+    BUSY_HAS_WRITTEN = 2, /* with BUSY_IS_COMMAND: only work that cannot be stopped remains */
     BUSY_KILLED = 3,
     BUSY_STATE_BITS = 3,
     BUSY_IS_FUNCTION = 4, /* flag, combined with a state */
     BUSY_IS_GLOBAL = 8,   /* uses lent keys or a global transaction: all shards are busy */
-    BUSY_IS_COMMAND = 16, /* EXEC or a single command, and not a script. It can always be killed. */
+    BUSY_IS_COMMAND = 16, /* EXEC or a single command, and not a script. */
     BUSY_MAY_WRITE = 32,  /* a write, or part of a transaction: writes may follow or precede a kill */
     BUSY_RUN_SHIFT = 6,
 };

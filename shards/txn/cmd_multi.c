@@ -97,13 +97,26 @@ static void exec_deliver_copy(struct exec *x, const struct multi_batch_item *ite
              (int64_t)pubsub_deliver(x->host, pubsub_kind(item->command), item->argv[1], item->argv[2]));
 }
 
+static bool exec_may_skip(const struct command *command) {
+    return (command->flags & CMD_READONLY) && !command_may_write(command);
+}
+
+/* Returns the number of commands up to the last one that a kill could stop: a read, or a call of a script. */
+static unsigned exec_find_stoppable_end(const struct multi_batch *batch) {
+    enum { CALLS_SCRIPT = TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA | TRAIT_CALLS_FUNCTION };
+    unsigned end = batch->count;
+    while (end > 0 && !exec_may_skip(batch->items[end - 1].command) &&
+           !command_has(batch->items[end - 1].command, CALLS_SCRIPT))
+        end--;
+    return end;
+}
+
 /* Returns true, after appending the error, if this command is left out. After EXEC has been killed, or its reply has
  * been dropped over the output limit, its reads are left out. All other commands still run, so that the transaction is
  * never half applied. */
-static bool exec_skips(struct exec *x, const struct command *command) {
-    bool is_killed = !exec_check_in(x);
-    if (LIKELY(!is_killed && !resp_is_dropped(x->out)) || !(command->flags & CMD_READONLY) ||
-        command_may_write(command))
+static bool exec_skips(struct exec *x, const struct command *command, bool may_stop) {
+    bool is_killed = !exec_check_in(x, may_stop);
+    if (LIKELY(!is_killed && !resp_is_dropped(x->out)) || !exec_may_skip(command))
         return false;
     resp_err(x->out, REPLY_ERR_COMMAND_KILLED);
     if (is_killed)
@@ -127,6 +140,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &batch->blobs;
     x->engine->work.query_ns = 0;
+    unsigned stoppable_end = exec_find_stoppable_end(batch);
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count && end == NESTED_DONE; i++) {
         struct multi_batch_item *item = &batch->items[i];
@@ -138,8 +152,9 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         size_t before = x->out->buf->len;
         shard->repl_log->record.step = (uint16_t)MIN_OF(item->position, UINT16_MAX);
         uint32_t user_before = x->conn ? x->conn->acl_user_id : 0;
-        is_last_denied =
-            exec_skips(x, call.command) || (UNLIKELY(request.user) && !exec_is_allowed(x, &call));
+        x->engine->work.may_stop_later = i + 1 < stoppable_end;
+        is_last_denied = exec_skips(x, call.command, i < stoppable_end) ||
+                         (UNLIKELY(request.user) && !exec_is_allowed(x, &call));
         if (item->is_copy)
             exec_deliver_copy(x, item);
         else if (!is_last_denied)

@@ -13,7 +13,7 @@ static void search(struct bytes pattern, struct bytes text) {
     uint64_t steps = STEPS;
     struct regex *regex = regex_new(pattern, (pattern.len + text.len) % 2 == 0, why);
     must((regex == NULL) == (why[0] != '\0'));
-    if (regex != NULL && regex_search(regex, text, &steps))
+    if (regex != NULL && regex_search(regex, text, &steps, BUDGET_UNLIMITED))
         must(steps != 0);
     regex_free(regex);
 }

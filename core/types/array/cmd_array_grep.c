@@ -1,9 +1,11 @@
 /* cmd_array_grep.c: ARGREP, which searches a range with text predicates.
  *
- * EXACT and MATCH take linear time. GLOB and RE may backtrack, so they share a budget of steps, which grows with the
- * bytes searched. A search that exhausts it gets an error. */
+ * EXACT and MATCH take time in proportion to the element. RE may backtrack, and GLOB may read a long pattern for each
+ * element. So those two share a limit on their steps, which grows with the bytes searched. A search that reaches it
+ * gets an error. */
 #include "core/ds/glob.h"
 #include "core/ds/regex.h"
+#include "core/handlers/scan_args.h"
 #include "core/types/array/cmd_array.h"
 
 #include "core/types/array/errors.def"
@@ -11,7 +13,6 @@
 enum {
     PREDICATE_COUNT_MAX = 250,
     REGEX_BYTES_MAX = 2048,
-    STEP_WORK = 20,        /* estimated nanoseconds */
     STEPS_PER_BYTE = 256,  /* each byte that GLOB or RE searches adds this many steps */
     SHORT_TEXT_BYTES = 24, /* up to here a plain loop is faster than the setup of memmem */
 };
@@ -26,9 +27,10 @@ struct predicate {
 
 struct search {
     uint64_t limit;
-    uint64_t steps_left; /* 0: the search has failed */
-    bool needs_all;      /* AND: every predicate must match */
-    bool has_values;     /* WITHVALUES */
+    uint64_t steps_left;   /* 0: the search has failed */
+    struct budget *budget; /* the command's */
+    bool needs_all;        /* AND: every predicate must match */
+    bool has_values;       /* WITHVALUES */
     bool is_caseless;
     struct buf patterns; /* with NOCASE, the patterns of EXACT and MATCH in lower case */
     struct buf folded;   /* with NOCASE, the current element in lower case */
@@ -55,6 +57,8 @@ static bool add_predicate(struct exec *x, struct search *s, enum kind kind, stru
         resp_errorf(x->out, "ERR regular expression is too long, maximum is %d bytes", REGEX_BYTES_MAX);
         return false;
     }
+    if (kind == KIND_GLOB && !scan_args_check_pattern(x, pattern))
+        return false;
     s->predicates[s->count++] = (struct predicate){.kind = kind, .pattern = pattern};
     return true;
 }
@@ -149,14 +153,22 @@ static bool contains(struct bytes text, struct bytes part) {
 }
 
 static bool satisfies(struct search *s, const struct predicate *p, struct bytes text) {
+    if (!budget_spend(s->budget, CMD_ELEMENT_WORK + (int64_t)text.len)) {
+        s->steps_left = 0;
+        return false;
+    }
     if (p->kind == KIND_EXACT)
         return bytes_equal(text, p->pattern);
     if (p->kind == KIND_MATCH)
         return contains(text, p->pattern);
     s->steps_left += STEPS_PER_BYTE * (text.len + 1);
     if (p->kind == KIND_RE)
-        return regex_search(p->regex, text, &s->steps_left);
-    return glob_match_within(p->pattern, text, s->is_caseless ? GLOB_NOCASE : GLOB_CASE, &s->steps_left);
+        return regex_search(p->regex, text, &s->steps_left, s->budget);
+    int64_t before = budget_spent(s->budget);
+    bool is_hit = glob_match_spending(p->pattern, text, s->is_caseless ? GLOB_NOCASE : GLOB_CASE, s->budget);
+    uint64_t steps = budget_has_ended(s->budget) ? UINT64_MAX : (uint64_t)(budget_spent(s->budget) - before);
+    s->steps_left -= MIN_OF(steps, s->steps_left);
+    return is_hit;
 }
 
 static bool is_match(struct search *s, struct bytes text) {
@@ -184,8 +196,6 @@ static void reply_matches(struct exec *x, struct search *s, uint64_t from, uint6
                            to == UINT64_MAX ? last : to);
     while (count < s->limit && s->steps_left != 0 && sparse_array_iter_next(&it)) {
         struct bytes text = array_cell_text(it.cell, scratch);
-        if (!exec_spend(x, s->count * (CMD_ELEMENT_WORK + (int64_t)text.len)))
-            return;
         if (!is_match(s, text))
             continue;
         if (s->has_values)
@@ -207,8 +217,10 @@ static void reply_matches(struct exec *x, struct search *s, uint64_t from, uint6
  *        [AND | OR] [LIMIT count] [WITHVALUES] [NOCASE] */
 void cmd_argrep(struct exec *x) {
     struct predicate predicates[PREDICATE_COUNT_MAX];
-    struct search s = {
-        .limit = UINT64_MAX, .steps_left = (uint64_t)exec_work_max(x) / STEP_WORK, .predicates = predicates};
+    struct search s = {.limit = UINT64_MAX,
+                       .steps_left = (uint64_t)exec_work_max(x) / REGEX_STEP_WORK,
+                       .budget = exec_budget(x),
+                       .predicates = predicates};
     uint64_t from, to;
     if (parse_bound(x, 2, &from) && parse_bound(x, 3, &to) && parse_search(x, &s) && prepare(x, &s))
         reply_matches(x, &s, from, to);

@@ -112,7 +112,6 @@ void cmd_cms_info(struct exec *x) {
 
 enum {
     FROZEN_COPIES = 2, /* a changed page may be copied for a snapshot and for a script's rollback */
-    COUNTER_WORK = 4,  /* estimated nanoseconds for one counter of one source */
 };
 
 /* Checks that there is memory for the side effects of a merge, or replies with an error. A merge may change every page
@@ -168,9 +167,13 @@ static size_t fold_repeats(const struct exec *x, struct cms_source *sources, siz
 static bool merge(struct exec *x, struct cms *dest, struct cms_source *sources, size_t count) {
     size_t repeats;
     count = fold_repeats(x, sources, count, &repeats);
-    uint64_t source_work = COUNTER_WORK * cms_width(dest) * dest->sketch.depth;
-    return cmd_require(x, repeats <= (uint64_t)exec_work_max(x) / source_work, REPLY_ERR_WORK_LIMIT) &&
-           cmd_require(x, cms_merge(dest, sources, count), REPLY_ERR_CMS_MERGE_OVERFLOW);
+    uint64_t source_work = CMS_COUNTER_WORK * cms_width(dest) * dest->sketch.depth;
+    if (!cmd_require(x, repeats <= (uint64_t)exec_work_max(x) / source_work, REPLY_ERR_WORK_LIMIT) ||
+        !cmd_require(x, cms_merge_fits(dest, sources, count, exec_budget(x)), REPLY_ERR_CMS_MERGE_OVERFLOW))
+        return false;
+    for (size_t at = 0, merged; (merged = cms_merge_step(dest, sources, count, at)) != 0; at += merged)
+        exec_spend_unstoppable(x, (int64_t)(merged * count) * CMS_COUNTER_WORK);
+    return true;
 }
 
 /* CMS.MERGE destination numkeys source [source ...] [WEIGHTS weight [weight ...]]

@@ -90,20 +90,24 @@ static void merge_page(struct cms *s, const struct cms_source *sources, size_t c
         memcpy(sketch_edit(&s->sketch, sketch_array(&s->sketch, 0), at * sizeof *sums, bytes), sums, bytes);
 }
 
-bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count) {
+bool cms_merge_fits(const struct cms *s, const struct cms_source *sources, size_t count,
+                    struct budget *budget) {
     for (size_t i = 0; i < count; i++)
         dcheck(cells_of(sources[i].sketch) == cells_of(s)); /* I2 */
-    size_t cells = cells_of(s);
-    int64_t total = weighted_sum(sources, count, SIZE_MAX);
-    if (total < 0)
-        return false;
-    for (size_t i = 0; i < cells; i++)
-        if ((uint64_t)weighted_sum(sources, count, i) > UINT32_MAX)
+    for (size_t i = 0, cells = cells_of(s); i < cells; i++)
+        if ((uint64_t)weighted_sum(sources, count, i) > UINT32_MAX ||
+            !budget_spend(budget, (int64_t)count * CMS_COUNTER_WORK))
             return false;
-    for (size_t at = 0; at < cells; at += PAGE_CELLS)
-        merge_page(s, sources, count, at);
-    s->total = (uint64_t)total;
-    return true;
+    return weighted_sum(sources, count, SIZE_MAX) >= 0;
+}
+
+size_t cms_merge_step(struct cms *s, const struct cms_source *sources, size_t count, size_t at) {
+    if (at == cells_of(s)) {
+        s->total = (uint64_t)weighted_sum(sources, count, SIZE_MAX);
+        return 0;
+    }
+    merge_page(s, sources, count, at);
+    return MIN_OF(cells_of(s) - at, PAGE_CELLS);
 }
 
 static void check(const void *object, ATTR_UNUSED uint8_t encoding) {

@@ -2,6 +2,7 @@
  * are those of RedisBloom 8.8.0. Thread: the value's owner. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/value/sketch.h"
 
 struct cms {
@@ -27,6 +28,13 @@ struct cms_source {
     int64_t weight;
 };
 
-/* Replaces `s` by the weighted sum of the sources, which must have its dimensions and may include `s` itself. Returns
- * false, changing nothing, if a counter or the total would be out of range. */
-bool cms_merge(struct cms *s, const struct cms_source *sources, size_t count);
+enum { CMS_COUNTER_WORK = 4 }; /* estimated nanoseconds for one counter of one source */
+
+/* True if all counters and the total of the sources' weighted sum are in range. False also if the budget ends. The
+ * sources must have the dimensions of `s`, and may include `s` itself. */
+bool cms_merge_fits(const struct cms *s, const struct cms_source *sources, size_t count,
+                    struct budget *budget);
+
+/* Replaces some counters of `s`, from number `at` on, by that sum, and returns how many. Call it again after those,
+ * until it returns 0. */
+size_t cms_merge_step(struct cms *s, const struct cms_source *sources, size_t count, size_t at);

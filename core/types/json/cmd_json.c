@@ -10,7 +10,8 @@
  *   5. json_change_end stores the document and propagates `JSON.NUMINCRBY k $["n"] 1`.
  *
  * A short path can ask for work or a reply that is far larger than the document, as `$..*..*` does. So both are limited
- * to a fixed allowance plus an amount in proportion to the document.
+ * to a fixed allowance plus an amount in proportion to the document. The steps are also spent from the command's budget
+ * (exec_spend), so a killed command fails as if it had no steps left.
  *
  *   I1  A write checks everything that can fail before its first change, so an error leaves the document unchanged.
  *   I2  A replayed command has no limit on steps. It has passed the limits of the server that first ran it.
@@ -48,14 +49,15 @@ void json_call_grant_steps(struct json_call *call, uint64_t base) {
 }
 
 bool json_call_spend(struct json_call *call, uint64_t steps) {
-    call->matches.steps_left -= MIN_OF(steps, call->matches.steps_left);
-    return call->matches.steps_left != 0;
+    return json_matches_spend(&call->matches, steps);
 }
 
 /* In a replay, paths are evaluated as RedisJSON does, because the command may come from Redis. That is harmless for
  * Basalt's own effects, which have only paths that both read alike. */
 bool json_call_try_open(struct json_call *call, struct exec *x, struct bytes key, bool is_write) {
-    *call = (struct json_call){.x = x, .doc.seed = x->engine->hash_seed, .matches.wants_places = is_write};
+    *call = (struct json_call){.x = x,
+                               .doc.seed = x->engine->hash_seed,
+                               .matches = {.wants_places = is_write, .budget = exec_budget(x)}};
     if (!(is_write ? key_open_write(x, key, &call->kv) : key_open_read(x, key, &call->kv)))
         return true;
     if (entry_type(call->kv.entry) != VALUE_JSON)

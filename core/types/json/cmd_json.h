@@ -14,6 +14,7 @@ enum {
     /* About 1 ms / JSON_STEP_WORK, rounded so that the default command-work-limit is 2^25 steps. */
     JSON_STEPS_PER_MS = 167773,
     JSON_STEPS_PER_BYTE = 16,   /* steps granted for each byte of the document or of added input */
+    JSON_PLACE_WORK = 1000,     /* estimated nanoseconds for finding or changing one place */
     JSON_WRITE_DEPTH_MAX = 127, /* the deepest nesting that Redis accepts */
     /* The most by which written text can exceed its input, as a factor: "1e15", or a control character in a name. */
     JSON_TEXT_GROWTH_MAX = 6,

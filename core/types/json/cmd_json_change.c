@@ -41,6 +41,7 @@ bool json_change_find(struct json_change *change) {
 }
 
 void json_change_place(const struct json_change *change, size_t nth, struct json_place *place_out) {
+    exec_spend_unstoppable(change->call.x, JSON_PLACE_WORK); /* every loop that changes places comes here */
     json_matches_place(&change->call.matches, change->order[nth], place_out);
     if (change->name.ptr != NULL)
         place_out->steps[place_out->depth++] = (struct json_step){change->name, 0};

@@ -176,8 +176,6 @@ void cmd_json_merge(struct exec *x) {
 
 /* ---- JSON.MSET ---- */
 
-enum { TRIPLE_WORK = 1000 }; /* estimated nanoseconds for finding or changing one place */
-
 /* One key, path and value of JSON.MSET. */
 struct triple {
     struct json_change change;
@@ -192,8 +190,7 @@ static bool prepare_triple(struct exec *x, int key_at, const struct triple *befo
     uint64_t *steps_left = &change->call.matches.steps_left;
     struct json_build value;
     t->value = (struct json_doc){0};
-    exec_spend_unstoppable(x, TRIPLE_WORK);
-    if (!json_change_open(change, x, x->argv[key_at], key_at + 1))
+    if (!json_change_open(change, x, x->argv[key_at], key_at + 1) || !exec_spend(x, JSON_PLACE_WORK))
         return false;
     uint64_t steps = *steps_left -= MIN_OF(before->steps, *steps_left);
     if (!choose_places(change, &(struct set_options){0}, JSON_CHANGE_OUTERMOST))
@@ -224,7 +221,7 @@ static void apply_triple(struct exec *x, struct triple *t) {
     struct json_call *call = &change->call;
     struct bytes argv[] = {x->argv[0], call->kv.key, BYTES_LIT("$"), x->argv[change->path_at + 1]};
     struct json_place place;
-    exec_spend_unstoppable(x, TRIPLE_WORK);
+    exec_spend_unstoppable(x, JSON_PLACE_WORK);
     if (key_open_write(x, argv[1], &call->kv))
         call->doc = json_doc_of(call->kv.entry, call->doc.seed);
     uint64_t dirty = *effect_dirty_counter(&call->kv);

@@ -243,14 +243,16 @@ def test_a_search_in_a_polygon_can_be_killed(new_server):
 
 
 @pytest.mark.parametrize("scan", ["SCAN", "HSCAN h", "SSCAN s", "ZSCAN y"])
-def test_a_scan_is_killed_inside_one_long_match(new_server, shards, scan):
+def test_a_scan_with_a_long_pattern_can_be_killed(new_server, shards, scan):
     _, runner, other = start(new_server, shards)
-    name = "a" * 400000
-    assert runner.pipeline(("SET", name, 1), ("HSET", "h", name, 1), ("SADD", "s", name), ("ZADD", "y", 1, name)) == ["OK", 1, 1, 1]
-    runner.send(*scan.split(), 0, "MATCH", "*" + "a" * 200000 + "b", "COUNT", 100)
+    add = {"SCAN": "'SET', i, 1", "HSCAN h": "'HSET', 'h', i, 1", "SSCAN s": "'SADD', 's', i", "ZSCAN y": "'ZADD', 'y', 1, i"}[scan]
+    runner("CONFIG", "SET", "busy-reply-threshold", 0)
+    runner("EVAL", f"for i = 1, 2000 do redis.call({add}) end", 0)
+    runner("CONFIG", "SET", "busy-reply-threshold", 1)
+    runner.send(*scan.split(), 0, "MATCH", "[%s]" % ("x" * 200000), "COUNT", 2000)
     wait_until(lambda: other("SCRIPT", "KILL") == "OK")
     assert runner.reply() == KILLED
-    assert runner.do("SSCAN s 0 MATCH a*") == [b"0", [name.encode()]]
+    assert len(runner.do(f"{scan} 0 MATCH 7 COUNT 5000")[1]) == (1 if scan[0] == "S" else 2)
 
 
 def test_many_late_samples_let_the_server_shut_down(new_server):
@@ -276,6 +278,13 @@ MULTIPLYING = {
     "tdigest.merge": (["TDIGEST.CREATE s COMPRESSION 1000", ("TDIGEST.ADD", "s", *range(1000))], ("TDIGEST.MERGE", "s", 20000, *["s"] * 20000)),
     "pfadd": (["CONFIG SET hll-sparse-max-bytes 100000"], ("PFADD", "s", *range(8000), *range(8000), *range(8000))),
     "json.mset": (["JSON.SET s $ [1%s]" % (",0" * 10000)], ("JSON.MSET", *["s", "$[?(@>0)]", 1] * 2000)),
+    "json.get": (["JSON.SET s $ [1%s]" % (",0" * 2000)], ("JSON.GET", "s", "$[?count($[*]) < 0]")),
+    "json.del": (["JSON.SET s $ [1%s]" % (",0" * 2000)], ("JSON.DEL", "s", "$[?count($[*]) < 0]")),
+    "json.type": ([("JSON.SET", "s", "$", '["%s"]' % ("w" * 3000))], ("JSON.TYPE", "s", '$[?search(@, "w+[0-9]")]')),
+    "json.numincrby": (["JSON.SET s $ [1%s]" % (",0" * 50000)], ("JSON.NUMINCRBY", "s", "$[*]", 1)),
+    "argrep": ([("ARSET", "s", 0, "w" * 3000)], ("ARGREP", "s", "-", "+", "RE", "w+[0-9]")),
+    "cms.merge": (["CMS.INITBYDIM s 10000 5"], ("CMS.MERGE", "s", 1000, *["s"] * 1000, "WEIGHTS", *[1, -1] * 500)),
+    "command|list": ([], ("COMMAND", "LIST", "FILTERBY", "PATTERN", "[%s]" % ("x" * 200000))),
     "zintercard": ([("SADD", "s", "x" * 1000000), ("ZADD", "z", 1, "x" * 1000000)], ("ZINTERCARD", 20000, *["s", "z"] * 10000)),
     "zdiff": (["ZADD z " + " ".join(f"1 {i}" for i in range(200)), ("SADD", "s", "x" * 1000000)], ("ZDIFF", 20001, "s", *["z"] * 20000)),
     "xread": ([*FULL_NODE, ("XDEL", "s", *range(2, 1001))], ("XREAD", "STREAMS", *["s"] * 10000, *["1-0"] * 10000)),
@@ -301,8 +310,44 @@ def test_a_command_with_many_costly_arguments_becomes_busy(new_server, name):
     send_multiplying(new_server, name)[0].kill()
 
 
-def test_a_write_that_has_begun_runs_to_its_end_when_it_is_killed(new_server):
+@pytest.mark.parametrize("name", ["json.get", "json.del", "json.type", "argrep", "cms.merge"])
+def test_one_long_path_or_pattern_or_merge_can_be_killed(new_server, name):
+    _, runner, other = start(new_server, 1, **{"busy-reply-threshold": "1", "command-work-limit": "0"})
+    setup, command = MULTIPLYING[name]
+    before = runner.pipeline(*setup, "DUMP s")[-1]
+    wait_until(lambda: runner.send(*command) or kill_while_running(runner, other) == KILLED)
+    assert runner("DUMP", "s") == before
+
+
+def kill_while_running(runner, other, replies=None):
+    """Returns the runner's reply, and adds those of SCRIPT KILL to `replies`."""
+    while runner.is_silent(0.002):
+        (replies if replies is not None else set()).add(other("SCRIPT", "KILL").split()[0])
+    return runner.reply()
+
+
+SLOW_WRITE = ("ZUNIONSTORE", "result", 40, *["z"] * 40)
+
+
+@pytest.mark.parametrize("commands", [["GET a", SLOW_WRITE, "SET a 1"], [("EVAL", "return 1", 0), SLOW_WRITE, "PING"],
+                                      [("EVAL", "redis.call('SET', 'a', 1) return redis.call(unpack(ARGV))", 0, *SLOW_WRITE)]],
+                         ids=["after a read", "after a script", "in a script"])
+def test_a_transaction_with_only_writes_left_is_unkillable(new_server, shards, commands):
+    _, runner, other = start(new_server, shards, **{"busy-reply-threshold": "1"})
+    send_transaction(runner, *commands)
+    assert 20000 in kill_while_running(runner, other, replies := set())
+    assert replies - {"NOTBUSY"} == {"UNKILLABLE"}
+
+
+def test_a_transaction_can_be_killed_during_a_write_if_a_read_follows(new_server):
+    _, runner, other = start(new_server, 1, **{"busy-reply-threshold": "1"})
+    send_transaction(runner, SLOW_WRITE, "ZCARD z")
+    assert kill_while_running(runner, other, replies := set()) == [20000, KILLED]
+    assert replies - {"NOTBUSY"} == {"OK"}
+
+
+def test_a_write_that_has_begun_is_unkillable(new_server):
     _, runner, other = send_multiplying(new_server, "cms.incrby")
-    other("SCRIPT", "KILL")
+    assert other("SCRIPT", "KILL").split()[0] in ("UNKILLABLE", "NOTBUSY")
     assert len(replies := runner.reply()) == len(WIDE_ITEMS) and all(isinstance(reply, int) for reply in replies)
     assert runner.do("CMS.INFO s")[-1] == len(WIDE_ITEMS)

@@ -193,7 +193,8 @@ def test_arinfo_has_the_fields_of_redis(server):
 def test_a_search_has_limits(client):
     client("ARSET", "a", 0, "word1", "w" * 8000)
     assert client("ARGREP", "a", "-", "+", "RE", r"^\w+\d") == [0]
-    assert "too much backtracking" in client("ARGREP", "a", "-", "+", "GLOB", "*" + "w" * 4000 + "1")
+    assert client("ARGREP", "a", "-", "+", "GLOB", "*" + "w" * 4000 + "1") == []
+    assert "too much backtracking" in client("ARGREP", "a", "-", "+", "RE", r"w+\d")
     assert client("ARGREP", "a", "-", "+", *["MATCH", "x"] * 251) == Error("ERR too many predicates, maximum is 250")
     assert client("ARGREP", "a", "-", "+", "RE", "x" * 2049) == Error("ERR regular expression is too long, maximum is 2048 bytes")
 

@@ -9,10 +9,10 @@ Test(regex, steps_are_counted_over_all_start_positions) {
     struct regex *regex = regex_new(BYTES_LIT("[a-z]+[0-9]"), false, why);
     struct bytes text = BYTES_LIT("abcdefghij abcdefghij abcdefghij k1");
     uint64_t steps = 1000;
-    cr_assert(regex_search(regex, text, &steps));
+    cr_assert(regex_search(regex, text, &steps, BUDGET_UNLIMITED));
     cr_assert(steps > 0 && steps < 900);
     steps = 100;
-    cr_assert(!regex_search(regex, text, &steps));
+    cr_assert(!regex_search(regex, text, &steps, BUDGET_UNLIMITED));
     cr_assert_eq(steps, 0);
     regex_free(regex);
 }
@@ -41,7 +41,7 @@ Test(regex, failed_repetitions_and_long_lists_in_brackets_cost_steps) {
         struct regex *regex = regex_new_unicode(patterns[i], false, &(uint64_t){UINT64_MAX});
         uint64_t steps_left = 30000;
         cr_assert_not_null(regex);
-        cr_expect_not(regex_search(regex, buf_bytes(&text), &steps_left));
+        cr_expect_not(regex_search(regex, buf_bytes(&text), &steps_left, BUDGET_UNLIMITED));
         cr_expect_eq(steps_left == 0, i != 0, "pattern %zu", i);
         regex_free(regex);
     }
