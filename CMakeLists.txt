@@ -100,6 +100,7 @@ list(APPEND feature shards/gossip)
 add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
                                    shards/clients shards/replication core/script)
 add_layer(shards/route        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
+                                   shards/search
                                    shards/txn shards/scripting shards/clients shards/control shards/migration)
 add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery

@@ -248,8 +248,8 @@ static size_t skip_stars(struct bytes pattern, size_t at, struct budget *budget)
 bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flags flags,
                          struct budget *budget) {
     const bool nocase = flags == GLOB_NOCASE;
-    if (text.len == 0)
-        return pattern.len == 0;
+    if (text.len == 0 || budget_has_ended(budget))
+        return pattern.len == 0 && text.len == 0;
 
     size_t at = 0;      /* offset in the pattern */
     size_t done = 0;    /* bytes of the text that are matched */

@@ -182,6 +182,10 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
         fanout_keep(f, &f->parts[part], reply);
     if (f->pending != 0)
         return;
+    if (UNLIKELY(f->repeat != NULL) && f->repeat(shard, f)) {
+        fanout_free(f);
+        return;
+    }
     struct reply_source sources[SHARDS_MAX];
     for (unsigned i = 0; i < f->part_count; i++)
         sources[i] = (struct reply_source){f->parts[i].shard, f->parts[i].lsn};

@@ -14,6 +14,7 @@
 #include "shards/request/multi_batch.h"
 #include "shards/request/request_keys.h"
 #include "shards/route/plan.h"
+#include "shards/route/route_rounds.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
@@ -302,21 +303,28 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     command_keys_deinit(&p.keys);
 }
 
+static void start_again(struct shard *shard, struct txn_retry *retry) {
+    struct planned p;
+    find_needs(shard, &retry->deferred->request, &p);
+    p.needs.split = PLAN_ONE_SHARD;
+    shard_set_add_all(&p.needs.subscribers, &retry->subscribers);
+    p.shards = retry->shards;
+    p.random = &retry->random;
+    /* An attempt that has asked for shards gets a global transaction even if there is only one. Its handler would
+     * otherwise ask again. */
+    start(shard, &p, shard_set_is_empty(&p.shards) ? plan_choose(&p.needs).method : PLAN_GLOBAL);
+    command_keys_deinit(&p.keys);
+}
+
 void route_retry_due(struct shard *shard) {
     struct txn_retry *retry;
     while (UNLIKELY((retry = txn_retry_take_due(shard)) != NULL)) {
-        struct request *r = &retry->deferred->request;
-        struct planned p;
-        find_needs(shard, r, &p);
-        p.needs.split = PLAN_ONE_SHARD;
-        shard_set_add_all(&p.needs.subscribers, &retry->subscribers);
-        p.shards = retry->shards;
-        p.random = &retry->random;
+        const struct request *r = &retry->deferred->request;
         route_note_ordered(shard, r->to.conn);
-        /* An attempt that has asked for shards gets a global transaction even if there is only one. Its handler would
-         * otherwise ask again. */
-        start(shard, &p, shard_set_is_empty(&p.shards) ? plan_choose(&p.needs).method : PLAN_GLOBAL);
-        command_keys_deinit(&p.keys);
+        if (r->flags & REQUEST_IS_REPEATED)
+            route_rounds_send(shard, r, retry->round);
+        else
+            start_again(shard, retry);
         txn_retry_free(retry);
     }
 }

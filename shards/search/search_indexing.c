@@ -7,6 +7,7 @@
  *
  * Shard 0 of a primary decides that a TEMPORARY index has expired, because every query runs there too. It sends
  * FT.DROPINDEX through an internal connection, so that the drop is ordered, logged and replicated like a client's.
+ * If the gate closes between two rounds of the drop (route_rounds.h), it ends, and a later tick sends it again.
  * Indexes that are stale after a slot migration (migration_has_stale_indexes) are dropped in the same way, but their
  * keys are kept. */
 #include "shards/search/search_indexing.h"
@@ -141,6 +142,29 @@ static bool agree(void *ctx, enum search_question question, bool proposal) {
     return *verdict;
 }
 
+static const struct exec_round *find_round(void *ctx) {
+    const struct request *r = ((const struct shard *)ctx)->current; /* NULL while the AOF is loaded */
+    const struct fanout *fanout = r != NULL ? r->to.fanout : NULL;
+    return fanout != NULL && fanout->repeat != NULL ? &fanout->round : NULL;
+}
+
+struct slice_call {
+    struct task task;
+    void (*step)(void *arg, struct budget *budget);
+    void *arg;
+};
+
+static bool run_slice_call(ATTR_UNUSED struct shard *shard, struct task *task, struct budget *budget) {
+    const struct slice_call *call = CONTAINER_OF(task, struct slice_call, task);
+    call->step(call->arg, budget);
+    return false;
+}
+
+static void run_slice(void *shard, void (*step)(void *arg, struct budget *budget), void *arg) {
+    struct slice_call call = {{.step = run_slice_call, .task_class = TASK_CLASS_QUERY}, step, arg};
+    (void)task_try_now(shard, &call.task);
+}
+
 static void hold_writer(void *shard, struct link *writers) {
     writer_hold_add(shard, writers);
 }
@@ -251,9 +275,8 @@ static bool may_drop(const struct shard *shard, bool keeps_keys) {
 }
 
 /* True if the keys of an expired index may be deleted with it. The expiry counts as an FT.DROPINDEX by the index's
- * creator, with the permissions that this user has now. Logs a refusal. */
-static bool check_creator(struct shard *shard, const struct search_handle *handle) {
-    const struct search_schema *schema = search_index_schema(search_catalog_index(handle));
+ * creator, with the permissions that this user has now. */
+static bool is_creator_allowed(const struct shard *shard, const struct search_schema *schema) {
     struct bytes name = search_schema_creator(schema), argv[] = {BYTES_LIT("FT.DROPINDEX"), schema->name};
     const struct acl_user *user = name.len != 0 ? acl_users_find(shard->server->acl->users, name) : NULL;
     struct acl_call call = {command_find_name(BYTES_LIT("ft.dropindex")), COUNT_OF(argv), argv, 0,
@@ -261,6 +284,14 @@ static bool check_creator(struct shard *shard, const struct search_handle *handl
     bool is_allowed = user != NULL && user->is_on;
     for (unsigned i = 0; is_allowed && i < schema->prefix_count; i++)
         is_allowed = acl_may_use_prefix(user, &call, schema->prefixes[i], true);
+    return is_allowed;
+}
+
+/* Like is_creator_allowed, but logs a refusal. */
+static bool check_creator(struct shard *shard, const struct search_handle *handle) {
+    const struct search_schema *schema = search_index_schema(search_catalog_index(handle));
+    struct bytes name = search_schema_creator(schema);
+    bool is_allowed = is_creator_allowed(shard, schema);
     if (!is_allowed)
         logger_log(
             &shard->server->logger, LOGLEVEL_WARNING,
@@ -268,6 +299,18 @@ static bool check_creator(struct shard *shard, const struct search_handle *handl
             "enabled user who may delete them with FT.DROPINDEX.",
             SEARCH_SHOWN(schema->name), SEARCH_SHOWN(name));
     return is_allowed;
+}
+
+bool search_indexing_is_own_conn(const struct shard *shard, const struct conn *conn) {
+    return conn == shard->indexing->conn;
+}
+
+bool search_indexing_may_go_on(const struct shard *shard, uint64_t index_id) {
+    if (shard->engine.is_replica || !is_serving(shard) || !may_drop(shard, false) ||
+        !slot_check_has_all_keys(shard))
+        return false;
+    const struct search_definition *d = search_definitions_find_id(&shard->engine, index_id);
+    return d != NULL && is_creator_allowed(shard, search_index_schema(search_catalog_index(d->handle)));
 }
 
 static void send_drop(struct shard *shard, const struct search_handle *handle, bool keeps_keys) {
@@ -322,6 +365,8 @@ void search_indexing_init(struct shard *shard) {
         .may_use_prefix = may_use_prefix,
         .user_name = user_name,
         .agree = agree,
+        .find_round = find_round,
+        .run_slice = run_slice,
         .hold_writer = hold_writer,
         .release_writers = release_writers,
         .count_cursors = search_cursor_count,

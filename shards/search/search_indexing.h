@@ -17,6 +17,12 @@ void search_indexing_tick(struct shard *shard);
 /* Runs the event loop until the drops of expired indexes are done. Call at shutdown, on the shard's own thread. */
 void search_indexing_stop(struct shard *shard);
 
+/* True for the internal connection that drops expired indexes. */
+bool search_indexing_is_own_conn(const struct shard *shard, const struct conn *conn);
+
+/* True if the drop of an expired index may delete more keys now. On shard 0. */
+bool search_indexing_may_go_on(const struct shard *shard, uint64_t index_id);
+
 /* Tells shard 0 that a TEMPORARY index is in use, so that it does not expire. For a command that runs on this shard
  * only. */
 void search_indexing_report_use(struct shard *shard, const struct search_handle *handle);

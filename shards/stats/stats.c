@@ -182,8 +182,10 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
     if (!is_part)
         stats_add_to_histogram(shard->stats, command, ticks);
     if (!is_part || r->to.part == 0) { /* I1 */
-        command->calls++;
-        shard->stats->calls++;
+        if (!is_part || !(r->flags & REQUEST_IS_REPEATED)) {
+            command->calls++;
+            shard->stats->calls++;
+        }
         if (UNLIKELY(reply->errors != 0))
             error = stats_count_failed(shard, command, reply);
     }

@@ -128,6 +128,12 @@ void txn_retry(struct shard *shard, const struct request *request) {
 
 /* ---- on the coordinator ---- */
 
+void txn_retry_round(struct shard *shard, struct deferred *deferred, struct exec_round round) {
+    struct txn_retry *retry = mem_alloc(sizeof *retry);
+    *retry = (struct txn_retry){.message.run = on_retry, .deferred = deferred, .round = round};
+    shard_send(shard, shard->index, &retry->message);
+}
+
 /* Applies the permissions that the connection has now, which are none after CLIENT KILL. Returns false after replying
  * with the error. EXEC is not refused as a whole; each of its commands is checked when it runs. */
 static bool admit_user(struct shard *shard, struct request *r) {

@@ -28,10 +28,12 @@ enum { PATHS_BYTES_MAX = 128 << 10 };
 static void run(struct exec *x, bool (*change)(struct exec *x, struct buf *why)) {
     struct buf why = {0};
     bool is_replay = exec_is_replay(x);
+    size_t mark = x->out->buf->len;
     bool is_done = (is_replay || search_definitions_check_db(x->db, &why)) && change(x, &why);
-    if (is_done || is_replay) /* I2 */
+    bool has_replied = x->out->buf->len != mark; /* with exec_reply_round */
+    if ((is_done || is_replay) && !has_replied)  /* I2 */
         resp_ok(x->out);
-    else
+    else if (!has_replied)
         resp_error(x->out, buf_bytes(&why));
     buf_deinit(&why);
 }
@@ -294,9 +296,18 @@ static bool is_own_drop(const struct exec *x, const struct search_handle *handle
     return x->is_from_primary && x->argc == 4 && num_parse_uint(x->argv[3], &id) && id == handle->id;
 }
 
+static const struct exec_round *find_round(const struct exec *x) {
+    const struct engine_ops *ops = &x->engine->ops;
+    return ops->search != NULL && ops->search->find_round != NULL ? ops->search->find_round(ops->ctx) : NULL;
+}
+
+/* A later round finds the index by its ID, because the name or alias may belong to another index by then. */
 static bool drop(struct exec *x, struct buf *why) {
     bool is_old_form = x->command->id == COMMAND_FT_DROP;
-    struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
+    const struct exec_round *round = find_round(x);
+    struct search_definition *definition = round != NULL && round->subject != 0
+                                               ? search_definitions_find_id(x->engine, round->subject)
+                                               : search_definitions_resolve(x->engine, x->argv[1]);
     if (definition == NULL)
         return search_fail(why, "Unknown Index name");
     const struct search_schema *schema = definition->handle->schema;
@@ -313,7 +324,13 @@ static bool drop(struct exec *x, struct buf *why) {
     if (!check_access_on_all_shards(x, search_definitions_may_use(x, schema, deletes), why) ||
         (deletes && !search_definitions_check_node(x, why)))
         return false;
-    search_definitions_drop(x, definition, deletes);
+    if (!deletes || round == NULL || round->is_last) {
+        search_definitions_drop(x, definition, deletes);
+        return true;
+    }
+    definition->is_expiring |= is_own_drop(x, definition->handle);
+    exec_reply_round(x, definition->handle->id,
+                     search_deletion__run_round(x, definition->handle, round->subject == 0));
     return true;
 }
 

@@ -25,9 +25,6 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/exec/key_view.h"
-
-enum { DELETE_SCAN_KEYS = 256, DELETE_KEY_WORK = 1000 };
 
 /* ---- handles ---- */
 
@@ -208,80 +205,4 @@ void search_catalog_backlog_step(struct search_catalog *catalog, struct budget *
             link_step(catalog, &linking);
         work = SEARCH_KEY_WORK + budget_spent(&reading) + budget_spent(&linking);
     } while (search_catalog_has_backlog(catalog) && budget_spend(budget, work));
-}
-
-/* ---- deleting the documents ----
- *
- * FT.DROPINDEX with DD is one atomic write, so it can neither pause nor be killed. It reports its work with
- * exec_spend_unstoppable only so that the shard can enter the busy state. */
-
-static void delete_key(struct exec *x, struct bytes key) {
-    struct key_view kv;
-    exec_spend_unstoppable(x, DELETE_KEY_WORK);
-    if (!key_open_write_db(x, 0, key, &kv))
-        return;
-    key_delete(&kv);
-    effect_put_del(&kv);
-    exec_event(&kv, EVENT_GENERIC, "del");
-}
-
-struct deletion {
-    const struct search_handle *handle;
-    struct DYNARRAY(struct bytes) keys; /* the names point into `names` */
-    struct arena names;
-};
-
-static void delete_if_accepted(struct exec *x, const struct search_handle *handle, struct bytes key) {
-    exec_spend_unstoppable(x, BUDGET_ALLOWANCE); /* the cost of a FILTER is unknown */
-    if (search_index_accepts(handle->index, key, search_catalog_find_document(x->engine, key)))
-        delete_key(x, key);
-}
-
-static void collect_key(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
-    struct deletion *deletion = ctx;
-    if (!search_schema_has_prefix_of(deletion->handle->schema, entry_key(e)))
-        return;
-    DYNARRAY_PUSH(&deletion->keys, arena_copy(&deletion->names, entry_key(e)));
-}
-
-static void delete_unscanned(struct exec *x, const struct search_handle *handle, uint64_t position) {
-    const struct keyspace *ks = engine_find_db(x->engine, 0);
-    struct deletion deletion = {.handle = handle};
-    while (ks != NULL && position != KEYSPACE_POSITION_END) {
-        position =
-            keyspace_scan(ks, position, DELETE_SCAN_KEYS, (struct keyspace_visitor){collect_key, &deletion});
-        for (size_t i = 0; i < deletion.keys.count; i++)
-            delete_if_accepted(x, handle, deletion.keys.items[i]);
-        deletion.keys.count = 0;
-        arena_clear(&deletion.names);
-        exec_spend_unstoppable(x, DELETE_SCAN_KEYS * SEARCH_KEY_WORK);
-    }
-    DYNARRAY_DEINIT(&deletion.keys);
-    arena_deinit(&deletion.names);
-}
-
-/* The index is not brought up to date first, which could take far longer than the deletion. Instead, each key that
- * the index may be wrong about (I1) is tested with search_index_accepts. */
-void search_catalog__delete_documents(struct exec *x, struct search_handle *handle) {
-    uint64_t position = handle->scan != NULL ? handle->scan->position : KEYSPACE_POSITION_END;
-    const struct search_changes *changes = &handle->changes;
-    struct bytes key;
-    bool may_be_wrong = search_changes__are_pending(handle) ||
-                        search_index_find_due(handle->index, exec_local_ms(x->engine), &key);
-    search_catalog_hold(handle);
-    search_catalog__retire(handle, SEARCH_CATALOG_DROPPED); /* so that the deletions are not recorded */
-    for (uint32_t number = 0; number < search_index_number_end(handle->index); number++) {
-        key = search_index_key(handle->index, number);
-        if (key.ptr != NULL && may_be_wrong)
-            delete_if_accepted(x, handle, key);
-        else if (key.ptr != NULL)
-            delete_key(x, key);
-    }
-    if (changes->reading != NULL)
-        delete_if_accepted(x, handle, search_change_key(changes->reading));
-    for (struct hashtable_node *n = hashtable_first(&changes->table); n;
-         n = hashtable_next(&changes->table, n))
-        delete_if_accepted(x, handle, search_change_key(CONTAINER_OF(n, struct search_change, node)));
-    delete_unscanned(x, handle, position);
-    search_catalog_release(handle);
 }

@@ -52,6 +52,14 @@ struct search_changes {
     struct link writers;  /* see search_catalog_ops.hold_writer */
 };
 
+/* The progress of FT.DROPINDEX with DD (search_deletion.c). Any values are safe, so an abandoned command may leave them. */
+struct search_deletion {
+    uint32_t number;      /* the document number that was visited last */
+    bool was_behind;      /* the previous round has left too many keys for the last one */
+    uint64_t left_before; /* the keys that were left before the previous round */
+    int64_t extra_work;   /* what each round does beyond its slice, to keep up with writers */
+};
+
 struct search_handle {
     struct search_catalog *catalog;
     struct search_schema *schema;
@@ -66,6 +74,7 @@ struct search_handle {
     size_t bytes;              /* the handle's share of engine_indexes.bytes */
     struct link link;          /* in the catalog's `linking` or `dropped`, or in none */
     struct search_changes changes;
+    struct search_deletion deletion;
     struct search_prefix {
         struct hashtable_node node;
         struct search_handle *handle;
@@ -128,9 +137,6 @@ struct search_document search_catalog__find_document(const struct engine *engine
  * because clients derive the names of new keys from it. It does not fall during the scan after FT.ALTER. */
 uint64_t search_catalog__count_documents(const struct search_handle *handle);
 
-/* Deletes the keys that the index would hold after catching up, with effects and events, and retires the handle. */
-void search_catalog__delete_documents(struct exec *x, struct search_handle *handle);
-
 /* Implements engine_index_ops.free_step: frees a part of a dropped handle, or else the document of an evicted key. */
 void search_catalog__free_step(struct search_catalog *catalog, struct budget *budget);
 
@@ -190,5 +196,17 @@ void search_scan__join(struct search_handle *handle);
  * handle has no scan. */
 void search_scan__leave(struct search_handle *handle);
 
+/* Moves the handle's scan forward to `position`. The caller knows that the index covers none of the keys in between. */
+void search_scan__skip_to(struct search_handle *handle, uint64_t position);
+
 /* Advances the handle's scan, under the conditions of search_catalog_catch_up. Returns false if maxmemory pauses it. */
 bool search_scan__step(struct search_handle *handle, struct budget *budget);
+
+/* ---- search_deletion.c ---- */
+
+/* Deletes keys of the index for one slice, with effects and events, under the conditions of search_catalog_catch_up.
+ * Returns true if so few are left that search_deletion__finish is short. */
+bool search_deletion__run_round(struct exec *x, struct search_handle *handle, bool is_first);
+
+/* Deletes all keys that the index would hold after catching up, with effects and events, and retires the handle. */
+void search_deletion__finish(struct exec *x, struct search_handle *handle);

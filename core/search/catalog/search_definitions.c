@@ -93,11 +93,16 @@ bool search_catalog_has_id(const struct engine *engine, uint64_t id) {
     return engine->indexes.count != 0 && hashtable_find(&engine->indexes.catalog->by_id, id) != NULL;
 }
 
-void search_catalog_note_used(struct engine *engine, uint64_t id) {
+struct search_definition *search_definitions_find_id(const struct engine *engine, uint64_t id) {
     struct hashtable_node *node =
         engine->indexes.count != 0 ? hashtable_find(&engine->indexes.catalog->by_id, id) : NULL;
-    if (node != NULL)
-        CONTAINER_OF(node, struct search_definition, id_node)->use_count++;
+    return node != NULL ? CONTAINER_OF(node, struct search_definition, id_node) : NULL;
+}
+
+void search_catalog_note_used(struct engine *engine, uint64_t id) {
+    struct search_definition *definition = search_definitions_find_id(engine, id);
+    if (definition != NULL)
+        definition->use_count++;
 }
 
 /* Implements engine_index_ops.defrag_step. Returns true at the end of a pass over all indexes. */
@@ -165,7 +170,7 @@ void search_definitions_drop(struct exec *x, struct search_definition *definitio
     struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), handle->schema->name, BYTES_LIT("_FORCEKEEPDOCS")};
     effect_put_global(x, COUNT_OF(argv), argv);
     if (deletes_documents)
-        search_catalog__delete_documents(x, handle);
+        search_deletion__finish(x, handle);
     else
         search_catalog__retire(handle, SEARCH_CATALOG_DROPPED);
 }
@@ -337,7 +342,8 @@ struct search_definition *search_definitions_take_turn(struct engine *engine) {
 bool search_definitions_has_expired(struct search_definition *definition, int64_t now_ms,
                                     int64_t counts_from_ms) {
     int64_t idle_ms_max = definition->handle->schema->idle_ms_max;
-    if (definition->noticed_use_count != definition->use_count)
+    definition->is_expiring &= now_ms != counts_from_ms;
+    if (definition->noticed_use_count != definition->use_count && !definition->is_expiring)
         definition->noticed_use_ms = now_ms;
     definition->noticed_use_count = definition->use_count;
     return idle_ms_max != 0 && now_ms - definition->noticed_use_ms >= idle_ms_max &&

@@ -15,21 +15,36 @@ static struct search_handle *first_member(const struct search_scan *scan) {
     return LINK_FIRST(struct search_handle, &scan->members, in_scan);
 }
 
+static struct search_scan *new_scan(struct search_catalog *catalog) {
+    struct search_scan *scan = mem_zalloc(sizeof *scan);
+    link_init_head(&scan->members);
+    link_init_head(&scan->found);
+    link_push_back(&catalog->scans, &scan->link);
+    return scan;
+}
+
+static void add_member(struct search_scan *scan, struct search_handle *handle) {
+    link_push_back(&scan->members, &handle->in_scan);
+    handle->scan = scan;
+    handle->catalog->engine->indexes.scanning_count++; /* I1 */
+}
+
 /* Only the last scan of the list is considered. A scan that has not begun is there, unless search_catalog_scan_step
  * has rotated the list since. */
 void search_scan__join(struct search_handle *handle) {
     struct link *scans = &handle->catalog->scans;
     struct search_scan *scan =
         link_is_empty(scans) ? NULL : CONTAINER_OF(scans->prev, struct search_scan, link);
-    if (scan == NULL || scan->position != 0) {
-        scan = mem_zalloc(sizeof *scan);
-        link_init_head(&scan->members);
-        link_init_head(&scan->found);
-        link_push_back(scans, &scan->link);
-    }
-    link_push_back(&scan->members, &handle->in_scan);
-    handle->scan = scan;
-    handle->catalog->engine->indexes.scanning_count++; /* I1 */
+    add_member(scan != NULL && scan->position == 0 ? scan : new_scan(handle->catalog), handle);
+}
+
+/* The handle gets a scan of its own, because other members still need those keys. */
+void search_scan__skip_to(struct search_handle *handle, uint64_t position) {
+    search_scan__leave(handle);
+    if (position == KEYSPACE_POSITION_END)
+        return;
+    add_member(new_scan(handle->catalog), handle);
+    handle->scan->position = position;
 }
 
 void search_scan__leave(struct search_handle *handle) {

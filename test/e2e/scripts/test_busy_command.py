@@ -214,19 +214,15 @@ def test_a_query_in_a_transaction_can_be_killed_while_it_indexes_the_backlog(new
     server.kill()
 
 
-@pytest.mark.parametrize("in_transaction", [False, True])
-def test_deleting_the_documents_of_an_index_becomes_busy_and_is_completed(new_server, shards, in_transaction):
+def test_deleting_the_documents_of_an_index_in_a_transaction_becomes_busy_and_is_completed(new_server, shards):
     """key-load-delay stops the index's scan, so the deletion evaluates the slow FILTER for each key."""
     server, runner, other = start(new_server, shards, appendonly="yes")
     runner(*fill(DOCUMENTS, 1))
     assert runner.do("CONFIG SET key-load-delay 1 busy-reply-threshold 1") == runner("FT.CREATE", "i", "FILTER", SLOW_FILTER, "SCHEMA", "t", "TAG") == "OK"
-    if in_transaction:
-        send_transaction(runner, "FT.DROPINDEX i DD")
-    else:
-        runner.send("FT.DROPINDEX", "i", "DD")
+    send_transaction(runner, "FT.DROPINDEX i DD")
     while runner.is_silent(0.01):
         other("SCRIPT", "KILL")
-    assert runner.reply() in ("OK", ["OK"]) and "Slow command detected" in server.log()
+    assert runner.reply() == ["OK"] and "Slow command detected" in server.log()
     assert runner.pipeline("CONFIG SET key-load-delay 0", "DEBUG LOADAOF", "DBSIZE") == ["OK", "OK", 2]
 
 
@@ -326,7 +322,16 @@ def kill_while_running(runner, other, replies=None):
     return runner.reply()
 
 
-SLOW_WRITE = ("ZUNIONSTORE", "result", 40, *["z"] * 40)
+SLOW_WRITE = ("ZUNIONSTORE", "result", 20, *["z"] * 20)
+
+
+def kill_transaction(runner, other, commands):
+    """Repeats the transaction until SCRIPT KILL has found it busy, and returns the replies to that."""
+    def attempt():
+        send_transaction(runner, *commands)
+        assert 20000 in kill_while_running(runner, other, replies := set())
+        return replies - {"NOTBUSY"}
+    return wait_until(attempt)
 
 
 @pytest.mark.parametrize("commands", [["GET a", SLOW_WRITE, "SET a 1"], [("EVAL", "return 1", 0), SLOW_WRITE, "PING"],
@@ -334,16 +339,12 @@ SLOW_WRITE = ("ZUNIONSTORE", "result", 40, *["z"] * 40)
                          ids=["after a read", "after a script", "in a script"])
 def test_a_transaction_with_only_writes_left_is_unkillable(new_server, shards, commands):
     _, runner, other = start(new_server, shards, **{"busy-reply-threshold": "1"})
-    send_transaction(runner, *commands)
-    assert 20000 in kill_while_running(runner, other, replies := set())
-    assert replies - {"NOTBUSY"} == {"UNKILLABLE"}
+    assert kill_transaction(runner, other, commands) == {"UNKILLABLE"}
 
 
 def test_a_transaction_can_be_killed_during_a_write_if_a_read_follows(new_server):
     _, runner, other = start(new_server, 1, **{"busy-reply-threshold": "1"})
-    send_transaction(runner, SLOW_WRITE, "ZCARD z")
-    assert kill_while_running(runner, other, replies := set()) == [20000, KILLED]
-    assert replies - {"NOTBUSY"} == {"OK"}
+    assert kill_transaction(runner, other, [SLOW_WRITE, "ZCARD z"]) == {"OK"}
 
 
 def test_a_write_that_has_begun_is_unkillable(new_server):

@@ -1,0 +1,174 @@
+/* search_deletion.c: deletes the keys that an index covers, for FT.DROPINDEX with DD.
+ *
+ * The keys go first and the index last. While many are left, each round of the command (struct exec_round) deletes
+ * some, and the index stays an ordinary one that follows its keys. The last round deletes the few that remain and drops
+ * the index, as one write. Inside a transaction or script, there is only that round.
+ *
+ * So no key is deleted after the index has gone, and nothing has to be saved about a deletion in progress. After a
+ * crash, a failover or an error, the index still covers the remaining keys, and the command can be repeated.
+ *
+ * A key that is written meanwhile is indexed and deleted like any other. If writers add keys faster than the rounds
+ * delete them, the rounds become longer, so that the command ends. */
+#include "core/search/catalog/search_catalog_internal.h"
+
+#include "core/base/min_max.h"
+#include "core/exec/key_view.h"
+
+enum {
+    DELETE_SCAN_KEYS = 16,
+    DELETE_KEY_WORK = 1000,
+    DELETE_NUMBER_WORK = 4, /* for looking at one document number */
+    LAST_ROUND_KEYS = 128,  /* the most keys of one shard that are left for the last round */
+    EXTRA_WORK_MAX = BUDGET_ALLOWANCE << 10,
+};
+
+struct deletion {
+    struct exec *x;
+    struct search_handle *handle;
+    struct budget *budget;              /* of the slice; NULL in the last round, which cannot pause */
+    struct DYNARRAY(struct bytes) keys; /* a batch of unscanned keys; the names point into `names` */
+    struct arena names;
+    bool is_stuck; /* a document has no key that could be deleted, so further rounds would not end */
+};
+
+static void charge_deletion(const struct deletion *d, int64_t work) {
+    if (d->budget != NULL)
+        budget_charge(d->budget, work);
+    else
+        exec_spend_unstoppable(d->x, work);
+}
+
+static bool delete_key(const struct deletion *d, struct bytes key) {
+    struct key_view kv;
+    charge_deletion(d, DELETE_KEY_WORK);
+    if (!key_open_write_db(d->x, 0, key, &kv))
+        return false;
+    key_delete(&kv);
+    effect_put_del(&kv);
+    exec_event(&kv, EVENT_GENERIC, "del");
+    return true;
+}
+
+static void delete_if_accepted(const struct deletion *d, struct bytes key) {
+    charge_deletion(d, BUDGET_ALLOWANCE); /* the cost of a FILTER is unknown */
+    if (search_index_accepts(d->handle->index, key, search_catalog_find_document(d->x->engine, key)))
+        (void)delete_key(d, key);
+}
+
+static void collect_key(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    struct deletion *d = ctx;
+    if (search_schema_has_prefix_of(d->handle->schema, entry_key(e)))
+        DYNARRAY_PUSH(&d->keys, arena_copy(&d->names, entry_key(e)));
+}
+
+/* Deletes the documents among a batch of keys that the index has not read. Returns the next position. */
+static uint64_t delete_unscanned(struct deletion *d, uint64_t position) {
+    const struct keyspace *ks = engine_find_db(d->x->engine, 0);
+    if (ks == NULL || position == KEYSPACE_POSITION_END)
+        return KEYSPACE_POSITION_END;
+    position = keyspace_scan(ks, position, DELETE_SCAN_KEYS, (struct keyspace_visitor){collect_key, d});
+    for (size_t i = 0; i < d->keys.count; i++)
+        delete_if_accepted(d, d->keys.items[i]);
+    d->keys.count = 0;
+    arena_clear(&d->names);
+    charge_deletion(d, DELETE_SCAN_KEYS * SEARCH_KEY_WORK);
+    return position;
+}
+
+static void deletion_deinit(struct deletion *d) {
+    DYNARRAY_DEINIT(&d->keys);
+    arena_deinit(&d->names);
+}
+
+/* ---- the rounds before the last ---- */
+
+/* The number of keys that the last round would have to look at. */
+static uint64_t count_left(const struct search_handle *handle) {
+    const struct keyspace *ks = engine_find_db(handle->catalog->engine, 0);
+    return search_index_info(handle->index).documents + handle->changes.table.count +
+           (handle->scan != NULL && ks != NULL ? keyspace_count(ks) : 0);
+}
+
+/* Deletes the key of one document. The index must agree with the keys. The numbers are visited downwards, so that the
+ * last round finds the remaining documents soon. */
+static void delete_next_document(struct deletion *d) {
+    const struct search_index *index = d->handle->index;
+    uint32_t *number = &d->handle->deletion.number;
+    struct bytes key;
+    do {
+        if (*number == 0 || *number > search_index_number_end(index))
+            *number = search_index_number_end(index);
+        if (*number == 0)
+            return;
+        key = search_index_key(index, --*number);
+    } while (key.ptr == NULL && budget_spend(d->budget, DELETE_NUMBER_WORK));
+    d->is_stuck = key.ptr != NULL && !delete_key(d, key);
+}
+
+static bool is_ready_for_last_round(const struct deletion *d) {
+    return d->is_stuck || count_left(d->handle) <= LAST_ROUND_KEYS;
+}
+
+static void delete_slice(void *deletion, struct budget *budget) {
+    struct deletion *d = deletion;
+    struct search_handle *handle = d->handle;
+    d->budget = budget;
+    while (budget_has_left(budget) && !is_ready_for_last_round(d)) {
+        if (handle->scan != NULL)
+            search_scan__skip_to(handle, delete_unscanned(d, handle->scan->position));
+        else if (search_changes__catch_up(handle, budget))
+            delete_next_document(d);
+    }
+}
+
+/* A shard may have no time left for a slice in this iteration. The extra work then still makes progress. */
+bool search_deletion__run_round(struct exec *x, struct search_handle *handle, bool is_first) {
+    const struct engine_ops *ops = &x->engine->ops;
+    struct search_deletion *state = &handle->deletion;
+    struct deletion d = {.x = x, .handle = handle};
+    uint64_t left = handle->scan == NULL ? count_left(handle) : UINT64_MAX;
+    if (is_first)
+        state->extra_work = 0;
+    else if (left > state->left_before && state->was_behind)
+        state->extra_work = CLAMP(2 * state->extra_work, BUDGET_ALLOWANCE, EXTRA_WORK_MAX);
+    state->left_before = left;
+    ops->search->run_slice(ops->ctx, delete_slice, &d);
+    delete_slice(&d, BUDGET_FIXED(1 + state->extra_work));
+    state->was_behind = !is_ready_for_last_round(&d);
+    deletion_deinit(&d);
+    return !state->was_behind;
+}
+
+/* ---- the last round ---- */
+
+/* The index is not brought up to date first, which could take far longer than the deletion. Instead, each key that
+ * the index may be wrong about (I1 of search_catalog.c) is tested with search_index_accepts. */
+void search_deletion__finish(struct exec *x, struct search_handle *handle) {
+    uint64_t position = handle->scan != NULL ? handle->scan->position : KEYSPACE_POSITION_END;
+    const struct search_changes *changes = &handle->changes;
+    struct deletion d = {.x = x, .handle = handle};
+    struct bytes key;
+    bool may_be_wrong = search_changes__are_pending(handle) ||
+                        search_index_find_due(handle->index, exec_local_ms(x->engine), &key);
+    /* A paused update may have a record that is not counted yet. */
+    uint64_t left = search_index_info(handle->index).documents + search_index_is_updating(handle->index);
+    search_catalog_hold(handle);
+    search_catalog__retire(handle, SEARCH_CATALOG_DROPPED); /* so that the deletions are not recorded */
+    for (uint32_t number = 0; left != 0 && number < search_index_number_end(handle->index); number++) {
+        key = search_index_key(handle->index, number);
+        left -= key.ptr != NULL;
+        if (key.ptr != NULL && may_be_wrong)
+            delete_if_accepted(&d, key);
+        else if (key.ptr != NULL)
+            (void)delete_key(&d, key);
+    }
+    if (changes->reading != NULL)
+        delete_if_accepted(&d, search_change_key(changes->reading));
+    for (struct hashtable_node *n = hashtable_first(&changes->table); n;
+         n = hashtable_next(&changes->table, n))
+        delete_if_accepted(&d, search_change_key(CONTAINER_OF(n, struct search_change, node)));
+    while (position != KEYSPACE_POSITION_END)
+        position = delete_unscanned(&d, position);
+    deletion_deinit(&d);
+    search_catalog_release(handle);
+}

@@ -1,0 +1,121 @@
+"""FT.DROPINDEX DD and the expiry of a TEMPORARY index delete keys in rounds, and drop the index last (ADR 186)."""
+
+import pytest
+
+from support.replication import DEBUG, wait_for_replicas
+from support.search_catalog import index_info, run
+from support.wait import wait_for_info, wait_until
+
+DOCUMENTS = 6000
+FILL = ("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 't', 'a') end", 0)
+ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "hz": 100}
+
+
+@pytest.fixture(params=[1, 3])
+def server(request, new_server):
+    return new_server(shards=request.param, args=ARGS | {"appendonly": "yes"})
+
+
+def fill(client, options=""):
+    run(client, (*FILL, DOCUMENTS), f"FT.CREATE idx {options} PREFIX 1 doc: SCHEMA t TAG")
+
+
+def pause_in_the_middle(client):
+    """Pauses writes when only some documents have been deleted, and returns how many are left."""
+    while (left := client.pipeline("CLIENT PAUSE 100000 WRITE", "DBSIZE")[1]) == DOCUMENTS:
+        client("CLIENT", "UNPAUSE")
+    assert left > 500, "the keys were deleted in one step"
+    return left
+
+
+def begin_drop(server, name="idx"):
+    runner, admin = server.client(), server.client()
+    runner.send("FT.DROPINDEX", name, "DD")
+    return runner, admin, pause_in_the_middle(admin)
+
+
+def count_found(client, name="idx"):
+    return client("FT.SEARCH", name, "*", "LIMIT", 0, 0)[0]
+
+
+@pytest.mark.parametrize("is_scanned", [False, True])
+def test_others_are_served_and_the_index_goes_last(server, new_server, is_scanned):
+    client, replica = server.client(), new_server(shards=2, args=ARGS).client()
+    replica("REPLICAOF", "127.0.0.1", server.port)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    run(client, f"CONFIG SET key-load-delay {int(not is_scanned)}")  # stops the scans
+    fill(client)
+    run(client, "FT.CREATE all SCHEMA t TAG")
+    assert not is_scanned or index_info(client)
+    runner, admin, left = begin_drop(server)
+    assert admin.pipeline("FT._LIST", "DBSIZE") == [["idx", "all"], left] and runner.is_silent(0.01)
+    run(admin, "CLIENT UNPAUSE", "HSET other t a", "SET doc:string a")
+    assert runner.reply() == "OK"
+    run(runner, "HSET doc:1 t back", "CONFIG SET key-load-delay 0")
+    assert index_info(client, "all") and count_found(client, "all") == 2
+    assert "cmdstat_ft.dropindex:calls=1," in client("INFO", "commandstats").decode()
+    wait_for_replicas(client)
+    run(client, "DEBUG LOADAOF")
+    for node in client, replica:
+        assert node("FT._LIST") == ["all"] and sorted(node("KEYS", "*")) == [b"doc:1", b"doc:string", b"other"]
+
+
+def test_after_a_crash_the_index_covers_the_remaining_keys(server):
+    fill(server.client())
+    left = begin_drop(server)[2]
+    server.kill()
+    client = server.start().client()
+    assert index_info(client) and count_found(client) == client("DBSIZE") == left
+    assert client.pipeline("FT.DROPINDEX idx DD", "DBSIZE") == ["OK", 0]
+
+
+@pytest.mark.parametrize("change, error", [("REPLICAOF 127.0.0.1 1", "READONLY"), ("ACL SETUSER default resetkeys %R~*", "NOPERM")])
+def test_the_deletion_ends_when_it_is_no_longer_allowed(server, change, error):
+    fill(server.client())
+    runner, admin, left = begin_drop(server)
+    run(admin, change, "CLIENT UNPAUSE")
+    assert runner.reply().code == error
+    assert index_info(admin) and count_found(admin) == admin("DBSIZE") == left
+
+
+def test_an_alias_that_moves_does_not_redirect_the_deletion(server):
+    client = server.client()
+    fill(client)
+    run(client, "FT.ALIASADD alias idx", "FT.CREATE new PREFIX 1 new: SCHEMA t TAG")
+    runner, admin, _ = begin_drop(server, "alias")
+    run(admin, "CLIENT UNPAUSE", "FT.ALIASUPDATE alias new", "HSET new:1 t a")
+    assert runner.reply() == "OK" and client.pipeline("FT._LIST", "KEYS *") == [["new"], [b"new:1"]]
+
+
+def test_the_deletion_ends_although_a_client_keeps_adding_keys(server):
+    writer = server.client()
+    fill(writer)
+    runner, admin, _ = begin_drop(server)
+    admin("CLIENT", "UNPAUSE")
+    for batch in range(2000):
+        if writer.pipeline(*[("HSET", f"doc:{batch}:{i}", "t", "a") for i in range(200)], "FT._LIST")[-1] == []:
+            break
+    run(writer, "HSET doc:1 t kept")
+    assert writer("FT._LIST") == [] and runner.reply() == "OK"
+    assert writer("EXISTS", "doc:1", "doc:2") == 1 and writer("DBSIZE") <= 201
+
+
+def test_an_expiry_is_sliced_and_a_query_does_not_cancel_it(server):
+    client = server.client()
+    fill(client, "TEMPORARY 1")
+    left = pause_in_the_middle(client)
+    assert index_info(client) and count_found(client) == client("DBSIZE") == left
+    client("CLIENT", "UNPAUSE")
+    wait_until(lambda: client.pipeline("FT.INFO idx", "FT._LIST")[1] == [])
+    assert client("DBSIZE") == 0
+
+
+def test_an_expiry_stops_deleting_when_its_creator_may_no_longer(new_server):
+    server = new_server(shards=2, args=ARGS)
+    admin, user = server.client(), server.client()
+    run(user, "ACL SETUSER u on nopass ~* +@all", "AUTH u x")
+    fill(user, "TEMPORARY 1")
+    left = pause_in_the_middle(admin)
+    run(admin, "ACL SETUSER u -ft.dropindex", "CLIENT UNPAUSE")
+    wait_until(lambda: admin("FT._LIST") == [])
+    assert admin("DBSIZE") == left
