@@ -207,9 +207,9 @@ static size_t find_literal_segment(const struct glob_segment *s, struct bytes te
 
 /* The place to which the matcher returns after a mismatch. */
 struct glob_retry {
-    size_t at;         /* the pattern offset after the last '*'; SIZE_MAX: a mismatch is final */
-    size_t done;       /* the text offset at which that '*' currently ends */
-    int64_t work_left; /* until skip_to_segment is called */
+    size_t at;                  /* the pattern offset after the last '*'; SIZE_MAX: a mismatch is final */
+    size_t done;                /* the text offset at which that '*' currently ends */
+    struct budget backtracking; /* skip_to_segment is called when this ends */
 };
 
 /* Advances retry->done to the only offset at which the segment at retry->at has to be tried, and makes the next
@@ -217,7 +217,7 @@ struct glob_retry {
 ATTR_NOINLINE static bool skip_to_segment(struct bytes pattern, struct bytes text, bool nocase,
                                           struct glob_retry *retry, struct budget *budget) {
     struct glob_segment s = read_segment(pattern, retry->at, nocase, text.len - retry->done);
-    retry->work_left = INT64_MAX;
+    retry->backtracking = budget_fixed(INT64_MAX);
     if (!budget_spend(budget, (int64_t)(s.end - s.begin)) || s.count > text.len - retry->done)
         return false;
     if (!is_linear_segment(&s))
@@ -258,7 +258,7 @@ bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flag
     while (done < text.len) {
         if (at < pattern.len && pattern.ptr[at] == '*') {
             at = skip_stars(pattern, at, budget);
-            retry = (struct glob_retry){at, done, RETRY_WORK_MAX};
+            retry = (struct glob_retry){at, done, budget_fixed(RETRY_WORK_MAX)};
             if (at == pattern.len)
                 return true;
             if (++stars > GLOB_STARS_MAX)
@@ -278,8 +278,8 @@ bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flag
             return false;
         at = retry.at;
         retry.done++;
-        retry.work_left -= (int64_t)(next - at);
-        if (UNLIKELY(retry.work_left < 0) && !skip_to_segment(pattern, text, nocase, &retry, budget))
+        if (!budget_spend(&retry.backtracking, (int64_t)(next - at)) &&
+            !skip_to_segment(pattern, text, nocase, &retry, budget))
             return false;
         done = retry.done;
     }

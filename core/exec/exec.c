@@ -73,13 +73,13 @@ void exec__renew_unstoppable(struct exec *x) {
     exec_init_work(&x->engine->work);
 }
 
-int64_t engine_work_max(const struct engine *e) {
+int64_t exec_engine_work_max(const struct engine *e) {
     int64_t limit_ms = config_scripts(e->config)->command_work_limit;
     return limit_ms == 0 ? EXEC_WORK_UNLIMITED : limit_ms * NS_PER_MS;
 }
 
 int64_t exec_work_max(const struct exec *x) {
-    return exec_is_replay(x) ? EXEC_WORK_UNLIMITED : engine_work_max(x->engine);
+    return exec_is_replay(x) ? EXEC_WORK_UNLIMITED : exec_engine_work_max(x->engine);
 }
 
 /* Cleans up after a handler that has checked in or lost its reply. The reply begins at offset `mark` of the buffer. */

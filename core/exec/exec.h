@@ -481,8 +481,8 @@ bool exec_check_in(struct exec *x, bool may_stop);
 #define EXEC_WORK_UNLIMITED (INT64_MAX / 4)
 int64_t exec_work_max(const struct exec *x);
 
-/* The same limit, for a client's work outside a handler. */
-int64_t engine_work_max(const struct engine *e);
+/* Like exec_work_max, for a client's work outside a handler. */
+int64_t exec_engine_work_max(const struct engine *e);
 
 /* Gives `work` a fresh budget. engine_init calls it. */
 void exec_init_work(struct engine_work *work);

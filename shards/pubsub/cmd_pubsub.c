@@ -255,13 +255,12 @@ struct channels_result {
 enum { CHANNEL_MATCH_WORK = 1024, CHANNEL_BYTE_WORK = 16 };
 
 /* Matches the name of a topic. A match may read the whole pattern, however short the name is. So the work beyond what
- * the name justifies counts towards *work_left, which becomes negative when it is used up. */
-static bool match_topic(struct bytes pattern, struct bytes name, int64_t *work_left) {
+ * the name justifies is spent from `limit`, which is a fixed budget. */
+static bool match_topic(struct bytes pattern, struct bytes name, struct budget *limit) {
     int64_t justified = CHANNEL_MATCH_WORK + CHANNEL_BYTE_WORK * (int64_t)name.len;
-    struct budget budget = budget_fixed(*work_left + justified);
+    struct budget budget = budget_fixed(budget_allowance(limit) + justified);
     bool is_match = glob_match_spending(pattern, name, GLOB_CASE, &budget);
-    *work_left = budget_has_ended(&budget) ? -1 : MIN_OF(*work_left, budget_allowance(&budget));
-    return is_match;
+    return budget_spend(limit, MAX_OF(budget_spent(&budget) - justified, 0)) && is_match;
 }
 
 /* Counts the topics that match `pattern` (NULL: all), and writes their names to `out` unless it is NULL. One shard
@@ -274,20 +273,20 @@ static size_t report_topics(struct shard *shard, const struct request *r, enum t
     struct pubsub *pubsub = shard->pubsub;
     const struct link *all = port_request_is(r) ? &pubsub->of[kind].all : &pubsub->home[kind].all;
     size_t count = 0;
-    int64_t work_left = engine_work_max(&shard->engine);
+    struct budget limit = budget_fixed(exec_engine_work_max(&shard->engine));
     pthread_mutex_lock(&pubsub->home_mutex);
     LINK_FOR_EACH (const struct topic, topic, all, link) {
-        if (work_left < 0)
+        if (budget_has_ended(&limit))
             break;
         if ((port_request_is(r) && topic->count == 0) ||
-            (pattern != NULL && !match_topic(*pattern, topic_name(topic), &work_left)))
+            (pattern != NULL && !match_topic(*pattern, topic_name(topic), &limit)))
             continue;
         if (out != NULL)
             resp_bulk(out, topic_name(topic));
         count++;
     }
     pthread_mutex_unlock(&pubsub->home_mutex);
-    return work_left >= 0 ? count : SIZE_MAX;
+    return budget_has_ended(&limit) ? SIZE_MAX : count;
 }
 
 static void channels_collect(struct shard *shard, const void *input, void *result) {

@@ -52,7 +52,7 @@ struct search_changes {
     struct link writers;  /* see search_catalog_ops.hold_writer */
 };
 
-/* The progress of FT.DROPINDEX with DD (search_deletion.c). Any values are safe, so an abandoned command may leave them. */
+/* The progress of FT.DROPINDEX with DD (search_deletion.c). An abandoned command may leave any values. */
 struct search_deletion {
     uint32_t number;      /* the document number that was visited last */
     bool was_behind;      /* the previous round has left too many keys for the last one */

@@ -24,7 +24,7 @@ struct search_definition {
     uint64_t use_count;           /* lookups of the index; any change restarts its idle time */
     uint64_t noticed_use_count;   /* `use_count` at the last search_definitions_has_expired */
     int64_t noticed_use_ms;       /* when search_definitions_has_expired last saw a new use */
-    bool is_expiring; /* its expiry has begun to delete keys, so a use no longer restarts the idle time */
+    bool is_expiring;             /* the expiry is deleting keys, so a use does not restart the idle time */
 };
 
 struct search_alias {
@@ -34,8 +34,8 @@ struct search_alias {
     struct bytes name;
 };
 
-/* These functions return NULL if the name or ID is unknown. search_definitions_resolve accepts the name of an index or of
- * an alias, and prefers the index. */
+/* These functions return NULL if the name or ID is unknown. search_definitions_resolve accepts the name of an index
+ * or of an alias, and prefers the index. */
 struct search_definition *search_definitions_find(const struct engine *engine, struct bytes name);
 struct search_definition *search_definitions_find_id(const struct engine *engine, uint64_t id);
 struct search_alias *search_definitions_find_alias(const struct engine *engine, struct bytes name);
