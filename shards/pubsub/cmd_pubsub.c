@@ -231,6 +231,8 @@ static uint64_t publish_nested(const struct exec *x) {
 }
 
 void cmd_publish(struct exec *x) {
+    if (!pubsub_check_channel(x, x->command, x->argv[1]))
+        return;
     propagate_message(x);
     uint64_t count = x->is_nested ? publish_nested(x)
                                   : pubsub_deliver(x->host, pubsub_kind(x->command), x->argv[1], x->argv[2]);

@@ -37,7 +37,11 @@
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
 
-enum { PUBSUB_KEEP_BYTES = 64 * 1024 };
+enum {
+    PUBSUB_KEEP_BYTES = 64 * 1024,
+    SHORT_CHANNEL_BYTES = 1024, /* a channel name up to this length is matched with any number of patterns */
+    SKIP_LOG_INTERVAL_MS = 60 * 1000,
+};
 
 void pubsub_init(struct pubsub *pubsub) {
     *pubsub = (struct pubsub){.mutex = PTHREAD_MUTEX_INITIALIZER, .home_mutex = PTHREAD_MUTEX_INITIALIZER};
@@ -212,6 +216,43 @@ unsigned pubsub_find_shards(const struct shard *shard, const struct command *com
     return subscriber_index_find(shard->server->subscribers, pubsub_kind(command), channel, shards_out);
 }
 
+/* Each candidate may search the whole name, and copies it if it matches. The homes are asked, and not this shard's own
+ * subscriptions, so that all shards come to the same result. */
+static bool is_too_long_for_patterns(const struct shard *shard, struct bytes channel) {
+    if (LIKELY(channel.len <= SHORT_CHANNEL_BYTES))
+        return false;
+    struct budget limit = budget_fixed(exec_engine_work_max(&shard->engine));
+    for (unsigned i = 0; i < shard->server->shard_count && !budget_has_ended(&limit); i++) {
+        struct pubsub *home = shard->server->shards[i]->pubsub;
+        pthread_mutex_lock(&home->home_mutex);
+        struct topics_candidates candidates = topics_candidates_of(&home->home[TOPIC_PATTERNS], channel);
+        while (budget_has_left(&limit) && topics_next_candidate(&candidates) != NULL)
+            budget_charge(&limit, (int64_t)channel.len);
+        pthread_mutex_unlock(&home->home_mutex);
+    }
+    return budget_has_ended(&limit);
+}
+
+bool pubsub_check_channel(struct exec *x, const struct command *command, struct bytes channel) {
+    if (pubsub_kind(command) != TOPIC_CHANNELS || !is_too_long_for_patterns(x->host, channel) ||
+        exec_is_replay(x))
+        return true;
+    resp_error(x->out, BYTES_LIT("ERR the channel name is too long for the number of subscribed patterns; "
+                                 "shorten it, or raise command-work-limit"));
+    return false;
+}
+
+static void log_skipped_patterns(struct shard *shard, struct bytes channel) {
+    if (shard->engine.now_ms < shard->pubsub->next_skip_log_ms)
+        return;
+    shard->pubsub->next_skip_log_ms = shard->engine.now_ms + SKIP_LOG_INTERVAL_MS;
+    logger_log(
+        &shard->server->logger, LOGLEVEL_WARNING,
+        "Pattern subscribers have missed a message, because its channel name of %zu bytes is too long for "
+        "the number of patterns. Use shorter key and channel names, or raise command-work-limit.",
+        channel.len);
+}
+
 static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum topic_kind kind, struct bytes channel,
                                     uint64_t hash) {
     const struct topic *topic = topics_find(&pubsub->of[kind], channel, hash);
@@ -268,6 +309,10 @@ static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes
     const struct topics *patterns = &shard->pubsub->of[TOPIC_PATTERNS];
     if (patterns->subscribers == 0)
         return;
+    if (is_too_long_for_patterns(shard, channel)) {
+        log_skipped_patterns(shard, channel);
+        return;
+    }
     struct topics_candidates candidates = topics_candidates_of(patterns, channel);
     for (const struct topic *pattern; (pattern = topics_next_candidate(&candidates)) != NULL;) {
         if (pattern->count == 0 || !glob_match(topic_name(pattern), channel, GLOB_CASE))

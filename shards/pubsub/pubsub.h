@@ -39,6 +39,7 @@ struct pubsub {
     bool skips_ports;
     const char *event; /* the name of the keyspace event that is being delivered, or NULL */
     struct notify_pace pace;
+    int64_t next_skip_log_ms; /* Unix time before which a message that skips the patterns is not logged */
     /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */
     struct link announcing;
     struct link unannounced;
@@ -94,10 +95,15 @@ static inline enum topic_kind pubsub_kind(const struct command *command) {
 unsigned pubsub_find_shards(const struct shard *shard, const struct command *command, struct bytes channel,
                             struct shard_set *shards_out);
 
+/* Checks that matching the channel of a PUBLISH with the subscribed patterns stays within command-work-limit. Otherwise
+ * replies with an error and returns false. */
+bool pubsub_check_channel(struct exec *x, const struct command *command, struct bytes channel);
+
 /* Returns the number of the shard's subscribers that a message would reach. Any thread. */
 uint64_t pubsub_count(const struct shard *shard, enum topic_kind kind, struct bytes channel);
 
 /* Copies the message to the local subscribers and returns their number. `kind` is TOPIC_CHANNELS, which includes
- * pattern subscribers, or TOPIC_SHARD_CHANNELS. */
+ * pattern subscribers, or TOPIC_SHARD_CHANNELS. Keyspace events and messages from other nodes cannot be refused. If
+ * their channel would fail pubsub_check_channel, they skip the pattern subscribers, and a warning is logged. */
 uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes channel,
                         struct bytes message);

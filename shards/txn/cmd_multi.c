@@ -93,6 +93,8 @@ static void exec_note_tracking(struct conn *conn, const struct command *command,
 /* Delivers a PUBLISH of a one-phase EXEC to this shard's subscribers. Another part of the transaction counts and
  * propagates the command. */
 static void exec_deliver_copy(struct exec *x, const struct multi_batch_item *item) {
+    if (!pubsub_check_channel(x, item->command, item->argv[1]))
+        return;
     resp_int(x->out,
              (int64_t)pubsub_deliver(x->host, pubsub_kind(item->command), item->argv[1], item->argv[2]));
 }

@@ -7,6 +7,7 @@ import random
 import pytest
 
 from support.memory import growth_below
+from support.wait import wait_until
 
 WORK_LIMIT = "ERR the command needs too much work; split it, or raise command-work-limit"
 COPIES = 100001  # each case would take minutes if a repetition cost the size of its value
@@ -128,3 +129,39 @@ def test_pubsub_channels_limits_the_work_of_a_long_pattern(new_server):
     subscriber("SUBSCRIBE", *range(1000))
     assert "too much work" in client("PUBSUB", "CHANNELS", "[%s]" % ("7" * 10000))
     assert client("PUBSUB", "CHANNELS", "[%s]" % ("7" * 500)) == [b"7"]
+
+
+def subscribe_to_patterns(server, patterns, channel):
+    """Returns a client that is subscribed to the patterns, and one that is subscribed to the channel."""
+    by_pattern, by_name = server.client(), server.client()
+    by_pattern.send("PSUBSCRIBE", *patterns)
+    assert [by_pattern.read()[2] for _ in patterns][-1] == len(patterns)
+    by_name.pipeline(("SUBSCRIBE", channel), "SUBSCRIBE end")
+    return by_pattern, by_name
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_publish_limits_the_length_of_the_channel_times_the_patterns(new_server, shards):
+    server, channel = new_server(shards=shards, args={"command-work-limit": "1"}), "x" * 2000
+    client, (_, by_name) = server.client(), subscribe_to_patterns(server, [f"*{n}*" for n in range(1000)], channel)
+    publish = ("PUBLISH", channel, "m")
+    replies = [client(*publish), client("EVAL", "return redis.pcall('PUBLISH', ARGV[1], 'm')", 0, channel),
+               client.pipeline("MULTI", "SET a 1", "SET b 1", publish, "EXEC")[-1][-1]]
+    assert all("too long for the number of subscribed patterns" in reply for reply in replies), replies
+    assert client("PUBLISH", "end", "m") == 1 and by_name.read()[1] == b"end"
+    assert client("PUBLISH", "x" * 1023 + "7", "m") == 1
+    assert client.pipeline("CONFIG SET command-work-limit 3", publish) == ["OK", 1]
+
+
+def test_patterns_with_other_prefixes_do_not_limit_a_channel(new_server):
+    server, channel = new_server(shards=2, args={"command-work-limit": "1"}), "7:" + "x" * 2000
+    subscribe_to_patterns(server, [f"{n}:*" for n in range(1000)], channel)
+    assert server.client()("PUBLISH", channel, "m") == 2
+
+
+def test_the_event_of_a_very_long_key_skips_too_many_patterns(new_server):
+    server, key = new_server(shards=2, args={"command-work-limit": "1", "notify-keyspace-events": "K$"}), "x" * 2000 + "7"
+    by_pattern, by_name = subscribe_to_patterns(server, [f"*{n}" for n in range(1000)], f"__keyspace@0__:{key}")
+    assert server.client().pipeline(("SET", key, 1), "SET x7 1") == ["OK", "OK"]
+    assert by_name.read()[2] == b"set" and by_pattern.read()[2] == b"__keyspace@0__:x7"
+    wait_until(lambda: "Pattern subscribers have missed a message" in server.log())
