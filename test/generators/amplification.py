@@ -28,6 +28,10 @@ MEMORY_FLOOR, MEMORY_PER_SENT_BYTE = 48 * MB, 200
 FULL_GROWTH_FLOOR, FULL_GROWTH_SHARE = MB, 0.25
 TOTAL_WORK_MAX = 150_000_000  # a sliced command that needs more is abandoned
 SETUP_STEPS_MAX = 6
+GAIN_MIN = 1.2  # a change is kept if it multiplies the score by this
+NEAR_SCORE, NEAR_PATIENCE_FACTOR = 0.1, 3
+HALF_SCORE_BYTES = 16_000  # a long request is slow to try, and its linear work is no progress
+CHANGE_TRIES_MAX = 10  # to find a change that gives another sequence
 COPIES, COPIES_BYTES_MAX = 600, 8 * MB
 FILL, WHEN_FULL = "for many keys", "for each key of the full server"  # values of Step.who
 
@@ -47,7 +51,18 @@ def stored_bytes(server, empty, keys):
 
 
 def sent_bytes(step):
-    return sum(len(arg) + 6 for arg in step.args)
+    return sum(map(len, step.args)) + 6 * len(step.args)
+
+
+def changed_step(generator, step):
+    share = generator.chance()
+    if share < 0.8:
+        return generator.grow(step, generator.pick((4, 30, 30, 1000, 1000, 100000)))
+    if share < 0.87:
+        return generator.mutate(step, 1)
+    if share < 0.95:
+        return generator.with_option(step)
+    return step._replace(via="multi")  # where nothing can be sliced
 
 
 class Meter:
@@ -85,13 +100,13 @@ class Meter:
 
 
 class Amplification(Check):
-    """`rounds` is the number of mutations that an episode tries."""
+    """An episode ends after `patience` changes in a row that bring it no closer to a bound."""
 
     shrink_runs_max = 12  # each run is expensive, and the sequences are short
 
-    def __init__(self, lab, knowledge, rounds=40, full_server_tries=6):
+    def __init__(self, lab, knowledge, patience=10, full_server_tries=6):
         super().__init__(lab, knowledge)
-        self.rounds, self.full_server_tries = rounds, full_server_tries
+        self.patience, self.full_server_tries = patience, full_server_tries
         self.score, self.counter = 0, WorkCounter(lab.directory / "work")
 
     @staticmethod
@@ -100,7 +115,8 @@ class Amplification(Check):
         return command.is_data and command.family != "scripting" and "admin" not in command.categories
 
     def start(self):
-        self.server = self.lab.start(1, LIMITS, environment=self.counter.environment, backend="epoll")
+        limits = {name: value for name, value in LIMITS.items() if name.encode() in self.knowledge.settings}  # an older commit may lack one
+        self.server = self.lab.start(1, limits, environment=self.counter.environment, backend="epoll")
         self.used_at_start = used_memory(self.server)
 
     def run(self, generator):
@@ -110,9 +126,9 @@ class Amplification(Check):
             return generator.setup, steps
         command = generator.focus
         if command.may_write and "denyoom" not in command.flags and steps[-1].keys:
-            for _ in range(self.full_server_tries):
-                if finding := self.attempt(self.judge, filling := self.full_server_episode(generator, steps)):
-                    return filling, finding
+            for filling in dict.fromkeys(tuple(self.full_server_episode(generator, steps)) for _ in range(self.full_server_tries)):
+                if finding := self.attempt(self.judge, filling):
+                    return list(filling), finding
         return self.climb(generator, steps)
 
     def accepted_sequence(self, generator):
@@ -132,32 +148,35 @@ class Amplification(Check):
     # ---- work and memory of one step ----
 
     def climb(self, generator, steps):
-        best = 0
-        for turn in range(self.rounds):
-            candidate = self.changed(generator, steps) if turn else steps
+        """A change that has paid is tried again. The search is more patient with a sequence that has come near a bound."""
+        best, misses, seed, candidate = 0, 0, generator.chance(), steps
+        while misses < self.patience * (NEAR_PATIENCE_FACTOR if best > NEAR_SCORE else 1):
             self.score = 0
             self.counts.update(steps=len(candidate))
             if finding := self.attempt(self.judge, candidate):
                 return candidate, finding
-            if self.score > best * 1.1:
-                steps, best = candidate, self.score
+            if self.score > best * GAIN_MIN:
+                steps, best, misses = candidate, self.score, 0
+            else:
+                seed, misses = generator.chance(), misses + 1
+            for _ in range(CHANGE_TRIES_MAX):
+                if (candidate := self.changed(generator.fork(seed), steps)) != steps:
+                    break
+                seed = generator.chance()
         return steps, None
 
     @staticmethod
     def changed(generator, steps):
-        """Changes the last step, an earlier one, or both: a large value costs nothing until a command repeats its work on it."""
+        """Changes the last step, an earlier one, or both: a large value costs nothing until a command repeats its work on it.
+
+        Often all steps of one command get the same change, because values that are combined may need equal sizes."""
         steps = list(steps)
         earlier = int(generator.chance() * (len(steps) - 1))
-        for at in generator.pick(([-1], [-1], [earlier], [earlier], [earlier, -1], [-1, -1])):
-            share = generator.chance()
-            if share < 0.8:
-                steps[at] = generator.grow(steps[at], generator.pick((4, 30, 30, 1000, 1000, 100000)))
-            elif share < 0.87:
-                steps[at] = generator.mutate(steps[at], 1)
-            elif share < 0.95:
-                steps[at] = generator.with_option(steps[at])
-            else:
-                steps[at] = steps[at]._replace(via="multi")  # where nothing can be sliced
+        for chosen in generator.pick(([-1], [-1], [earlier], [earlier], [earlier, -1], [-1, -1])):
+            alike = [at for at, step in enumerate(steps) if step.command is steps[chosen].command]
+            seed = generator.chance()
+            for at in alike if generator.chance() < 0.5 else [chosen]:
+                steps[at] = changed_step(generator.fork(seed), steps[at])
         return steps
 
     @staticmethod
@@ -192,7 +211,8 @@ class Amplification(Check):
                                    f"{meter.memory // MB} MB or more for {sent_bytes(step):,} bytes sent, with a maxmemory of {MAXMEMORY // MB} MB")
                 if not is_accepted:
                     return None
-        self.score = meter.scores["work"] + max(0, meter.memory - MB) / meter.memory_bound
+        closeness = meter.scores["work"] + max(0, meter.memory - MB) / meter.memory_bound
+        self.score = closeness / (1 + sent_bytes(steps[-1]) / HALF_SCORE_BYTES)
         return None
 
     # ---- a full server ----

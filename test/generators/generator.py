@@ -6,6 +6,7 @@ values, so that the same odd value meets several commands (swarm testing). Nothi
 """
 
 import collections
+import copy
 import dataclasses
 import random
 import re
@@ -68,6 +69,13 @@ class Generator:
 
     def pick(self, items):
         return items[int(self.chance() * len(items))]
+
+    def fork(self, seed):
+        """A generator for the same episode. Forks with equal seeds make the same choices, so a change can be repeated with another factor."""
+        fork = copy.copy(self)
+        fork.random = random.Random(seed)
+        fork.chance = fork.random.random
+        return fork
 
     def choose_scene(self):
         """Takes the part of a scene that leads up to the focus."""
@@ -223,7 +231,8 @@ class Generator:
         """Makes one thing in the step about `times` as large: a number, a list of arguments, or a piece of a string."""
         if not (positions := value_positions(step)):
             return step
-        at = self.random.choices(positions, [self.knowledge.variety(step.command, step.roles[at]) for at in positions])[0]
+        weights = {role: self.knowledge.variety(step.command, role) for role in set(step.roles)}
+        at = self.random.choices(positions, [weights[step.roles[at]] for at in positions])[0]
         arg, role = step.args[at], step.roles[at]
         if role.repeat_width and (role.kind == "key" or self.chance() < 0.5):
             grown = self.repeat_arguments(step, at, times, is_distinct=role.kind != "key" and self.chance() < 0.5)
@@ -253,6 +262,7 @@ class Generator:
         while at > 1 and step.roles[at - 1].repeat_width == width > 1 and step.roles[at] is not self.first_role(step, at):
             at -= 1
         args, roles = step.args[at:at + width], step.roles[at:at + width]
+        times = min(times, 1 + STEP_BYTES_MAX // 2 // sum(len(arg) + 6 for arg in args))
         copies = [self.numbered(arg, role, turn) if is_distinct else arg for turn in range(1, times) for arg, role in zip(args, roles)]
         grown = replaced(step, at, at, copies, roles * (times - 1))
         counts = [before for before in range(at) if step.roles[before].is_count and step.args[before].isdigit()]

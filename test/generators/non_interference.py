@@ -18,6 +18,7 @@ OTHER_DIGITS = bytes.maketrans(b"123456789", b"214365987")
 SIZES = ("error", "error_rate", "probability")  # the names of the doubles from which a sketch computes its size
 # A reply that is random, or depends on the process, is unlikely to follow the hidden data so many times.
 CONFIRMATIONS = 8
+OPTION_ROUNDS = 5  # the number of options that are tried on each large read
 USERS = {"admin": "default", "hidden": "owner", "hidden, first server only": "owner", "user": "user"}  # by Step.who
 
 
@@ -67,22 +68,37 @@ class NonInterference(Check):
     def run(self, generator):
         """Adds large variants of the reads that come near the hidden keys: work on these keys may reach a limit."""
         steps = self.episode(generator)
-        near = self.attempt(self.reads_near_hidden_keys, steps) if generator.focus.is_data and not generator.focus.key_flags else []
-        if isinstance(near, Finding):
-            return steps, near
-        probes = [generator.with_option(step) if generator.chance() < 0.6 else step for step in generator.random.choices(near, k=self.probes)] if near else []
-        probes = [generator.grow(step, generator.pick((100, 10000, 10000))) for step in probes]
-        at = next((at for at, step in enumerate(steps) if step.who == "user" and step.command is generator.focus), len(steps))
-        steps[at:at] = probes
+        if generator.focus.is_data and not generator.focus.key_flags:
+            at = next((at for at, step in enumerate(steps) if step.who == "user" and step.command is generator.focus), len(steps))
+            probes = self.attempt(self.large_reads, generator, steps[:at], steps[at:] + generator.scene)
+            if isinstance(probes, Finding):
+                return steps, probes
+            steps[at:at] = probes or []
         self.counts.update(steps=len(steps))
         return steps, self.attempt(self.judge, steps)
 
-    def reads_near_hidden_keys(self, steps):
-        """The reads without key arguments that differ between the servers for a user who sees everything."""
-        steps = [step._replace(who="admin") if step.who == "user" else step for step in steps]
-        first, second = (self.play(server, steps, is_second) for server, is_second in zip(self.servers, (False, True)))
-        return [step._replace(who="user") for step, one, other in zip(steps, first, second)
-                if one != other and step.command and not step.keys and not step.command.may_write]
+    def large_reads(self, generator, setup, candidates):
+        """Large reads are expensive, and most changes spoil a read. So each change is first tried on a small scale."""
+        reads = [step._replace(who="user") for step in candidates if step.command and not step.keys and not step.command.may_write]
+        reads = self.near_hidden_keys(setup, [step for step in reads if LAST_REPLY not in step.args and not self.is_excepted(step, False)])
+        if not reads:
+            return []
+        reads = generator.random.choices(reads, k=self.probes * 2)
+        for _ in range(OPTION_ROUNDS):
+            variants = [generator.with_option(step) for step in reads]
+            near = set(self.near_hidden_keys(setup, variants))
+            reads = [variant if variant in near else step for step, variant in zip(reads, variants)]
+        changes = [(step, generator.chance()) for step in reads * 2]
+        small = {generator.fork(seed).grow(step, 3): (step, seed) for step, seed in changes}
+        near = self.near_hidden_keys(setup, [step for step in small if step != small[step][0]])
+        return [generator.fork(seed).grow(step, generator.pick((100, 10000, 10000))) for step, seed in map(small.get, near[:self.probes])]
+
+    def near_hidden_keys(self, setup, reads):
+        """The reads whose replies differ between the servers for a user who sees everything."""
+        reads = list(dict.fromkeys(reads))
+        steps = setup + [step._replace(who="admin") for step in reads]
+        first, second = (self.play(server, steps, is_second)[len(setup):] for server, is_second in zip(self.servers, (False, True)))
+        return [step for step, one, other in zip(reads, first, second) if one != other]
 
     def episode(self, generator):
         body = generator.body(self.length if generator.focus.is_data else 4, lambda command: self.is_focus(command) and command.is_data)

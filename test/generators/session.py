@@ -95,7 +95,8 @@ class Session:
         unsent, received, deadline = memoryview(request), bytearray(), time.monotonic() + self.seconds_max
         while not (received.endswith(SEPARATOR_REPLY) and received.count(SEPARATOR_REPLY) == separators):
             readable, writable, _ = select.select([sock], [sock] if unsent else [], [], 0.01)
-            self.watch()
+            if not readable and not writable:
+                self.watch()
             if time.monotonic() > deadline:
                 self.server.admin.send("PING")
                 raise Abandoned("no reply, nor to another client" if self.server.admin.is_silent(2) else "no reply, but other clients are served")

@@ -10,7 +10,7 @@ from generators.grammar import read_commands
 from generators.non_interference import NonInterference, read_exceptions
 from generators.round_trip import RoundTrip
 from generators.search import search, show_step
-from generators.session import Lab, is_error, plain
+from generators.session import Lab, Step, is_error, plain
 from support.server import program_under_test
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(program_under_test() is None, reason="no server: build it or set BASALT_SERVER")]
@@ -72,6 +72,16 @@ def test_the_lists_of_exceptions_name_existing_commands(lab):
     assert read_exceptions() and not [words for _, words in read_exceptions() if words[0] not in first_words]
 
 
+def test_a_fork_repeats_a_change_with_another_factor(knowledge):
+    """The largest factor exceeds the size of a step, and must give a long list nevertheless."""
+    generator = Generator(knowledge, 0, knowledge.commands["del"])
+    args = (b"DEL", b"a", b"b", b"c")
+    step = Step(args, generator.focus.roles_of(args), generator.focus)
+    for seed in range(10):
+        small, large = (generator.fork(seed).grow(step, times).args for times in (3, 100000))
+        assert len(large) > 1000 and max(args, key=small.count) == max(args, key=large.count)
+
+
 def test_round_trip(lab, knowledge, tiered):
     assert_nothing_is_found(RoundTrip(lab, knowledge, batch=30, length=30), range(tiered(35, 70)))
 
@@ -86,12 +96,12 @@ def test_non_interference(lab, knowledge, tiered):
 
 def test_memory_amplification(lab, knowledge, tiered):
     """An ordinary build counts no work, so this checks only the two bounds on memory."""
-    assert_nothing_is_found(Amplification(lab, knowledge, rounds=2, full_server_tries=1), range(tiered(30, 60)))
+    assert_nothing_is_found(Amplification(lab, knowledge, patience=1, full_server_tries=1), range(tiered(30, 60)))
 
 
-def first_finding(check, name):
+def findings_around(check, name):
     check.focuses = [check.knowledge.commands[name]]
-    return next(search(check, range(50)))
+    return search(check, range(50))
 
 
 def test_round_trip_notices_a_replica_that_differs(lab, knowledge):
@@ -112,10 +122,10 @@ def test_round_trip_notices_a_replica_that_differs(lab, knowledge):
 def test_non_interference_notices_a_command_that_is_not_excepted(lab, knowledge):
     check = NonInterference(lab, knowledge, length=5, probes=0)
     check.exceptions = [(access, words) for access, words in check.exceptions if words != [b"DBSIZE"]]
-    finding = first_finding(check, "dbsize")
+    finding = next(findings_around(check, "dbsize"))
     assert finding.kind.startswith("the reply to dbsize") and len(finding.steps) <= 5, str(finding)
 
 
 def test_amplification_notices_memory_beyond_a_lowered_bound(lab, knowledge, monkeypatch):
     monkeypatch.setattr(amplification, "MEMORY_FLOOR", 300_000 - amplification.MAXMEMORY - amplification.OUTPUT_LIMIT)
-    assert first_finding(Amplification(lab, knowledge), "setrange").kind == "setrange takes too much memory"
+    assert "setrange takes too much memory" in (finding.kind for finding in findings_around(Amplification(lab, knowledge), "setrange"))
