@@ -37,21 +37,10 @@ bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) {
     return may_replace(kv, new_bytes, 0);
 }
 
-/* How far a copy may exceed maxmemory. A transaction goes on after an error, and a script keeps its earlier writes. If
- * one of them moves data, as with SUNIONSTORE and then DEL, refusing the copy would lose the data. So transactions and
- * scripts get room for a second copy of all data. */
-static uint64_t copy_overdraft_bytes(const struct exec *x) {
-    return x->is_in_exec || x->is_in_script ? config_memory(x->engine->config)->maxmemory : 0;
-}
-
-bool cmd_memory_may_copy(const struct key_view *kv, uint64_t new_bytes) {
-    return may_replace(kv, new_bytes, copy_overdraft_bytes(kv->x));
-}
-
 /* The server's total includes `e` already, so its size is added to the room. */
 bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t sent_bytes) {
     uint64_t bytes = entry_bytes(e);
-    if (bytes <= sent_bytes || may_replace(kv, bytes - sent_bytes, bytes + copy_overdraft_bytes(kv->x)))
+    if (bytes <= sent_bytes || may_replace(kv, bytes - sent_bytes, bytes))
         return true;
     entry_free(e);
     return false;
@@ -62,14 +51,26 @@ bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {
                        REPLY_ERR_OOM);
 }
 
+uint64_t cmd_memory_overdraft_bytes(const struct config *config) {
+    return MAX_OF(config_memory(config)->maxmemory / OVERDRAFT_DIVISOR, OVERDRAFT_BYTES_MIN);
+}
+
 uint64_t cmd_memory_room_with_overdraft(const struct exec *x) {
-    uint64_t overdraft =
-        MAX_OF(config_memory(x->engine->config)->maxmemory / OVERDRAFT_DIVISOR, OVERDRAFT_BYTES_MIN);
+    uint64_t overdraft = cmd_memory_overdraft_bytes(x->engine->config);
     return exec_is_replay(x) ? UINT64_MAX : engine_room_bytes(x->engine, overdraft);
 }
 
 bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) {
     return cmd_require(x, bytes == 0 || bytes <= cmd_memory_room_with_overdraft(x), REPLY_ERR_OOM);
+}
+
+/* Under any other policy, the key can be evicted once it has a TTL. */
+bool cmd_memory_may_expire(const struct key_view *kv) {
+    if (entry_has_expire(kv->entry) || kv->x->engine->evict.policy != EVICT_NOEVICTION)
+        return true;
+    size_t size = entry_size(kv->entry);
+    return cmd_memory_may_overdraw(kv->x,
+                                   entry_block_bytes(size + sizeof(int64_t)) - entry_block_bytes(size));
 }
 
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) {

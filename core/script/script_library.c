@@ -310,6 +310,7 @@ static void library_put_failure(lua_State *L, const struct script_run *run, stru
     } else {
         const char *why = lua_tostring(L, -1);
         buf_printf(error, "ERR %s", why ? why : "unknown error");
+        script_lua_put_hint(L, error);
     }
     lua_pop(L, 1);
 }
@@ -325,6 +326,7 @@ bool script_library_run(struct script_vm *vm, struct script_run *run, struct byt
     vm->is_limited = false;
     if (!is_fine) {
         buf_printf(error, "Error compiling function: %s", lua_tostring(L, -1));
+        script_lua_put_hint(L, error);
         lua_pop(L, 1);
     } else {
         library_push_env(L);

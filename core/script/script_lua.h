@@ -53,6 +53,9 @@ void script_lua_push_error(lua_State *L, struct bytes text);
 /* Raises the Lua error {err = "ERR <text>"}. */
 int script_lua_fail(lua_State *L, const char *text);
 
+/* If the error on top of the stack is Lua's "not enough memory", appends the name of the limit to `error`. */
+void script_lua_put_hint(lua_State *L, struct buf *error);
+
 /* Pushes the well-formed RESP reply at the start of `data` as a Lua value. Returns its length in bytes. */
 size_t script_lua_push_reply(lua_State *L, struct bytes data);
 

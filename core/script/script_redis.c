@@ -23,6 +23,9 @@ enum {
 /* Whole numbers up to this size are written as integers, as in Redis 8.8. */
 static const double PLAIN_NUMBER_MAX = 0x1p62;
 
+/* One string can be passed many times, so the arguments of a call can be far larger than the Lua heap. */
+static const char too_long[] = "the arguments are too large; pass less, or raise script-memory-limit";
+
 int script_lua_fail(lua_State *L, const char *text) {
     lua_pushliteral(L, "ERR ");
     lua_pushstring(L, text);
@@ -72,11 +75,13 @@ static const char *take_arguments(struct script_vm *vm, lua_State *L, int argc) 
         vm->argv = mem_realloc(vm->argv, (size_t)vm->argv_cap * sizeof *vm->argv);
     }
     buf_clear(&vm->numbers, NUMBERS_KEEP_BYTES);
+    size_t bytes = 0;
     for (int i = 0; i < argc; i++) {
         switch (lua_type(L, i + 1)) {
         case LUA_TSTRING: {
             struct bytes *arg = &vm->argv[i];
             arg->ptr = lua_tolstring(L, i + 1, &arg->len);
+            bytes += arg->len;
             break;
         }
         case LUA_TNUMBER: {
@@ -92,7 +97,7 @@ static const char *take_arguments(struct script_vm *vm, lua_State *L, int argc) 
         default: return "Lua redis lib command arguments must be strings or integers";
         }
     }
-    return NULL;
+    return bytes <= vm->max_bytes ? NULL : too_long;
 }
 
 /* DEBUG SET-DISABLE-DENY-SCRIPTS allows every command that MULTI allows, except connection commands and
@@ -251,6 +256,8 @@ static int redis_log(lua_State *L) {
         const char *text = lua_tolstring(L, i, &len);
         if (!text)
             continue;
+        if (vm->reply.len + len > vm->max_bytes)
+            return script_lua_fail(L, too_long);
         if (i > 2)
             buf_put_char(&vm->reply, ' ');
         buf_put(&vm->reply, text, len);

@@ -379,7 +379,10 @@ void script_lua_reply(struct script_vm *vm, lua_State *L, struct resp_out *out) 
     lua_settop(L, top - 1);
     if (writer.is_too_large && !resp_is_dropped(out)) {
         resp_undo(out, writer.begin);
-        write_error(&writer, BYTES_LIT("ERR the script's reply is too large"), false);
+        write_error(
+            &writer,
+            BYTES_LIT("ERR the script's reply is too large; return less, or raise script-memory-limit"),
+            false);
     }
     if (UNLIKELY(out->errors != 0))
         exec_set_failures(vm->run->x, writer.commands_errors + writer.has_own_errors);

@@ -7,6 +7,7 @@
  *       nothing raises an error: allocations do not fail and no metamethods run.
  *   I3  A script cannot catch an abort (kill or retry). The hook then raises at every instruction, redis.call fails,
  *       and the result is discarded.
+ *   I4  max_bytes does not change while Lua code runs, which lib_cjson.c relies on.
  *
  * The count hook is always installed; its cost does not depend on its interval. */
 #include "core/script/script_vm.h"
@@ -141,6 +142,11 @@ size_t script_vm_used_bytes(const struct script_vm *vm) {
     return vm->used_bytes;
 }
 
+void script_lua_put_hint(lua_State *L, struct buf *error) {
+    if (lua_type(L, -1) == LUA_TSTRING && strcmp(lua_tostring(L, -1), "not enough memory") == 0)
+        BUF_PUT_LIT(error, "; use less, or raise script-memory-limit");
+}
+
 int script_vm_compile(struct script_vm *vm, struct bytes text, struct buf *error) {
     lua_State *L = vm->L;
     vm->is_limited = true;
@@ -151,6 +157,7 @@ int script_vm_compile(struct script_vm *vm, struct bytes text, struct buf *error
     size_t len;
     const char *why = lua_tolstring(L, -1, &len);
     buf_put(error, why, len);
+    script_lua_put_hint(L, error);
     lua_pop(L, 1);
     return 0;
 }
@@ -187,6 +194,7 @@ static void vm_reply_error(struct script_vm *vm, struct script_run *run) {
         const char *why = lua_tostring(L, -1);
         buf_printf(text, "ERR Error running script %.*s, %.*s", (int)run->name.len, run->name.ptr,
                    VM_ERROR_QUOTE_MAX, why ? why : "execution failure");
+        script_lua_put_hint(L, text);
     } else {
         if (!vm_put_field(L, "err", text))
             BUF_PUT_LIT(text, "ERR unknown error");
@@ -233,6 +241,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     run->stop = SCRIPT_RUNNING;
     vm->run = run;
 
+    size_t limit_bytes = vm->max_bytes, held_bytes = vm->used_bytes;
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->on_error);
     lua_rawgeti(L, LUA_REGISTRYINDEX, function);
     vm_push_list(L, key_count, keys);
@@ -241,6 +250,8 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     vm_push_list(L, arg_count, args);
     if (!run->is_function)
         vm_set_global(vm, "ARGV");
+    if (vm->used_bytes > held_bytes) /* what the client has sent does not count */
+        vm->max_bytes += vm->used_bytes - held_bytes;
 
     vm->is_limited = true;
     int status = lua_pcall(L, run->is_function ? 2 : 0, 1, 1);
@@ -260,7 +271,28 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     lua_settop(L, 0);
     if (UNLIKELY(run->stop != SCRIPT_RUNNING))
         lua_sethook(L, vm_hook, LUA_MASKCOUNT, SCRIPT_HOOK_INSTRUCTIONS);
+    vm->max_bytes = limit_bytes;
     vm->run = NULL;
+}
+
+static void vm_collect(struct script_vm *vm) {
+    lua_pushnil(vm->L);
+    vm_set_global(vm, "KEYS");
+    lua_pushnil(vm->L);
+    vm_set_global(vm, "ARGV");
+    lua_gc(vm->L, LUA_GCCOLLECT);
+    vm->trimmed_bytes = vm->used_bytes;
+}
+
+/* The two thresholds are apart so that scripts allocate a quarter of the limit between two collections. */
+bool script_vm_set_limit(struct script_vm *vm, size_t memory_max_bytes) {
+    if (UNLIKELY(vm->is_limited || vm->run != NULL))
+        return true; /* I4 */
+    vm->max_bytes = memory_max_bytes;
+    if (LIKELY(vm->used_bytes <= memory_max_bytes / 2))
+        return true;
+    vm_collect(vm);
+    return vm->used_bytes <= memory_max_bytes / 4;
 }
 
 /* A full collection takes time proportional to the heap, so it runs only once the heap has doubled. */
@@ -270,12 +302,6 @@ void script_vm_trim(struct script_vm *vm) {
     must(!vm->run);
     buf_clear(&vm->reply, VM_REPLY_KEEP_BYTES);
     vm->trimmed_bytes = MIN_OF(vm->used_bytes, vm->trimmed_bytes);
-    if (vm->used_bytes <= 2 * vm->trimmed_bytes + VM_GARBAGE_KEEP_BYTES)
-        return;
-    lua_pushnil(vm->L);
-    vm_set_global(vm, "KEYS");
-    lua_pushnil(vm->L);
-    vm_set_global(vm, "ARGV");
-    lua_gc(vm->L, LUA_GCCOLLECT);
-    vm->trimmed_bytes = vm->used_bytes;
+    if (vm->used_bytes > 2 * vm->trimmed_bytes + VM_GARBAGE_KEEP_BYTES)
+        vm_collect(vm);
 }

@@ -89,9 +89,15 @@ struct script_host {
 };
 
 /* Gives a new VM and copies `host`. `version` becomes redis.REDIS_VERSION. memory_max_bytes limits the Lua
- * heap ("not enough memory") and, separately, the size of a reply. */
+ * heap ("not enough memory") and, separately, the arguments of one call and the size of the script's reply. A run may
+ * exceed it by the size of its keys and arguments. */
 struct script_vm *script_vm_new(const struct script_host *host, const char *version, size_t memory_max_bytes);
 void script_vm_free(struct script_vm *vm);
+
+/* Changes memory_max_bytes, and makes sure that half of it is free for the next run. Returns false if the VM keeps too
+ * much for that, in compiled code or the variables of libraries. The caller then replaces the VM. Does nothing while a
+ * script runs. */
+bool script_vm_set_limit(struct script_vm *vm, size_t memory_max_bytes) ATTR_MUST_USE;
 
 /* An initial value for script_host.random. The sequences of streams 0 to 255 do not overlap. */
 uint64_t script_vm_random_state(unsigned stream);

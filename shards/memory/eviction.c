@@ -42,6 +42,8 @@ enum {
     EVICTION_SLACK_BYTES_MIN = 512,
     EVICTION_SLACK_BYTES_MAX = 1 << 20,
     EVICTION_ONE_COMMAND_DIVISOR = 4, /* see eviction_room_bytes */
+    EVICTION_GROWTH_DIVISOR = 4,      /* see eviction_has_grown_while_full */
+    EVICTION_GROWTH_BYTES_MIN = 4 << 20,
     EVICTION_MARGIN_DIVISOR = 32,
     EVICTION_MARGIN_BYTES_MIN = 128 * 1024,
 };
@@ -154,9 +156,28 @@ void eviction_configure(struct shard *shard) {
     eviction->slack_bytes = MAX_OF(slack, EVICTION_SLACK_BYTES_MIN);
     eviction_model_configure(shard);
     eviction_publish(shard);
-    if (limit != eviction->limit_bytes)
+    if (limit != eviction->limit_bytes) {
         eviction->inherited_bytes = eviction_total_bytes(shard);
+        atomic_store_explicit(&shard->server->eviction->full_bytes, 0, memory_order_relaxed);
+    }
     eviction->limit_bytes = limit;
+}
+
+/* Updates full_bytes, and returns by how much the total exceeds it. */
+static uint64_t eviction_note_fullness(struct shard *shard) {
+    atomic_uint_fast64_t *lowest = &shard->server->eviction->full_bytes;
+    uint64_t total = eviction_fits(shard, 0) ? 0 : eviction_total_bytes(shard);
+    uint64_t before = atomic_load_explicit(lowest, memory_order_relaxed);
+    if (before != 0 && total >= before)
+        return total - before;
+    if (total != before)
+        atomic_store_explicit(lowest, total, memory_order_relaxed);
+    return 0;
+}
+
+bool eviction_has_grown_while_full(struct shard *shard) {
+    uint64_t bytes = config_memory(shard->engine.config)->maxmemory / EVICTION_GROWTH_DIVISOR;
+    return eviction_note_fullness(shard) > MAX_OF(bytes, EVICTION_GROWTH_BYTES_MIN);
 }
 
 void eviction_tick(struct shard *shard) {
@@ -166,6 +187,7 @@ void eviction_tick(struct shard *shard) {
     eviction_publish(shard);
     if (!eviction_is_allowed(shard) || !eviction_is_possible(shard))
         shard->eviction->inherited_bytes = eviction_total_bytes(shard);
+    (void)eviction_note_fullness(shard);
     memory_reclaim_tick(shard);
     if (!shard->is_cron_paused)
         eviction_enforce(shard);

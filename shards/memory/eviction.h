@@ -47,6 +47,8 @@ struct eviction {
 /* Per server; any thread. */
 struct eviction_shared {
     _Alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
+    /* The lowest total seen since the server became full or maxmemory changed; 0: not full. Only a hint. */
+    atomic_uint_fast64_t full_bytes;
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_merging;
@@ -97,6 +99,9 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);
+
+/* True if the total has grown by a quarter of maxmemory, and at least 4 MiB, since the server became full. */
+bool eviction_has_grown_while_full(struct shard *shard);
 
 /* True if some shard can free memory, as last published. */
 bool eviction_is_possible(const struct shard *shard);

@@ -105,7 +105,7 @@ static void rdb_note_position(struct loading *loading, struct bytes name, struct
 }
 
 static bool rdb_load_library(struct server *server, struct rdb_file_reader *f) {
-    struct function_load how = {.is_replacing = true, .is_replay = true};
+    struct function_load how = {.is_replacing = true, .limits.is_replay = true};
     struct buf name, error;
     buf_init(&name);
     buf_init(&error);

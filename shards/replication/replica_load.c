@@ -249,7 +249,7 @@ static enum err read_block(void *ctx, unsigned index, void *to, size_t len, uint
 /* Called on shard 0 only. */
 static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     struct replica_load *load = ctx;
-    struct function_load how = {.is_replacing = true, .is_replay = true};
+    struct function_load how = {.is_replacing = true, .limits.is_replay = true};
     struct buf name = {0}, error = {0};
     bool is_valid = true;
     if (search_persist_take_item(item, f, &load->indexes))
@@ -318,8 +318,8 @@ static void swap_functions(struct replica_load *load) {
     rdb_writer_init(&writer, &dump, false);
     function_store_save(&load->functions, &writer);
     rdb_dump_put_footer(&dump, 0, RDB_VERSION_COMMON);
-    if (!function_store_restore(load->server->functions, buf_bytes(&dump), FUNCTION_RESTORE_FLUSH, true,
-                                &error))
+    if (!function_store_restore(load->server->functions, buf_bytes(&dump), FUNCTION_RESTORE_FLUSH,
+                                (struct function_limits){.is_replay = true}, &error))
         logger_log(&load->server->logger, LOGLEVEL_WARNING, "Full sync: cannot install the functions: %.*s",
                    (int)error.len, error.ptr);
     buf_deinit(&dump);

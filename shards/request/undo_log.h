@@ -30,7 +30,7 @@ struct undo {
     uint64_t subject;                    /* identifies the scripts in escalations.h */
     struct hashtable keys;               /* the saved values */
     size_t bytes;                        /* the memory of the saved keys and copies */
-    bool has_refused;                    /* undo_save_keys or undo_may_hold_messages has returned false */
+    bool has_refused;                    /* the attempt has failed because this log takes too much memory */
     bool has_missed_keys;                /* a command could not run here */
     bool has_diverged;                   /* a reply was guessed (nested_call.h), or a script cut short */
     bool needs_all_shards;               /* the retry must stop all shards, whatever its keys are */

@@ -188,11 +188,13 @@ static bool admission_allows_write(struct shard *shard, uint32_t flags, struct b
            !admission_gate_refuses(shard, CMD_WRITE, flags, error);
 }
 
-/* Applies maxmemory and the gate to a write. Scripts are looked up only while some writes are refused. */
+/* Applies maxmemory and the gate to a write. Scripts are looked up only while some writes are refused.
+ * As in Redis, a script that declares writes counts as a write even under EVAL_RO, which will not run it. */
 static bool admission_write(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
+    enum { RUNS_SCRIPT = CMD_MAY_WRITE | CMD_NO_MANDATORY_KEYS }; /* EVAL_RO has only the second */
     uint32_t flags = multi_flags(conn, request->command);
-    if (LIKELY(!(flags & CMD_MAY_WRITE)))
+    if (LIKELY(!(flags & RUNS_SCRIPT)))
         return admission_allows_write(shard, flags, error);
     if (admission_allows_write(shard, CMD_WRITE | CMD_DENYOOM, error))
         return true;

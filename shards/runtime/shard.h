@@ -32,6 +32,7 @@
 
 struct server;
 struct aof;
+struct nested_memory;
 struct undo;
 
 /* A request's place in the AOF and the replication log; see effect_reservation.h. */
@@ -97,6 +98,7 @@ struct shard {
     const struct lock_waiter *holder;
     struct effect_reservation *reservation; /* where effects go now; NULL: to the end of the logs */
     struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
+    struct nested_memory *nested_memory;    /* what the running script or EXEC may add, or NULL */
     const struct shard_stop *stop;          /* the global transaction that holds the baton, or NULL */
     /* What the retry of a failed attempt needs. Set between the rollback and txn_retry. */
     struct shard_set retry_subscribers, retry_shards;

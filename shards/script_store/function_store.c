@@ -20,7 +20,6 @@
 
 enum {
     STORE_LOAD_MS_MAX = 500,
-    STORE_LOAD_MEMORY_MAX = 256 * 1024 * 1024,
     STORE_RDB_LIBRARY = 245,       /* RDB opcode, followed by the source as a string */
     STORE_RDB_LIBRARY_EARLY = 246, /* opcode in Redis 7.0 release candidates */
 };
@@ -74,10 +73,12 @@ static void validator_log(void *ctx, int level, struct bytes text) {
 /* Runs the library in a temporary VM, to learn which functions it registers. Returns false, with the reason in `error`,
  * if it fails or registers none. */
 static bool validate_library(struct function_library *library, const struct function_store *store,
-                             bool is_replay, struct buf *error) {
-    struct validator validator = {is_replay ? 0 : validator_now_ms() + STORE_LOAD_MS_MAX, store->logger};
+                             struct function_limits limits, struct buf *error) {
+    struct validator validator = {limits.is_replay ? 0 : validator_now_ms() + STORE_LOAD_MS_MAX,
+                                  store->logger};
     struct script_host host = {.ctx = &validator, .must_stop = validator_must_stop, .log = validator_log};
-    struct script_vm *vm = script_vm_new(&host, store->redis_version, STORE_LOAD_MEMORY_MAX);
+    struct script_vm *vm =
+        script_vm_new(&host, store->redis_version, limits.is_replay ? SIZE_MAX : limits.memory_bytes);
     struct script_run run = {0};
     struct bytes code = bytes_of(library->text.ptr + library->skip, library->text.len - library->skip);
     bool ok = script_library_run(vm, &run, code, &library->compiled, error);
@@ -91,7 +92,7 @@ static bool validate_library(struct function_library *library, const struct func
 
 /* Gives a validated library with a copy of the source, or NULL with the reason in `error`. */
 static struct function_library *library_make(const struct function_store *store, struct bytes text,
-                                             bool is_replay, struct buf *error) {
+                                             struct function_limits limits, struct buf *error) {
     struct resp_parser line;
     struct bytes name;
     size_t skip;
@@ -109,7 +110,7 @@ static struct function_library *library_make(const struct function_store *store,
     library->text = bytes_of(copy + name.len, text.len);
     library->skip = skip;
     atomic_init(&library->refs, 1);
-    if (!validate_library(library, store, is_replay, error)) {
+    if (!validate_library(library, store, limits, error)) {
         function_library_release(library);
         return NULL;
     }
@@ -292,7 +293,7 @@ bool function_store_load(struct function_store *store, struct bytes text, struct
                          struct buf *name, struct buf *error) {
     if (!how.is_replacing && !how.is_repeat && !store_may_load(store, text, error))
         return false;
-    struct function_library *library = library_make(store, text, how.is_replay, error);
+    struct function_library *library = library_make(store, text, how.limits, error);
     if (!library)
         return false;
     struct function_list added = {0};
@@ -333,8 +334,8 @@ void function_store_save(struct function_store *store, struct rdb_writer *w) {
 }
 
 /* Creates a library from each record. Returns false if one is invalid. */
-static bool store_read(const struct function_store *store, struct rdb_reader *r, bool is_replay,
-                       struct function_list *list, struct buf *error) {
+static bool store_read(const struct function_store *store, struct rdb_reader *r,
+                       struct function_limits limits, struct function_list *list, struct buf *error) {
     while (rdb_reader_left(r) != 0) {
         struct rdb_string text;
         struct function_library *library = NULL;
@@ -350,7 +351,7 @@ static bool store_read(const struct function_store *store, struct rdb_reader *r,
         if (rdb_reader_has_failed(r))
             BUF_PUT_LIT(error, "Failed loading library payload");
         else
-            library = library_make(store, text.bytes, is_replay, error);
+            library = library_make(store, text.bytes, limits, error);
         rdb_string_deinit(&text);
         if (!library)
             return false;
@@ -360,7 +361,7 @@ static bool store_read(const struct function_store *store, struct rdb_reader *r,
 }
 
 bool function_store_restore(struct function_store *store, struct bytes payload, enum function_restore how,
-                            bool is_replay, struct buf *error) {
+                            struct function_limits limits, struct buf *error) {
     struct function_list added = {0};
     struct bytes records;
     if (!rdb_dump_strip_footer(payload, &records)) {
@@ -369,7 +370,7 @@ bool function_store_restore(struct function_store *store, struct bytes payload, 
     }
     struct rdb_reader r;
     rdb_reader_init(&r, records);
-    bool ok = store_read(store, &r, is_replay, &added, error) && store_change(store, &added, how, error);
+    bool ok = store_read(store, &r, limits, &added, error) && store_change(store, &added, how, error);
     function_list_deinit(&added);
     return ok;
 }

@@ -56,10 +56,16 @@ struct function_list DYNARRAY(struct function_library *);
 struct function_list function_store_list(struct function_store *store);
 void function_list_deinit(struct function_list *list);
 
+/* The limits on the code that a library runs while it loads. */
+struct function_limits {
+    bool is_replay;      /* the library comes from disk or the primary, so no limit applies */
+    size_t memory_bytes; /* the limit of the Lua heap */
+};
+
 struct function_load {
     bool is_replacing; /* replace a library of the same name */
     bool is_repeat;    /* replace a library of the same name only if its source is identical */
-    bool is_replay;    /* loading from disk: no time limit */
+    struct function_limits limits;
 };
 
 /* Validates the source in a temporary VM, adds the library and appends its name to `name`. Returns false, with the
@@ -85,4 +91,4 @@ enum function_restore {
 
 /* Loads a FUNCTION DUMP payload atomically. Fails like function_store_load. */
 bool function_store_restore(struct function_store *store, struct bytes payload, enum function_restore how,
-                            bool is_replay, struct buf *error);
+                            struct function_limits limits, struct buf *error);

@@ -12,9 +12,14 @@
 #include "shards/runtime/shard.h"
 #include "shards/script_store/function_store.h"
 #include "shards/scripting/script_busy.h"
+#include "shards/scripting/scripting.h"
 
 static struct function_store *function_store_of(struct exec *x) {
     return x->engine->functions;
+}
+
+static struct function_limits function_limits_of(const struct exec *x) {
+    return (struct function_limits){exec_is_replay(x), scripting_memory_limit(x->engine->config)};
 }
 
 /* Replies with an error from the store. */
@@ -37,7 +42,7 @@ static bool function_is_repeat(const struct exec *x, bool is_done, struct buf *e
 }
 
 void cmd_function_load(struct exec *x) {
-    struct function_load how = {.is_replay = exec_is_replay(x)};
+    struct function_load how = {.limits = function_limits_of(x)};
     struct bytes text = x->argv[x->argc - 1];
     for (int i = 2; i < x->argc - 1; i++) {
         if (!bytes_is_word(x->argv[i], "replace")) {
@@ -121,10 +126,11 @@ void cmd_function_restore(struct exec *x) {
     enum function_restore how = function_policies[policy].how;
     struct buf error;
     buf_init(&error);
-    bool is_done = function_store_restore(function_store_of(x), x->argv[2], how, exec_is_replay(x), &error);
+    bool is_done =
+        function_store_restore(function_store_of(x), x->argv[2], how, function_limits_of(x), &error);
     if (how == FUNCTION_RESTORE_APPEND && function_is_repeat(x, is_done, &error))
-        is_done =
-            function_store_restore(function_store_of(x), x->argv[2], FUNCTION_RESTORE_REPEAT, false, &error);
+        is_done = function_store_restore(function_store_of(x), x->argv[2], FUNCTION_RESTORE_REPEAT,
+                                         function_limits_of(x), &error);
     if (is_done) {
         struct bytes again = how == FUNCTION_RESTORE_FLUSH ? BYTES_LIT("FLUSH") : BYTES_LIT("REPLACE");
         effect_put_global(x, 4, (struct bytes[]){x->argv[0], x->argv[1], x->argv[2], again});

@@ -98,6 +98,14 @@ static bool functions_load(struct shard *shard, struct cached_library *cached, s
 
 bool functions_find(struct shard *shard, struct bytes name, struct functions_found *found_out,
                     struct resp_out *out) {
+    struct functions *f = shard->functions;
+    /* All libraries share the VM, so one that keeps much in its variables would leave the others no memory. */
+    if (f->vm != NULL &&
+        UNLIKELY(!script_vm_set_limit(f->vm, scripting_memory_limit(shard->engine.config)))) {
+        functions_evict_all(f, false);
+        script_vm_free(f->vm);
+        f->vm = NULL;
+    }
     int function;
     struct cached_library *cached = functions_lookup(shard, name, &function);
     *found_out = (struct functions_found){0};
@@ -108,7 +116,7 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
     if (UNLIKELY(cached->compiled.count == 0) && !functions_load(shard, cached, out))
         return false;
     *found_out = (struct functions_found){
-        .vm = shard->functions->vm,
+        .vm = f->vm,
         .function = &cached->compiled.functions[function],
         .is_reported = &cached->library->is_reported[function],
     };

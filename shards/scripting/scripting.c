@@ -19,12 +19,17 @@
  *   I2  An attempt publishes nothing until it commits. Its messages, keyspace events and redis.log lines wait in the
  *       undo log. Only the log lines of a long attempt are written early (script_busy.c).
  *   I3  Errors about memory and the disk apply only until the script's first write. After that it must run to its end,
- *       or its writes would stay half done. */
+ *       or its writes would stay half done. Only a script that takes too much memory is refused later: by
+ *       script-memory-limit, or by maxmemory (nested_memory.h). */
 #include "shards/scripting/scripting.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/basalt.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/scripts.h"
+#include "core/exec/lent.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
@@ -39,13 +44,62 @@
 #include "shards/stats/stats.h"
 #include "shards/txn/escalations.h"
 #include "shards/txn/nested_call.h"
+#include "shards/txn/nested_memory.h"
 #include "shards/txn/txn_retry.h"
 
-enum { SCRIPTING_MEMORY_MAX = 1024 * 1024 * 1024 };
+enum {
+    SCRIPTING_MEMORY_MIN = 1 << 20, /* a lower script-memory-limit counts as this */
+    /* By default the limit is maxmemory divided by SCRIPTING_MEMORY_DIVISOR, within these bounds. */
+    SCRIPTING_DEFAULT_MIN = 128 << 20,
+    SCRIPTING_DEFAULT_MAX = 1 << 30,
+    SCRIPTING_MEMORY_DIVISOR = 4,
+};
+
+size_t scripting_memory_limit(const struct config *config) {
+    uint64_t bytes = config_scripts(config)->script_memory_limit;
+    uint64_t maxmemory = config_memory(config)->maxmemory;
+    if (bytes != 0)
+        return MAX_OF(bytes, SCRIPTING_MEMORY_MIN);
+    if (maxmemory == 0)
+        return SCRIPTING_DEFAULT_MAX;
+    return CLAMP(maxmemory / SCRIPTING_MEMORY_DIVISOR, SCRIPTING_DEFAULT_MIN, SCRIPTING_DEFAULT_MAX);
+}
+
+/* Returns the size of the effects that wait for the end of the running request, for the AOF and the replicas. */
+static size_t scripting_effect_bytes(const struct shard *shard, const struct exec *x) {
+    size_t bytes = repl_log_savepoint(shard->repl_log);
+    if (x->engines != NULL) {
+        SHARD_SET_FOR_EACH (i, &shard->stop->shards)
+            bytes += x->engines[i]->effects.len;
+    } else if (x->lent != NULL) {
+        for (unsigned i = 0; i < x->lent->owner_count; i++)
+            bytes += x->lent->effects[i].text.len;
+    } else {
+        bytes += x->engine->effects.len;
+    }
+    return bytes;
+}
+
+/* Call before each write. True if the script's effects exceed script-memory-limit. They are propagated as one unit, so
+ * a loop that overwrites one key would otherwise fill the memory. What the client has sent does not count. */
+static bool scripting_has_too_many_effects(struct shard *shard, const struct script_run *run) {
+    size_t bytes = scripting_effect_bytes(shard, run->x), *before = &shard->scripting->effect_bytes_before;
+    if (!run->has_written || bytes < *before) /* a busy shard flushes the effects of earlier requests */
+        *before = bytes;
+    size_t limit = scripting_memory_limit(shard->engine.config);
+    for (int i = 0; i < run->x->argc && bytes - *before > limit; i++)
+        limit += 2 * run->x->argv[i].len; /* once for the AOF and once for the replicas */
+    return bytes - *before > limit;
+}
 
 /* Returns true, with the error in `error`, if the script may not call this command now (I3). */
 static bool scripting_refuses(struct shard *shard, const struct script_run *run,
                               const struct command *command, struct buf *error) {
+    if ((command->flags & CMD_WRITE) && effect_is_wanted(&shard->engine) && !exec_is_replay(run->x) &&
+        UNLIKELY(scripting_has_too_many_effects(shard, run))) {
+        BUF_PUT_LIT(error, "ERR the script has written too much; write less, or raise script-memory-limit");
+        return true;
+    }
     if (run->has_written)
         return false;
     if (gate_refuses(shard, GATE_FOR_SCRIPT_CALL, command->flags, error))
@@ -83,22 +137,30 @@ static void note_unpropagated_write(struct server *server, const struct nested_c
 }
 
 /* An error in the middle of a script would leave its writes half done. So the limit of maxmemory-clients applies only
- * to scripts that cannot write, and others are bound only by the interpreter's memory. */
+ * to scripts that have not written, and others are bound only by script-memory-limit. */
+static size_t scripting_clients_limit(const struct shard *shard, const struct command *command) {
+    const struct script_run *run = shard->scripting->busy.script;
+    bool may_fail = run != NULL && !run->has_written && !command_may_write(command);
+    return may_fail ? output_limit_of_all_clients(shard, shard->current->to.conn) : SIZE_MAX;
+}
+
 size_t scripting_reply_limit(const struct resp_client *client) {
     const struct shard *shard = CONTAINER_OF(client, const struct shard, script_client);
-    const struct script_run *run = shard->scripting->busy.script;
-    bool may_fail = run != NULL && !run->has_written && !command_may_write(shard->current->command);
-    size_t bytes = may_fail ? output_limit_of_all_clients(shard, shard->current->to.conn) : SIZE_MAX;
-    return MIN_OF(bytes, SCRIPTING_MEMORY_MAX);
+    size_t clients_bytes = scripting_clients_limit(shard, shard->current->command);
+    size_t script_bytes = scripting_memory_limit(shard->engine.config);
+    return MIN_OF(clients_bytes, script_bytes);
 }
 
 /* Replaces a reply that has exceeded scripting_reply_limit, and so has been dropped, by an error. */
-ATTR_COLD static void scripting_replace_gap(const struct script_run *run, struct buf *reply) {
+ATTR_COLD static void scripting_replace_gap(const struct shard *shard, const struct nested_call *call,
+                                            struct buf *reply) {
+    bool is_clients =
+        scripting_clients_limit(shard, call->command) < scripting_memory_limit(shard->engine.config);
     struct resp_out out;
     buf_deinit(reply);
-    resp_out_init(&out, reply, run->proto);
-    resp_error(
-        &out, BYTES_LIT("ERR the reply is too large for a script; ask for less, or raise maxmemory-clients"));
+    resp_out_init(&out, reply, call->proto);
+    resp_errorf(&out, "ERR the reply is too large for a script; ask for less, or raise %s",
+                is_clients ? "maxmemory-clients" : "script-memory-limit");
 }
 
 /* script_host.call: runs one command for redis.call or redis.pcall, and appends its reply. Returns false if the command
@@ -135,7 +197,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     enum nested_result end = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;
     if (UNLIKELY(reply->refs != NULL))
-        scripting_replace_gap(run, reply);
+        scripting_replace_gap(shard, &call, reply);
     if (UNLIKELY(script_busy_is_due(shard))) {
         run->is_due = true;
         /* A long script's keyspace events must not pile up in the inbox of a sleeping shard. */
@@ -186,13 +248,16 @@ struct script_vm *scripting_new_vm(struct shard *shard) {
         .must_stop = scripting_must_stop,
         .refused = scripting_refused,
     };
-    return script_vm_new(&host, config_basalt(shard->engine.config)->redis_version, SCRIPTING_MEMORY_MAX);
+    return script_vm_new(&host, config_basalt(shard->engine.config)->redis_version,
+                         scripting_memory_limit(shard->engine.config));
 }
 
 struct scripting *scripting_of(struct shard *shard) {
     struct scripting *scripting = shard->scripting;
-    if (LIKELY(scripting->vm != NULL))
+    if (LIKELY(scripting->vm != NULL &&
+               script_vm_set_limit(scripting->vm, scripting_memory_limit(shard->engine.config))))
         return scripting;
+    scripting_deinit(shard); /* the scripts are compiled again when they are used */
     scripting->vm = scripting_new_vm(shard);
     script_cache_init(&scripting->cache, shard->server->scripts, scripting->vm, &shard->engine);
     return scripting;
@@ -341,9 +406,12 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     if (!x->is_in_exec)
         x->engine->work.query_ns = 0;
     script_wait_begin(shard, x);
+    struct nested_memory memory;
+    nested_memory_begin(&memory, x);
     shard->scripting->busy.script = run;
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
     shard->scripting->busy.script = NULL;
+    nested_memory_end(&memory, x);
     script_wait_end(shard);
     bool was_quick = !script_busy_is_noticed(&shard->scripting->busy);
     if (UNLIKELY(!was_quick))

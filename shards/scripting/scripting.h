@@ -18,16 +18,21 @@ struct scripting {
     struct script_busy busy;
     struct script_wait wait;
     struct slot_check_script slots; /* of the running script, in cluster mode */
+    size_t effect_bytes_before;     /* unpropagated effects at the running script's first write */
     unsigned flushes;               /* last seen value of store->flushes */
     bool is_full;                   /* memory was beyond maxmemory when the running script began */
 };
 
-/* Returns the shard's scripting state, creating the VM if needed. */
+/* Returns the shard's scripting state, creating the VM if needed. It replaces an idle VM that keeps too much memory
+ * (script_vm_set_limit), which invalidates the entries of the script cache. */
 struct scripting *scripting_of(struct shard *shard);
 void scripting_deinit(struct shard *shard);
 
 /* Frees the VM's garbage, and the VM itself after a SCRIPT FLUSH. Must not be called while a script runs. */
 void scripting_tick(struct shard *shard);
+
+/* The value of script-memory-limit in force, in bytes. */
+size_t scripting_memory_limit(const struct config *config);
 
 /* resp_client.limit_bytes of shard->script_client: the largest reply that redis.call may get. */
 size_t scripting_reply_limit(const struct resp_client *client);

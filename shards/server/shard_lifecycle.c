@@ -2,6 +2,7 @@
 #include "shards/server/shard_lifecycle.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/handlers/generic/sort_plan.h"
 #include "core/log/logger.h"
@@ -26,6 +27,7 @@
 #include "shards/txn/batch_run.h"
 #include "shards/txn/incremental.h"
 #include "shards/txn/nested_call.h"
+#include "shards/txn/nested_memory.h"
 #include "shards/txn/watch.h"
 
 static void shard_on_db_replaced(void *ctx, int db) {
@@ -59,7 +61,9 @@ static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
 }
 
 static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes) {
-    return eviction_room_bytes(ctx, overdraft_bytes);
+    struct shard *shard = ctx;
+    uint64_t bytes = eviction_room_bytes(shard, overdraft_bytes);
+    return shard->nested_memory != NULL ? MAX_OF(bytes, shard->nested_memory->room_bytes) : bytes;
 }
 
 static bool shard_is_shard_only(void *ctx) {

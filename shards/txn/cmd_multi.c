@@ -15,6 +15,7 @@
 #include "shards/stats/stats.h"
 #include "shards/txn/multi.h"
 #include "shards/txn/nested_call.h"
+#include "shards/txn/nested_memory.h"
 #include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
 
@@ -143,6 +144,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     shard->host.arg_blobs = &batch->blobs;
     x->engine->work.query_ns = 0;
     unsigned stoppable_end = exec_find_stoppable_end(batch);
+    struct nested_memory memory;
+    nested_memory_begin(&memory, x);
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count && end == NESTED_DONE; i++) {
         struct multi_batch_item *item = &batch->items[i];
@@ -173,6 +176,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         if (x->conn && x->conn->acl_user_id != user_before) /* after AUTH or ACL SETUSER */
             request.user = x->conn->acl_user_id;
     }
+    nested_memory_end(&memory, x);
     shard->repl_log->record.step = 0;
     shard->host.arg_blobs = outer_blobs;
     shard->current = outer;

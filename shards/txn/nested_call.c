@@ -28,6 +28,7 @@
 #include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/himport.h"
+#include "shards/txn/nested_memory.h"
 #include "shards/txn/txn_retry.h"
 
 static bool nested_can_access_key(const struct shard *shard, const struct exec *outer,
@@ -231,6 +232,61 @@ static enum call_result nested_dispatch(struct shard *shard, const struct call *
     return result;
 }
 
+/* Runs a call that can access its keys. `r` is the call's request. */
+static enum nested_result nested_run_here(struct shard *shard, const struct call *call, struct request *r) {
+    if (LIKELY(!himport_is_set(r->command))) {
+        if (LIKELY(nested_dispatch(shard, call) != CALL_RETRY))
+            return NESTED_DONE;
+        return r->command->group == GROUP_SCRIPTING ? NESTED_FAILED
+                                                    : nested_fail(shard, *call, ACCESS_NEEDS_ALL, false);
+    }
+    /* A transaction with HIMPORT SET runs on the connection's shard, which holds the fieldsets. */
+    struct request sent = *r;
+    struct himport import = himport_open(call->outer->conn, r->argc, r->argv);
+    if (import.error) {
+        struct resp_out out;
+        resp_out_init(&out, call->reply, r->proto);
+        resp_error(&out, bytes_cstr(import.error));
+        stats_record_failure(shard, r->command, bytes_cstr(import.error));
+    } else {
+        r->argc = import.argc;
+        r->argv = import.argv;
+        (void)nested_dispatch(shard, call);
+    }
+    himport_close(&import);
+    *r = sent;
+    return NESTED_DONE;
+}
+
+/* Like nested_run_here, for a write under maxmemory (nested_memory.h). */
+ATTR_NOINLINE static enum nested_result nested_run_limited(struct shard *shard, const struct call *call,
+                                                           struct request *r) {
+    static const char oom[] = "-OOM ";
+    struct buf *reply = call->reply;
+    size_t before = reply->len;
+    enum nested_result end = NESTED_DONE;
+    enum nested_memory_verdict verdict = nested_memory_admit(call->outer, r);
+    if (LIKELY(verdict == NESTED_MEMORY_RUN)) {
+        end = nested_run_here(shard, call, r);
+    } else {
+        const struct reply_err *error = verdict == NESTED_MEMORY_FULL ? REPLY_ERR_OOM : REPLY_ERR_OOM_EARLIER;
+        struct resp_out out;
+        resp_out_init(&out, reply, r->proto);
+        resp_err(&out, error);
+        stats_record_rejected(shard, r->command, reply_err_text(error));
+    }
+    bool is_refused =
+        reply->len - before >= sizeof oom && memcmp(reply->ptr + before, oom, sizeof oom - 1) == 0;
+    nested_memory_record(call->outer, r, is_refused);
+    struct undo *undo = call->outer->undo;
+    if (LIKELY(!is_refused) || undo == NULL || !shard->nested_memory->has_written ||
+        verdict == NESTED_MEMORY_DEPENDS)
+        return end;
+    /* The undo log keeps what the earlier writes have deleted. The write may fit in a retry, which has no undo log. */
+    undo->has_refused = true;
+    return nested_fail(shard, *call, ACCESS_NEEDS_ALL, false);
+}
+
 enum nested_result nested_run(struct exec *outer, const struct nested_call *nested, struct buf *reply) {
     struct shard *shard = outer->host;
     enum access access = nested_access(shard, outer, nested);
@@ -245,24 +301,6 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *nest
     struct call call = {.request = &r, .reply = reply, .outer = outer, .db = nested->db};
     if (UNLIKELY(access != ACCESS_HERE))
         return nested_fail(shard, call, access, nested->may_guess && !himport_is_set(r.command));
-    if (LIKELY(!himport_is_set(r.command))) {
-        if (LIKELY(nested_dispatch(shard, &call) != CALL_RETRY))
-            return NESTED_DONE;
-        return r.command->group == GROUP_SCRIPTING ? NESTED_FAILED
-                                                   : nested_fail(shard, call, ACCESS_NEEDS_ALL, false);
-    }
-    /* A transaction with HIMPORT SET runs on the connection's shard, which holds the fieldsets. */
-    struct himport import = himport_open(outer->conn, r.argc, r.argv);
-    if (import.error) {
-        struct resp_out out;
-        resp_out_init(&out, reply, r.proto);
-        resp_error(&out, bytes_cstr(import.error));
-        stats_record_failure(shard, r.command, bytes_cstr(import.error));
-    } else {
-        r.argc = import.argc;
-        r.argv = import.argv;
-        (void)nested_dispatch(shard, &call);
-    }
-    himport_close(&import);
-    return NESTED_DONE;
+    return nested_memory_applies(outer, r.command) ? nested_run_limited(shard, &call, &r)
+                                                   : nested_run_here(shard, &call, &r);
 }

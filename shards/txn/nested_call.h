@@ -16,7 +16,8 @@
 
 enum nested_result {
     NESTED_DONE, /* exactly one reply was appended */
-    /* No reply was appended, because a key or shard is not accessible here. The attempt has failed (txn_retry.h). */
+    /* The attempt has failed (txn_retry.h), usually because a key or shard is not accessible here. Whatever was
+     * appended must be discarded. */
     NESTED_FAILED,
     NESTED_SKIPPED, /* like NESTED_FAILED, and the command would have changed no accessible key */
 };

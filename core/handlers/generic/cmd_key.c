@@ -94,10 +94,17 @@ static void effect_move(struct key_view *from, struct key_view *to) {
 }
 
 /* Checks that there is memory for a longer key name, because a full server allows RENAME. The new name is stored in the
- * key's entry, and again in each of its linked keys. Returns false after replying with the OOM error. */
-static bool check_room_for_name(const struct key_view *from, struct bytes name) {
-    return name.len <= from->key.len || name.len <= CMD_MEMORY_SHORT_NAME_BYTES ||
-           cmd_memory_may_overdraw(from->x, (name.len - from->key.len) * (1 + key_links_count(from->entry)));
+ * key's entry, and again in each of its linked keys. A large value can always get a short name, so that a client can
+ * set it aside and empty it. Returns false after replying with the OOM error. */
+static bool check_room_for_name(const struct key_view *from, const struct key_view *to) {
+    enum { NEGLIGIBLE_DIVISOR = 32 };
+    if (to->key.len <= from->key.len)
+        return true;
+    uint64_t added = (to->key.len - from->key.len) * (1 + key_links_count(from->entry));
+    return (to->entry != NULL && added <= entry_bytes(to->entry)) ||
+           (to->key.len <= CMD_MEMORY_SHORT_NAME_BYTES &&
+            added <= entry_bytes(from->entry) / NEGLIGIBLE_DIVISOR) ||
+           cmd_memory_may_overdraw(from->x, added);
 }
 
 static void rename_key(struct exec *x, bool is_nx) {
@@ -110,7 +117,7 @@ static void rename_key(struct exec *x, bool is_nx) {
     bool is_same = bytes_equal(x->argv[1], x->argv[2]);
     bool dest_exists = is_same || key_open_write(x, x->argv[2], &to);
     bool is_renamed = !is_same && !(is_nx && dest_exists);
-    if (is_renamed && (!check_room_for_name(&from, x->argv[2]) || !key_links_rename(&from, x->argv[2])))
+    if (is_renamed && (!check_room_for_name(&from, &to) || !key_links_rename(&from, x->argv[2])))
         return;
     if (is_nx)
         resp_int(x->out, dest_exists ? 0 : 1);
@@ -170,7 +177,7 @@ void cmd_copy(struct exec *x) {
     size_t bytes = entry_bytes(from.entry);
     /* Redis cannot copy most module types, so their copies are propagated as the full value. */
     bool is_module = data_type_get(entry_type(from.entry))->module != NULL;
-    if (!cmd_memory_may_copy(&to, bytes) || !cmd_memory_probe_store(&to, bytes, is_module ? bytes : 0))
+    if (!cmd_memory_may_resize(&to, bytes) || !cmd_memory_probe_store(&to, bytes, is_module ? bytes : 0))
         return;
     struct entry *e = entry_dup(from.entry, x->argv[2]);
     if (e == NULL) {
@@ -204,6 +211,9 @@ void cmd_move(struct exec *x) {
         resp_int(x->out, 0);
         return;
     }
+    /* The key needs a slot in the table of the other database, and may be the first key there. */
+    if (!cmd_memory_may_overdraw(x, sizeof(struct entry *)))
+        return;
     struct entry *e = key_take(&from);
     key_put(&to, e);
     effect_move(&from, &to);

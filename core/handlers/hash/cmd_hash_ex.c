@@ -29,7 +29,7 @@ void cmd_hgetex(struct exec *x) {
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_args_parse(x, &grammar, &args))
         return;
     bool updates_ttl = args.seen != 0 && kv.entry != NULL;
-    if (updates_ttl && !cmd_hash_ttl_check_room(&kv, args.expire_ms))
+    if (updates_ttl && !cmd_hash_ttl_check_room(&kv, args.expire_ms, args.fields))
         return;
     resp_array(x->out, args.fields.count);
     if (updates_ttl)

@@ -274,7 +274,7 @@ static bool store_result(struct key_view *kv, enum bitops_op op, struct bytes *v
         key_publish_overwrite(kv, KEY_OVERWRITTEN);
         return true;
     }
-    if (!cmd_memory_may_copy(kv, len))
+    if (!cmd_memory_may_resize(kv, len))
         return false;
     struct blob *block = blob_try_new(len);
     if (!cmd_require(kv->x, block != NULL, REPLY_ERR_OOM))

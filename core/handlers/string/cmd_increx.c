@@ -215,6 +215,7 @@ void cmd_increx(struct exec *x) {
     if (!read_request(x, &opts, &r) || !opts_expire(x, &opts, &expire_ms))
         return;
     (void)key_open_write(x, x->argv[1], &kv);
+    size_t mark = resp_defer(x->out);
     if (!key_check_type(&kv, VALUE_STRING) || compute(&kv, &r, text, &result) != OUTCOME_DONE)
         return;
 
@@ -228,7 +229,11 @@ void cmd_increx(struct exec *x) {
         return;
     }
     int64_t new_expire_ms = has_deadline ? expire_ms : r.seen & OPT_PERSIST ? ENTRY_NO_EXPIRE : old_expire_ms;
-    must(cmd_str_try_store(&kv, result, new_expire_ms));
+    if (!cmd_str_try_store(&kv, result, new_expire_ms)) { /* a float can have thousands of digits */
+        resp_undo(x->out, mark);
+        cmd_reply_no_memory(x);
+        return;
+    }
     if (has_deadline || (r.seen & OPT_PERSIST))
         cmd_effect_set(&kv, result, new_expire_ms);
     else

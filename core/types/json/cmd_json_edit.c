@@ -398,9 +398,10 @@ static bool compute_all(struct edit *e) {
         growth += (int64_t)json_value_bytes(result_of(e, e->current)) -
                   (int64_t)json_value_bytes(chosen_value(e, i));
     }
-    /* These commands are allowed at maxmemory, so that a single counter keeps working. But a command that makes many
-     * numbers larger needs the memory for that. */
-    return change->count == 1 || growth <= 0 || cmd_memory_may_grow(change->call.x, (uint64_t)growth);
+    /* These commands are allowed at maxmemory, so that a single counter keeps working: it may use the overdraft. A
+     * command that makes many numbers larger needs free memory. */
+    return growth <= 0 || (change->count == 1 ? cmd_memory_may_overdraw(change->call.x, (uint64_t)growth)
+                                              : cmd_memory_may_grow(change->call.x, (uint64_t)growth));
 }
 
 static bool apply_number(struct edit *e, const struct json_place *place,

@@ -87,7 +87,7 @@ def test_deleting_a_key_admits_the_next_write(server):
     client = server.client()
     limit(client, "volatile-lru", MB)
     for key in "abcd":
-        assert client("EVAL", "return redis.call('SET', KEYS[1], string.rep('x', ARGV[1]))", 1, key, 2 * MB) == "OK"
+        assert client("EVAL", "return redis.call('SET', KEYS[1], string.rep('x', ARGV[1]))", 1, key, MB + MB // 4) == "OK"
         assert client("SET", "other", 1).code == "OOM"
         client("DEL", key)
 

@@ -121,31 +121,10 @@ def test_a_short_command_is_refused_if_what_it_adds_does_not_fit(new_server, sha
         wait_until(lambda: info(client, "lazyfree_pending_objects") == 0 and info(client, "used_memory") < without_new + MB // 4)
         run(client, [("CONFIG", "SET", "maxmemory", without_new + MB // 2)])
         assert (str(client.pipeline(command)[0])[:3], client("EXISTS", "new")) == ("OOM", 0), str(command)[:40]
-        is_refused = str(client.pipeline("MULTI", command, "EXEC")[-1][0]).startswith("OOM")
-        assert is_refused == (command in PADDING), str(command)[:40]
+        assert str(client.pipeline("MULTI", command, "EXEC")[-1][0]).startswith("OOM"), str(command)[:40]
         run(client, ["CONFIG SET maxmemory 0", command])
         limit(client, "noeviction", MB // 2)
         run(client, [command])  # it replaces a value of the same size
-
-
-@pytest.mark.parametrize("shards", [1, 4])
-@pytest.mark.parametrize("move", [["MULTI", "SUNIONSTORE new set", "DEL set", "EXEC"],
-                                  [("EVAL", "redis.pcall('COPY', 'set', 'new') redis.call('DEL', 'set')", 0)]], ids=["multi", "script"])
-def test_a_transaction_that_moves_data_on_a_nearly_full_server_keeps_it(new_server, shards, move):
-    """As in Redis 8.8.0, which refuses a transaction for lack of memory only as a whole."""
-    client = new_server(shards=shards).client()
-    run(client, [("SADD", "set", *[f"member{i}" for i in range(at, at + 500)]) for at in range(0, 40000, 500)])
-    limit(client, "noeviction", MB // 4)
-    client.pipeline(*move)
-    assert client.pipeline("SCARD new", "EXISTS set") == [40000, 0]
-
-
-@pytest.mark.parametrize("last", ["EXISTS string", "DBSIZE"])  # DBSIZE makes it a global transaction
-def test_the_copies_of_a_transaction_end_at_twice_maxmemory(new_server, last):
-    client = new_server(shards=4, args={"maxmemory": "8mb"}).client()
-    run(client, [("SETRANGE", "string", MB // 2, "x")])
-    *_, replies = client.pipeline("MULTI", *[("COPY", "string", i) for i in range(60)], last, "EXEC")
-    assert (replies[0], replies[59].code) == (1, "OOM") and info(client, "used_memory") < 17 * MB
 
 
 @pytest.mark.parametrize("policy, maxmemory", [("noeviction", "16mb"), ("allkeys-lru", "12mb")])
@@ -372,9 +351,12 @@ def test_a_document_is_still_indexed_after_a_full_server_has_loaded_it(new_serve
 IDS = [f"1-{i}" for i in range(1, 1001)]
 STREAM = [*[("XADD", "s", id, "f", 1) for id in IDS], *[("XGROUP", "CREATE", "s", group, 0) for group in range(20)]]
 SETS = [*[("SADD", f"s{i}", *range(500)) for i in range(200)], ("SADD", "jobs", "kept", "text", 1 << 40)]
+STRINGS = [("SET", i, 1) for i in range(30000)]
+FIELDS = [f"{i:070}" for i in range(500)]  # too long for a listpack, and so for shared names
+HASHES = [("HSET", i, *[word for name in FIELDS for word in (name, 1)]) for i in range(100)]
 LONG = "n" * 50000
 
-# The data of a full server, and commands that it allows. Without a bound they would add at least 400 kB.
+# The data of a full server, and commands that it allows. Without a bound they would add more than the overdraft of 128 KiB.
 OVERDRAWING = {
     "XREADGROUP": (STREAM, [("XREADGROUP", "GROUP", group, "c", "STREAMS", "s", ">") for group in range(20)] * 2),
     "XREADGROUP's consumers": (STREAM, [("XREADGROUP", "GROUP", 0, f"{i}{LONG}", "STREAMS", "s", 0) for i in range(20)]),
@@ -385,6 +367,10 @@ OVERDRAWING = {
        for member in ("text", 1 << 40)},
     "SMOVE to new keys": (SETS, [("SMOVE", "s0", f"{i}{LONG}", i) for i in range(20)]),
     "RENAME": (SETS, [("RENAME", f"s{i}", f"{i}{LONG}") for i in range(20)]),
+    "RENAME to short names": (STRINGS[:5000], [("RENAME", i, f"{i:0128}") for i in range(5000)]),
+    "MOVE": (STRINGS[:250], [("MOVE", i, i) for i in range(1, 250)]),
+    "EXPIRE": (STRINGS, [("EXPIRE", i, 1000) for i in range(len(STRINGS))]),
+    "HEXPIRE": (HASHES, [("HEXPIRE", i, 1000, "FIELDS", 500, *FIELDS) for i in range(100)]),
     "RENAME with rules": (["TS.CREATE t", *[line for i in range(20) for line in (f"TS.CREATE d{i}", f"TS.CREATERULE t d{i} AGGREGATION sum 1")]],
                           [("RENAME", "t", LONG)]),
     "TS.CREATERULE": ([("TS.CREATE", name) for name in (LONG, *range(20))], [("TS.CREATERULE", LONG, i, "AGGREGATION", "sum", 1) for i in range(20)]),
@@ -395,7 +381,7 @@ OVERDRAWING = {
 
 @pytest.mark.parametrize("case", OVERDRAWING)
 def test_a_full_server_grows_by_no_more_than_the_overdraft(new_server, case):
-    client = new_server(shards=2, args={"slowlog-log-slower-than": -1}).client()
+    client = new_server(shards=2, args={"slowlog-log-slower-than": -1, "databases": 250}).client()
     run(client, OVERDRAWING[case][0])
     limit(client, "noeviction", -1)
     errors = {reply.code for reply in send(client, OVERDRAWING[case][1]) if isinstance(reply, Error)}
@@ -414,7 +400,7 @@ def test_new_workers_can_drain_a_queue_that_is_far_over_the_limit(new_server):
 
 def test_a_server_far_over_its_limit_can_be_drained(new_server):
     client = new_server(shards=2).client()
-    run(client, [("SET", "large", bytes(MB)), *STREAM[:3], "XGROUP CREATE s g 0", "SADD jobs a b", "SADD taken c", "TS.CREATE t",
+    run(client, [("SET", "large", bytes(MB)), *STREAM[:3], "XGROUP CREATE s g 0", ("SADD", "jobs", "a", *range(200)), "SADD taken c", "TS.CREATE t",
                  "TS.MADD t 1 1 t 2 1 t 3 1", "CONFIG SET maxmemory 1"])
     read = "XREADGROUP GROUP g c COUNT 10 BLOCK 0 STREAMS s >"
     for id in IDS[:3]:
@@ -422,6 +408,16 @@ def test_a_server_far_over_its_limit_can_be_drained(new_server):
         assert id == IDS[2] or client.do(read).code == "OOM"
         run(client, [f"XCLAIM s g c 0 {id} FORCE", "XAUTOCLAIM s g c 0 0", f"XACKDEL s g IDS 1 {id}"])
     assert run(client, ["SMOVE jobs taken a", "RENAME jobs garbage:jobs", "TS.DEL t 0 2"]) == [1, "OK", 2]
+
+
+def test_a_server_far_over_its_limit_accepts_a_ttl_that_adds_nothing_or_makes_room(new_server):
+    client = new_server(shards=1).client()
+    run(client, [("SET", "large", bytes(MB)), "SET a 1 EX 100", "SET b 1", "SET c 1", "HSETEX h EX 100 FIELDS 1 f v", "HSET h g v",
+                 "JSON.SET j $ 0", "XADD s * f v", "CONFIG SET maxmemory 1"])
+    for command in ["EXPIRE b 100", "GETEX b EX 100", "HGETEX h EX 100 FIELDS 1 g", "JSON.NUMINCRBY j $ 0.123", "XCFGSET s IDMP-MAXSIZE 5"]:
+        assert client.do(command).code == client.pipeline("MULTI", "DEL none", command, "EXEC")[-1][1].code == "OOM", command
+    assert run(client, ["EXPIRE a 200", "HEXPIRE h 200 FIELDS 1 f", "EXPIRE c 0", "PERSIST a"]) == [1, [1], 1, 1]
+    assert run(client, ["CONFIG SET maxmemory-policy volatile-lru", "EXPIRE b 100"]) == ["OK", 1]
 
 
 def test_a_replay_is_not_limited_by_the_overdraft(new_server):

@@ -62,6 +62,7 @@ static const char *const oom_commands[] = {
     "GETSET number %",
     "+MSET a 1 b % c %%",
     "+MSETNX d 1 e % i %%",
+    "INCREX float BYFLOAT 1e4500",
     "APPEND short %",
     "APPEND long %%%%",
     "SETRANGE number 19000 x",

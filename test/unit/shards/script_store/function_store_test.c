@@ -10,6 +10,7 @@
 
 static struct function_store store;
 static struct buf error;
+static const struct function_limits limits = {.memory_bytes = 64 << 20};
 
 static void begin(void) {
     function_store_init(&store, "7.0.15");
@@ -28,14 +29,15 @@ static bool load(const char *text, bool is_replacing) {
     buf_init(&name);
     buf_clear(&error, SIZE_MAX);
     bool ok = function_store_load(&store, bytes_cstr(text),
-                                  (struct function_load){.is_replacing = is_replacing}, &name, &error);
+                                  (struct function_load){.is_replacing = is_replacing, .limits = limits},
+                                  &name, &error);
     buf_deinit(&name);
     return ok;
 }
 
 static bool restore(const struct buf *payload, enum function_restore how) {
     buf_clear(&error, SIZE_MAX);
-    return function_store_restore(&store, buf_bytes(payload), how, false, &error);
+    return function_store_restore(&store, buf_bytes(payload), how, limits, &error);
 }
 
 static void expect_error(const char *text) {

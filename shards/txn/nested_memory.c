@@ -1,0 +1,194 @@
+/* nested_memory.c: measures what an EXEC or script has added, and remembers what was refused.
+ *
+ * The growth is the change in the counts of the shards that the request holds, so deletions offset additions. A script
+ * that moves an element from one list to another therefore runs on a server that is far over its limit. The largest
+ * single step is left out, because one small write can double a large table.
+ *
+ *   I1  Once a write has been refused, no write runs that may destroy the data that the refused one has read.
+ *   I2  A request's first write gets no more room than it would get alone. Its refusal leaves nothing half done. */
+#include "shards/txn/nested_memory.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/handlers/cmd_memory.h"
+#include "shards/memory/eviction.h"
+#include "shards/request/key_list.h"
+#include "shards/request/request_keys.h"
+#include "shards/runtime/server.h"
+
+enum {
+    CREDIT_BYTES_MIN = 256 << 10,
+    CREDIT_PER_BYTE = 2,
+    CREDIT_PER_ARGUMENT = 128, /* such as the node that holds a member of a sorted set */
+};
+
+static uint64_t argument_bytes(int argc, const struct bytes *argv) {
+    uint64_t bytes = 0;
+    for (int i = 0; i < argc; i++)
+        bytes += argv[i].len;
+    return bytes;
+}
+
+static uint64_t credit_for(int argc, const struct bytes *argv) {
+    return CREDIT_PER_BYTE * argument_bytes(argc, argv) + CREDIT_PER_ARGUMENT * (uint64_t)argc;
+}
+
+void nested_memory_begin(struct nested_memory *memory, const struct exec *x) {
+    struct shard *shard = x->host;
+    if (!x->is_in_exec) {
+        dcheck(shard->nested_memory == NULL);
+        *memory = (struct nested_memory){.credit_bytes = CREDIT_BYTES_MIN};
+        shard->nested_memory = memory;
+    }
+    if (eviction_has_limit(shard))
+        shard->nested_memory->credit_bytes += credit_for(x->argc, x->argv);
+}
+
+void nested_memory_end(struct nested_memory *memory, const struct exec *x) {
+    if (x->is_in_exec)
+        return;
+    mem_free(memory->key_hashes);
+    ((struct shard *)x->host)->nested_memory = NULL;
+}
+
+bool nested_memory_applies(const struct exec *outer, const struct command *command) {
+    return (command->flags & CMD_WRITE) && eviction_has_limit(outer->host) && !exec_is_replay(outer);
+}
+
+/* ---- the room ---- */
+
+static struct shard_set held_shards(const struct shard *shard) {
+    struct shard_set shards = shard->stop != NULL ? shard->stop->shards : (struct shard_set){{0}};
+    shard_set_add(&shards, shard->index);
+    return shards;
+}
+
+struct held_memory {
+    int64_t used_bytes;
+    uint64_t garbage_bytes; /* deleted values that are not yet freed */
+};
+
+static struct held_memory measure_held(const struct shard *shard) {
+    struct held_memory held = {0};
+    struct shard_set shards = held_shards(shard);
+    SHARD_SET_FOR_EACH (i, &shards) {
+        const struct shard *one = shard->server->shards[i];
+        held.used_bytes += eviction_used_bytes(one);
+        held.garbage_bytes += one->engine.lazyfree.bytes + one->engine.dropped_bytes;
+    }
+    return held;
+}
+
+/* Measures the growth, and returns the room. */
+static uint64_t update_room(struct shard *shard, struct held_memory *held_out) {
+    struct nested_memory *memory = shard->nested_memory;
+    struct nested_growth *growth = &memory->growth;
+    *held_out = measure_held(shard);
+    int64_t used = held_out->used_bytes;
+    if (!growth->is_measured)
+        *growth = (struct nested_growth){.is_measured = true, .start_bytes = used, .last_bytes = used};
+    growth->largest_step_bytes = MAX_OF(growth->largest_step_bytes, used - growth->last_bytes);
+    growth->last_bytes = used;
+    int64_t credit_left =
+        (int64_t)memory->credit_bytes - (used - growth->start_bytes - growth->largest_step_bytes);
+    (void)eviction_total_bytes(shard); /* publishes, so that other shards do not take the same memory */
+    uint64_t overdraft = cmd_memory_overdraft_bytes(shard->engine.config) + memory->credit_bytes;
+    uint64_t shared = eviction_room_bytes(shard, overdraft);
+    return MAX_OF(shared, (uint64_t)MAX_OF(credit_left, 0));
+}
+
+/* The first test keeps a cache, which is always about full, from writing to a shared cache line. */
+static bool have_scripts_added_too_much(struct shard *shard) {
+    return eviction_room_bytes(shard, 0) == 0 && eviction_has_grown_while_full(shard);
+}
+
+/* Frees some of the deleted values. Returns false if there were none. */
+static bool free_some_garbage(struct shard *shard) {
+    struct shard_set shards = held_shards(shard);
+    SHARD_SET_FOR_EACH (i, &shards) {
+        struct engine *engine = &shard->server->shards[i]->engine;
+        struct budget budget = budget_fixed(BUDGET_ALLOWANCE);
+        if (engine_has_garbage(engine)) {
+            (void)engine_free_step(engine, &budget);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- the keys of refused commands ---- */
+
+static bool is_refused_key(const struct nested_memory *memory, uint64_t hash) {
+    for (unsigned i = 0; i < memory->key_count; i++)
+        if (memory->key_hashes[i] == hash)
+            return true;
+    return false;
+}
+
+/* Returns true if the command may use a key of a refused command. With `must_add`, its keys become such keys. Databases
+ * are not told apart, because COPY and MOVE use one name in two of them. */
+static bool match_keys(struct shard *shard, const struct request *r, bool must_add) {
+    struct nested_memory *memory = shard->nested_memory;
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    bool has_others = keys.count == 0 || request_needs_all_shards(r->command, r->argc, r->argv);
+    bool has_match = has_others;
+    for (unsigned i = 0; i < keys.count; i++) {
+        uint64_t hash = keyhash_hash(keys.items[i].name, shard->engine.hash_seed);
+        if (is_refused_key(memory, hash))
+            has_match = true;
+        else if (must_add && memory->key_count < NESTED_MEMORY_KEYS_MAX)
+            memory->key_hashes[memory->key_count++] = hash;
+        else
+            has_others |= must_add;
+    }
+    memory->refuses_all |= must_add && has_others;
+    key_list_deinit(&keys);
+    return has_match;
+}
+
+/* ---- commands ---- */
+
+enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const struct request *r) {
+    struct shard *shard = outer->host;
+    struct nested_memory *memory = shard->nested_memory;
+    if (UNLIKELY(memory->refuses_all || (memory->key_count != 0 && match_keys(shard, r, false))))
+        return NESTED_MEMORY_DEPENDS; /* I1 */
+    bool is_in_script = outer->command->group == GROUP_SCRIPTING;
+    bool may_add = (r->command->flags & CMD_DENYOOM) != 0;
+    if (!is_in_script)
+        memory->credit_bytes += credit_for(r->argc, r->argv);
+    else if (!memory->has_script && UNLIKELY(have_scripts_added_too_much(shard)))
+        return NESTED_MEMORY_FULL;
+    struct held_memory held;
+    uint64_t needed = may_add ? argument_bytes(r->argc, r->argv) : 0;
+    uint64_t room = update_room(shard, &held);
+    while (UNLIKELY(room < needed) && outer->undo == NULL && free_some_garbage(shard))
+        room = update_room(shard, &held);
+    if (UNLIKELY(room < needed))
+        return NESTED_MEMORY_FULL;
+    memory->has_script |= is_in_script;
+    memory->adds_data |= may_add;
+    /* I2. A transaction that only has commands like EXPIRE gets no more room than they do. Neither does a command that
+     * runs on every shard, because the shards must agree. */
+    if (memory->has_written && (memory->has_script || memory->adds_data) && r->command->scope != SCOPE_ALL)
+        memory->room_bytes = room + MIN_OF(held.garbage_bytes, UINT64_MAX - room);
+    return NESTED_MEMORY_RUN;
+}
+
+void nested_memory_record(const struct exec *outer, const struct request *r, bool is_refused) {
+    struct shard *shard = outer->host;
+    struct nested_memory *memory = shard->nested_memory;
+    memory->room_bytes = 0;
+    memory->has_written |= !is_refused;
+    if (LIKELY(!is_refused))
+        return;
+    memory->refuses_all |= outer->command->group == GROUP_SCRIPTING; /* I1 */
+    if (memory->refuses_all)
+        return;
+    if (memory->key_hashes == NULL)
+        memory->key_hashes = mem_alloc(NESTED_MEMORY_KEYS_MAX * sizeof *memory->key_hashes);
+    (void)match_keys(shard, r, true);
+}

@@ -1,0 +1,63 @@
+/* nested_memory.h: applies maxmemory to the writes inside one EXEC or script (ADR 188).
+ *
+ * Admission judges a request only before it starts. What it will add is not known then: a script can loop, and the size
+ * of a copy depends on the commands before it. So each write is checked again, against the *room* of the request:
+ *
+ *   - the memory that one command may take (eviction_room_bytes), plus the overdraft (cmd_memory.h), plus the credit;
+ *   - at least the credit, less what the request has added so far. Other clients therefore cannot take that part.
+ *
+ * The *credit* is 256 KiB, plus about what the arguments that the client has sent take when they are stored.
+ *
+ * A full server runs scripts, because it cannot tell whether they delete or add. Each has a credit. Once they have
+ * together added too much (eviction_has_grown_while_full), a script is refused at its first write.
+ *
+ * A refusal does not end a transaction, and a script can ignore it. After `SUNIONSTORE all a b` has been refused,
+ * `DEL a b` would lose both sets. So later writes that may depend on a refused one are refused too:
+ *
+ *   in EXEC       writes that name a key of a refused command, or that name no key
+ *   in a script   all writes, because a script can carry a value from any key to any other
+ *
+ * The state lives on the stack of the thread that runs the request. The caller holds the shard's baton. */
+#pragma once
+
+#include "core/exec/exec.h"
+#include "shards/runtime/request.h"
+
+struct shard;
+
+enum { NESTED_MEMORY_KEYS_MAX = 64 }; /* if refused commands name more keys, all writes are refused */
+
+struct nested_memory {
+    uint64_t credit_bytes;
+    uint64_t room_bytes; /* what the running command may add, beside its usual limit; otherwise 0 */
+    struct nested_growth {
+        bool is_measured;
+        int64_t start_bytes, last_bytes, largest_step_bytes;
+    } growth;         /* the memory usage of the request's shards since its first write */
+    bool has_written; /* a write has run */
+    bool has_script;  /* a script's write has been admitted */
+    bool adds_data;   /* a command with CMD_DENYOOM has been admitted */
+    bool refuses_all;
+    unsigned key_count;
+    uint64_t *key_hashes; /* the keys of the refused commands */
+};
+
+/* Call around the commands of an EXEC or script, whose handler has `x`. Sets shard->nested_memory. A script inside EXEC
+ * shares the state of the transaction, and leaves `memory` unused. */
+void nested_memory_begin(struct nested_memory *memory, const struct exec *x);
+void nested_memory_end(struct nested_memory *memory, const struct exec *x);
+
+/* True if the functions below must be called for this nested command. */
+bool nested_memory_applies(const struct exec *outer, const struct command *command);
+
+enum nested_memory_verdict {
+    NESTED_MEMORY_RUN,
+    NESTED_MEMORY_FULL,    /* the command does not fit */
+    NESTED_MEMORY_DEPENDS, /* the command may depend on one that was refused */
+};
+
+/* Decides whether a write may run. It may free deleted values to make room. */
+enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const struct request *r);
+
+/* Call after nested_memory_admit, once the write has run or has been refused, by the verdict or by its handler. */
+void nested_memory_record(const struct exec *outer, const struct request *r, bool is_refused);

@@ -1,0 +1,179 @@
+"""What one script or transaction may take: script-memory-limit, and maxmemory for its writes (ADR 188).
+Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
+
+import pytest
+
+from support.memory import growth_below
+from support.resp import Error, info_dict
+
+MB = 1 << 20
+SET = [("SADD", "set", *[f"member{i}" for i in range(at, at + 500)]) for at in range(0, 40000, 500)]
+
+
+def used(client):
+    return int(info_dict(client("INFO", "memory"))["used_memory"])
+
+
+def leave_free(client, extra):
+    assert client("CONFIG", "SET", "maxmemory", used(client) + extra) == "OK"
+
+
+def library(name, code):
+    return "FUNCTION", "LOAD", f"#!lua name={name}\n{code}"
+
+
+# ---- script-memory-limit ----
+
+TEXT = "local s = string.rep('x', 500000) "
+COPIES = TEXT + "local t = {} for i = 1, 200 do t[i] = s end "
+GREEDY = {
+    "a reply after a write": "redis.call('SADD', 's', 'm') return #redis.call('SRANDMEMBER', 's', -20000000)",
+    "a string": "return #string.rep('x', 1e8)",
+    "a table": "local t = {} for i = 1, 1e7 do t[i] = i end",
+    "a coroutine": "coroutine.wrap(function() return string.rep('x', 1e8) end)()",
+    "cjson": COPIES + "return #cjson.encode(t)",
+    "cmsgpack": COPIES + "return #cmsgpack.pack(t)",
+    "struct": COPIES + "return #struct.pack(string.rep('s', 200), unpack(t))",
+    "the result": COPIES + "return t",
+    "arguments": COPIES + "return redis.call('RPUSH', 'l', unpack(t))",
+    "a log line": COPIES + "redis.log(redis.LOG_DEBUG, unpack(t))",
+    "effects": TEXT + "for i = 1, 200 do redis.call('SET', 'k', s) end",
+}
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_script_ends_at_its_memory_limit(new_server, shards):
+    server = new_server(shards=shards, args={"script-memory-limit": "4mb", "appendonly": "yes"})
+    client = server.client()
+    for case, script in GREEDY.items():
+        with growth_below(server, 60 * MB):
+            reply = client("EVAL", script, 0)
+        assert isinstance(reply, Error) and "script-memory-limit" in reply, case
+        assert client("EVAL", TEXT + "return #s", 0) == 500000, case
+    assert client("SCARD", "s") == 1
+    assert client("EVAL", "for i = 1, 9 do pcall(string.rep, 'x', 1e8) end return select(2, pcall(string.rep, 'x', 1e8))", 0) == b"not enough memory"
+    assert "script-memory-limit" in client(*library("l", "local s = ('x'):rep(1e7)"))
+
+
+def test_the_default_limit_follows_maxmemory(new_server):
+    client = new_server(shards=1, args={"maxmemory": "64mb"}).client()
+    assert "script-memory-limit" in client("EVAL", "return #string.rep('x', 129 * 2^20)", 0)
+
+
+def test_what_the_client_sends_does_not_count(new_server):
+    client = new_server(shards=1, args={"script-memory-limit": "1mb", "appendonly": "yes"}).client()
+    script = "redis.call('SET', KEYS[1], ARGV[1]) return {redis.call('EXPIRE', KEYS[1], 100)}"
+    assert client("EVAL", script, 1, "k", bytes(3 * MB)) == [1]
+
+
+def test_a_library_cannot_keep_the_memory_of_the_others(new_server):
+    client = new_server(shards=1, args={"script-memory-limit": "4mb"}).client()
+    hoard = "for i = 1, 1000 do t[#t + 1] = string.rep('x', 10000) .. i end"
+    client.pipeline(library("greedy", f"local t = {{}} redis.register_function('hoard', function() {hoard} end)"),
+                    library("modest", f"redis.register_function('work', function() {TEXT} return #s end)"))
+    assert "script-memory-limit" in client.do("FCALL hoard 0")
+    assert client.do("FCALL work 0") == 500000
+
+
+def test_loaded_scripts_may_together_exceed_the_limit(new_server):
+    client = new_server(shards=1, args={"script-memory-limit": "1mb"}).client()
+    shas = [client("SCRIPT", "LOAD", f"return #'{'x' * (50000 + i)}'") for i in range(40)]
+    assert [client("EVALSHA", sha, 0) for sha in shas] == list(range(50000, 50040))
+
+
+# ---- maxmemory ----
+
+def script(code):
+    return [("EVAL", code, 0)]
+
+
+ADDING = {
+    "copies": ["MULTI", *[("COPY", "string", i) for i in range(60)], "EXEC"],
+    "copies on all shards": ["MULTI", *[("COPY", "string", i) for i in range(60)], "DBSIZE", "EXEC"],
+    "small commands": ["MULTI", *[("SETRANGE", f"{{a}}{i}", 60000, "x") for i in range(500)], "EXEC"],
+    "a script of copies": script("for i = 1, 60 do redis.call('COPY', 'string', i) end"),
+    "a script of small commands": script("for i = 1, 500 do redis.call('SETRANGE', i, 60000, 'x') end"),
+    "a script of SETs": script("local s = ('x'):rep(2000) for i = 1, 15000 do redis.call('SET', i, s) end"),
+    "a script with allow-oom": script("#!lua flags=allow-oom\nfor i = 1, 500 do redis.call('SETRANGE', i, 60000, 'x') end"),
+    "a script's long argument": script("return redis.call('SET', 'k', ('x'):rep(1e7))"),
+}
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+@pytest.mark.parametrize("case", ADDING)
+def test_a_transaction_or_script_ends_near_maxmemory(new_server, shards, case):
+    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
+    client("SETRANGE", "string", MB // 2, "x")
+    assert "OOM" in str(client.pipeline(*ADDING[case])[-1])
+    assert 0 < used(client) < 9.5 * MB
+
+
+def test_scripts_cannot_fill_a_full_server_one_after_another(new_server):
+    client = new_server(shards=2, args={"maxmemory": "8mb"}).client()
+    add = "redis.call('DEL', KEYS[1]) redis.call('SETRANGE', KEYS[1], 60000, 'x')"
+    assert [client("EVAL", add, 1, i) for i in range(500)][-1].code == "OOM"
+    assert used(client) < 14 * MB
+    assert client("EVAL", add, 1, 0).code == "OOM" and client("EXISTS", 0) == 1  # it is refused before its first write
+    assert client("DEL", *range(500)) > 100
+    assert client("EVAL", add, 1, 0) is None
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+@pytest.mark.parametrize("move", [["MULTI", "SUNIONSTORE new set", "DEL set", "EXEC"],
+                                  ["MULTI", "SET a 1", "COPY set new", "SUNIONSTORE all new other", "DEL other", "FLUSHALL", "EXEC"],
+                                  ["MULTI", "COPY set new", *script("redis.call('DEL', 'set')"), "EXEC"],
+                                  script("redis.call('SET', 'a', 1) redis.pcall('COPY', 'set', 'new') redis.call('DEL', 'set', 'other')")],
+                         ids=["multi", "indirect", "script in multi", "script"])
+def test_the_sources_of_a_refused_copy_are_not_deleted(new_server, shards, move):
+    client = new_server(shards=shards).client()
+    client.pipeline(*SET, "SADD other x")
+    leave_free(client, MB // 4)
+    assert "an earlier write" in str(client.pipeline(*move)[-1])
+    assert client.pipeline("SCARD set", "SCARD other", "EXISTS new") == [40000, 1, 0]
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_refusal_does_not_affect_the_other_keys_of_a_transaction(new_server, shards):
+    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
+    replies = client.pipeline("SET a 1", "MULTI", "DEL a", "SETBIT b 900000000 1", "SET a 2", "EXEC")[-1]
+    assert (replies[0], replies[1].code, replies[2]) == (1, "OOM", "OK")
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+@pytest.mark.parametrize("rebuild", [["MULTI", "DEL copy", "COPY set copy", "EXEC"],
+                                     script("local t = redis.call('SMEMBERS', 'copy') redis.call('DEL', 'copy') "
+                                            "for _, m in ipairs(t) do redis.call('SADD', 'copy', m) end")], ids=["multi", "script"])
+def test_what_a_transaction_deletes_makes_room_for_it(new_server, shards, rebuild):
+    client = new_server(shards=shards).client()
+    client.pipeline(*SET, "COPY set copy")
+    leave_free(client, MB // 8)
+    assert "OOM" not in str(client.pipeline(*rebuild))
+    assert client("SCARD", "copy") == 40000
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_transaction_may_add_what_the_client_has_sent(new_server, shards):
+    """As in Redis 8.8.0."""
+    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
+    writes = [line for i in range(200) for line in (("SET", i, bytes(20000)), ("EXPIRE", i, 100))]
+    assert client.pipeline("MULTI", "CONFIG SET maxmemory 1", *writes, "EXEC")[-1] == ["OK", *["OK", 1] * 200]
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_server_far_over_its_limit_runs_a_script_that_moves_data(new_server, shards):
+    """As in Redis 8.8.0."""
+    client = new_server(shards=shards).client()
+    client.pipeline(("RPUSH", "jobs", *[bytes(5000)] * 400), "CONFIG SET maxmemory 1")
+    move = "for i = 1, 400 do local job = redis.call('LPOP', 'jobs') redis.call('SET', i, job) redis.call('EXPIRE', i, 100) end"
+    assert client.pipeline(*script(move), "DBSIZE") == [None, 400]
+
+
+@pytest.mark.parametrize("setting, code", [("maxmemory", "OOM"), ("min-replicas-to-write", "NOREPLICAS")])
+def test_a_script_that_declares_writes_is_refused_as_a_write_under_eval_ro(new_server, setting, code):
+    """As in Redis 8.8.0."""
+    client = new_server(shards=2).client()
+    sha = client("SCRIPT", "LOAD", "#!lua\nreturn 1")
+    client.pipeline(library("l", "redis.register_function('f', function() end)"), ("CONFIG", "SET", setting, 1))
+    for command in [("EVAL_RO", "#!lua\nreturn 1", 0), ("EVALSHA_RO", sha, 0), ("FCALL_RO", "f", 0)]:
+        assert [reply.code for reply in client.pipeline(command, "MULTI", command, "EXEC") if reply != "OK"] == [code, code, "EXECABORT"]
+    assert client.pipeline(("EVAL_RO", "return 1", 0), ("EVAL_RO", "#!lua flags=no-writes\nreturn 1", 0)) == [1, 1]
