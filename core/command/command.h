@@ -116,11 +116,11 @@ enum command_trait {
     TRAIT_SETS_DIRECTIVES = 1 << 21, /* has pairs of a directive and its value from argv[2] on */
     /* Is fast whatever the data, so the router need not time it to share a shard fairly among connections (ADR 189). */
     TRAIT_CONSTANT_COST = 1 << 22,
-    TRAIT_STOPS_SERVER = 1 << 23,   /* has the options of SHUTDOWN */
-    TRAIT_LOGS_IN = 1 << 24,        /* the arguments are an optional user name and a password */
-    TRAIT_PROBES_HEALTH = 1 << 25,  /* fails while the server cannot serve, which sentinels watch for */
-    TRAIT_USES_FIELDSET = 1 << 26,  /* takes its field names from a fieldset of the connection */
-    TRAIT_RUNS_IN_ROUNDS = 1 << 27, /* SCOPE_ALL; see struct exec_round */
+    TRAIT_STOPS_SERVER = 1 << 23,         /* has the options of SHUTDOWN */
+    TRAIT_LOGS_IN = 1 << 24,              /* the arguments are an optional user name and a password */
+    TRAIT_PROBES_HEALTH = 1 << 25,        /* fails while the server cannot serve, which sentinels watch for */
+    TRAIT_USES_FIELDSET = 1 << 26,        /* takes its field names from a fieldset of the connection */
+    TRAIT_RUNS_IN_INSTALLMENTS = 1 << 27, /* SCOPE_ALL; see struct exec_installment */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */

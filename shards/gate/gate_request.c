@@ -137,16 +137,17 @@ enum gate_verdict gate_request_check(struct shard *shard, enum gate_asker asker,
     struct gate_request request = {
         .command = r->command, .argc = r->argc, .argv = r->argv, .queue = r->multi};
     uint32_t exempt = asker == GATE_FOR_RETRY ? find_retry_exemptions(shard, r) : 0;
-    /* A further round is a new write that the server starts. So the reasons that stop a delayed action stop it too. */
-    bool is_round = (r->flags & REQUEST_IS_REPEATED) != 0;
+    /* A further installment is a new write that the server starts. So the reasons that stop a delayed action stop it
+     * too. */
+    bool is_installment = (r->flags & REQUEST_IS_REPEATED) != 0;
     if (find_waits(shard, asker, &request, exempt) != 0)
         return GATE_WAIT;
     if (r->flags & REQUEST_FROM_PRIMARY)
         return GATE_RUN;
-    if (is_round && (gate_refuses(shard, asker, r->command->flags, error) ||
-                     gate_refuses(shard, GATE_FOR_DELAYED, r->command->flags, error)))
+    if (is_installment && (gate_refuses(shard, asker, r->command->flags, error) ||
+                           gate_refuses(shard, GATE_FOR_DELAYED, r->command->flags, error)))
         return GATE_REFUSE;
-    if (is_round)
+    if (is_installment)
         return find_waits(shard, GATE_FOR_DELAYED, &request, exempt) != 0 ? GATE_WAIT : GATE_RUN;
     /* Loading waits for the requests in flight, so they may finish. Only an unordered one is refused, because it could
      * start again without end. */

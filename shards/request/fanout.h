@@ -8,7 +8,7 @@
  *   MGET a b c ----+                          +--> [1, 2, 3]
  *                  +--> MGET b ----> [2] -----+
  *
- * Owners may read txn_id, participants, repeat and round, which are constant, and call fanout_agree. All other
+ * Owners may read txn_id, participants, repeat and installment, which are constant, and call fanout_agree. All other
  * fields belong to the coordinator. */
 #pragma once
 
@@ -58,10 +58,10 @@ struct fanout {
      * whose parts run one after the other. */
     void (*extend)(struct shard *shard, struct fanout *fanout);
     /* If not NULL, called when all parts have replied. If it returns true, it has taken over the reply position, and
-     * nothing is merged. For a command that runs in rounds. */
+     * nothing is merged. For a command that runs in installments. */
     bool (*repeat)(struct shard *shard, struct fanout *fanout);
-    struct exec_round round; /* with `repeat` */
-    void *ctx;               /* for `merge`, `extend` and `repeat` */
+    struct exec_installment installment; /* with `repeat` */
+    void *ctx;                           /* for `merge`, `extend` and `repeat` */
 };
 
 /* Routes a SCOPE_SPLIT command whose keys (argv positions in `keys`) have several owners. The reply goes to

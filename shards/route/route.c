@@ -52,7 +52,7 @@
 #include "shards/request/port_request.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
-#include "shards/route/route_rounds.h"
+#include "shards/route/route_installments.h"
 #include "shards/route/route_scan.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -232,9 +232,9 @@ void route_open_ordered(struct shard *shard, struct conn *conn, struct request *
 
 /* SCOPE_ALL: sends the command to every shard, unless fewer are enough. */
 static void route_all(struct shard *shard, struct conn *conn, struct request *r) {
-    if (route_rounds_applies(shard, conn, r)) {
+    if (route_installments_applies(shard, conn, r)) {
         route_open_ordered(shard, conn, r);
-        route_rounds_send(shard, r, (struct exec_round){0});
+        route_installments_send(shard, r, (struct exec_installment){0});
         return;
     }
     if (shard->server->shard_count == 1 ||

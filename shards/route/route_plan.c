@@ -14,7 +14,7 @@
 #include "shards/request/multi_batch.h"
 #include "shards/request/request_keys.h"
 #include "shards/route/plan.h"
-#include "shards/route/route_rounds.h"
+#include "shards/route/route_installments.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
@@ -322,7 +322,7 @@ void route_retry_due(struct shard *shard) {
         const struct request *r = &retry->deferred->request;
         route_note_ordered(shard, r->to.conn);
         if (r->flags & REQUEST_IS_REPEATED)
-            route_rounds_send(shard, r, retry->round);
+            route_installments_send(shard, r, retry->installment);
         else
             start_again(shard, retry);
         txn_retry_free(retry);

@@ -6,10 +6,10 @@
  * backlog shrinks, the catalog has its next commands wait (writer_hold.h).
  *
  * Shard 0 of a primary decides that a TEMPORARY index has expired, because every query runs there too. It sends
- * FT.DROPINDEX through an internal connection, so that the drop is ordered, logged and replicated like a client's.
- * If the gate closes between two rounds of the drop (route_rounds.h), it ends, and a later tick sends it again.
- * Indexes that are stale after a slot migration (migration_has_stale_indexes) are dropped in the same way, but their
- * keys are kept. */
+ * FT.DROPINDEX through an internal connection, so that the drop is ordered, logged and replicated like a client's. If
+ * the gate closes between two installments of the drop (route_installments.h), it ends, and a later tick sends it
+ * again. Indexes that are stale after a slot migration (migration_has_stale_indexes) are dropped in the same way, but
+ * their keys are kept. */
 #include "shards/search/search_indexing.h"
 
 #include "core/base/mem.h"
@@ -142,10 +142,10 @@ static bool agree(void *ctx, enum search_question question, bool proposal) {
     return *verdict;
 }
 
-static const struct exec_round *find_round(void *ctx) {
+static const struct exec_installment *find_installment(void *ctx) {
     const struct request *r = ((const struct shard *)ctx)->current; /* NULL while the AOF is loaded */
     const struct fanout *fanout = r != NULL ? r->to.fanout : NULL;
-    return fanout != NULL && fanout->repeat != NULL ? &fanout->round : NULL;
+    return fanout != NULL && fanout->repeat != NULL ? &fanout->installment : NULL;
 }
 
 struct slice_call {
@@ -365,7 +365,7 @@ void search_indexing_init(struct shard *shard) {
         .may_use_prefix = may_use_prefix,
         .user_name = user_name,
         .agree = agree,
-        .find_round = find_round,
+        .find_installment = find_installment,
         .run_slice = run_slice,
         .hold_writer = hold_writer,
         .release_writers = release_writers,

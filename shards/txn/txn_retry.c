@@ -128,9 +128,10 @@ void txn_retry(struct shard *shard, const struct request *request) {
 
 /* ---- on the coordinator ---- */
 
-void txn_retry_round(struct shard *shard, struct deferred *deferred, struct exec_round round) {
+void txn_retry_installment(struct shard *shard, struct deferred *deferred,
+                           struct exec_installment installment) {
     struct txn_retry *retry = mem_alloc(sizeof *retry);
-    *retry = (struct txn_retry){.message.run = on_retry, .deferred = deferred, .round = round};
+    *retry = (struct txn_retry){.message.run = on_retry, .deferred = deferred, .installment = installment};
     shard_send(shard, shard->index, &retry->message);
 }
 

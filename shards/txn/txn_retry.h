@@ -38,7 +38,7 @@ struct txn_retry {
     struct shard_set subscribers;
     struct shard_set shards;    /* the shards to stop, besides the owners of the declared keys */
     struct shard_random random; /* the random number generators that the attempt has used, as it found them */
-    struct exec_round round;    /* with REQUEST_IS_REPEATED */
+    struct exec_installment installment; /* with REQUEST_IS_REPEATED */
 };
 
 /* The shards that the retry of a failed attempt would stop; none if it needs no global transaction. */
@@ -57,8 +57,10 @@ void txn_retry_add_shard(struct shard *shard, unsigned index);
 /* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */
 void txn_retry(struct shard *shard, const struct request *request);
 
-/* On the coordinator: takes a request that runs in rounds (route_rounds.h), and queues its next round. */
-void txn_retry_round(struct shard *shard, struct deferred *deferred, struct exec_round round);
+/* On the coordinator: takes a request that runs in installments (route_installments.h), and queues its next
+ * installment. */
+void txn_retry_installment(struct shard *shard, struct deferred *deferred,
+                           struct exec_installment installment);
 
 /* Gives the next request that may start again, or NULL; free it with txn_retry_free. Requests that are no longer
  * allowed get their error instead. Call it in each event loop iteration, on the shard's own thread. */

@@ -30,7 +30,7 @@ static void run(struct exec *x, bool (*change)(struct exec *x, struct buf *why))
     bool is_replay = exec_is_replay(x);
     size_t mark = x->out->buf->len;
     bool is_done = (is_replay || search_definitions_check_db(x->db, &why)) && change(x, &why);
-    bool has_replied = x->out->buf->len != mark; /* with exec_reply_round */
+    bool has_replied = x->out->buf->len != mark; /* with exec_reply_installment */
     if ((is_done || is_replay) && !has_replied)  /* I2 */
         resp_ok(x->out);
     else if (!has_replied)
@@ -296,17 +296,19 @@ static bool is_own_drop(const struct exec *x, const struct search_handle *handle
     return x->is_from_primary && x->argc == 4 && num_parse_uint(x->argv[3], &id) && id == handle->id;
 }
 
-static const struct exec_round *find_round(const struct exec *x) {
+static const struct exec_installment *find_installment(const struct exec *x) {
     const struct engine_ops *ops = &x->engine->ops;
-    return ops->search != NULL && ops->search->find_round != NULL ? ops->search->find_round(ops->ctx) : NULL;
+    return ops->search != NULL && ops->search->find_installment != NULL
+               ? ops->search->find_installment(ops->ctx)
+               : NULL;
 }
 
-/* A later round finds the index by its ID, because the name or alias may belong to another index by then. */
+/* A later installment finds the index by its ID, because the name or alias may belong to another index by then. */
 static bool drop(struct exec *x, struct buf *why) {
     bool is_old_form = x->command->id == COMMAND_FT_DROP;
-    const struct exec_round *round = find_round(x);
-    struct search_definition *definition = round != NULL && round->subject != 0
-                                               ? search_definitions_find_id(x->engine, round->subject)
+    const struct exec_installment *installment = find_installment(x);
+    struct search_definition *definition = installment != NULL && installment->subject != 0
+                                               ? search_definitions_find_id(x->engine, installment->subject)
                                                : search_definitions_resolve(x->engine, x->argv[1]);
     if (definition == NULL)
         return search_fail(why, "Unknown Index name");
@@ -324,13 +326,14 @@ static bool drop(struct exec *x, struct buf *why) {
     if (!check_access_on_all_shards(x, search_definitions_may_use(x, schema, deletes), why) ||
         (deletes && !search_definitions_check_node(x, why)))
         return false;
-    if (!deletes || round == NULL || round->is_last) {
+    if (!deletes || installment == NULL || installment->is_last) {
         search_definitions_drop(x, definition, deletes);
         return true;
     }
     definition->is_expiring |= is_own_drop(x, definition->handle);
-    exec_reply_round(x, definition->handle->id,
-                     search_deletion__run_round(x, definition->handle, round->subject == 0));
+    exec_reply_installment(
+        x, definition->handle->id,
+        search_deletion__run_installment(x, definition->handle, installment->subject == 0));
     return true;
 }
 

@@ -55,9 +55,9 @@ struct search_changes {
 /* The progress of FT.DROPINDEX with DD (search_deletion.c). An abandoned command may leave any values. */
 struct search_deletion {
     uint32_t number;      /* the document number that was visited last */
-    bool was_behind;      /* the previous round has left too many keys for the last one */
-    uint64_t left_before; /* the keys that were left before the previous round */
-    int64_t extra_work;   /* what each round does beyond its slice, to keep up with writers */
+    bool was_behind;      /* the previous installment has left too many keys for the last one */
+    uint64_t left_before; /* the keys that were left before the previous installment */
+    int64_t extra_work;   /* what each installment does beyond its slice, to keep up with writers */
 };
 
 struct search_handle {
@@ -206,7 +206,7 @@ bool search_scan__step(struct search_handle *handle, struct budget *budget);
 
 /* Deletes keys of the index for one slice, with effects and events, under the conditions of search_catalog_catch_up.
  * Returns true if so few are left that search_deletion__finish is short. */
-bool search_deletion__run_round(struct exec *x, struct search_handle *handle, bool is_first);
+bool search_deletion__run_installment(struct exec *x, struct search_handle *handle, bool is_first);
 
 /* Deletes all keys that the index would hold after catching up, with effects and events, and retires the handle. */
 void search_deletion__finish(struct exec *x, struct search_handle *handle);

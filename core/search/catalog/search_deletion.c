@@ -1,14 +1,14 @@
 /* search_deletion.c: deletes the keys that an index covers, for FT.DROPINDEX with DD.
  *
- * The keys go first and the index last. While many are left, each round of the command (struct exec_round) deletes
- * some, and the index stays an ordinary one that follows its keys. The last round deletes the few that remain and drops
- * the index, as one write. Inside a transaction or script, there is only that round.
+ * The keys go first and the index last. While many are left, each installment of the command (struct exec_installment)
+ * deletes some, and the index stays an ordinary one that follows its keys. The last installment deletes the few that
+ * remain and drops the index, as one write. Inside a transaction or script, there is only that installment.
  *
  * So no key is deleted after the index has gone, and nothing has to be saved about a deletion in progress. After a
  * crash, a failover or an error, the index still covers the remaining keys, and the command can be repeated.
  *
- * A key that is written meanwhile is indexed and deleted like any other. If writers add keys faster than the rounds
- * delete them, the rounds become longer, so that the command ends. */
+ * A key that is written meanwhile is indexed and deleted like any other. If writers add keys faster than the
+ * installments delete them, the installments become longer, so that the command ends. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/min_max.h"
@@ -17,18 +17,18 @@
 enum {
     DELETE_SCAN_KEYS = 16,
     DELETE_KEY_WORK = 1000,
-    DELETE_NUMBER_WORK = 4, /* for looking at one document number */
-    LAST_ROUND_KEYS = 128,  /* the most keys of one shard that are left for the last round */
+    DELETE_NUMBER_WORK = 4,      /* for looking at one document number */
+    LAST_INSTALLMENT_KEYS = 128, /* the most keys of one shard that are left for the last installment */
     EXTRA_WORK_MAX = BUDGET_ALLOWANCE << 10,
 };
 
 struct deletion {
     struct exec *x;
     struct search_handle *handle;
-    struct budget *budget;              /* of the slice; NULL in the last round, which cannot pause */
+    struct budget *budget;              /* of the slice; NULL in the last installment, which cannot pause */
     struct DYNARRAY(struct bytes) keys; /* a batch of unscanned keys; the names point into `names` */
     struct arena names;
-    bool is_stuck; /* a document has no key that could be deleted, so further rounds would not end */
+    bool is_stuck; /* a document has no key that could be deleted, so further installments would not end */
 };
 
 static void charge_deletion(const struct deletion *d, int64_t work) {
@@ -80,9 +80,9 @@ static void deletion_deinit(struct deletion *d) {
     arena_deinit(&d->names);
 }
 
-/* ---- the rounds before the last ---- */
+/* ---- the installments before the last ---- */
 
-/* The number of keys that the last round would have to look at. */
+/* The number of keys that the last installment would have to look at. */
 static uint64_t count_left(const struct search_handle *handle) {
     const struct keyspace *ks = engine_find_db(handle->catalog->engine, 0);
     return search_index_info(handle->index).documents + handle->changes.table.count +
@@ -90,7 +90,7 @@ static uint64_t count_left(const struct search_handle *handle) {
 }
 
 /* Deletes the key of one document. The index must agree with the keys. The numbers are visited downwards, so that the
- * last round finds the remaining documents soon. */
+ * last installment finds the remaining documents soon. */
 static void delete_next_document(struct deletion *d) {
     const struct search_index *index = d->handle->index;
     uint32_t *number = &d->handle->deletion.number;
@@ -105,15 +105,15 @@ static void delete_next_document(struct deletion *d) {
     d->is_stuck = key.ptr != NULL && !delete_key(d, key);
 }
 
-static bool is_ready_for_last_round(const struct deletion *d) {
-    return d->is_stuck || count_left(d->handle) <= LAST_ROUND_KEYS;
+static bool is_ready_for_last_installment(const struct deletion *d) {
+    return d->is_stuck || count_left(d->handle) <= LAST_INSTALLMENT_KEYS;
 }
 
 static void delete_slice(void *deletion, struct budget *budget) {
     struct deletion *d = deletion;
     struct search_handle *handle = d->handle;
     d->budget = budget;
-    while (budget_has_left(budget) && !is_ready_for_last_round(d)) {
+    while (budget_has_left(budget) && !is_ready_for_last_installment(d)) {
         if (handle->scan != NULL)
             search_scan__skip_to(handle, delete_unscanned(d, handle->scan->position));
         else if (search_changes__catch_up(handle, budget))
@@ -122,7 +122,7 @@ static void delete_slice(void *deletion, struct budget *budget) {
 }
 
 /* A shard may have no time left for a slice in this iteration. The extra work then still makes progress. */
-bool search_deletion__run_round(struct exec *x, struct search_handle *handle, bool is_first) {
+bool search_deletion__run_installment(struct exec *x, struct search_handle *handle, bool is_first) {
     const struct engine_ops *ops = &x->engine->ops;
     struct search_deletion *state = &handle->deletion;
     struct deletion d = {.x = x, .handle = handle};
@@ -134,12 +134,12 @@ bool search_deletion__run_round(struct exec *x, struct search_handle *handle, bo
     state->left_before = left;
     ops->search->run_slice(ops->ctx, delete_slice, &d);
     delete_slice(&d, BUDGET_FIXED(1 + state->extra_work));
-    state->was_behind = !is_ready_for_last_round(&d);
+    state->was_behind = !is_ready_for_last_installment(&d);
     deletion_deinit(&d);
     return !state->was_behind;
 }
 
-/* ---- the last round ---- */
+/* ---- the last installment ---- */
 
 /* The index is not brought up to date first, which could take far longer than the deletion. Instead, each key that
  * the index may be wrong about (I1 of search_catalog.c) is tested with search_index_accepts. */

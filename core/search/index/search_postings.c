@@ -138,7 +138,7 @@ static inline const uint8_t *skip_before(const uint8_t *at, const uint8_t *end, 
         bool has_zero_byte = ((word - ones) & ~word & high_bits) != 0;
         if (has_zero_byte || (more & more << 8) != 0)
             break;
-        uint64_t is_cut = word >> 63; /* the last byte begins a code, so it is left for the next round */
+        uint64_t is_cut = word >> 63; /* the last byte begins a code, so it is left for the next word */
         uint64_t digits = word & ~high_bits & UINT64_MAX >> 8 * is_cut;
         uint64_t high_digits = digits & (more >> 7) * 0xff;
         uint32_t sum = sum_of_bytes(digits ^ high_digits) + 128 * sum_of_bytes(high_digits);

@@ -299,8 +299,8 @@ Test(glob, random_patterns_agree_with_a_recursive_matcher) {
     struct rng rng;
     rng_init(&rng, seed);
     size_t matches = 0;
-    int rounds = (int)test_rounds(300000);
-    for (int round = 0; round < rounds; round++) {
+    int trials = (int)test_rounds(300000);
+    for (int trial = 0; trial < trials; trial++) {
         size_t pattern_len = (size_t)rng_below(&rng, 9), text_len = 1 + (size_t)rng_below(&rng, 7);
         char *pattern = mem_alloc(pattern_len + 1), *text = mem_alloc(text_len);
         for (size_t i = 0; i < pattern_len; i++)
@@ -315,13 +315,13 @@ Test(glob, random_patterns_agree_with_a_recursive_matcher) {
         pattern = mem_realloc(pattern, pattern_len ? pattern_len : 1);
         bool got = glob_match(bytes_of(pattern, pattern_len), bytes_of(text, text_len),
                               nocase ? GLOB_NOCASE : GLOB_CASE);
-        cr_assert_eq(got, want, "seed %llu round %d: '%.*s' on '%.*s'", (unsigned long long)seed, round,
+        cr_assert_eq(got, want, "seed %llu trial %d: '%.*s' on '%.*s'", (unsigned long long)seed, trial,
                      (int)pattern_len, pattern, (int)text_len, text);
         matches += got;
         mem_free(pattern);
         mem_free(text);
     }
-    cr_assert_gt(matches, (size_t)rounds / 30, "%zu",
+    cr_assert_gt(matches, (size_t)trials / 30, "%zu",
                  matches); /* the generator makes patterns that match, too */
 }
 
@@ -346,8 +346,8 @@ Test(glob, random_long_patterns_agree_with_the_model) {
     static const char *const rare[] = {"b", "B", "\\*", "[B-C]", "[^a]", "[\\b]", "[Z-a]"};
     struct rng rng;
     rng_init(&rng, 7);
-    size_t matches = 0, rounds = 400;
-    for (size_t round = 0; round < rounds; round++) {
+    size_t matches = 0, trials = 400;
+    for (size_t trial = 0; trial < trials; trial++) {
         struct buf p = {0}, t = {0};
         bool nocase = rng_below(&rng, 2);
         for (uint64_t parts = 1 + rng_below(&rng, 2); parts > 0; parts--) {
@@ -365,11 +365,11 @@ Test(glob, random_long_patterns_agree_with_the_model) {
         struct element *elements = mem_alloc(p.len * sizeof *elements);
         bool want = model_match_long(elements, read_elements(p.ptr, p.len, elements, nocase), buf_bytes(&t));
         cr_assert_eq(glob_match(buf_bytes(&p), buf_bytes(&t), nocase ? GLOB_NOCASE : GLOB_CASE), want,
-                     "round %zu", round);
+                     "trial %zu", trial);
         matches += want;
         mem_free(elements);
         buf_deinit(&p);
         buf_deinit(&t);
     }
-    cr_assert(matches > rounds / 10 && matches < rounds * 9 / 10, "%zu", matches);
+    cr_assert(matches > trials / 10 && matches < trials * 9 / 10, "%zu", matches);
 }
