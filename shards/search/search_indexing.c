@@ -347,8 +347,9 @@ static void drop_expired(struct shard *shard) {
          left--) {
         struct search_definition *d = search_definitions_take_turn(&shard->engine);
         bool has_expired = search_definitions_has_expired(d, now_ms, indexing->blind_at_ms);
+        bool keeps_keys = is_stale || (d->is_expiring && d->is_db_replaced); /* as in a later installment */
         if ((is_stale || has_expired) && is_idle && may_drop(shard, is_stale) && count++ < DROPS_MAX)
-            send_drop(shard, d->handle, is_stale || !check_creator(shard, d->handle));
+            send_drop(shard, d->handle, keeps_keys || !check_creator(shard, d->handle));
     }
     if (count != 0)
         outbox_push(shard);

@@ -303,11 +303,13 @@ static const struct exec_installment *find_installment(const struct exec *x) {
                : NULL;
 }
 
-/* A later installment finds the index by its ID, because the name or alias may belong to another index by then. */
+/* A later installment finds the index by its ID, because the name or alias may belong to another index by then.
+ * After SWAPDB the index covers other keys than those that the command has begun to delete, so it must spare them. */
 static bool drop(struct exec *x, struct buf *why) {
     bool is_old_form = x->command->id == COMMAND_FT_DROP;
     const struct exec_installment *installment = find_installment(x);
-    struct search_definition *definition = installment != NULL && installment->subject != 0
+    bool has_begun = installment != NULL && installment->subject != 0;
+    struct search_definition *definition = has_begun
                                                ? search_definitions_find_id(x->engine, installment->subject)
                                                : search_definitions_resolve(x->engine, x->argv[1]);
     if (definition == NULL)
@@ -326,14 +328,19 @@ static bool drop(struct exec *x, struct buf *why) {
     if (!check_access_on_all_shards(x, search_definitions_may_use(x, schema, deletes), why) ||
         (deletes && !search_definitions_check_node(x, why)))
         return false;
+    if (has_begun && definition->is_db_replaced) {
+        search_definitions_drop(x, definition, false);
+        return search_fail(
+            why, "ERR the index was dropped, but SWAPDB has moved away some of its keys, which remain");
+    }
     if (!deletes || installment == NULL || installment->is_last) {
         search_definitions_drop(x, definition, deletes);
         return true;
     }
+    definition->is_db_replaced = false;
     definition->is_expiring |= is_own_drop(x, definition->handle);
-    exec_reply_installment(
-        x, definition->handle->id,
-        search_deletion__run_installment(x, definition->handle, installment->subject == 0));
+    exec_reply_installment(x, definition->handle->id,
+                           search_deletion__run_installment(x, definition->handle, !has_begun));
     return true;
 }
 

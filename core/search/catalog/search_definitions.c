@@ -249,9 +249,11 @@ void search_definitions_alter(struct search_definition *definition, struct searc
 }
 
 static void on_db_replaced(struct search_catalog *catalog) {
-    for (struct search_definition *d = NULL; (d = search_definitions_next(catalog->engine, d)) != NULL;)
+    for (struct search_definition *d = NULL; (d = search_definitions_next(catalog->engine, d)) != NULL;) {
+        d->is_db_replaced = true;
         if (search_catalog_progress(d->handle) > 0)
             replace_handle(d, search_schema_copy(d->handle->schema));
+    }
 }
 
 static struct search_catalog *get_catalog(struct engine *engine) {

@@ -25,6 +25,7 @@ struct search_definition {
     uint64_t noticed_use_count;   /* `use_count` at the last search_definitions_has_expired */
     int64_t noticed_use_ms;       /* when search_definitions_has_expired last saw a new use */
     bool is_expiring;             /* the expiry is deleting keys, so a use does not restart the idle time */
+    bool is_db_replaced;          /* by SWAPDB, for example, since the latest deletion of the keys began */
 };
 
 struct search_alias {

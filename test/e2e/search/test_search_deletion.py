@@ -87,6 +87,22 @@ def test_an_alias_that_moves_does_not_redirect_the_deletion(server):
     assert runner.reply() == "OK" and client.pipeline("FT._LIST", "KEYS *") == [["new"], [b"new:1"]]
 
 
+@pytest.mark.parametrize("expires", [False, True])
+def test_the_keys_that_swapdb_brings_in_are_kept(new_server, expires):
+    server = new_server(shards=2, args=ARGS)
+    client = server.client()
+    run(client, "SELECT 1", (*FILL, 10), "SELECT 0")
+    fill(client, "TEMPORARY 1" * expires)
+    if expires:
+        pause_in_the_middle(client)
+    else:
+        runner = begin_drop(server)[0]
+    run(client, "CLIENT UNPAUSE", "SWAPDB 0 1")
+    wait_until(lambda: client("FT._LIST") == [])
+    assert client("DBSIZE") == 10
+    assert expires or "SWAPDB" in runner.reply()
+
+
 def test_the_deletion_ends_although_a_client_keeps_adding_keys(server):
     writer = server.client()
     fill(writer)
