@@ -54,10 +54,11 @@ struct search_changes {
 
 /* The progress of FT.DROPINDEX with DD (search_deletion.c). An abandoned command may leave any values. */
 struct search_deletion {
-    uint32_t number;      /* the document number that was visited last */
-    bool was_behind;      /* the previous installment has left too many keys for the last one */
-    uint64_t left_before; /* the keys that were left before the previous installment */
-    int64_t extra_work;   /* what each installment does beyond its slice, to keep up with writers */
+    uint32_t number; /* the document number that was visited last */
+    /* Installments that have deleted no more than writers had added, less those that have lowered `left_least`. */
+    unsigned setbacks;
+    uint64_t left_before; /* the keys that were left after the previous installment */
+    uint64_t left_least;  /* the fewest keys that were left after any installment */
 };
 
 struct search_handle {
@@ -169,6 +170,10 @@ void search_changes__settle(struct search_handle *handle);
 /* Reads the changed and the expired keys, under the conditions of search_catalog_catch_up. Returns true if none is
  * left. */
 bool search_changes__catch_up(struct search_handle *handle, struct budget *budget);
+
+/* Moves the oldest change of the queue `written` to `other`, and borrows its key until the change is read. Returns
+ * false if there is none. */
+bool search_changes__take_written(struct search_handle *handle, struct bytes *key_out);
 
 /* Does one step towards indexing a change that a scan has found. The change leaves the scan's list when it is
  * indexed. */

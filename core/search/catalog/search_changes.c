@@ -290,6 +290,16 @@ bool search_changes__catch_up(struct search_handle *handle, struct budget *budge
     return !is_behind;
 }
 
+bool search_changes__take_written(struct search_handle *handle, struct bytes *key_out) {
+    struct search_change *change = LINK_POP(struct search_change, &handle->changes.written, in_queue);
+    if (change == NULL)
+        return false;
+    change->is_written = false;
+    link_push_back(&handle->changes.other, &change->in_queue); /* I1 */
+    *key_out = search_change_key(change);
+    return true;
+}
+
 /* ---- changes that a scan or an eviction waits for ---- */
 
 /* Does the work that must come before another update: a paused update, or too many vectors that wait for a graph. A

@@ -7,8 +7,9 @@
  * So no key is deleted after the index has gone, and nothing has to be saved about a deletion in progress. After a
  * crash, a failover or an error, the index still covers the remaining keys, and the command can be repeated.
  *
- * A key that is written meanwhile is indexed and deleted like any other. If writers add keys faster than the
- * installments delete them, the installments become longer, so that the command ends. */
+ * A key that is written meanwhile is deleted too, if possible before the index has spent time on it. If writers still
+ * add keys faster than they are deleted, the installments become longer. If that does not help either, the last one
+ * deletes all that is left. The command must end, because the expiry of other indexes waits for it. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/min_max.h"
@@ -19,7 +20,8 @@ enum {
     DELETE_KEY_WORK = 1000,
     DELETE_NUMBER_WORK = 4,      /* for looking at one document number */
     LAST_INSTALLMENT_KEYS = 128, /* the most keys of one shard that are left for the last installment */
-    EXTRA_WORK_MAX = BUDGET_ALLOWANCE << 10,
+    DOUBLINGS_MAX = 10,          /* of an installment's extra work */
+    SETBACKS_MAX = 32, /* see search_deletion.setbacks; with this many, the rest is deleted at once */
 };
 
 struct deletion {
@@ -82,11 +84,18 @@ static void deletion_deinit(struct deletion *d) {
 
 /* ---- the installments before the last ---- */
 
-/* The number of keys that the last installment would have to look at. */
-static uint64_t count_left(const struct search_handle *handle) {
+/* The number of keys that the last installment would have to look at, if a scan still has the given share of the
+ * database before it. */
+static uint64_t count_left(const struct search_handle *handle, double unscanned_share) {
     const struct keyspace *ks = engine_find_db(handle->catalog->engine, 0);
     return search_index_info(handle->index).documents + handle->changes.table.count +
-           (handle->scan != NULL && ks != NULL ? keyspace_count(ks) : 0);
+           (handle->scan != NULL && ks != NULL ? (uint64_t)((double)keyspace_count(ks) * unscanned_share)
+                                               : 0);
+}
+
+/* Falls as a scan advances, also over keys that are kept. It is too low if the scanned keys have been deleted. */
+static uint64_t estimate_left(const struct search_handle *handle) {
+    return count_left(handle, 1 - search_catalog_progress(handle));
 }
 
 /* Deletes the key of one document. The index must agree with the keys. The numbers are visited downwards, so that the
@@ -106,19 +115,33 @@ static void delete_next_document(struct deletion *d) {
 }
 
 static bool is_ready_for_last_installment(const struct deletion *d) {
-    return d->is_stuck || count_left(d->handle) <= LAST_INSTALLMENT_KEYS;
+    return d->is_stuck || d->handle->deletion.setbacks >= SETBACKS_MAX ||
+           count_left(d->handle, 1) <= LAST_INSTALLMENT_KEYS;
 }
 
 static void delete_slice(void *deletion, struct budget *budget) {
     struct deletion *d = deletion;
     struct search_handle *handle = d->handle;
+    struct bytes key;
     d->budget = budget;
     while (budget_has_left(budget) && !is_ready_for_last_installment(d)) {
         if (handle->scan != NULL)
             search_scan__skip_to(handle, delete_unscanned(d, handle->scan->position));
+        else if (search_changes__take_written(handle, &key))
+            delete_if_accepted(d, key);
         else if (search_changes__catch_up(handle, budget))
             delete_next_document(d);
     }
+}
+
+/* Judges an installment that has left too many keys. Without writers, it is no setback if a large document has taken
+ * all the time. */
+static void note_progress(struct search_deletion *state, uint64_t left, bool has_writers) {
+    if (has_writers && left >= state->left_before)
+        state->setbacks++;
+    else if (left < state->left_least && state->setbacks != 0)
+        state->setbacks--;
+    state->left_least = MIN_OF(left, state->left_least);
 }
 
 /* A shard may have no time left for a slice in this iteration. The extra work then still makes progress. */
@@ -126,17 +149,18 @@ bool search_deletion__run_installment(struct exec *x, struct search_handle *hand
     const struct engine_ops *ops = &x->engine->ops;
     struct search_deletion *state = &handle->deletion;
     struct deletion d = {.x = x, .handle = handle};
-    uint64_t left = handle->scan == NULL ? count_left(handle) : UINT64_MAX;
-    if (is_first)
-        state->extra_work = 0;
-    else if (left > state->left_before && state->was_behind)
-        state->extra_work = CLAMP(2 * state->extra_work, BUDGET_ALLOWANCE, EXTRA_WORK_MAX);
-    state->left_before = left;
+    if (is_first || state->left_least == 0) /* FT.ALTER makes a new handle */
+        *state = (struct search_deletion){.left_before = UINT64_MAX, .left_least = UINT64_MAX};
+    bool has_writers = estimate_left(handle) > state->left_before;
+    int64_t extra_work = BUDGET_ALLOWANCE * ((INT64_C(1) << MIN_OF(state->setbacks, DOUBLINGS_MAX)) - 1);
     ops->search->run_slice(ops->ctx, delete_slice, &d);
-    delete_slice(&d, BUDGET_FIXED(1 + state->extra_work));
-    state->was_behind = !is_ready_for_last_installment(&d);
+    delete_slice(&d, BUDGET_FIXED(1 + extra_work));
+    bool is_ready = is_ready_for_last_installment(&d);
+    if (!is_ready)
+        note_progress(state, estimate_left(handle), has_writers);
+    state->left_before = estimate_left(handle);
     deletion_deinit(&d);
-    return !state->was_behind;
+    return is_ready;
 }
 
 /* ---- the last installment ---- */

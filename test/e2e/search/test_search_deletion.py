@@ -116,6 +116,28 @@ def test_the_deletion_ends_although_a_client_keeps_adding_keys(server):
     assert writer("EXISTS", "doc:1", "doc:2") == 1 and writer("DBSIZE") <= 201
 
 
+def test_a_writer_that_outruns_the_indexing_cannot_keep_the_deletion_from_ending(new_server):
+    server = new_server(shards=1, args=ARGS)
+    writer = server.client()
+    run(writer, ("HSET", "long", "t", ",".join(map(str, range(1000)))))
+    fill(writer)
+    runner = begin_drop(server)[0]
+    copies = [("COPY", "long", f"doc:{i}:copy") for i in range(10000)]
+    assert writer.pipeline("CLIENT UNPAUSE", *copies, "FT._LIST")[-1] == [] and runner.reply() == "OK"
+
+
+def test_writers_that_outrun_the_scan_cannot_keep_the_deletion_from_ending(new_server):
+    server = new_server(shards=1, args=ARGS)
+    fill(server.client())
+    runner, admin, _ = begin_drop(server)
+    add = "for i = 1, 2000 do redis.call('HSET', 'doc:' .. ARGV[1] .. ':' .. i, 't', 'a') end"
+    for batch in range(100):
+        server.client().send("EVAL", add, 0, batch)  # a new connection, because the last one is held
+        if admin.pipeline("CLIENT UNPAUSE", "FT._LIST")[1] == []:
+            break
+    assert batch < 99 and runner.reply() == "OK"
+
+
 def test_an_expiry_is_sliced_and_a_query_does_not_cancel_it(server):
     client = server.client()
     fill(client, "TEMPORARY 1")
