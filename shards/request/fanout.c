@@ -131,7 +131,7 @@ void fanout_multicast(struct shard *shard, const struct request *request, const 
 }
 
 uint64_t fanout_part_ticks(const struct fanout *f) {
-    uint64_t sum = 0;
+    uint64_t sum = f->earlier_ticks;
     for (unsigned i = 0; i < f->part_count; i++) {
         uint64_t ticks = fanout_clock_ticks(f->parts[i].text);
         if (ticks != FANOUT_CLOCK_NOT_RUN)

@@ -61,6 +61,7 @@ struct fanout {
      * nothing is merged. For a command that runs in installments. */
     bool (*repeat)(struct shard *shard, struct fanout *fanout);
     struct exec_installment installment; /* with `repeat` */
+    uint64_t earlier_ticks;              /* with `repeat`: the time of the earlier installments */
     void *ctx;                           /* for `merge`, `extend` and `repeat` */
 };
 

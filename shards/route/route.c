@@ -234,7 +234,7 @@ void route_open_ordered(struct shard *shard, struct conn *conn, struct request *
 static void route_all(struct shard *shard, struct conn *conn, struct request *r) {
     if (route_installments_applies(shard, conn, r)) {
         route_open_ordered(shard, conn, r);
-        route_installments_send(shard, r, (struct exec_installment){0});
+        route_installments_send(shard, r, (struct exec_installment){0}, 0);
         return;
     }
     if (shard->server->shard_count == 1 ||

@@ -48,6 +48,7 @@ static bool repeat_installment(struct shard *shard, struct fanout *f) {
         deferred_free(deferred);
         return false;
     }
+    deferred->ticks = fanout_part_ticks(f);
     deferred->request.flags &= (uint16_t)~REQUEST_IS_TIMED;
     deferred->request.flags |= REQUEST_IS_REPEATED;
     txn_retry_installment(shard, deferred, next);
@@ -64,7 +65,7 @@ static bool may_repeat(struct shard *shard, const struct request *request,
 }
 
 void route_installments_send(struct shard *shard, const struct request *request,
-                             struct exec_installment installment) {
+                             struct exec_installment installment, uint64_t earlier_ticks) {
     struct request r = *request;
     if (installment.subject != 0 && !may_repeat(shard, &r, installment)) {
         reply_deliver(shard, &r.to, buf_span_plain(BYTES_LIT("-ERR the command was interrupted\r\n")),
@@ -76,6 +77,7 @@ void route_installments_send(struct shard *shard, const struct request *request,
     f->ctx = deferred_new(shard, &r);
     f->repeat = repeat_installment;
     f->installment = installment;
+    f->earlier_ticks = earlier_ticks;
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         (void)fanout_add_part(f, i);
     for (unsigned part = 0; part < f->part_count; part++)

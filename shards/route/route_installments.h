@@ -13,6 +13,7 @@ struct shard;
 bool route_installments_applies(const struct shard *shard, const struct conn *conn,
                                 const struct request *request);
 
-/* Sends one installment of the request to all shards. Pass a zeroed `installment` for the first. */
+/* Sends one installment of the request to all shards. Pass a zeroed `installment` for the first. The slow
+ * log adds `earlier_ticks`, the time of the earlier installments, to the time of the last one. */
 void route_installments_send(struct shard *shard, const struct request *request,
-                             struct exec_installment installment);
+                             struct exec_installment installment, uint64_t earlier_ticks);

@@ -1,5 +1,7 @@
 """FT.DROPINDEX DD and the expiry of a TEMPORARY index delete keys in installments, and drop the index last (ADR 186)."""
 
+import re
+
 import pytest
 
 from support.replication import DEBUG, wait_for_replicas
@@ -58,6 +60,15 @@ def test_others_are_served_and_the_index_goes_last(server, new_server, is_scanne
     run(client, "DEBUG LOADAOF")
     for node in client, replica:
         assert node("FT._LIST") == ["all"] and sorted(node("KEYS", "*")) == [b"doc:1", b"doc:string", b"other"]
+
+
+def test_the_slow_log_has_the_time_of_all_installments(server):
+    client = server.client()
+    fill(client)
+    run(client, "CONFIG SET slowlog-log-slower-than 0", "FT.DROPINDEX idx DD")
+    logged_us = client("SLOWLOG", "GET", 1)[0][2]
+    counted_us = int(re.search(rb"ft.dropindex:calls=1,usec=(\d+)", client("INFO", "commandstats"))[1])
+    assert logged_us == pytest.approx(counted_us, rel=0.05)
 
 
 def test_after_a_crash_the_index_covers_the_remaining_keys(server):
