@@ -11,6 +11,8 @@
  *   up to GLOB_SEGMENT_MAX elements    the shift-and algorithm, with one bit per element
  *   longer, and literal                memmem, which is linear
  *
+ * The masks of shift-and are expensive for a class, so backtracking first gets as much work as they would take.
+ *
  * No linear algorithm is known for a longer segment with '?' or a class, so there the matcher goes on backtracking.
  * glob_is_linear recognizes such patterns.
  *
@@ -24,7 +26,12 @@
 
 #include "core/base/mem.h"
 
-enum { RETRY_WORK_MAX = 256, BYTE_VALUES = 256, SEGMENT_WORDS = GLOB_SEGMENT_MAX / 64 };
+enum {
+    RETRY_WORK_MAX = 256,
+    CLASS_MASK_WORK = 256,
+    BYTE_VALUES = 256,
+    SEGMENT_WORDS = GLOB_SEGMENT_MAX / 64
+};
 
 /* ---- elements ---- */
 
@@ -99,14 +106,16 @@ struct glob_segment {
     struct bytes pattern; /* the whole pattern */
     size_t begin, end;
     size_t count; /* of elements, which is also the length of the text that it matches */
+    size_t class_count;
     bool is_literal;
     bool nocase;
 };
 
 /* Reads the segment that begins at pattern[at], but stops after more than `count_max` elements. */
 static struct glob_segment read_segment(struct bytes pattern, size_t at, bool nocase, size_t count_max) {
-    struct glob_segment s = {pattern, at, at, 0, true, nocase};
+    struct glob_segment s = {pattern, at, at, 0, 0, true, nocase};
     for (; s.end < pattern.len && pattern.ptr[s.end] != '*' && s.count <= count_max; s.count++) {
+        s.class_count += pattern.ptr[s.end] == '[';
         s.is_literal &= pattern.ptr[s.end] != '?' && pattern.ptr[s.end] != '[';
         (void)match_one(pattern, s.end, 0, nocase, &s.end);
     }
@@ -155,7 +164,7 @@ static void mask_segment(const struct glob_segment *s, struct segment_masks *mas
             masks->of_any[nth / 64] |= bit;
         } else if (s->pattern.ptr[at] == '[') {
             mask_class(s, at, nth, masks);
-            budget_charge(budget, BYTE_VALUES);
+            budget_charge(budget, CLASS_MASK_WORK);
         } else {
             uint8_t c = (uint8_t)literal_before(s, next);
             masks->of_byte[c][nth / 64] |= bit;
@@ -213,14 +222,17 @@ struct glob_retry {
 };
 
 /* Advances retry->done to the only offset at which the segment at retry->at has to be tried, and makes the next
- * mismatch final. Returns false if there is no such offset. If the segment is not linear, backtracking goes on. */
+ * mismatch final. Returns false if there is no such offset. Backtracking goes on if the segment is not linear,
+ * or if that has been cheaper so far. */
 ATTR_NOINLINE static bool skip_to_segment(struct bytes pattern, struct bytes text, bool nocase,
                                           struct glob_retry *retry, struct budget *budget) {
     struct glob_segment s = read_segment(pattern, retry->at, nocase, text.len - retry->done);
-    retry->backtracking = budget_fixed(INT64_MAX);
+    int64_t mask_work = s.end != pattern.len ? (int64_t)s.class_count * CLASS_MASK_WORK : 0;
+    bool is_early = is_linear_segment(&s) && budget_spent(&retry->backtracking) < mask_work;
+    retry->backtracking = budget_fixed(is_early ? mask_work : INT64_MAX);
     if (!budget_spend(budget, (int64_t)(s.end - s.begin)) || s.count > text.len - retry->done)
         return false;
-    if (!is_linear_segment(&s))
+    if (is_early || !is_linear_segment(&s))
         return true;
     retry->at = SIZE_MAX;
     if (s.end == pattern.len)

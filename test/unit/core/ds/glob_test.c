@@ -211,6 +211,16 @@ Test(glob, work_is_linear_in_pattern_and_text) {
     }
 }
 
+Test(glob, classes_that_fail_at_once_cost_little) {
+    struct buf p = {0}, t = {0};
+    struct bytes pattern = repeat(&p, "*", "[0-9]", 60, "*"), text = repeat(&t, "", "a", 150, "");
+    struct budget budget = budget_fixed(8 * (int64_t)(pattern.len + text.len));
+    cr_expect_not(glob_match_spending(pattern, text, GLOB_CASE, &budget));
+    cr_expect_not(budget_has_ended(&budget));
+    buf_deinit(&p);
+    buf_deinit(&t);
+}
+
 Test(glob, only_a_long_part_with_wildcards_between_stars_is_not_linear) {
     static const struct {
         const char *before, *element, *after;
