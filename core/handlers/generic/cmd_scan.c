@@ -21,10 +21,10 @@
 
 enum {
     SCAN_RANDOM_TRIES = 1000,
-    KEYS_STEP = 256, /* keys scanned per step */
-    KEYS_STEP_PATTERN_BYTES =
-        64 * KEYS_STEP,   /* a match may read the whole pattern, so a long one gets fewer keys */
+    KEYS_STEP = 256,      /* keys scanned per step */
     KEYS_FIRST_STEPS = 4, /* steps run inline before deferring the rest */
+    /* A match may read the whole pattern, so a step with a long one scans fewer keys. */
+    KEYS_STEP_PATTERN_BYTES = 256 * KEYS_STEP,
 };
 
 struct scan {
