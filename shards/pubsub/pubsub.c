@@ -39,7 +39,6 @@
 
 enum {
     PUBSUB_KEEP_BYTES = 64 * 1024,
-    SHORT_CHANNEL_BYTES = 1024, /* a channel name up to this length is matched with any number of patterns */
     SKIP_LOG_INTERVAL_MS = 60 * 1000,
 };
 
@@ -219,7 +218,7 @@ unsigned pubsub_find_shards(const struct shard *shard, const struct command *com
 /* Each candidate may search the whole name, and copies it if it matches. The homes are asked, and not this shard's own
  * subscriptions, so that all shards come to the same result. */
 static bool is_too_long_for_patterns(const struct shard *shard, struct bytes channel) {
-    if (LIKELY(channel.len <= SHORT_CHANNEL_BYTES))
+    if (LIKELY(channel.len <= TOPICS_SHORT_CHANNEL_BYTES))
         return false;
     struct budget limit = budget_fixed(exec_engine_work_max(&shard->engine));
     for (unsigned i = 0; i < shard->server->shard_count && !budget_has_ended(&limit); i++) {

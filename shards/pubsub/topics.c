@@ -132,6 +132,10 @@ static size_t topic_conn_bytes(const struct topic *topic) {
     return sizeof(struct subscription) + sizeof(struct topic_subscriber) + sizeof *topic + topic->name_len;
 }
 
+int64_t topics_pattern_work(struct bytes pattern) {
+    return glob_work_max(pattern, TOPICS_SHORT_CHANNEL_BYTES);
+}
+
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
     enum topic_kind kind = topics->kind;
     uint32_t mine = topics_count(conn, kind);
@@ -151,6 +155,8 @@ bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *c
     s->of[kind][mine] = (struct subscription){topic, topic->count}; /* I1 */
     topic->subscribers[topic->count++] = (struct topic_subscriber){conn, mine};
     s->count[kind]++;
+    if (kind == TOPIC_PATTERNS)
+        s->pattern_work += topics_pattern_work(topic_name(topic));
     conn->feature_bytes += topic_conn_bytes(topic);
     topics->subscribers++;
     return true;
@@ -173,6 +179,8 @@ bool topics_unsubscribe(struct topics *topics, struct topic *topic, struct conn 
         list[mine] = last;
         last.topic->subscribers[last.at].at = mine;
     }
+    if (kind == TOPIC_PATTERNS)
+        shard_conn_of(conn)->subscriptions->pattern_work -= topics_pattern_work(topic_name(topic));
     conn->feature_bytes -= topic_conn_bytes(topic);
     topics->subscribers--;
     return true;

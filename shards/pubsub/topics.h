@@ -21,7 +21,10 @@ enum topic_kind {
     TOPIC_KINDS
 };
 
-enum { TOPICS_PREFIX_BYTES_MAX = 48 }; /* of topics_prefix */
+enum {
+    TOPICS_PREFIX_BYTES_MAX = 48,      /* of topics_prefix */
+    TOPICS_SHORT_CHANNEL_BYTES = 1024, /* a channel name up to this length is matched with all patterns */
+};
 
 /* One subscriber of a topic. `at` is the index of this topic among the connection's subscriptions of that kind. */
 struct topic_subscriber {
@@ -65,6 +68,7 @@ struct subscriptions {
     struct subscription *of[TOPIC_KINDS];
     uint32_t count[TOPIC_KINDS];
     uint32_t cap[TOPIC_KINDS];
+    int64_t pattern_work; /* the sum of topics_pattern_work over the patterns */
 };
 
 /* The number of topics of this kind to which the connection is subscribed. */
@@ -96,6 +100,9 @@ struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash
 /* Returns the literal prefix of a pattern or a tracking prefix: the bytes that every matching name begins with, cut to
  * TOPICS_PREFIX_BYTES_MAX. For the pattern `news.*` it is `news.`. */
 struct bytes topics_prefix(enum topic_kind kind, struct bytes name);
+
+/* The most work that a pattern can add to a message with a short channel name. */
+int64_t topics_pattern_work(struct bytes pattern);
 
 /* An iterator over the patterns or tracking prefixes that may match a channel or key, because that name begins with
  * their topics_prefix. The caller must still test each candidate. Iterating costs one lookup for each distinct length

@@ -131,18 +131,35 @@ def test_pubsub_channels_limits_the_work_of_a_long_pattern(new_server):
     assert client("PUBSUB", "CHANNELS", "[%s]" % ("7" * 500)) == [b"7"]
 
 
+@pytest.mark.parametrize("many", [[f"*{n}*" for n in range(250)], ["*[a-c]" * 450]], ids=["searches", "classes"])
+def test_the_patterns_of_one_connection_are_limited(new_server, many):
+    server = new_server(shards=2, args={"command-work-limit": "1"})
+    client, more = server.client(resp=3), ["x" + pattern for pattern in many]
+
+    def change(command, patterns):
+        client.send(command, *patterns)
+        return [client.read() for _ in patterns][-1][2]
+
+    assert change("PSUBSCRIBE", many) == len(many)
+    assert "too much work per message" in client("PSUBSCRIBE", *more)
+    assert change("PSUBSCRIBE", [f"{n}:*" for n in range(5000)]) == len(many) + 5000
+    assert change("PUNSUBSCRIBE", many) == 5000
+    assert change("PSUBSCRIBE", more) == len(many) + 5000
+
+
 def subscribe_to_patterns(server, patterns, channel):
-    """Returns a client that is subscribed to the patterns, and one that is subscribed to the channel."""
+    """Returns a client that is subscribed to the patterns, and one that is subscribed to the channel. Then lowers the limit."""
     by_pattern, by_name = server.client(), server.client()
     by_pattern.send("PSUBSCRIBE", *patterns)
     assert [by_pattern.read()[2] for _ in patterns][-1] == len(patterns)
     by_name.pipeline(("SUBSCRIBE", channel), "SUBSCRIBE end")
+    assert server.client().do("CONFIG SET command-work-limit 1") == "OK"
     return by_pattern, by_name
 
 
 @pytest.mark.parametrize("shards", [1, 4])
 def test_publish_limits_the_length_of_the_channel_times_the_patterns(new_server, shards):
-    server, channel = new_server(shards=shards, args={"command-work-limit": "1"}), "x" * 2000
+    server, channel = new_server(shards=shards), "x" * 2000
     client, (_, by_name) = server.client(), subscribe_to_patterns(server, [f"*{n}*" for n in range(1000)], channel)
     publish = ("PUBLISH", channel, "m")
     replies = [client(*publish), client("EVAL", "return redis.pcall('PUBLISH', ARGV[1], 'm')", 0, channel),
@@ -154,13 +171,13 @@ def test_publish_limits_the_length_of_the_channel_times_the_patterns(new_server,
 
 
 def test_patterns_with_other_prefixes_do_not_limit_a_channel(new_server):
-    server, channel = new_server(shards=2, args={"command-work-limit": "1"}), "7:" + "x" * 2000
+    server, channel = new_server(shards=2), "7:" + "x" * 2000
     subscribe_to_patterns(server, [f"{n}:*" for n in range(1000)], channel)
     assert server.client()("PUBLISH", channel, "m") == 2
 
 
 def test_the_event_of_a_very_long_key_skips_too_many_patterns(new_server):
-    server, key = new_server(shards=2, args={"command-work-limit": "1", "notify-keyspace-events": "K$"}), "x" * 2000 + "7"
+    server, key = new_server(shards=2, args={"notify-keyspace-events": "K$"}), "x" * 2000 + "7"
     by_pattern, by_name = subscribe_to_patterns(server, [f"*{n}" for n in range(1000)], f"__keyspace@0__:{key}")
     assert server.client().pipeline(("SET", key, 1), "SET x7 1") == ["OK", "OK"]
     assert by_name.read()[2] == b"set" and by_pattern.read()[2] == b"__keyspace@0__:x7"

@@ -206,6 +206,7 @@ Test(glob, work_is_linear_in_pattern_and_text) {
         cr_expect_eq(glob_match_spending(pattern, text, nocase ? GLOB_NOCASE : GLOB_CASE, &budget), want,
                      "case %zu", i);
         cr_expect_not(budget_has_ended(&budget), "case %zu", i);
+        cr_expect_leq(budget_spent(&budget), glob_work_max(pattern, text.len), "case %zu", i);
         buf_deinit(&p);
         buf_deinit(&t);
     }
@@ -374,8 +375,13 @@ Test(glob, random_long_patterns_agree_with_the_model) {
         }
         struct element *elements = mem_alloc(p.len * sizeof *elements);
         bool want = model_match_long(elements, read_elements(p.ptr, p.len, elements, nocase), buf_bytes(&t));
-        cr_assert_eq(glob_match(buf_bytes(&p), buf_bytes(&t), nocase ? GLOB_NOCASE : GLOB_CASE), want,
-                     "trial %zu", trial);
+        struct budget *budget = BUDGET_UNLIMITED;
+        cr_assert_eq(
+            glob_match_spending(buf_bytes(&p), buf_bytes(&t), nocase ? GLOB_NOCASE : GLOB_CASE, budget), want,
+            "trial %zu", trial);
+        cr_assert(!glob_is_linear(buf_bytes(&p)) ||
+                      budget_spent(budget) <= glob_work_max(buf_bytes(&p), t.len),
+                  "trial %zu", trial);
         matches += want;
         mem_free(elements);
         buf_deinit(&p);
