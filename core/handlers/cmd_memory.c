@@ -64,15 +64,6 @@ bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) {
     return cmd_require(x, bytes == 0 || bytes <= cmd_memory_room_with_overdraft(x), REPLY_ERR_OOM);
 }
 
-/* Under any other policy, the key can be evicted once it has a TTL. */
-bool cmd_memory_may_expire(const struct key_view *kv) {
-    if (entry_has_expire(kv->entry) || kv->x->engine->evict.policy != EVICT_NOEVICTION)
-        return true;
-    size_t size = entry_size(kv->entry);
-    return cmd_memory_may_overdraw(kv->x,
-                                   entry_block_bytes(size + sizeof(int64_t)) - entry_block_bytes(size));
-}
-
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) {
     if (LIKELY(bytes < PROBE_BYTES_MIN))
         return true;

@@ -68,16 +68,16 @@ enum {
     FIELD_MARK_BYTES = 2, /* what a listpack with TTLs needs for a field that has none */
 };
 
-/* Estimates what the TTL encoding adds to a hash, apart from the copy of shared names. */
+/* Estimates what the TTL encoding adds to a hash, including the copy of shared names. */
 static uint64_t ttl_encoding_bytes(const struct entry *e) {
-    return hash_has_ttls(e) || hash_is_table(e) ? 0 : hash_count(e) * FIELD_MARK_BYTES;
+    return hash_has_ttls(e) || hash_is_table(e)
+               ? 0
+               : hash_shared_name_bytes(e) + hash_count(e) * FIELD_MARK_BYTES;
 }
 
 bool cmd_hash_ttl_check_room(const struct key_view *kv, int64_t expire_ms, struct value_elements fields) {
     if (kv->entry == NULL || expire_ms == HASH_NO_EXPIRE || expire_ms <= exec_now_ms(kv->x))
         return true;
-    if (!cmd_memory_may_grow(kv->x, hash_shared_name_bytes(kv->entry)))
-        return false;
     uint64_t bytes = ttl_encoding_bytes(kv->entry);
     if (LIKELY(bytes + fields.count * FIELD_TTL_BYTES <= cmd_memory_room_with_overdraft(kv->x)))
         return true;
@@ -98,8 +98,7 @@ void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_vi
     const char *name = update->is_past ? "HDEL" : has_ttl ? "HPEXPIREAT" : "HPERSIST";
     cmd_hash_effect_begin(&update->effect, kv, name, fields.count + EFFECT_EXTRA_ARGS);
     /* As in Redis, a time in the past also switches the hash to a TTL encoding, unless there is no memory for that. */
-    if (has_ttl && (!update->is_past || hash_shared_name_bytes(kv->entry) + ttl_encoding_bytes(kv->entry) <=
-                                            engine_room_bytes(kv->x->engine, 0)))
+    if (has_ttl && (!update->is_past || ttl_encoding_bytes(kv->entry) <= engine_room_bytes(kv->x->engine, 0)))
         hash_enable_ttls(kv->entry);
     cmd_hash_batch_begin(&update->batch, kv, CMD_HASH_WRITE, fields);
     if (update->is_past)

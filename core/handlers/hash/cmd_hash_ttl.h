@@ -31,9 +31,8 @@ bool cmd_hash_args_parse(struct exec *x, const struct cmd_hash_grammar *grammar,
 bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) ATTR_MUST_USE;
 
 /* Checks that there is memory for giving fields this expiry. Call it before replying. A TTL in the future gives a hash
- * a private copy of the field names that it shares (core/value/hash_names.h), which can multiply its size. The TTLs
- * themselves may use the overdraft (cmd_memory.h). Returns false after replying with the OOM error. The key may be
- * missing. */
+ * a private copy of the field names that it shares (core/value/hash_names.h), which can multiply its size. All of this
+ * may use the overdraft (cmd_memory.h). Returns false after replying with the OOM error. The key may be missing. */
 bool cmd_hash_ttl_check_room(const struct key_view *kv, int64_t expire_ms,
                              struct value_elements fields) ATTR_MUST_USE;
 

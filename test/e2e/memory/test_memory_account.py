@@ -250,11 +250,10 @@ def test_deleting_fields_does_not_enlarge_shared_hashes(full, seed, command, cou
     assert full("HLEN", "h999") == 100 - count
 
 
-@pytest.mark.parametrize("command", [f"HEXPIRE h999 100 FIELDS 1 {NAMES[0]}", f"HGETEX h999 EX 100 FIELDS 1 {NAMES[0]}",
-                                     "VSETATTR v e '{\"a\":1000}'", "JSON.NUMINCRBY j $[*] 0.123456789"])
+@pytest.mark.parametrize("command", ["VSETATTR v e '{\"a\":1000}'", "JSON.NUMINCRBY j $[*] 0.123456789"])
 def test_commands_that_a_full_server_allows_are_refused_where_they_would_grow(full, command):
     assert full.do(command).code == "OOM"
-    run(full, [f"HEXPIRE h0 100 FIELDS 1 {NAMES[0]}", f"HPERSIST h999 FIELDS 1 {NAMES[0]}", "VSETATTR v e '{}'",
+    run(full, [f"HEXPIRE h999 100 FIELDS 1 {NAMES[0]}", f"HPERSIST h999 FIELDS 1 {NAMES[0]}", "VSETATTR v e '{}'",
                "JSON.NUMINCRBY j $[0] 1000"])
     run(full, ["CONFIG SET maxmemory 0", command])
 
@@ -351,7 +350,7 @@ def test_a_document_is_still_indexed_after_a_full_server_has_loaded_it(new_serve
 IDS = [f"1-{i}" for i in range(1, 1001)]
 STREAM = [*[("XADD", "s", id, "f", 1) for id in IDS], *[("XGROUP", "CREATE", "s", group, 0) for group in range(20)]]
 SETS = [*[("SADD", f"s{i}", *range(500)) for i in range(200)], ("SADD", "jobs", "kept", "text", 1 << 40)]
-STRINGS = [("SET", i, 1) for i in range(30000)]
+STRINGS = [("SET", i, 1) for i in range(5000)]
 FIELDS = [f"{i:070}" for i in range(500)]  # too long for a listpack, and so for shared names
 HASHES = [("HSET", i, *[word for name in FIELDS for word in (name, 1)]) for i in range(100)]
 LONG = "n" * 50000
@@ -367,10 +366,11 @@ OVERDRAWING = {
        for member in ("text", 1 << 40)},
     "SMOVE to new keys": (SETS, [("SMOVE", "s0", f"{i}{LONG}", i) for i in range(20)]),
     "RENAME": (SETS, [("RENAME", f"s{i}", f"{i}{LONG}") for i in range(20)]),
-    "RENAME to short names": (STRINGS[:5000], [("RENAME", i, f"{i:0128}") for i in range(5000)]),
+    "RENAME to short names": (STRINGS, [("RENAME", i, f"{i:0128}") for i in range(5000)]),
     "MOVE": (STRINGS[:250], [("MOVE", i, i) for i in range(1, 250)]),
-    "EXPIRE": (STRINGS, [("EXPIRE", i, 1000) for i in range(len(STRINGS))]),
     "HEXPIRE": (HASHES, [("HEXPIRE", i, 1000, "FIELDS", 500, *FIELDS) for i in range(100)]),
+    "HGETEX with shared names": ([("HSET", i, *[word for name in NAMES for word in (name, 1)]) for i in range(200)],
+                                 [("HGETEX", i, "EX", 1000, "FIELDS", 1, NAMES[0]) for i in range(200)]),
     "RENAME with rules": (["TS.CREATE t", *[line for i in range(20) for line in (f"TS.CREATE d{i}", f"TS.CREATERULE t d{i} AGGREGATION sum 1")]],
                           [("RENAME", "t", LONG)]),
     "TS.CREATERULE": ([("TS.CREATE", name) for name in (LONG, *range(20))], [("TS.CREATERULE", LONG, i, "AGGREGATION", "sum", 1) for i in range(20)]),
@@ -410,14 +410,15 @@ def test_a_server_far_over_its_limit_can_be_drained(new_server):
     assert run(client, ["SMOVE jobs taken a", "RENAME jobs garbage:jobs", "TS.DEL t 0 2"]) == [1, "OK", 2]
 
 
-def test_a_server_far_over_its_limit_accepts_a_ttl_that_adds_nothing_or_makes_room(new_server):
+def test_a_server_far_over_its_limit_accepts_a_ttl_for_a_key(new_server):
+    """As in Redis 8.8.0. Otherwise the counter of a rate limiter would never expire."""
     client = new_server(shards=1).client()
     run(client, [("SET", "large", bytes(MB)), "SET a 1 EX 100", "SET b 1", "SET c 1", "HSETEX h EX 100 FIELDS 1 f v", "HSET h g v",
                  "JSON.SET j $ 0", "XADD s * f v", "CONFIG SET maxmemory 1"])
-    for command in ["EXPIRE b 100", "GETEX b EX 100", "HGETEX h EX 100 FIELDS 1 g", "JSON.NUMINCRBY j $ 0.123", "XCFGSET s IDMP-MAXSIZE 5"]:
-        assert client.do(command).code == client.pipeline("MULTI", "DEL none", command, "EXEC")[-1][1].code == "OOM", command
+    for command in ["HGETEX h EX 100 FIELDS 1 g", "JSON.NUMINCRBY j $ 0.123", "XCFGSET s IDMP-MAXSIZE 5"]:
+        assert client.do(command).code == "OOM", command
     assert run(client, ["EXPIRE a 200", "HEXPIRE h 200 FIELDS 1 f", "EXPIRE c 0", "PERSIST a"]) == [1, [1], 1, 1]
-    assert run(client, ["CONFIG SET maxmemory-policy volatile-lru", "EXPIRE b 100"]) == ["OK", 1]
+    assert run(client, ["EXPIRE b 100", "GETEX a EX 100"]) == [1, b"1"]
 
 
 def test_a_replay_is_not_limited_by_the_overdraft(new_server):
