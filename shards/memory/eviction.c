@@ -71,9 +71,13 @@ static int64_t unpublished_bytes(const struct shard *shard) {
  * all its shards are added. */
 uint64_t eviction_peek_total_bytes(const struct shard *shard) {
     int64_t change = unpublished_bytes(shard);
-    for (unsigned i = 0; shard->stop != NULL && i < shard->server->shard_count; i++)
-        if (i != shard->index && shard_is_held_with(shard, i))
+    if (shard->stop != NULL) {
+        struct shard_set others = shard->stop->shards;
+        shard_set_add(&others, shard->stop->coordinator);
+        shard_set_remove(&others, shard->index);
+        SHARD_SET_FOR_EACH (i, &others)
             change += unpublished_bytes(shard->server->shards[i]);
+    }
     return at_least_zero(atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) + change);
 }
 

@@ -21,6 +21,7 @@ static void eval_run(struct exec *x, const struct script_entry *entry, struct sc
     };
     call->vm = ((struct shard *)x->host)->scripting->vm;
     call->function = entry->function;
+    call->source = entry->text->text;
     call->text = entry->text;
     call->is_reported = &entry->text->is_reported;
     scripting_run(x->host, &run, call);

@@ -19,6 +19,7 @@ static void fcall_run(struct exec *x, bool is_read_only) {
     };
     call.vm = found.vm;
     call.function = found.function->function;
+    call.source = found.source;
     call.is_reported = found.is_reported;
     scripting_run(x->host, &run, &call);
 }

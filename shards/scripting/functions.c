@@ -118,6 +118,7 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
     *found_out = (struct functions_found){
         .vm = f->vm,
         .function = &cached->compiled.functions[function],
+        .source = cached->library->text,
         .is_reported = &cached->library->is_reported[function],
     };
     return true;

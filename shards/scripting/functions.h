@@ -25,6 +25,7 @@ struct functions {
 struct functions_found {
     struct script_vm *vm;
     const struct script_function *function; /* compiled in `vm` */
+    struct bytes source;                    /* of its library */
     atomic_bool *is_reported;               /* shared by all shards; see scripting_call */
 };
 

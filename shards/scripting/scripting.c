@@ -407,7 +407,7 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         x->engine->work.query_ns = 0;
     script_wait_begin(shard, x);
     struct nested_memory memory;
-    nested_memory_begin(&memory, x);
+    nested_memory_begin(&memory, x, call->source);
     shard->scripting->busy.script = run;
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
     shard->scripting->busy.script = NULL;

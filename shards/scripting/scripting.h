@@ -48,6 +48,7 @@ struct scripting_call {
     const struct bytes *keys;
     int arg_count;
     const struct bytes *args;
+    struct bytes source;      /* of the script, or of the function's library */
     struct script_text *text; /* NULL: a function */
     atomic_bool *is_reported; /* set once the log has reported that the script needs a global transaction */
 };

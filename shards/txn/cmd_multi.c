@@ -145,7 +145,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     x->engine->work.query_ns = 0;
     unsigned stoppable_end = exec_find_stoppable_end(batch);
     struct nested_memory memory;
-    nested_memory_begin(&memory, x);
+    nested_memory_begin(&memory, x, BYTES_NONE);
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count && end == NESTED_DONE; i++) {
         struct multi_batch_item *item = &batch->items[i];

@@ -5,7 +5,7 @@
  * single step is left out, because one small write can double a large table.
  *
  *   I1  Once a write has been refused, no write runs that may destroy the data that the refused one has read.
- *   I2  A request's first write gets no more room than it would get alone. Its refusal leaves nothing half done. */
+ *   I2  A request keeps its credit from its first measured write to its end, whatever other clients add meanwhile. */
 #include "shards/txn/nested_memory.h"
 
 #include "core/base/keyhash.h"
@@ -34,13 +34,14 @@ static uint64_t credit_for(int argc, const struct bytes *argv) {
     return CREDIT_PER_BYTE * argument_bytes(argc, argv) + CREDIT_PER_ARGUMENT * (uint64_t)argc;
 }
 
-void nested_memory_begin(struct nested_memory *memory, const struct exec *x) {
+void nested_memory_begin(struct nested_memory *memory, const struct exec *x, struct bytes source) {
     struct shard *shard = x->host;
     if (!x->is_in_exec) {
         dcheck(shard->nested_memory == NULL);
         *memory = (struct nested_memory){.credit_bytes = CREDIT_BYTES_MIN};
         shard->nested_memory = memory;
     }
+    shard->nested_memory->unchecked_source = source;
     if (eviction_has_limit(shard))
         shard->nested_memory->credit_bytes += credit_for(x->argc, x->argv);
 }
@@ -99,8 +100,23 @@ static uint64_t update_room(struct shard *shard, struct held_memory *held_out) {
 }
 
 /* The first test keeps a cache, which is always about full, from writing to a shared cache line. */
-static bool have_scripts_added_too_much(struct shard *shard) {
+static bool is_credit_suspended(struct shard *shard) {
     return eviction_room_bytes(shard, 0) == 0 && eviction_has_grown_while_full(shard);
+}
+
+/* True if the source has the name of a command with CMD_DENYOOM between two quotes. This is only a hint, because a
+ * script can compute a name. */
+static bool names_adding_command(struct bytes source) {
+    size_t start = 0;
+    for (size_t at = 0; at < source.len; at++) {
+        if (source.ptr[at] != '\'' && source.ptr[at] != '"')
+            continue;
+        const struct command *command = command_find_name(bytes_of(source.ptr + start, at - start));
+        if (command != NULL && (command->flags & CMD_DENYOOM))
+            return true;
+        start = at + 1;
+    }
+    return false;
 }
 
 /* Frees some of the deleted values. Returns false if there were none. */
@@ -160,8 +176,13 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
     bool may_add = (r->command->flags & CMD_DENYOOM) != 0;
     if (!is_in_script)
         memory->credit_bytes += credit_for(r->argc, r->argv);
-    else if (!memory->has_script && UNLIKELY(have_scripts_added_too_much(shard)))
-        return NESTED_MEMORY_FULL;
+    bool was_admitted = may_add && !is_in_script; /* the server was not full when this EXEC arrived */
+    if (!memory->growth.is_measured && !was_admitted && UNLIKELY(is_credit_suspended(shard))) { /* I2 */
+        if (may_add || (is_in_script && names_adding_command(memory->unchecked_source)))
+            return NESTED_MEMORY_FULL;
+        memory->unchecked_source = BYTES_NONE;
+        return NESTED_MEMORY_RUN;
+    }
     struct held_memory held;
     uint64_t needed = may_add ? argument_bytes(r->argc, r->argv) : 0;
     uint64_t room = update_room(shard, &held);
@@ -169,11 +190,7 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
         room = update_room(shard, &held);
     if (UNLIKELY(room < needed))
         return NESTED_MEMORY_FULL;
-    memory->has_script |= is_in_script;
-    memory->adds_data |= may_add;
-    /* I2. A transaction that only has commands like EXPIRE gets no more room than they do. Neither does a command that
-     * runs on every shard, because the shards must agree. */
-    if (memory->has_written && (memory->has_script || memory->adds_data) && r->command->scope != SCOPE_ALL)
+    if (r->command->scope != SCOPE_ALL) /* the shards that run such a command must agree */
         memory->room_bytes = room + MIN_OF(held.garbage_bytes, UINT64_MAX - room);
     return NESTED_MEMORY_RUN;
 }

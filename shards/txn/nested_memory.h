@@ -8,8 +8,10 @@
  *
  * The *credit* is 256 KiB, plus about what the arguments that the client has sent take when they are stored.
  *
- * A full server runs scripts, because it cannot tell whether they delete or add. Each has a credit. Once they have
- * together added too much (eviction_has_grown_while_full), a script is refused at its first write.
+ * A full server runs scripts, and transactions of commands such as DEL and RENAME. Each has a credit. Once they have
+ * together added too much (eviction_has_grown_while_full), no new credit is given. A script whose source names a
+ * command that adds data is then refused at its first write, so that it is not applied in part. Other scripts still
+ * run, because they release locks and delete data.
  *
  * A refusal does not end a transaction, and a script can ignore it. After `SUNIONSTORE all a b` has been refused,
  * `DEL a b` would lose both sets. So later writes that may depend on a refused one are refused too:
@@ -28,6 +30,8 @@ struct shard;
 enum { NESTED_MEMORY_KEYS_MAX = 64 }; /* if refused commands name more keys, all writes are refused */
 
 struct nested_memory {
+    struct bytes
+        unchecked_source; /* of the running script; empty once it is known to name no command that adds */
     uint64_t credit_bytes;
     uint64_t room_bytes; /* what the running command may add, beside its usual limit; otherwise 0 */
     struct nested_growth {
@@ -35,16 +39,15 @@ struct nested_memory {
         int64_t start_bytes, last_bytes, largest_step_bytes;
     } growth;         /* the memory usage of the request's shards since its first write */
     bool has_written; /* a write has run */
-    bool has_script;  /* a script's write has been admitted */
-    bool adds_data;   /* a command with CMD_DENYOOM has been admitted */
     bool refuses_all;
     unsigned key_count;
     uint64_t *key_hashes; /* the keys of the refused commands */
 };
 
 /* Call around the commands of an EXEC or script, whose handler has `x`. Sets shard->nested_memory. A script inside EXEC
- * shares the state of the transaction, and leaves `memory` unused. */
-void nested_memory_begin(struct nested_memory *memory, const struct exec *x);
+ * shares the state of the transaction, and leaves `memory` unused. `source` is that of the script or of the
+ * function's library, and is empty for EXEC. */
+void nested_memory_begin(struct nested_memory *memory, const struct exec *x, struct bytes source);
 void nested_memory_end(struct nested_memory *memory, const struct exec *x);
 
 /* True if the functions below must be called for this nested command. */

@@ -121,6 +121,7 @@ def test_a_short_command_is_refused_if_what_it_adds_does_not_fit(new_server, sha
         wait_until(lambda: info(client, "lazyfree_pending_objects") == 0 and info(client, "used_memory") < without_new + MB // 4)
         run(client, [("CONFIG", "SET", "maxmemory", without_new + MB // 2)])
         assert (str(client.pipeline(command)[0])[:3], client("EXISTS", "new")) == ("OOM", 0), str(command)[:40]
+        run(client, [("CONFIG", "SET", "maxmemory", without_new + MB // 4)])  # a transaction may take 384 KiB more
         assert str(client.pipeline("MULTI", command, "EXEC")[-1][0]).startswith("OOM"), str(command)[:40]
         run(client, ["CONFIG SET maxmemory 0", command])
         limit(client, "noeviction", MB // 2)

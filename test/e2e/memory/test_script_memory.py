@@ -111,9 +111,14 @@ def test_a_transaction_or_script_ends_near_maxmemory(new_server, shards, case):
 def test_scripts_cannot_fill_a_full_server_one_after_another(new_server):
     client = new_server(shards=2, args={"maxmemory": "8mb"}).client()
     add = "redis.call('DEL', KEYS[1]) redis.call('SETRANGE', KEYS[1], 60000, 'x')"
+    for name, code in ("add", add), ("delete", "return redis.call('DEL', KEYS[1])"):
+        client(*library(name, f"redis.register_function{{function_name='{name}', flags={{'allow-oom'}}, callback=function(KEYS) {code} end}}"))
     assert [client("EVAL", add, 1, i) for i in range(500)][-1].code == "OOM"
     assert used(client) < 14 * MB
     assert client("EVAL", add, 1, 0).code == "OOM" and client("EXISTS", 0) == 1  # it is refused before its first write
+    assert client("EVAL", "redis.call('DEL', 'none') redis.call('S' .. 'ET', 'k', 1)", 0).code == "OOM"
+    assert client("EVAL", "if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('DEL', KEYS[1]) end", 1, 1) == 1
+    assert client.pipeline("FCALL add 1 2", "FCALL delete 1 2")[1] == 1
     assert client("DEL", *range(500)) > 100
     assert client("EVAL", add, 1, 0) is None
 
@@ -166,6 +171,21 @@ def test_a_server_far_over_its_limit_runs_a_script_that_moves_data(new_server, s
     client.pipeline(("RPUSH", "jobs", *[bytes(5000)] * 400), "CONFIG SET maxmemory 1")
     move = "for i = 1, 400 do local job = redis.call('LPOP', 'jobs') redis.call('SET', i, job) redis.call('EXPIRE', i, 100) end"
     assert client.pipeline(*script(move), "DBSIZE") == [None, 400]
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_server_far_over_its_limit_runs_a_whole_transaction_that_adds_no_data(new_server, shards):
+    """As in Redis 8.8.0."""
+    client = new_server(shards=shards).client()
+    client.pipeline(("SET", "large", bytes(MB)), "SET {a}current 1", "SET {a} 2", "HSET b f v", "CONFIG SET maxmemory 1")
+    assert client.pipeline("MULTI", "DEL {a}current", "RENAME {a} {a}current", "HEXPIRE b 100 FIELDS 1 f", "EXEC")[-1] == [1, "OK", [1]]
+
+
+def test_transactions_cannot_fill_a_full_server_one_after_another(new_server):
+    client = new_server(shards=2).client()
+    client.pipeline(*[("SET", i, 1) for i in range(200)], "CONFIG SET maxmemory 1")
+    replies = [client.pipeline("MULTI", ("RENAME", i, f"{i:060000}"), "EXEC")[-1] for i in range(200)]
+    assert replies[-1][0].code == "OOM" and used(client) < 6 * MB
 
 
 @pytest.mark.parametrize("setting, code", [("maxmemory", "OOM"), ("min-replicas-to-write", "NOREPLICAS")])
