@@ -84,15 +84,17 @@ void resp_simple(struct resp_out *o, struct bytes text) {
 
 /* ---- Errors ---- */
 
-/* Ends the error line whose '-' is at `begin`, and counts it under its error code. */
-static void end_error(struct resp_out *o, size_t begin) {
-    end_line(o->buf, begin);
-    const char *text = o->buf->ptr + begin + 1;
-    size_t len = o->buf->len - begin - 1;
+static void set_error_code(struct resp_out *o, const char *text, size_t len) {
     const char *space = memchr(text, ' ', MIN_OF(len, RESP_ERROR_CODE_MAX + 1));
     struct bytes code = space ? bytes_of(text, (size_t)(space - text)) : BYTES_LIT("ERR");
     memcpy(o->error_code, code.ptr, code.len);
     o->error_code[code.len] = '\0';
+}
+
+/* Ends the error line whose '-' is at `begin`, and counts it under its error code. */
+static void end_error(struct resp_out *o, size_t begin) {
+    end_line(o->buf, begin);
+    set_error_code(o, o->buf->ptr + begin + 1, o->buf->len - begin - 1);
     o->errors++;
 }
 
@@ -116,7 +118,10 @@ void resp_errorf(struct resp_out *o, const char *format, ...) {
 }
 
 void resp_err(struct resp_out *o, const struct reply_err *e) {
-    resp_error(o, reply_err_text(e));
+    struct bytes text = reply_err_text(e);
+    resp_error(o, text);
+    if (resp_is_dropped(o))
+        set_error_code(o, text.ptr, text.len);
 }
 
 /* ---- Strings and numbers ---- */

@@ -276,5 +276,5 @@ void resp_error(struct resp_out *o, struct bytes text);
 /* resp_error with printf formatting. */
 void resp_errorf(struct resp_out *o, const char *format, ...) ATTR_PRINTF(2, 3);
 
-/* Writes an error from reply_err.def. */
+/* Writes an error from reply_err.def. It sets error_code even if the reply is dropped. */
 void resp_err(struct resp_out *o, const struct reply_err *e);

@@ -164,6 +164,8 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
             call_end_part(shard, r, &x, ticks);
     }
     shard->current = previous; /* I3 */
+    if (call->is_oom_out != NULL && UNLIKELY(out.error_code[0] != '\0') && strcmp(out.error_code, "OOM") == 0)
+        *call->is_oom_out = true;
     if (call->db != NULL)
         *call->db = x.db;
     if (call->wait != NULL && result == CALL_BLOCKED)
@@ -192,6 +194,7 @@ ATTR_LINK_INLINE enum call_result call_run(struct shard *shard, const struct cal
                                                  {call->keys.lent, call->keys.engines},
                                                  NULL,
                                                  call->db,
-                                                 call->wait});
+                                                 call->wait,
+                                                 NULL});
     return call_handler(shard, call);
 }

@@ -28,6 +28,7 @@ struct call {
     const struct exec *outer; /* the running EXEC or script, for a nested command; else NULL */
     int *db;                /* with `outer`: receives the database that is selected afterwards; may be NULL */
     struct call_wait *wait; /* for a blocked command that runs again; else NULL */
+    bool *is_oom_out;       /* is set to true if the command fails with an OOM error; may be NULL */
 };
 
 enum call_result {

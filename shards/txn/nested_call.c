@@ -199,7 +199,8 @@ static void nested_run_all(struct shard *shard, const struct call *whole) {
     r.flags |= REQUEST_IS_PART;
     for (r.to.part = 0; r.to.part < (uint16_t)count; r.to.part++) {
         struct fanout_part *part = &f.parts[r.to.part];
-        struct call call = {.request = &r, .reply = &part->reply, .outer = whole->outer};
+        struct call call = {
+            .request = &r, .reply = &part->reply, .outer = whole->outer, .is_oom_out = whole->is_oom_out};
         must(call_run(shard->server->shards[r.to.part], &call) == CALL_DONE);
         part->text = buf_bytes(&part->reply);
     }
@@ -259,24 +260,23 @@ static enum nested_result nested_run_here(struct shard *shard, const struct call
 }
 
 /* Like nested_run_here, for a write under maxmemory (nested_memory.h). */
-ATTR_NOINLINE static enum nested_result nested_run_limited(struct shard *shard, const struct call *call,
+ATTR_NOINLINE static enum nested_result nested_run_limited(struct shard *shard, struct call *call,
                                                            struct request *r) {
-    static const char oom[] = "-OOM ";
-    struct buf *reply = call->reply;
-    size_t before = reply->len;
     enum nested_result end = NESTED_DONE;
     enum nested_memory_verdict verdict = nested_memory_admit(call->outer, r);
-    if (LIKELY(verdict == NESTED_MEMORY_RUN)) {
+    bool is_refused = verdict != NESTED_MEMORY_RUN;
+    if (LIKELY(!is_refused)) {
+        call->is_oom_out =
+            &is_refused; /* the reply cannot tell, because it may be dropped over the output limit */
         end = nested_run_here(shard, call, r);
+        call->is_oom_out = NULL;
     } else {
         const struct reply_err *error = verdict == NESTED_MEMORY_FULL ? REPLY_ERR_OOM : REPLY_ERR_OOM_EARLIER;
         struct resp_out out;
-        resp_out_init(&out, reply, r->proto);
+        resp_out_init(&out, call->reply, r->proto);
         resp_err(&out, error);
         stats_record_rejected(shard, r->command, reply_err_text(error));
     }
-    bool is_refused =
-        reply->len - before >= sizeof oom && memcmp(reply->ptr + before, oom, sizeof oom - 1) == 0;
     nested_memory_record(call->outer, r, is_refused);
     struct undo *undo = call->outer->undo;
     if (LIKELY(!is_refused) || undo == NULL || !shard->nested_memory->has_written ||

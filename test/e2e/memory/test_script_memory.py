@@ -4,7 +4,7 @@ Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
 import pytest
 
 from support.memory import growth_below
-from support.resp import Error, info_dict
+from support.resp import Closed, Error, info_dict
 
 MB = 1 << 20
 SET = [("SADD", "set", *[f"member{i}" for i in range(at, at + 500)]) for at in range(0, 40000, 500)]
@@ -135,6 +135,16 @@ def test_the_sources_of_a_refused_copy_are_not_deleted(new_server, shards, move)
     leave_free(client, MB // 4)
     assert "an earlier write" in str(client.pipeline(*move)[-1])
     assert client.pipeline("SCARD set", "SCARD other", "EXISTS new") == [40000, 1, 0]
+
+
+def test_the_source_of_a_refused_copy_stays_if_the_reply_is_dropped(new_server):
+    server = new_server(shards=1, args={"maxmemory": "8mb", "client-output-buffer-limit": "normal 64kb 0 0"})
+    client = server.client()
+    client.pipeline(("SETRANGE", "source", 5 * MB, "x"), ("SET", "v", bytes(1000)))
+    for count in range(0, 300, 8):  # one of these lengths leaves the reply's buffer no room for the OOM error
+        with pytest.raises(Closed):
+            server.client().pipeline("MULTI", *["GETEX v"] * 140, *["PERSIST v"] * count, "COPY source copy", "DEL source", "EXEC")
+        assert client.pipeline("EXISTS source", "EXISTS copy") == [1, 0]
 
 
 @pytest.mark.parametrize("shards", [1, 4])
