@@ -430,14 +430,26 @@ static void take_room(struct read_reply *reply, uint64_t bytes) {
     reply->room_bytes -= MIN_OF(bytes, reply->room_bytes);
 }
 
+/* Takes the memory of the index by time, which the first CLAIM of a group builds. Returns false if it does not fit. */
+static bool take_room_for_claim(const struct stream_group *g, struct read_reply *reply) {
+    uint64_t bytes = g->has_by_time ? 0 : g->pel.count * sizeof(struct stream_delivery);
+    if (bytes > reply->room_bytes) {
+        reply->lacks_memory = true;
+        return false;
+    }
+    take_room(reply, bytes);
+    return true;
+}
+
 /* Serves the ID ">": idle messages if CLAIM is given, then new ones. */
 static void serve_claimable_and_new(struct key_view *kv, const struct read_args *args, struct stream_group *g,
                                     struct stream_consumer *c, struct read_reply *reply) {
     struct exec *x = kv->x;
     const struct stream *s = cmd_stream(kv);
     bool has_new = s->length > 0 && stream_id_compare(stream_last_entry_id(s), g->last_id) > 0;
-    const struct stream_delivery *due =
-        args->has_claim ? find_claimable(kv, g, NULL, exec_now_ms(x) - args->min_idle_ms) : NULL;
+    const struct stream_delivery *due = args->has_claim && take_room_for_claim(g, reply)
+                                            ? find_claimable(kv, g, NULL, exec_now_ms(x) - args->min_idle_ms)
+                                            : NULL;
     uint64_t fitting = has_new ? count_fitting(args, c, reply) : 0;
     reply->lacks_memory |= has_new && fitting == 0;
     if (fitting == 0 && due == NULL)

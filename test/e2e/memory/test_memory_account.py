@@ -359,6 +359,8 @@ LONG = "n" * 50000
 # The data of a full server, and commands that it allows. Without a bound they would add more than the overdraft of 128 KiB.
 OVERDRAWING = {
     "XREADGROUP": (STREAM, [("XREADGROUP", "GROUP", group, "c", "STREAMS", "s", ">") for group in range(20)] * 2),
+    "XREADGROUP with CLAIM": ([*STREAM, *[("XREADGROUP", "GROUP", group, "c", "STREAMS", "s", ">") for group in range(20)]],
+                              [("XREADGROUP", "GROUP", group, "c", "COUNT", 1, "CLAIM", 0, "STREAMS", "s", ">") for group in range(20)]),
     "XREADGROUP's consumers": (STREAM, [("XREADGROUP", "GROUP", 0, f"{i}{LONG}", "STREAMS", "s", 0) for i in range(20)]),
     "XAUTOCLAIM's consumers": (STREAM, [("XAUTOCLAIM", "s", 0, f"{i}{LONG}", 0, 0) for i in range(20)]),
     "XCLAIM": (STREAM, [("XCLAIM", "s", group, "c", 0, *IDS, "FORCE", "JUSTID") for group in range(20)]),
