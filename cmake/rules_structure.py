@@ -118,6 +118,7 @@ UNCOUNTED_MEMORY = [
     (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
     (r"shards/(runtime/(batch|request)|request/(deferred|fanout|pending_replies)|pubsub/notify)\.c", "requests and replies in transit"),
+    (r"shards/admin/info\.c", "the figures of each database are a reply in transit, so INFO evicts nothing"),
     (r"persist/aof/aof_writer\.c", "the AOF's buffer, as in Redis"),
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/durability/snapshot_pipe\.c", "snapshots have their own budget"),

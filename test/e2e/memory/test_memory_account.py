@@ -259,6 +259,14 @@ def test_commands_that_a_full_server_allows_are_refused_where_they_would_grow(fu
     run(full, ["CONFIG SET maxmemory 0", command])
 
 
+def test_info_evicts_nothing_from_a_cache_with_many_databases(new_server):
+    client = new_server(shards=4, args={"databases": 16000, "maxmemory-policy": "allkeys-lru"}).client()
+    run(client, [("SET", i, bytes(1000)) for i in range(1000)])
+    used = min(info(client, "used_memory") for _ in range(3))
+    run(client, [("CONFIG", "SET", "maxmemory", used + 300000)])
+    assert not any(int(info_dict(client("INFO"))["evicted_keys"]) for _ in range(50))
+
+
 def test_keys_are_evicted_from_many_databases_alike(new_server):
     client = new_server(shards=1, args={"databases": 300, "enable-debug-command": "yes"}).client()
     run(client, (command for db in range(1, 300) for command in (("SELECT", db), "DEBUG POPULATE 10 k 1000")))
