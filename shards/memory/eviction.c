@@ -167,10 +167,11 @@ void eviction_configure(struct shard *shard) {
     eviction->limit_bytes = limit;
 }
 
-/* Updates full_bytes, and returns by how much the total exceeds it. */
+/* Updates full_bytes, and returns by how much the total exceeds it. Data that is being loaded is not growth. */
 static uint64_t eviction_note_fullness(struct shard *shard) {
     atomic_uint_fast64_t *lowest = &shard->server->eviction->full_bytes;
-    uint64_t total = eviction_fits(shard, 0) ? 0 : eviction_total_bytes(shard);
+    uint64_t total =
+        eviction_fits(shard, 0) || gate_is_loading(shard->server) ? 0 : eviction_total_bytes(shard);
     uint64_t before = atomic_load_explicit(lowest, memory_order_relaxed);
     if (before != 0 && total >= before)
         return total - before;

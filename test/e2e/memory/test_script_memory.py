@@ -191,6 +191,15 @@ def test_a_server_far_over_its_limit_runs_a_whole_transaction_that_adds_no_data(
     assert client.pipeline("MULTI", "DEL {a}current", "RENAME {a} {a}current", "HEXPIRE b 100 FIELDS 1 f", "EXEC")[-1] == [1, "OK", [1]]
 
 
+def test_a_server_that_starts_far_over_its_limit_runs_scripts(new_server):
+    """As in Redis 8.8.0. The delay lets the server notice that it is full while it loads."""
+    server = new_server(shards=2)
+    server.client().pipeline(*[("SETRANGE", i, 60000, "x") for i in range(400)], "SAVE")
+    server.kill()
+    server.start(args={"maxmemory": "1mb", "key-load-delay": 1000, "hz": 100})
+    assert server.client().pipeline(*script("redis.call('DEL', 1) return redis.call('SET', 1, 1)"), "DBSIZE") == ["OK", 400]
+
+
 def test_transactions_cannot_fill_a_full_server_one_after_another(new_server):
     client = new_server(shards=2).client()
     client.pipeline(*[("SET", i, 1) for i in range(200)], "CONFIG SET maxmemory 1")
