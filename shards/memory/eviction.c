@@ -167,8 +167,7 @@ void eviction_configure(struct shard *shard) {
     eviction->limit_bytes = limit;
 }
 
-/* Updates full_bytes, and returns by how much the total exceeds it. Data that is being loaded is not growth. */
-static uint64_t eviction_note_fullness(struct shard *shard) {
+uint64_t eviction_note_fullness(struct shard *shard) {
     atomic_uint_fast64_t *lowest = &shard->server->eviction->full_bytes;
     uint64_t total =
         eviction_fits(shard, 0) || gate_is_loading(shard->server) ? 0 : eviction_total_bytes(shard);
@@ -299,11 +298,17 @@ bool eviction_free_memory(struct shard *shard) {
 }
 
 bool eviction_admit(struct shard *shard, uint32_t flags, struct buf *error) {
-    if (LIKELY(config_memory(shard->engine.config)->maxmemory == 0) || !(flags & CMD_DENYOOM) ||
-        eviction_free_memory(shard))
+    if (LIKELY(config_memory(shard->engine.config)->maxmemory == 0) || !(flags & CMD_DENYOOM))
         return true;
-    buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
-    return false;
+    if (!eviction_free_memory(shard)) {
+        buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
+        return false;
+    }
+    /* The server was not full for a moment, so the key of this write can get a TTL (cmd_memory_may_expire). */
+    if (shard->engine.evict.policy == EVICT_NOEVICTION &&
+        UNLIKELY(atomic_load_explicit(&shard->server->eviction->full_bytes, memory_order_relaxed) != 0))
+        atomic_store_explicit(&shard->server->eviction->full_bytes, 0, memory_order_relaxed);
+    return true;
 }
 
 bool eviction_needs_locked_keys(struct shard *shard) {

@@ -100,6 +100,10 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);
 
+/* Returns by how much the total has grown since the server became full, and records that moment if it is now. Data
+ * that is being loaded is not growth. */
+uint64_t eviction_note_fullness(struct shard *shard);
+
 /* True if the total has grown by a quarter of maxmemory, and at least 4 MiB, since the server became full. */
 bool eviction_has_grown_while_full(struct shard *shard);
 

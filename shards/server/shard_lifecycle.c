@@ -66,6 +66,10 @@ static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes) {
     return shard->nested_memory != NULL ? MAX_OF(bytes, shard->nested_memory->room_bytes) : bytes;
 }
 
+static uint64_t shard_growth_while_full_bytes(void *shard) {
+    return eviction_note_fullness(shard);
+}
+
 static bool shard_is_shard_only(void *ctx) {
     const struct shard *shard = ctx;
     return shard->server->shard_count > 1 && port_request_is_running(shard);
@@ -121,6 +125,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
         .room_bytes = shard_room_bytes,
+        .growth_while_full_bytes = shard_growth_while_full_bytes,
         .on_check_in = script_busy_check_command,
         .on_check_out = script_busy_end_command,
         .reach_key = nested_reach_key,

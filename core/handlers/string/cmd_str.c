@@ -9,6 +9,7 @@
  *
  * An expire time in the past deletes the key instead. */
 #include "core/base/keyhash.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
 enum { DIGEST_HEX_BYTES = 16 };
@@ -228,8 +229,11 @@ void cmd_getex(struct exec *x) {
     }
     if (!key_check_type(&kv, VALUE_STRING) || !opts_expire(x, &opts, &expire_ms))
         return;
+    bool is_past = expire_ms != ENTRY_NO_EXPIRE && expire_ms <= exec_now_ms(x) && !exec_is_replay(x);
+    if (expire_ms != ENTRY_NO_EXPIRE && !is_past && !cmd_memory_may_expire(&kv))
+        return;
     cmd_reply_str(x, kv.entry);
-    if (expire_ms != ENTRY_NO_EXPIRE && expire_ms <= exec_now_ms(x) && !exec_is_replay(x)) {
+    if (is_past) {
         cmd_delete(&kv);
     } else if (expire_ms != ENTRY_NO_EXPIRE) {
         cmd_set_expire(&kv, expire_ms);

@@ -379,6 +379,8 @@ OVERDRAWING = {
     "RENAME": (SETS, [("RENAME", f"s{i}", f"{i}{LONG}") for i in range(20)]),
     "RENAME to short names": (STRINGS, [("RENAME", i, f"{i:0128}") for i in range(5000)]),
     "MOVE": (STRINGS[:250], [("MOVE", i, i) for i in range(1, 250)]),
+    "EXPIRE": ([("MSET", *[word for i in range(at, at + 1000) for word in (i, 1)]) for at in range(0, 40000, 1000)],
+               [("EXPIRE", i, 1000) for i in range(40000)]),
     "HEXPIRE": (HASHES, [("HEXPIRE", i, 1000, "FIELDS", 500, *FIELDS) for i in range(100)]),
     "HGETEX with shared names": ([("HSET", i, *[word for name in NAMES for word in (name, 1)]) for i in range(200)],
                                  [("HGETEX", i, "EX", 1000, "FIELDS", 1, NAMES[0]) for i in range(200)]),
@@ -430,6 +432,15 @@ def test_a_server_far_over_its_limit_accepts_a_ttl_for_a_key(new_server):
         assert client.do(command).code == "OOM", command
     assert run(client, ["EXPIRE a 200", "HEXPIRE h 200 FIELDS 1 f", "EXPIRE c 0", "PERSIST a"]) == [1, [1], 1, 1]
     assert run(client, ["EXPIRE b 100", "GETEX a EX 100"]) == [1, b"1"]
+
+
+def test_a_key_that_fills_the_server_gets_its_ttl_after_others_have_used_up_the_reserve(new_server):
+    """With hz 1, the periodic check almost never sees the moment at which the server is below its limit."""
+    client = new_server(shards=1, args={"hz": 1}).client()
+    run(client, [("SET", "large", bytes(MB)), *OVERDRAWING["EXPIRE"][0]])
+    limit(client, "noeviction", -1)
+    assert send(client, OVERDRAWING["EXPIRE"][1])[-1].code == "OOM"
+    assert client.pipeline("DEL large", "SET lock 1", ("SET", "large", bytes(3 * MB)), "EXPIRE lock 100") == [1, "OK", "OK", 1]
 
 
 def test_a_replay_is_not_limited_by_the_overdraft(new_server):
