@@ -17,6 +17,9 @@
 #include "shards/script_store/script_store.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
+
+enum { STORE_MAXMEMORY_DIVISOR = 16, STORE_BYTES_MIN = 2 << 20 };
 
 void script_store_init(struct script_store *store) {
     pthread_mutex_init(&store->mutex, NULL);
@@ -58,17 +61,25 @@ static size_t store_bytes(const struct script_text *text) {
     return sizeof *text + text->text.len;
 }
 
+uint64_t script_store_bytes_max(uint64_t maxmemory) {
+    return maxmemory == 0 ? UINT64_MAX : MAX_OF(maxmemory / STORE_MAXMEMORY_DIVISOR, STORE_BYTES_MIN);
+}
+
+static void store_unlist(struct script_store *store, struct script_text *text) {
+    link_remove(&text->link);
+    store->eval_count--;
+    store->eval_bytes -= store_bytes(text);
+}
+
 /* Releases a script that the caller removes from by_sha. Shards that still run it hold their own reference. */
 static void store_drop(struct script_store *store, struct script_text *text) {
-    if (link_is_linked(&text->link)) {
-        link_remove(&text->link);
-        store->eval_count--;
-    }
+    if (link_is_linked(&text->link))
+        store_unlist(store, text);
     store->count--;
     store->bytes -= store_bytes(text);
     dcheck(!atomic_load(&text->is_dropped)); /* I3 */
     atomic_store_explicit(&text->is_dropped, true, memory_order_release);
-    atomic_fetch_add_explicit(&store->drops, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&store->dropped_bytes, store_bytes(text), memory_order_relaxed);
     script_store_release(text);
 }
 
@@ -116,26 +127,43 @@ static struct script_text *store_insert(struct script_store *store, const struct
     return script;
 }
 
-struct script_text *script_store_add(struct script_store *store, const struct script_text *script,
-                                     bool is_loaded) {
-    pthread_mutex_lock(&store->mutex);
+static struct script_text *store_add_evaluated(struct script_store *store, const struct script_text *script,
+                                               uint64_t bytes_max) {
     struct script_text *known = find_script(store, script->sha);
-    if (!known) {
-        if (!is_loaded && store->eval_count == SCRIPT_STORE_EVALS_MAX)
-            store_evict(store);
-        known = store_insert(store, script);
-        if (!is_loaded) {
-            atomic_store_explicit(&known->used_at, ++store->lru_clock, memory_order_relaxed);
-            store_lru_insert(store, known);
-            store->eval_count++;
-            dcheck(store->eval_count <= SCRIPT_STORE_EVALS_MAX); /* I2 */
-        }
-    } else if (is_loaded && link_is_linked(&known->link)) {
-        link_remove(&known->link);
-        store->eval_count--;
-    }
-    pthread_mutex_unlock(&store->mutex);
+    if (known != NULL || store_bytes(script) > bytes_max)
+        return known;
+    while (store->eval_count == SCRIPT_STORE_EVALS_MAX || store->eval_bytes + store_bytes(script) > bytes_max)
+        store_evict(store); /* I2 */
+    known = store_insert(store, script);
+    atomic_store_explicit(&known->used_at, ++store->lru_clock, memory_order_relaxed);
+    store_lru_insert(store, known);
+    store->eval_count++;
+    store->eval_bytes += store_bytes(known);
     return known;
+}
+
+static struct script_text *store_add_loaded(struct script_store *store, const struct script_text *script,
+                                            uint64_t bytes_max) {
+    struct script_text *known = find_script(store, script->sha);
+    if (known != NULL && !link_is_linked(&known->link))
+        return known;
+    if (store->bytes - store->eval_bytes + store_bytes(script) > bytes_max) {
+        if (known != NULL)
+            script_store_release(known);
+        return NULL;
+    }
+    if (known == NULL)
+        return store_insert(store, script);
+    store_unlist(store, known);
+    return known;
+}
+
+struct script_text *script_store_add(struct script_store *store, const struct script_text *script,
+                                     bool is_loaded, uint64_t bytes_max) {
+    pthread_mutex_lock(&store->mutex);
+    struct script_text *text = (is_loaded ? store_add_loaded : store_add_evaluated)(store, script, bytes_max);
+    pthread_mutex_unlock(&store->mutex);
+    return text;
 }
 
 void script_store_flush(struct script_store *store) {

@@ -4,7 +4,8 @@
  * (script_cache.h) and checks is_dropped.
  *
  * Scripts from SCRIPT LOAD stay until SCRIPT FLUSH. Of those from EVAL, the SCRIPT_STORE_EVALS_MAX most recently
- * used are kept, as in Redis 7.4. */
+ * used are kept, as in Redis 7.4. The sources count towards maxmemory, and no eviction of keys can free them. So each of
+ * the two kinds is also limited to script_store_bytes_max. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -57,12 +58,14 @@ struct script_store {
     struct hashtable by_sha;
     struct link evals; /* the scripts from EVAL, lowest placed_at first */
     unsigned eval_count;
+    uint64_t eval_bytes;            /* the part of `bytes` that is in `evals` */
     atomic_uint_fast64_t lru_clock; /* number of scripts ever added by EVAL */
     atomic_uint count;              /* any thread may read the atomics without the mutex */
     atomic_uint_fast64_t bytes;
     atomic_uint_fast64_t evicted;
-    atomic_uint flushes;        /* shards free their VM when this changes */
-    atomic_uint_fast64_t drops; /* scripts removed so far; shards sweep their caches when it grows */
+    atomic_uint flushes; /* shards free their VM when this changes */
+    atomic_uint_fast64_t
+        dropped_bytes; /* of the scripts removed so far; shards sweep their caches when it grows */
 };
 
 /* The hash table hash of a SHA-1 given as lower-case hex digits. */
@@ -78,10 +81,13 @@ void script_store_deinit(struct script_store *store);
 /* Gives a reference to the script with this SHA-1 (40 lower-case hex digits), or NULL if it is unknown. */
 struct script_text *script_store_find(struct script_store *store, const char *sha);
 
+/* The size that the scripts of EVAL may have together, and so may those of SCRIPT LOAD. `maxmemory` may be 0. */
+uint64_t script_store_bytes_max(uint64_t maxmemory);
+
 /* Adds a copy of the script unless present, and gives a reference. Reads only the constant fields of `script`.
- * `is_loaded` (SCRIPT LOAD) exempts it from eviction. */
+ * `is_loaded` (SCRIPT LOAD) exempts it from eviction. Returns NULL if it does not fit into `bytes_max`. */
 struct script_text *script_store_add(struct script_store *store, const struct script_text *script,
-                                     bool is_loaded);
+                                     bool is_loaded, uint64_t bytes_max);
 
 /* Releases a reference. */
 void script_store_release(struct script_text *text);

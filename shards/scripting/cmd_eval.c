@@ -33,7 +33,8 @@ static void eval_text(struct exec *x, bool is_read_only) {
         return;
     struct buf error;
     buf_init(&error);
-    struct script_entry *entry = script_cache_get(&scripting_of(x->host)->cache, x->argv[1], false, &error);
+    struct script_entry *entry =
+        script_cache_get(&scripting_of(x->host)->cache, x, x->argv[1], false, &error);
     if (entry)
         eval_run(x, entry, &call, is_read_only);
     else
@@ -77,7 +78,7 @@ void cmd_evalsha_ro(struct exec *x) {
 void cmd_script_load(struct exec *x) {
     struct buf error;
     buf_init(&error);
-    struct script_entry *entry = script_cache_get(&scripting_of(x->host)->cache, x->argv[2], true, &error);
+    struct script_entry *entry = script_cache_get(&scripting_of(x->host)->cache, x, x->argv[2], true, &error);
     if (entry)
         resp_bulk(x->out, bytes_of(entry->text->sha, SHA1_HEX_BYTES));
     else

@@ -8,16 +8,16 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/config/sections/memory.h"
 #include "core/script/script_flags.h"
 #include "core/script/script_keys.h"
 #include "shards/script_store/script_store.h"
 
-enum { CACHE_SWEEP_AFTER = 256 };
+enum { CACHE_SWEEP_AFTER_BYTES = 64 << 10 };
 
 void script_cache_init(struct script_cache *cache, struct script_store *store, struct script_vm *vm,
                        const struct engine *engine) {
-    *cache = (struct script_cache){
-        .store = store, .vm = vm, .names = engine->names, .hash_seed = engine->hash_seed};
+    *cache = (struct script_cache){.store = store, .vm = vm, .engine = engine};
 }
 
 static void cache_free_entry(struct script_cache *cache, struct script_entry *entry) {
@@ -49,14 +49,18 @@ void script_cache_deinit(struct script_cache *cache) {
     hashtable_deinit(&cache->by_text);
 }
 
+void script_cache_sweep(struct script_cache *cache) {
+    uint64_t dropped_bytes = atomic_load_explicit(&cache->store->dropped_bytes, memory_order_relaxed);
+    if (dropped_bytes - cache->dropped_bytes < CACHE_SWEEP_AFTER_BYTES)
+        return;
+    cache->dropped_bytes = dropped_bytes;
+    hashtable_remove_if(&cache->by_sha, cache_free_if_dropped, cache);
+}
+
 /* Adds a compiled script. Takes the reference to `text`. */
 static struct script_entry *cache_add(struct script_cache *cache, struct script_text *text,
                                       uint64_t text_hash, int function) {
-    uint64_t drops = atomic_load_explicit(&cache->store->drops, memory_order_relaxed);
-    if (drops - cache->drops >= CACHE_SWEEP_AFTER) {
-        cache->drops = drops;
-        hashtable_remove_if(&cache->by_sha, cache_free_if_dropped, cache);
-    }
+    script_cache_sweep(cache);
     struct script_entry *entry = mem_zalloc(sizeof *entry);
     entry->text = text;
     entry->function = function;
@@ -105,7 +109,8 @@ static struct script_entry *cache_find_sha(struct script_cache *cache, struct by
         script_store_release(text);
         return NULL;
     }
-    return cache_use(cache, cache_add(cache, text, keyhash_hash(text->text, cache->hash_seed), function));
+    return cache_use(cache,
+                     cache_add(cache, text, keyhash_hash(text->text, cache->engine->hash_seed), function));
 }
 
 static bool entry_is_visible(const struct script_entry *entry) {
@@ -127,14 +132,32 @@ static struct script_entry *cache_find_text(const struct script_cache *cache, st
     return NULL;
 }
 
+/* Gives a reference to the store's copy of the script. Otherwise returns NULL, with the reason in `error`. */
+static struct script_text *cache_store(const struct script_cache *cache, const struct script_text *script,
+                                       bool is_loaded, bool is_replay, struct buf *error) {
+    uint64_t maxmemory = is_replay ? 0 : config_memory(cache->engine->config)->maxmemory;
+    struct script_text *stored =
+        script_store_add(cache->store, script, is_loaded, script_store_bytes_max(maxmemory));
+    if (stored == NULL && is_loaded)
+        BUF_PUT_LIT(error, "OOM the script cache is full; use EVAL, run SCRIPT FLUSH, or raise maxmemory");
+    else if (stored == NULL)
+        BUF_PUT_LIT(
+            error,
+            "OOM the script is too large for the script cache; pass data as arguments, or raise maxmemory");
+    return stored;
+}
+
 static struct script_entry *cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
-                                      struct buf *error) {
-    uint64_t hash = keyhash_hash(text, cache->hash_seed);
+                                      bool is_replay, struct buf *error) {
+    uint64_t hash = keyhash_hash(text, cache->engine->hash_seed);
     struct script_entry *entry = cache_find_text(cache, text, hash);
     if (entry && !is_loaded)
         return cache_use(cache, entry);
     if (entry) { /* SCRIPT LOAD exempts an EVAL script from eviction */
-        script_store_release(script_store_add(cache->store, entry->text, true));
+        struct script_text *stored = cache_store(cache, entry->text, true, is_replay, error);
+        if (stored == NULL)
+            return NULL;
+        script_store_release(stored);
         return entry;
     }
     struct script_text script = {.text = text};
@@ -147,14 +170,17 @@ static struct script_entry *cache_get(struct script_cache *cache, struct bytes t
         return NULL;
     error->len = before;
     sha1_hex(text, script.sha);
-    script.proof = script_keys_prove(body_of(&script), cache->names);
-    return cache_use(cache,
-                     cache_add(cache, script_store_add(cache->store, &script, is_loaded), hash, function));
+    script.proof = script_keys_prove(body_of(&script), cache->engine->names);
+    struct script_text *stored = cache_store(cache, &script, is_loaded, is_replay, error);
+    if (stored != NULL)
+        return cache_use(cache, cache_add(cache, stored, hash, function));
+    script_vm_drop(cache->vm, function);
+    return NULL;
 }
 
-struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
-                                      struct buf *error) {
-    struct script_entry *entry = cache_get(cache, text, is_loaded, error);
+struct script_entry *script_cache_get(struct script_cache *cache, const struct exec *x, struct bytes text,
+                                      bool is_loaded, struct buf *error) {
+    struct script_entry *entry = cache_get(cache, text, is_loaded, exec_is_replay(x), error);
     if (entry && !entry_is_visible(entry))
         atomic_store_explicit(&entry->text->is_visible, true, memory_order_relaxed);
     return entry;
@@ -163,7 +189,7 @@ struct script_entry *script_cache_get(struct script_cache *cache, struct bytes t
 struct script_entry *script_cache_prepare(struct script_cache *cache, struct bytes text) {
     struct buf error;
     buf_init(&error);
-    struct script_entry *entry = cache_get(cache, text, false, &error);
+    struct script_entry *entry = cache_get(cache, text, false, false, &error);
     buf_deinit(&error);
     return entry;
 }

@@ -16,25 +16,28 @@ struct script_entry {
 struct script_cache {
     struct script_store *store;
     struct script_vm *vm;
-    const struct command_names *names;
-    uint64_t hash_seed;
+    const struct engine *engine;
     struct hashtable by_sha;
     struct hashtable by_text;
-    uint64_t drops; /* store->drops at the last sweep */
+    uint64_t dropped_bytes; /* store->dropped_bytes at the last sweep */
 };
 
-/* Borrows store, VM and the engine's command names. */
+/* Borrows the store, the VM and the engine. */
 void script_cache_init(struct script_cache *cache, struct script_store *store, struct script_vm *vm,
                        const struct engine *engine);
 void script_cache_deinit(struct script_cache *cache);
+
+/* Frees the scripts that the store has dropped, once they are large or many. No script may be running. */
+void script_cache_sweep(struct script_cache *cache);
 
 /* Returns the compiled script with this SHA-1, or NULL if it is not in the store. */
 struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha);
 
 /* Returns the compiled script for this source, and adds it to the store if needed. `is_loaded` (SCRIPT LOAD) exempts it
- * from eviction. Returns NULL, with the text of the error reply in `error`, if the source is invalid. */
-struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
-                                      struct buf *error);
+ * from eviction. Returns NULL, with the text of the error reply in `error`, if the source is invalid or
+ * does not fit into the store. */
+struct script_entry *script_cache_get(struct script_cache *cache, const struct exec *x, struct bytes text,
+                                      bool is_loaded, struct buf *error);
 
 /* Like script_cache_get, for routing an EVAL that has not run yet and may never run. This call does not make the script
  * visible to script_cache_find, and so to EVALSHA. Returns NULL if the source is invalid. */

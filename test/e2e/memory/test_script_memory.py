@@ -216,3 +216,20 @@ def test_a_script_that_declares_writes_is_refused_as_a_write_under_eval_ro(new_s
     for command in [("EVAL_RO", "#!lua\nreturn 1", 0), ("EVALSHA_RO", sha, 0), ("FCALL_RO", "f", 0)]:
         assert [reply.code for reply in client.pipeline(command, "MULTI", command, "EXEC") if reply != "OK"] == [code, code, "EXECABORT"]
     assert client.pipeline(("EVAL_RO", "return 1", 0), ("EVAL_RO", "#!lua flags=no-writes\nreturn 1", 0)) == [1, 1]
+
+
+# ---- the script cache ----
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_the_sources_of_scripts_cannot_empty_a_cache(new_server, shards):
+    """Redis 8.8 keeps 500 scripts of EVAL and all of SCRIPT LOAD, whatever their size."""
+    client = new_server(shards=shards, args={"maxmemory-policy": "allkeys-lru"}).client()
+    client.pipeline(*[("SET", i, 1) for i in range(1000)])
+    leave_free(client, 8 * MB)
+    scripts = [f"return {n} --{'x' * 100_000}" for n in range(120)]
+    assert [client("EVAL", script, 0) for script in scripts] == list(range(120))
+    loaded = [client("SCRIPT", "LOAD", script) for script in reversed(scripts)]
+    assert [isinstance(reply, Error) for reply in loaded] == [False] * 20 + [True] * 100
+    assert "script cache is full" in loaded[-1] and "too large" in client("EVAL", "--" + "x" * 2 * MB, 0)
+    assert client.pipeline(("SCRIPT", "LOAD", scripts[-1]), ("EVAL", scripts[0], 0), ("EVALSHA", loaded[0], 0)) == [loaded[0], 0, 119]
+    assert client.pipeline("DBSIZE", "SCRIPT FLUSH") == [1000, "OK"] and len(client("SCRIPT", "LOAD", scripts[0])) == 40
