@@ -22,6 +22,13 @@ void lua_compat51_run_hook(lua_State *L) {
         hook(L, NULL);
 }
 
+void lua_compat51_note_call(lua_State *L) {
+    lua_Hook hook = lua_gethook(L);
+    lua_Debug unused;
+    if (hook)
+        hook(L, &unused);
+}
+
 /* Call once per iteration of a loop over a list, so that SCRIPT KILL can interrupt it. */
 static void compat_poll_hook(lua_State *L, lua_Integer iteration) {
     enum { POLL_INTERVAL = 1 << 16 };
@@ -56,7 +63,8 @@ static int base_loadstring(lua_State *L) {
 static int load_read(lua_State *L) {
     luaL_Buffer b;
     luaL_buffinit(L, &b);
-    for (lua_Integer iteration = 1;; iteration++) {
+    for (;;) {
+        lua_compat51_note_call(L);
         lua_pushvalue(L, 1);
         lua_call(L, 0, 1);
         if (!lua_isnil(L, -1) && !lua_isstring(L, -1)) {
@@ -68,7 +76,6 @@ static int load_read(lua_State *L) {
         if (lua_isnil(L, -1) || (lua_type(L, -1) == LUA_TSTRING && lua_rawlen(L, -1) == 0))
             break;
         luaL_addvalue(&b);
-        compat_poll_hook(L, iteration);
     }
     lua_pop(L, 1);
     luaL_pushresult(&b);
@@ -181,8 +188,10 @@ static int coroutine_running(lua_State *L) {
     return 1;
 }
 
-/* coroutine.create and coroutine.wrap. Lua 5.1 refuses a C function as the body. */
+/* coroutine.create and coroutine.wrap. Lua 5.1 refuses a C function as the body. Each coroutine counts its own
+ * instructions, so the hook might never run in many short ones. */
 static int coroutine_new(lua_State *L) {
+    lua_compat51_note_call(L);
     luaL_argcheck(L, lua_isfunction(L, 1) && !lua_iscfunction(L, 1), 1, "Lua function expected");
     return compat_original(L);
 }
@@ -263,6 +272,32 @@ static int table_concat(lua_State *L) {
     return 1;
 }
 
+/* An order function for table.sort that lets the hook run. Its upvalue is the script's own order function, or nil. */
+static int sort_compare(lua_State *L) {
+    lua_compat51_note_call(L);
+    if (lua_isnil(L, lua_upvalueindex(1))) {
+        lua_pushboolean(L, lua_compare(L, 1, 2, LUA_OPLT));
+        return 1;
+    }
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_insert(L, 1);
+    lua_call(L, 2, 1);
+    return 1;
+}
+
+/* True if the list at index 1 is sorted in a few milliseconds with the operator `<`. */
+static bool sort_is_short(lua_State *L) {
+    enum { ITEM_BYTES = 64, SHORT_BYTES = 1 << 20 };
+    size_t count = lua_rawlen(L, 1), bytes = count * ITEM_BYTES;
+    for (size_t i = 1; i <= count && bytes <= SHORT_BYTES; i++) {
+        int type = lua_rawgeti(L, 1, (lua_Integer)i);
+        if (type != LUA_TNUMBER) /* any other value may have a metamethod */
+            bytes += type == LUA_TSTRING ? (size_t)lua_rawlen(L, -1) : (size_t)SHORT_BYTES;
+        lua_pop(L, 1);
+    }
+    return bytes <= SHORT_BYTES;
+}
+
 /* table.sort calls the function of Lua 5.4. A table with a metatable is sorted as a copy, because 5.4 would use its
  * metamethods and 5.1 does not. */
 static int table_sort(lua_State *L) {
@@ -270,6 +305,8 @@ static int table_sort(lua_State *L) {
     if (!lua_isnoneornil(L, 2))
         luaL_checktype(L, 2, LUA_TFUNCTION);
     lua_settop(L, 2);
+    if (lua_isnil(L, 2) ? !sort_is_short(L) : lua_iscfunction(L, 2))
+        lua_pushcclosure(L, sort_compare, 1);
     if (!lua_getmetatable(L, 1))
         return compat_original(L);
     lua_Integer count = (lua_Integer)lua_rawlen(L, 1);
@@ -317,6 +354,7 @@ static int table_maxn(lua_State *L) {
 
 /* Calls the function at index 2 with key and value; true if the result is not nil. */
 static bool table_visit(lua_State *L, int key, int value) {
+    lua_compat51_note_call(L);
     lua_pushvalue(L, 2);
     lua_pushvalue(L, key);
     lua_pushvalue(L, value);
@@ -346,7 +384,6 @@ static int table_foreachi(lua_State *L) {
     lua_settop(L, 2);
     lua_Integer count = (lua_Integer)lua_rawlen(L, 1);
     for (lua_Integer i = 1; i <= count; i++) {
-        compat_poll_hook(L, i);
         lua_pushinteger(L, i);
         lua_rawgeti(L, 1, i);
         if (table_visit(L, 3, 4))

@@ -447,10 +447,12 @@ static void add_replacement(const struct search *s, luaL_Buffer *b, const char *
     lua_State *L = s->L;
     switch (lua_type(L, 3)) {
     case LUA_TFUNCTION:
+        lua_compat51_note_call(L);
         lua_pushvalue(L, 3);
         lua_call(L, push_captures(s, from, to), 1);
         break;
     case LUA_TTABLE:
+        lua_compat51_note_call(L); /* for __index */
         push_capture(s, 0, from, to);
         lua_gettable(L, 3);
         break;

@@ -33,6 +33,7 @@ struct script_vm {
     bool can_skip;   /* commands whose reply is discarded may be skipped (script_run.may_skip) */
     int globals;     /* registry reference of the real globals table; scripts see a read-only view of it */
     int on_error;    /* registry reference of the message handler */
+    int unchecked;   /* instructions since the last call of must_stop */
     uint64_t random; /* the state of math.random if the host supplies none */
 
     /* Buffers for the current redis.call. They belong to the VM so that a Lua error cannot leak them. */

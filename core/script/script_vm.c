@@ -9,7 +9,7 @@
  *       and the result is discarded.
  *   I4  max_bytes does not change while Lua code runs, which lib_cjson.c relies on.
  *
- * The count hook is always installed; its cost does not depend on its interval. */
+ * The count hook is always installed. Its interval is short, because one instruction can work on a long string. */
 #include "core/script/script_vm.h"
 
 #include "core/base/mem.h"
@@ -23,6 +23,7 @@
 #include "core/script/script_lua.h"
 
 enum { VM_REPLY_KEEP_BYTES = 64 * 1024, VM_GARBAGE_KEEP_BYTES = 128 * 1024, VM_ERROR_QUOTE_MAX = 100 };
+enum { VM_HOOK_INTERVAL = 100 }; /* in instructions */
 
 static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes) {
     struct script_vm *vm = ctx;
@@ -45,14 +46,19 @@ static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes)
     return now;
 }
 
+/* `at` is NULL if a C function has done the work of many instructions (lua_compat51_run_hook). */
 static void vm_hook(lua_State *L, lua_Debug *at) {
-    (void)at;
     struct script_vm *vm = script_lua_vm(L);
     if (!vm->run)
         return;
     if (vm->run->stop != SCRIPT_RUNNING)
         script_lua_stop(L, vm->run->stop);
-    else if (vm->host.must_stop(vm->host.ctx, vm->run))
+    vm->unchecked += at != NULL ? VM_HOOK_INTERVAL : SCRIPT_HOOK_INSTRUCTIONS;
+    if (LIKELY(vm->unchecked < SCRIPT_HOOK_INSTRUCTIONS &&
+               (vm->host.is_due == NULL || !vm->host.is_due(vm->host.ctx))))
+        return;
+    vm->unchecked = 0;
+    if (vm->host.must_stop(vm->host.ctx, vm->run))
         script_lua_stop(L, SCRIPT_KILLED);
 }
 
@@ -115,7 +121,7 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     script_lua_open(vm, version);
     lua_pushcfunction(vm->L, vm_on_error);
     vm->on_error = luaL_ref(vm->L, LUA_REGISTRYINDEX);
-    lua_sethook(vm->L, vm_hook, LUA_MASKCOUNT, SCRIPT_HOOK_INSTRUCTIONS);
+    lua_sethook(vm->L, vm_hook, LUA_MASKCOUNT, VM_HOOK_INTERVAL);
     return vm;
 }
 
@@ -270,7 +276,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     }
     lua_settop(L, 0);
     if (UNLIKELY(run->stop != SCRIPT_RUNNING))
-        lua_sethook(L, vm_hook, LUA_MASKCOUNT, SCRIPT_HOOK_INSTRUCTIONS);
+        lua_sethook(L, vm_hook, LUA_MASKCOUNT, VM_HOOK_INTERVAL);
     vm->max_bytes = limit_bytes;
     vm->run = NULL;
 }

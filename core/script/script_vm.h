@@ -28,7 +28,7 @@ struct script_run;
 
 enum {
     SCRIPT_PROTO = 2,                  /* RESP version of replies until redis.setresp */
-    SCRIPT_HOOK_INSTRUCTIONS = 100000, /* interval between calls of must_stop */
+    SCRIPT_HOOK_INSTRUCTIONS = 100000, /* the most instructions between two calls of must_stop */
 };
 
 /* Flags from a script's shebang line or from redis.register_function. */
@@ -80,9 +80,12 @@ struct script_host {
                      const struct bytes *argv);
     /* A line for the server's log; level 0 (debug) to 3 (warning). */
     void (*log)(void *ctx, int level, struct bytes text);
-    /* Called every SCRIPT_HOOK_INSTRUCTIONS instructions and after a command that set run->is_due. Returning
-     * true kills the script. */
+    /* Called every SCRIPT_HOOK_INSTRUCTIONS instructions, when is_due says so, and after a command that set
+     * run->is_due. Returning true kills the script. */
     bool (*must_stop)(void *ctx, struct script_run *run);
+    /* True if so much time has passed that must_stop should be called early. One instruction can be slow, such as the
+     * comparison of two long strings. Called very often, so it must be cheap. May be NULL. */
+    bool (*is_due)(void *ctx);
     /* Counts an error that no handler produced: a rejected command, or (command == NULL) an unknown command or
      * the script's own error. May be NULL. */
     void (*refused)(void *ctx, const struct command *command, struct bytes error);

@@ -57,10 +57,13 @@ static int64_t validator_now_ms(void) {
     return (int64_t)t.tv_sec * MS_PER_S + t.tv_nsec / NS_PER_MS;
 }
 
-static bool validator_must_stop(void *ctx, struct script_run *run) {
-    (void)run;
+static bool validator_is_due(void *ctx) {
     const struct validator *validator = ctx;
     return validator->deadline_ms != 0 && validator_now_ms() > validator->deadline_ms;
+}
+
+static bool validator_must_stop(void *ctx, ATTR_UNUSED struct script_run *run) {
+    return validator_is_due(ctx);
 }
 
 static void validator_log(void *ctx, int level, struct bytes text) {
@@ -76,7 +79,10 @@ static bool validate_library(struct function_library *library, const struct func
                              struct function_limits limits, struct buf *error) {
     struct validator validator = {limits.is_replay ? 0 : validator_now_ms() + STORE_LOAD_MS_MAX,
                                   store->logger};
-    struct script_host host = {.ctx = &validator, .must_stop = validator_must_stop, .log = validator_log};
+    struct script_host host = {.ctx = &validator,
+                               .must_stop = validator_must_stop,
+                               .is_due = validator_is_due,
+                               .log = validator_log};
     struct script_vm *vm =
         script_vm_new(&host, store->redis_version, limits.is_replay ? SIZE_MAX : limits.memory_bytes);
     struct script_run run = {0};

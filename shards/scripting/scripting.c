@@ -234,6 +234,12 @@ static bool scripting_must_stop(void *ctx, struct script_run *run) {
     return script_busy_must_stop(ctx, run);
 }
 
+/* script_host.is_due. It reads the real clock, which must not decide anything in the simulator. */
+static bool scripting_is_due(void *ctx) {
+    struct shard *shard = ctx;
+    return UNLIKELY(script_busy_is_due(shard)) && shard->server->sim == NULL;
+}
+
 static void scripting_refused(void *ctx, const struct command *command, struct bytes error) {
     stats_record_rejected(ctx, command, error);
 }
@@ -246,6 +252,7 @@ struct script_vm *scripting_new_vm(struct shard *shard) {
         .may_call = scripting_may_call,
         .log = scripting_log,
         .must_stop = scripting_must_stop,
+        .is_due = scripting_is_due,
         .refused = scripting_refused,
     };
     return script_vm_new(&host, config_basalt(shard->engine.config)->redis_version,

@@ -352,3 +352,12 @@ def test_a_write_that_has_begun_is_unkillable(new_server):
     assert other("SCRIPT", "KILL").split()[0] in ("UNKILLABLE", "NOTBUSY")
     assert len(replies := runner.reply()) == len(WIDE_ITEMS) and all(isinstance(reply, int) for reply in replies)
     assert runner.do("CMS.INFO s")[-1] == len(WIDE_ITEMS)
+
+
+def test_a_script_whose_few_instructions_are_slow_can_be_killed(new_server):
+    """It ends by itself after 60,000 instructions, which is fewer than the longest interval between two checks."""
+    server = new_server(shards=1, args={"busy-reply-threshold": "1"})
+    runner, other = server.client(), server.client()
+    runner.send("EVAL", "local text = string.rep('a', 100000) for i = 1, 10000 do redis.sha1hex(text) end return 1", 0)
+    wait_until(lambda: other("SCRIPT", "KILL") == "OK")
+    assert "killed by user" in runner.reply()

@@ -15,6 +15,7 @@ struct script_fixture {
     struct buf log;        /* lines of redis.log */
     int calls;             /* commands that were run */
     int stop_after;        /* must_stop returns true on its n-th call; 0: never */
+    bool is_due;           /* the answer of script_host.is_due */
     uint8_t proto;         /* of the client; 2 at first */
     struct script_run run; /* of the last script */
 };
@@ -55,13 +56,18 @@ static inline bool fixture_must_stop(void *ctx, struct script_run *run) {
     return fixture->stop_after != 0 && --fixture->stop_after == 0;
 }
 
+static inline bool fixture_is_due(void *ctx) {
+    return ((const struct script_fixture *)ctx)->is_due;
+}
+
 static inline void script_fixture_open_limited(struct script_fixture *fixture, size_t memory_max_bytes) {
     *fixture = (struct script_fixture){.proto = 2};
     struct script_host host = {.ctx = fixture,
                                .call = fixture_call,
                                .may_call = fixture_may_call,
                                .log = fixture_log,
-                               .must_stop = fixture_must_stop};
+                               .must_stop = fixture_must_stop,
+                               .is_due = fixture_is_due};
     fixture->vm = script_vm_new(&host, "7.4.0", memory_max_bytes);
 }
 

@@ -130,6 +130,35 @@ Test(script_sandbox, script_kill_interrupts_lua_and_library_code) {
     script_fixture_close(&fixture);
 }
 
+/* Each of these runs only a few hundred instructions, or none. With long strings, each step would be slow. */
+Test(script_sandbox, a_script_with_few_instructions_is_checked_when_the_host_says_so) {
+    static const char *const scripts[] = {
+        "for i = 1, 100 do redis.sha1hex('x') end",
+        "local a = ('x'):rep(500000) table.sort({a, a .. 'b', a, a})",
+        "table.sort({2, 1, 3, 4}, rawequal)",
+        "table.foreach({1, 2, 3}, math.randomseed)",
+        "string.gsub('xyz', '.', redis.sha1hex)",
+        "string.gsub('xyz', '.', setmetatable({}, {__index = rawequal}))",
+        "local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) end end f(3)",
+    };
+    for (size_t i = 0; i < COUNT_OF(scripts); i++) {
+        FIXTURE(fixture);
+        fixture.is_due = true;
+        fixture.stop_after = 2;
+        expect_contains(&fixture, scripts[i], "Script killed by user with SCRIPT KILL...");
+        script_fixture_close(&fixture);
+    }
+}
+
+Test(script_sandbox, a_long_list_is_sorted_like_a_short_one) {
+    FIXTURE(fixture);
+    expect_reply(&fixture,
+                 "local t = {} for i = 1, 20000 do t[i] = i * 7 % 20000 end table.sort(t) return t[1234]",
+                 ":1233\r\n");
+    expect_contains(&fixture, "table.sort({{}, {}})", "attempt to compare two table values");
+    script_fixture_close(&fixture);
+}
+
 Test(script_sandbox, finalizers_never_run) {
     FIXTURE(fixture);
     expect_reply(&fixture,
