@@ -226,7 +226,7 @@ static bool is_too_long_for_patterns(const struct shard *shard, struct bytes cha
         pthread_mutex_lock(&home->home_mutex);
         struct topics_candidates candidates = topics_candidates_of(&home->home[TOPIC_PATTERNS], channel);
         while (budget_has_left(&limit) && topics_next_candidate(&candidates) != NULL)
-            budget_charge(&limit, (int64_t)channel.len);
+            budget_charge(&limit, TOPICS_BYTE_WORK * (int64_t)channel.len);
         pthread_mutex_unlock(&home->home_mutex);
     }
     return budget_has_ended(&limit);

@@ -133,7 +133,7 @@ static size_t topic_conn_bytes(const struct topic *topic) {
 }
 
 int64_t topics_pattern_work(struct bytes pattern) {
-    return glob_work_max(pattern, TOPICS_SHORT_CHANNEL_BYTES);
+    return TOPICS_BYTE_WORK * glob_work_max(pattern, TOPICS_SHORT_CHANNEL_BYTES);
 }
 
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn) {

@@ -24,6 +24,7 @@ enum topic_kind {
 enum {
     TOPICS_PREFIX_BYTES_MAX = 48,      /* of topics_prefix */
     TOPICS_SHORT_CHANNEL_BYTES = 1024, /* a channel name up to this length is matched with all patterns */
+    TOPICS_BYTE_WORK = 4,              /* estimated nanoseconds for each byte that a match examines */
 };
 
 /* One subscriber of a topic. `at` is the index of this topic among the connection's subscriptions of that kind. */

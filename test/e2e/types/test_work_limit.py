@@ -133,7 +133,7 @@ def test_pubsub_channels_limits_the_work_of_a_long_pattern(new_server):
 
 @pytest.mark.parametrize("many", [[f"*{n}*" for n in range(250)], ["*[a-c]" * 450]], ids=["searches", "classes"])
 def test_the_patterns_of_one_connection_are_limited(new_server, many):
-    server = new_server(shards=2, args={"command-work-limit": "1"})
+    server = new_server(shards=2, args={"command-work-limit": "4"})
     client, more = server.client(resp=3), ["x" + pattern for pattern in many]
 
     def change(command, patterns):
@@ -167,7 +167,7 @@ def test_publish_limits_the_length_of_the_channel_times_the_patterns(new_server,
     assert all("too long for the number of subscribed patterns" in reply for reply in replies), replies
     assert client("PUBLISH", "end", "m") == 1 and by_name.read()[1] == b"end"
     assert client("PUBLISH", "x" * 1023 + "7", "m") == 1
-    assert client.pipeline("CONFIG SET command-work-limit 3", publish) == ["OK", 1]
+    assert client.pipeline("CONFIG SET command-work-limit 9", publish) == ["OK", 1]
 
 
 def test_patterns_with_other_prefixes_do_not_limit_a_channel(new_server):
