@@ -40,7 +40,8 @@ enum {
     CHECKS_MAX = 256,    /* indexes whose idle time is checked per tick */
     /* A document may add this many times its size to the indexes. Each distinct word takes over 100 bytes. */
     GROWTH_FACTOR = 32,
-    GROWTH_BYTES_MIN = 16 << 10, /* a document may always add this much to an index */
+    GROWTH_BYTES_MIN = 16 << 10, /* a document may always add this much to an index, */
+    GROWTH_INDEXES_MAX = 16,     /* and to at most this many; further indexes share that amount */
 };
 
 struct search_indexing {
@@ -80,7 +81,7 @@ static bool may_scan(void *ctx, bool is_loaded) {
  *   - the free memory plus the *overdraft*, a 32nd of maxmemory. The overdraft is needed because after a restart a full
  *     server has only as much free as the document takes, and the estimate may be higher;
  *   - GROWTH_FACTOR times the document's size, as far as eviction can make room;
- *   - GROWTH_BYTES_MIN per index.
+ *   - GROWTH_BYTES_MIN per index, for up to GROWTH_INDEXES_MAX indexes.
  *
  * The document's own size is added, for the copy that indexing makes of its values.
  *
@@ -103,7 +104,8 @@ static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_co
         return GROWTH_BYTES_MIN / index_count + document_bytes;
     uint64_t room = eviction_room_bytes(shard, 0), proportional = document_bytes * GROWTH_FACTOR;
     uint64_t choices[] = {limit / OVERDRAFT_DIVISOR + (limit > total ? limit - total : 0),
-                          MIN_OF(proportional, room), GROWTH_BYTES_MIN * index_count};
+                          MIN_OF(proportional, room),
+                          GROWTH_BYTES_MIN * MIN_OF(index_count, (size_t)GROWTH_INDEXES_MAX)};
     uint64_t most = 0;
     for (size_t i = 0; i < COUNT_OF(choices); i++)
         most = MAX_OF(choices[i], most);

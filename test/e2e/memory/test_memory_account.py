@@ -199,6 +199,16 @@ def test_a_document_that_does_not_fit_into_its_indexes_is_left_out(new_server, p
     assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [1, b"app:1"]
 
 
+def test_many_indexes_do_not_multiply_what_a_small_document_may_add(new_server):
+    client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
+    run(client, [*[f"FT.CREATE i{i} PREFIX 1 app: SCHEMA f TAG" for i in range(300)], "DEBUG POPULATE 8000 k 1000"])
+    limit(client, "allkeys-lru", 0)
+    run(client, [("HSET", "app:1", "f", ",".join(f"{i:x}" for i in range(80)))])
+    assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [0] and client("DBSIZE") > 7000
+    run(client, ["HSET app:1 f small"])
+    assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [1, b"app:1"]
+
+
 @pytest.mark.parametrize("in_transaction", [False, True])
 def test_a_definition_that_does_not_fit_is_refused_on_all_shards(new_server, in_transaction):
     client = new_server(shards=4).client()
@@ -440,7 +450,9 @@ def test_a_key_that_fills_the_server_gets_its_ttl_after_others_have_used_up_the_
     run(client, [("SET", "large", bytes(MB)), *OVERDRAWING["EXPIRE"][0]])
     limit(client, "noeviction", -1)
     assert send(client, OVERDRAWING["EXPIRE"][1])[-1].code == "OOM"
-    assert client.pipeline("DEL large", "SET lock 1", ("SET", "large", bytes(3 * MB)), "EXPIRE lock 100") == [1, "OK", "OK", 1]
+    overfill = ("EVAL", "for i = 1, 1150 do redis.call('RPUSH', 'list', string.rep('x', 1000)) end", 0)
+    assert client.pipeline("DEL large", "SET lock 1", overfill, "EXPIRE lock 100") == [1, "OK", None, 1]
+    assert info(client, "used_memory") > info(client, "maxmemory") + MB // 8
 
 
 def test_a_replay_is_not_limited_by_the_overdraft(new_server):
