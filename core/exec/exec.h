@@ -186,8 +186,9 @@ struct engine_ops {
     /* Returns how many bytes one command may allocate, counting what eviction could free. The limit is maxmemory plus
      * `overdraft_bytes`. If the callback is NULL, there is no limit. */
     uint64_t (*room_bytes)(void *ctx, uint64_t overdraft_bytes);
-    /* Returns by how many bytes the server has grown since it became full. Set it together with room_bytes. */
-    uint64_t (*growth_while_full_bytes)(void *ctx);
+    /* Records that a key's first TTL would add `bytes`. Returns how much such TTLs have added before, since the server
+     * became full. May be NULL. */
+    uint64_t (*note_expire)(void *ctx, uint64_t bytes);
     /* Called from time to time during a long command (exec_check_in). Returns false if the command has been killed. If
      * the callback is NULL, commands are never killed. */
     bool (*on_check_in)(void *ctx, struct exec *x, bool may_stop);

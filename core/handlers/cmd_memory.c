@@ -68,15 +68,12 @@ bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) {
 bool cmd_memory_may_expire(const struct key_view *kv) {
     const struct engine *engine = kv->x->engine;
     if (entry_has_expire(kv->entry) || engine->evict.policy != EVICT_NOEVICTION ||
-        config_memory(engine->config)->maxmemory == 0)
+        config_memory(engine->config)->maxmemory == 0 || engine->ops.note_expire == NULL)
         return true;
     size_t size = entry_size(kv->entry);
     uint64_t bytes = entry_block_bytes(size + sizeof(int64_t)) - entry_block_bytes(size);
-    return cmd_require(kv->x,
-                       bytes <= cmd_memory_room_with_overdraft(kv->x) ||
-                           engine->ops.growth_while_full_bytes(engine->ops.ctx) <=
-                               cmd_memory_overdraft_bytes(engine->config),
-                       REPLY_ERR_OOM);
+    return engine->ops.note_expire(engine->ops.ctx, bytes) <= cmd_memory_overdraft_bytes(engine->config) ||
+           cmd_memory_may_overdraw(kv->x, bytes);
 }
 
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) {

@@ -42,9 +42,9 @@ uint64_t cmd_memory_room_with_overdraft(const struct exec *x);
 /* Like cmd_memory_may_grow, for work that may use the overdraft (cmd_memory_room_with_overdraft). */
 bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
 
-/* Like cmd_memory_may_overdraw, for what a TTL adds to an existing key. Here the overdraft counts from the moment at
- * which the server became full, however far over its limit that was. The EXPIRE that follows an accepted INCR therefore
- * succeeds. Otherwise the counter of a rate limiter could last forever. */
+/* Like cmd_memory_may_overdraw, for what a TTL adds to an existing key. Here only other TTLs use up the overdraft,
+ * however far the server is over its limit. The EXPIRE that follows an accepted INCR therefore succeeds. Otherwise the
+ * counter of a rate limiter could last forever. */
 bool cmd_memory_may_expire(const struct key_view *kv) ATTR_MUST_USE;
 
 /* A server whose overdraft is used up still accepts a new name of up to this length, if the name is small compared with

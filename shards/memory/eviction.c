@@ -167,16 +167,28 @@ void eviction_configure(struct shard *shard) {
     eviction->limit_bytes = limit;
 }
 
-uint64_t eviction_note_fullness(struct shard *shard) {
+/* Updates full_bytes, and returns by how much the total exceeds it. Data that is being loaded is not growth. */
+static uint64_t eviction_note_fullness(struct shard *shard) {
     atomic_uint_fast64_t *lowest = &shard->server->eviction->full_bytes;
     uint64_t total =
         eviction_fits(shard, 0) || gate_is_loading(shard->server) ? 0 : eviction_total_bytes(shard);
     uint64_t before = atomic_load_explicit(lowest, memory_order_relaxed);
     if (before != 0 && total >= before)
         return total - before;
-    if (total != before)
+    if (total != before) {
         atomic_store_explicit(lowest, total, memory_order_relaxed);
+        atomic_store_explicit(&shard->server->eviction->expire_bytes, 0, memory_order_relaxed);
+    }
     return 0;
+}
+
+uint64_t eviction_note_expire(struct shard *shard, uint64_t bytes) {
+    uint64_t growth = eviction_note_fullness(shard);
+    if (growth == 0)
+        return 0;
+    uint64_t before =
+        atomic_fetch_add_explicit(&shard->server->eviction->expire_bytes, bytes, memory_order_relaxed);
+    return MIN_OF(before, growth); /* some of those TTLs were refused, or their keys are gone */
 }
 
 bool eviction_has_grown_while_full(struct shard *shard) {

@@ -49,6 +49,7 @@ struct eviction_shared {
     _Alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
     /* The lowest total seen since the server became full or maxmemory changed; 0: not full. Only a hint. */
     atomic_uint_fast64_t full_bytes;
+    atomic_uint_fast64_t expire_bytes; /* what first TTLs have asked for since full_bytes was set */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_merging;
@@ -100,9 +101,9 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);
 
-/* Returns by how much the total has grown since the server became full, and records that moment if it is now. Data
- * that is being loaded is not growth. */
-uint64_t eviction_note_fullness(struct shard *shard);
+/* Implements engine_ops.note_expire. Other growth does not count, because one client's buffers could then keep the keys
+ * of all others from getting a TTL. */
+uint64_t eviction_note_expire(struct shard *shard, uint64_t bytes);
 
 /* True if the total has grown by a quarter of maxmemory, and at least 4 MiB, since the server became full. */
 bool eviction_has_grown_while_full(struct shard *shard);

@@ -66,8 +66,8 @@ static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes) {
     return shard->nested_memory != NULL ? MAX_OF(bytes, shard->nested_memory->room_bytes) : bytes;
 }
 
-static uint64_t shard_growth_while_full_bytes(void *shard) {
-    return eviction_note_fullness(shard);
+static uint64_t shard_note_expire(void *shard, uint64_t bytes) {
+    return eviction_note_expire(shard, bytes);
 }
 
 static bool shard_is_shard_only(void *ctx) {
@@ -125,7 +125,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
         .room_bytes = shard_room_bytes,
-        .growth_while_full_bytes = shard_growth_while_full_bytes,
+        .note_expire = shard_note_expire,
         .on_check_in = script_busy_check_command,
         .on_check_out = script_busy_end_command,
         .reach_key = nested_reach_key,

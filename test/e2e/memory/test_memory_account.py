@@ -455,6 +455,18 @@ def test_a_key_that_fills_the_server_gets_its_ttl_after_others_have_used_up_the_
     assert info(client, "used_memory") > info(client, "maxmemory") + MB // 8
 
 
+def test_the_buffers_of_another_client_do_not_keep_a_key_from_getting_its_ttl(new_server):
+    server = new_server(shards=1)
+    client, other = server.client(), server.client()
+    keys = ["k" * length for length in range(1, 33)]  # with a TTL, some of them need a larger allocation
+    run(client, [("SET", "large", bytes(MB)), "INCR first", *[("INCR", key) for key in keys]])
+    limit(client, "noeviction", -1)
+    other.pipeline("MULTI", *[("GET", bytes(MB))] * 2)
+    assert client("EXPIRE", "first", 100) == 1  # the server notices that it is full
+    other.pipeline(*[("GET", bytes(MB))] * 4)
+    assert client.pipeline(*[("EXPIRE", key, 100) for key in keys]) == [1] * len(keys)
+
+
 def test_a_replay_is_not_limited_by_the_overdraft(new_server):
     client = new_server(shards=2, args={"appendonly": "yes", "enable-debug-command": "yes"}).client()
     run(client, [("SET", "large", bytes(MB)), *STREAM[:100], "XGROUP CREATE s g 0", "XREADGROUP GROUP g a COUNT 50 STREAMS s >",
