@@ -164,6 +164,32 @@ static bool store_index(struct function_store *store, struct function_library *l
     return true;
 }
 
+/* Estimates the memory of the libraries. A short source can register many functions, or long descriptions. */
+static uint64_t count_held_bytes(const struct function_list *list) {
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < list->count; i++) {
+        const struct function_library *library = list->items[i];
+        bytes += sizeof *library + library->name.len + library->text.len;
+        for (int j = 0; j < library->compiled.count; j++) {
+            const struct script_function *function = &library->compiled.functions[j];
+            bytes += sizeof *function + sizeof(struct function_index_entry) + function->name.len +
+                     function->description.len;
+        }
+    }
+    return bytes;
+}
+
+/* Libraries count towards maxmemory, and no eviction of keys can free them. So their size is limited. */
+static bool store_has_room(const struct function_store *store, const struct function_list *removed,
+                           const struct function_list *added, struct function_limits limits,
+                           struct buf *error) {
+    uint64_t bytes = store->held_bytes - count_held_bytes(removed) + count_held_bytes(added);
+    if (limits.is_replay || bytes <= store->held_bytes || bytes <= limits.held_bytes)
+        return true;
+    BUF_PUT_LIT(error, "the function libraries would be too large; delete some, or raise maxmemory");
+    return false;
+}
+
 static void store_count(struct function_store *store, const struct function_library *library, bool is_new) {
     unsigned sign = is_new ? 1 : UINT32_MAX;
     atomic_fetch_add_explicit(&store->library_count, sign, memory_order_relaxed);
@@ -176,6 +202,7 @@ static void store_count(struct function_store *store, const struct function_libr
 /* Commits a change that the index already reflects: drops `removed` and takes a new reference to each of `added`. */
 static void store_commit(struct function_store *store, struct function_list *removed,
                          struct function_list *added) {
+    store->held_bytes += count_held_bytes(added) - count_held_bytes(removed);
     for (size_t i = 0; i < removed->count; i++) {
         struct function_library *library = removed->items[i];
         link_remove(&library->link);
@@ -219,7 +246,7 @@ static bool store_unindex_replaced(struct function_store *store, const struct fu
 
 /* Installs the new libraries atomically. */
 static bool store_change(struct function_store *store, struct function_list *added, enum function_restore how,
-                         struct buf *error) {
+                         struct function_limits limits, struct buf *error) {
     struct function_list removed = {0};
     bool ok = true;
     pthread_mutex_lock(&store->mutex);
@@ -229,6 +256,7 @@ static bool store_change(struct function_store *store, struct function_list *add
         ok = store_unindex_replaced(store, added, how, &removed, error);
     for (size_t i = 0; i < added->count && ok; i++)
         ok = store_index(store, added->items[i], error);
+    ok = ok && store_has_room(store, &removed, added, limits, error);
     if (ok) {
         store_commit(store, &removed, added);
     } else {
@@ -306,7 +334,8 @@ bool function_store_load(struct function_store *store, struct bytes text, struct
     DYNARRAY_PUSH(&added, library);
     buf_put_bytes(name, library->name);
     enum function_restore policy = how.is_repeat ? FUNCTION_RESTORE_REPEAT : FUNCTION_RESTORE_APPEND;
-    bool ok = store_change(store, &added, how.is_replacing ? FUNCTION_RESTORE_REPLACE : policy, error);
+    bool ok =
+        store_change(store, &added, how.is_replacing ? FUNCTION_RESTORE_REPLACE : policy, how.limits, error);
     function_list_deinit(&added);
     return ok;
 }
@@ -325,7 +354,8 @@ bool function_store_delete(struct function_store *store, struct bytes name) {
 }
 
 void function_store_flush(struct function_store *store) {
-    must(store_change(store, &(struct function_list){0}, FUNCTION_RESTORE_FLUSH, NULL));
+    must(store_change(store, &(struct function_list){0}, FUNCTION_RESTORE_FLUSH, (struct function_limits){0},
+                      NULL));
 }
 
 /* ---- RDB format ---- */
@@ -376,7 +406,7 @@ bool function_store_restore(struct function_store *store, struct bytes payload, 
     }
     struct rdb_reader r;
     rdb_reader_init(&r, records);
-    bool ok = store_read(store, &r, limits, &added, error) && store_change(store, &added, how, error);
+    bool ok = store_read(store, &r, limits, &added, error) && store_change(store, &added, how, limits, error);
     function_list_deinit(&added);
     return ok;
 }

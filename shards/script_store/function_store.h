@@ -36,6 +36,7 @@ struct function_store {
     const struct logger *logger; /* gets redis.log of libraries that load; borrowed; NULL after init */
     struct link libraries;       /* in load order; the store holds a reference to each */
     struct function_index index;
+    uint64_t held_bytes;       /* the libraries' texts and what they have registered */
     atomic_uint library_count; /* any thread may read the atomics without the mutex */
     atomic_uint function_count;
     atomic_uint_fast64_t bytes; /* of the libraries' texts */
@@ -56,10 +57,11 @@ struct function_list DYNARRAY(struct function_library *);
 struct function_list function_store_list(struct function_store *store);
 void function_list_deinit(struct function_list *list);
 
-/* The limits on the code that a library runs while it loads. */
+/* The limits on the code that a library runs while it loads, and on the size of all libraries. */
 struct function_limits {
     bool is_replay;      /* the library comes from disk or the primary, so no limit applies */
     size_t memory_bytes; /* the limit of the Lua heap */
+    uint64_t held_bytes; /* a change may not raise function_store.held_bytes above this */
 };
 
 struct function_load {

@@ -81,7 +81,8 @@ void script_store_deinit(struct script_store *store);
 /* Gives a reference to the script with this SHA-1 (40 lower-case hex digits), or NULL if it is unknown. */
 struct script_text *script_store_find(struct script_store *store, const char *sha);
 
-/* The size that the scripts of EVAL may have together, and so may those of SCRIPT LOAD. `maxmemory` may be 0. */
+/* The size that the scripts of EVAL may have together. So may those of SCRIPT LOAD, and the function libraries.
+ * `maxmemory` may be 0. */
 uint64_t script_store_bytes_max(uint64_t maxmemory);
 
 /* Adds a copy of the script unless present, and gives a reference. Reads only the constant fields of `script`.

@@ -2,6 +2,7 @@
  *
  * The subcommands that change or list libraries run on shard 0. A change is written to the AOF in an idempotent form,
  * such as LOAD with REPLACE, because the snapshot before it may already contain the library. */
+#include "core/config/sections/memory.h"
 #include "core/config/sections/snapshots.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
@@ -11,6 +12,7 @@
 #include "shards/request/port_request.h"
 #include "shards/runtime/shard.h"
 #include "shards/script_store/function_store.h"
+#include "shards/script_store/script_store.h"
 #include "shards/scripting/script_busy.h"
 #include "shards/scripting/scripting.h"
 
@@ -19,7 +21,9 @@ static struct function_store *function_store_of(struct exec *x) {
 }
 
 static struct function_limits function_limits_of(const struct exec *x) {
-    return (struct function_limits){exec_is_replay(x), scripting_memory_limit(x->engine->config)};
+    const struct config *config = x->engine->config;
+    return (struct function_limits){exec_is_replay(x), scripting_memory_limit(config),
+                                    script_store_bytes_max(config_memory(config)->maxmemory)};
 }
 
 /* Replies with an error from the store. */

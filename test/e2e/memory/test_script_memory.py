@@ -233,3 +233,16 @@ def test_the_sources_of_scripts_cannot_empty_a_cache(new_server, shards):
     assert "script cache is full" in loaded[-1] and "too large" in client("EVAL", "--" + "x" * 2 * MB, 0)
     assert client.pipeline(("SCRIPT", "LOAD", scripts[-1]), ("EVAL", scripts[0], 0), ("EVALSHA", loaded[0], 0)) == [loaded[0], 0, 119]
     assert client.pipeline("DBSIZE", "SCRIPT FLUSH") == [1000, "OK"] and len(client("SCRIPT", "LOAD", scripts[0])) == 40
+
+
+@pytest.mark.parametrize("description", [f"'{'x' * 250_000}'", "('x'):rep(500000)"], ids=["in the source", "computed"])
+def test_function_libraries_cannot_empty_a_cache(new_server, description):
+    """Redis 8.8 accepts libraries until it has evicted all keys."""
+    client = new_server(shards=1, args={"maxmemory-policy": "allkeys-lru"}).client()
+    client.pipeline(*[("SET", i, 1) for i in range(1000)])
+    leave_free(client, 8 * MB)
+    libraries = [library(f"l{n}", f"redis.register_function{{function_name='f{n}', callback=function() end, description={description}}}") for n in range(20)]
+    replies = [client(*command) for command in libraries]
+    assert [isinstance(reply, Error) for reply in replies] == [False] * 4 + [True] * 16 and "too large" in replies[-1]
+    assert client("FUNCTION", "LOAD", "REPLACE", libraries[0][-1]) == b"l0"
+    assert client.pipeline("DBSIZE", "FUNCTION DELETE l0", libraries[-1]) == [1000, "OK", b"l19"]
