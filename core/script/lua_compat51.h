@@ -10,6 +10,6 @@ void lua_compat51_open(lua_State *L);
  * periodically, because Lua counts no instructions in them. */
 void lua_compat51_run_hook(lua_State *L);
 
-/* Like lua_compat51_run_hook, but counts as only a few instructions. A C loop calls it before each callback, because the
- * callback may be a slow C function, in which the hook never runs. */
+/* Like lua_compat51_run_hook, but counts as only a few instructions. A C loop calls it before each callback, because
+ * the callback may be a slow C function, in which the hook never runs. */
 void lua_compat51_note_call(lua_State *L);

@@ -4,8 +4,8 @@
  * (script_cache.h) and checks is_dropped.
  *
  * Scripts from SCRIPT LOAD stay until SCRIPT FLUSH. Of those from EVAL, the SCRIPT_STORE_EVALS_MAX most recently
- * used are kept, as in Redis 7.4. The sources count towards maxmemory, and no eviction of keys can free them. So each of
- * the two kinds is also limited to script_store_bytes_max. */
+ * used are kept, as in Redis 7.4. The sources count towards maxmemory, and no eviction of keys can free them. So each
+ * of the two kinds is also limited to script_store_bytes_max. */
 #pragma once
 
 #include "core/base/bytes.h"
