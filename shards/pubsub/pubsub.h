@@ -19,6 +19,7 @@
 
 #include <pthread.h>
 
+struct exec;
 struct shard;
 
 /* A change of subscriptions that happens outside a running command, and may have to wait (publish_txn_run_change). */
