@@ -157,6 +157,8 @@ static struct script_entry *cache_get(struct script_cache *cache, struct bytes t
         struct script_text *stored = cache_store(cache, entry->text, true, is_replay, error);
         if (stored == NULL)
             return NULL;
+        /* If another shard has just evicted the entry's text, `stored` is a new copy. */
+        atomic_store_explicit(&stored->is_visible, true, memory_order_relaxed);
         script_store_release(stored);
         return entry;
     }
