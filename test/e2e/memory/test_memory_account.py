@@ -450,7 +450,7 @@ def test_a_key_that_fills_the_server_gets_its_ttl_after_others_have_used_up_the_
     run(client, [("SET", "large", bytes(MB)), *OVERDRAWING["EXPIRE"][0]])
     limit(client, "noeviction", -1)
     assert send(client, OVERDRAWING["EXPIRE"][1])[-1].code == "OOM"
-    overfill = ("EVAL", "for i = 1, 1150 do redis.call('RPUSH', 'list', string.rep('x', 1000)) end", 0)
+    overfill = ("EVAL", "while type(redis.pcall('RPUSH', 'list', string.rep('x', 1000))) == 'number' do end", 0)
     assert client.pipeline("DEL large", "SET lock 1", overfill, "EXPIRE lock 100") == [1, "OK", None, 1]
     assert info(client, "used_memory") > info(client, "maxmemory") + MB // 8
 
