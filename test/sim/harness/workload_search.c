@@ -1,7 +1,8 @@
 /* workload_search.c: queries that run in slices on all shards while their documents and indexes change (ADR 182).
  *
  * Each client owns one document with a word of its own, and a query must find it exactly as the client left it.
- * Meanwhile the others borrow that document, replace the index by FT.ALTER, and drop a second index in use. */
+ * Meanwhile the others borrow that document, replace the index by FT.ALTER, and drop a second index in use. Each
+ * also fills a private index and drops it with its keys, which takes several installments (ADR 186). */
 #include "test/sim/harness/harness.h"
 
 #include <stdio.h>
@@ -17,13 +18,15 @@ enum search_op {
     OP_BORROW,
     OP_ALTER,
     OP_DROP,
+    OP_DROP_KEYS,
     OP_CURSOR
 };
 
 struct owned_document {
-    unsigned place;      /* which of the client's keys holds it */
-    unsigned number;     /* in its word; 0: it is absent, or its state is unknown */
-    unsigned generation; /* in its key; a new one begins when its state is unknown */
+    unsigned place;        /* which of the client's keys holds it */
+    unsigned number;       /* in its word; 0: it is absent, or its state is unknown */
+    unsigned generation;   /* in its key; a new one begins when its state is unknown */
+    bool has_dropped_keys; /* the request ends with search_drop_keys */
 };
 
 struct search_workload {
@@ -42,6 +45,17 @@ static void search_key(const struct client *c, unsigned role, const struct owned
 /* Scores need a round for statistics. */
 static void search_find(struct client *c, unsigned number) {
     client_command(c, "FT.SEARCH ft w%u TIMEOUT 0%s", number, client_pick(c, 2) ? " SORTBY t" : "");
+}
+
+/* One shard gets more keys than the last installment deletes. The last command counts the keys that are left. */
+static void search_drop_keys(struct client *c) {
+    static const char each[] =
+        "local\tn=0\tfor\ti=1,200\tdo\tn=n+redis.call(ARGV[1],KEYS[1]..i,unpack(ARGV,2))end\treturn\tn";
+    ((struct owned_document *)c->own)->has_dropped_keys = true;
+    client_command(c, "FT.CREATE dd%u PREFIX 1 {dd%u} SCHEMA t TAG", c->role, c->role);
+    client_command(c, "EVAL %s 1 {dd%u} HSET t a", each, c->role);
+    client_command(c, "FT.DROPINDEX dd%u DD", c->role);
+    client_command(c, "EVAL %s 1 {dd%u} EXISTS", each, c->role);
 }
 
 static void search_disturb(struct client *c, enum search_op op, unsigned fresh) {
@@ -85,6 +99,7 @@ static void search_change(struct client *c, enum search_op op) {
         client_command(c, "RENAME %s %s", key, other);
         return;
     case OP_DELETE: client_command(c, "DEL %s", key); return;
+    case OP_DROP_KEYS: search_drop_keys(c); return;
     case OP_BORROW:
     case OP_ALTER:
     case OP_DROP:
@@ -95,9 +110,11 @@ static void search_change(struct client *c, enum search_op op) {
 static void search_request(struct client *c) {
     struct owned_document *next = c->own;
     *next = *search_own(c);
+    next->has_dropped_keys = false;
     client_command(c, next->number == 0 ? "FT.CREATE ft PREFIX 1 ft: SCHEMA t TEXT" : "PING");
     search_find(c, next->number);
-    search_change(c, client_pick(c, next->number == 0 ? OP_RENAME : OP_CURSOR + 1));
+    enum search_op op = client_pick(c, next->number == 0 ? OP_RENAME : OP_CURSOR + 1);
+    search_change(c, op == OP_DROP_KEYS && client_pick(c, 4) != 0 ? OP_DROP : op); /* it takes many steps */
     search_find(c, next->number != 0 ? next->number : search_own(c)->number);
 }
 
@@ -129,6 +146,10 @@ static void search_check(struct client *c) {
         search_lost(c);
         return;
     }
+    if (next->has_dropped_keys && !c->harness->is_disk_broken && !bytes_equal(changed, BYTES_LIT(":0\r\n")))
+        harness_fail(c->harness, "search: FT.DROPINDEX DD has replied %.*s and left %.*s",
+                     (int)client_reply(c, c->got - 3).len, client_reply(c, c->got - 3).ptr, (int)changed.len,
+                     changed.ptr);
     search_expect(c, client_reply(c, 1), search_own(c));
     if (changed.ptr[0] == '*' && next->number != search_own(c)->number) /* EXEC or the script */
         search_expect(c, client_element(c, changed, 1), next);
