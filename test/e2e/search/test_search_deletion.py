@@ -9,6 +9,7 @@ from support.search_catalog import index_info, run
 from support.wait import wait_for_info, wait_until
 
 DOCUMENTS = 6000
+PAUSE = "CLIENT PAUSE 100000 WRITE"
 FILL = ("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 't', 'a') end", 0)
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "hz": 100}
 
@@ -23,15 +24,17 @@ def fill(client, options=""):
 
 
 def pause_in_the_middle(client):
-    """Pauses writes when only some documents have been deleted, and returns how many are left."""
-    while (left := client.pipeline("CLIENT PAUSE 100000 WRITE", "DBSIZE")[1]) == DOCUMENTS:
-        client("CLIENT", "UNPAUSE")
+    """Pauses writes when only some documents have been deleted, and returns how many are left. The pause ends and begins again in one
+    pipeline, so the deletion cannot finish while this process waits for a CPU."""
+    while (left := client.pipeline("CLIENT UNPAUSE", "DBSIZE", PAUSE, "DBSIZE")[-1]) == DOCUMENTS:
+        pass
     assert left > 500, "the keys were deleted in one step"
     return left
 
 
 def begin_drop(server, name="idx"):
     runner, admin = server.client(), server.client()
+    run(admin, PAUSE)
     runner.send("FT.DROPINDEX", name, "DD")
     return runner, admin, pause_in_the_middle(admin)
 
@@ -40,6 +43,7 @@ def count_found(client, name="idx"):
     return client("FT.SEARCH", name, "*", "LIMIT", 0, 0)[0]
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("is_scanned", [False, True])
 def test_others_are_served_and_the_index_goes_last(server, new_server, is_scanned):
     client, replica = server.client(), new_server(shards=2, args=ARGS).client()
