@@ -5,6 +5,7 @@
  * host=a`, that is typically the few series of host a. */
 #include "core/types/timeseries/ts_filter.h"
 
+#include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/types/timeseries/ts_policy.h"
 #include "core/types/timeseries/ts_series.h"
@@ -79,7 +80,13 @@ void ts_filter_deinit(struct ts_filter *filter) {
 
 /* ---- matching ---- */
 
-enum { LABEL_WORK = 10, CANDIDATE_WORK = 100, TERM_WORK = 50 };
+enum {
+    LABEL_WORK = 10,
+    CANDIDATE_WORK = 100,
+    TERM_WORK = 50,
+    SORTED_LOOKUP_WORK = 200,
+    UNSORTED_MAX = 32, /* with more labels and more matchers than this, the labels are sorted first */
+};
 
 /* Finds the first label that has the matcher's name and one of its values, if it has any. */
 static bool find_label(const struct ts_filter *filter, const struct ts_matcher *matcher,
@@ -101,14 +108,58 @@ static const struct ts_labels *labels_of(const struct entry *e) {
     return entry_type(e) == VALUE_TIMESERIES ? ((const struct ts_series *)entry_object(e))->labels : NULL;
 }
 
-/* A filter wants at least one label, so an entry without any never matches. */
+static int compare_names(const void *a, const void *b) {
+    return bytes_compare(((const struct ts_label *)a)->name, ((const struct ts_label *)b)->name);
+}
+
+static int compare_labels(const void *a, const void *b) {
+    int order = compare_names(a, b);
+    return order != 0
+               ? order
+               : bytes_compare(((const struct ts_label *)a)->value, ((const struct ts_label *)b)->value);
+}
+
+/* Like find_label, for `count` labels in the order of compare_labels. */
+static bool has_sorted_label(const struct ts_filter *filter, const struct ts_matcher *matcher,
+                             const struct ts_label *sorted, size_t count, struct budget *budget) {
+    struct ts_label wanted = {.name = matcher->name};
+    budget_charge(budget, (int64_t)(1 + matcher->count) * SORTED_LOOKUP_WORK);
+    if (!matcher->has_values)
+        return bsearch(&wanted, sorted, count, sizeof wanted, compare_names) != NULL;
+    for (size_t i = 0; i < matcher->count; i++) {
+        wanted.value = values_of(filter, matcher)[i];
+        if (bsearch(&wanted, sorted, count, sizeof wanted, compare_labels) != NULL)
+            return true;
+    }
+    return false;
+}
+
+/* Gives an array of the labels in the order of compare_labels. */
+static struct ts_label *sort_labels(const struct ts_labels *labels, struct budget *budget) {
+    struct ts_label *sorted = mem_alloc(labels->count * sizeof *sorted);
+    for (size_t i = 0; i < labels->count; i++)
+        sorted[i] = ts_labels_get(labels, i);
+    qsort(sorted, labels->count, sizeof *sorted, compare_labels);
+    budget_charge(budget, (int64_t)labels->count * SORTED_LOOKUP_WORK);
+    return sorted;
+}
+
+/* A filter wants at least one label, so an entry without any never matches. One series is checked in one step, so the
+ * work must not be the product of its labels and the matchers. */
 bool ts_filter_matches(const struct ts_filter *filter, const struct entry *e, struct budget *budget) {
-    struct ts_label label;
-    for (size_t i = 0; i < filter->matchers.count; i++)
-        if (find_label(filter, &filter->matchers.items[i], labels_of(e), budget, &label) !=
-            filter->matchers.items[i].is_wanted)
-            return false;
-    return true;
+    const struct ts_labels *labels = labels_of(e);
+    size_t count = ts_labels_count(labels);
+    struct ts_label *sorted =
+        MIN_OF(count, filter->matchers.count) > UNSORTED_MAX ? sort_labels(labels, budget) : NULL;
+    bool is_match = true;
+    for (size_t i = 0; i < filter->matchers.count && is_match; i++) {
+        const struct ts_matcher *matcher = &filter->matchers.items[i];
+        is_match = matcher->is_wanted ==
+                   (sorted != NULL ? has_sorted_label(filter, matcher, sorted, count, budget)
+                                   : find_label(filter, matcher, labels, budget, &(struct ts_label){0}));
+    }
+    mem_free(sorted);
+    return is_match;
 }
 
 /* ---- searching ---- */
