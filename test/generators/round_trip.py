@@ -9,7 +9,7 @@ import random
 import re
 
 from generators.search import Check, Finding, first_difference
-from generators.session import DATABASES, NOW_SECONDS, plain, without_details
+from generators.session import DATABASES, NOW_SECONDS, Abandoned, plain, without_details
 from support.data_types import Sample, type_names
 from support.resp import Error
 from support.sample_data import READERS
@@ -93,8 +93,17 @@ class RoundTrip(Check):
                 session.run(steps[start:start + self.batch])
                 keys = read_keys(self.primary)
                 if finding := self.check_replica(keys) or self.check_restore(keys):
+                    self.abandon_if_expired(keys)
                     return finding
         return self.check_aof(keys)
+
+    def abandon_if_expired(self, keys):
+        """A slow command advances a shard's clock (session.py), so a key with a short TTL can expire while it is being compared."""
+        if not self.lab.servers:
+            return
+        now = read_keys(self.primary)
+        if any(expiry != -1 and (expiry == -2 or name not in now) for name, (_, expiry, _) in keys.items()):
+            raise Abandoned("a key expired")
 
     def begin(self):
         """Empties the primary and its AOF."""
