@@ -263,8 +263,9 @@ def test_shutdown_sent_before_the_busy_threshold(new_server):
 
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
 def test_an_earlier_reply_is_not_delayed_by_a_writing_script(new_server, fsync):
-    """One event loop iteration replies to the first client and runs the second client's script."""
-    server = new_server(shards=1, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
+    """One event loop iteration replies to the first client and runs the second client's script. The threshold is high, so that the
+    short script before them does not become busy while the server waits for a CPU."""
+    server = new_server(shards=1, args={"busy-reply-threshold": "1000", "appendonly": "yes", "appendfsync": fsync})
     reader, writer, other = [server.client(timeout=8) for _ in range(3)]
     pause = start_endless_script(server, "local t = os.clock() while os.clock() < t + 0.03 do end")
     reader.send("GET", "key")

@@ -265,7 +265,7 @@ def test_a_busy_attempt_is_rolled_back(new_server):
     runner, other = client_on(server, 1), client_on(server, 2)
     keys = keys_on([1, 2, 3], 8)
     script = """local n = redis.call('incr', ARGV[1]) + redis.call('incr', ARGV[2])
-        for _ = 1, 3 do -- each round has a time check, which comes every 100,000 instructions
+        for _ = 1, 3 do -- each round has a time check, which comes after at most 100,000 instructions
             local begun = os.clock() while os.clock() < begun + 0.05 do end
             for _ = 1, 100000 do end
         end
