@@ -13,7 +13,7 @@ from generators.search import Check, Finding, first_difference
 from generators.session import LAST_REPLY, is_error, plain, without_details
 from support.server import ROOT
 
-NUMBER = re.compile(rb"(?<![\w[])\d+")  # neither in a name nor an index
+NUMBER = re.compile(rb"(?<![\w[])(?<!\d[eE][+-])\d+")  # not in a name, an index or an exponent, which decides a number's length
 OTHER_DIGITS = bytes.maketrans(b"123456789", b"214365987")
 SIZES = ("error", "error_rate", "probability")  # the names of the doubles from which a sketch computes its size
 # A reply that is random, or depends on the process, is unlikely to follow the hidden data so many times.
