@@ -42,7 +42,7 @@
 #include "shards/txn/txn_global.h"
 
 enum {
-    BUSY_CHECK_US = 5000,    /* time in redis.call between two checks */
+    BUSY_CHECK_US = 5000,    /* the time after which a check is due */
     BUSY_HOLD_LOG_MS = 1000, /* how long an attempt's redis.log lines wait for its commit */
     /* After this time, requests for several shards wait for a command as they do for a slow script (script_wait.h). */
     BUSY_SLOW_COMMAND_MS = 100,

@@ -44,8 +44,8 @@ struct script_busy_shared {
 /* The running script's periodic check. Returns true if the script must stop. */
 bool script_busy_must_stop(struct shard *shard, struct script_run *run);
 
-/* Call after each redis.call. Returns true if enough time has passed to call script_busy_must_stop, even though few
- * Lua instructions have run. */
+/* Returns true if enough time has passed to call script_busy_must_stop, even though few Lua instructions have run.
+ * It is cheap enough to be called after each redis.call and from Lua's count hook. */
 bool script_busy_is_due(struct shard *shard);
 
 /* Makes the script unkillable before its first write. Returns false if it was already killed. */
