@@ -108,30 +108,46 @@ static const struct ts_labels *labels_of(const struct entry *e) {
     return entry_type(e) == VALUE_TIMESERIES ? ((const struct ts_series *)entry_object(e))->labels : NULL;
 }
 
-static int compare_names(const void *a, const void *b) {
-    return bytes_compare(((const struct ts_label *)a)->name, ((const struct ts_label *)b)->name);
-}
-
 static int compare_labels(const void *a, const void *b) {
-    int order = compare_names(a, b);
-    return order != 0
-               ? order
-               : bytes_compare(((const struct ts_label *)a)->value, ((const struct ts_label *)b)->value);
+    const struct ts_label *x = a, *y = b;
+    int order = bytes_compare(x->name, y->name);
+    return order != 0 ? order : bytes_compare(x->value, y->value);
 }
 
-/* Like find_label, for `count` labels in the order of compare_labels. */
+/* Counts the sorted labels whose name is less than `name`, or with `is_inclusive` at most `name`. */
+static size_t count_labels_before(const struct ts_label *sorted, size_t count, struct bytes name,
+                                  bool is_inclusive) {
+    size_t low = 0, high = count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        int order = bytes_compare(sorted[middle].name, name);
+        if (order < 0 || (order == 0 && is_inclusive))
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* Like find_label, for `count` labels in the order of compare_labels. Both the labels with the matcher's name and the
+ * matcher's values may be many, so each item of the shorter list is looked up in the longer one. */
 static bool has_sorted_label(const struct ts_filter *filter, const struct ts_matcher *matcher,
                              const struct ts_label *sorted, size_t count, struct budget *budget) {
-    struct ts_label wanted = {.name = matcher->name};
-    budget_charge(budget, (int64_t)(1 + matcher->count) * SORTED_LOOKUP_WORK);
-    if (!matcher->has_values)
-        return bsearch(&wanted, sorted, count, sizeof wanted, compare_names) != NULL;
-    for (size_t i = 0; i < matcher->count; i++) {
-        wanted.value = values_of(filter, matcher)[i];
-        if (bsearch(&wanted, sorted, count, sizeof wanted, compare_labels) != NULL)
-            return true;
+    size_t first = count_labels_before(sorted, count, matcher->name, false);
+    size_t named = count_labels_before(sorted, count, matcher->name, true) - first;
+    size_t lookups = MIN_OF(named, (size_t)matcher->count);
+    budget_charge(budget, (int64_t)(1 + lookups) * SORTED_LOOKUP_WORK);
+    bool is_found = !matcher->has_values && named != 0;
+    for (size_t i = 0; i < lookups && !is_found; i++) {
+        const struct bytes *values = values_of(filter, matcher);
+        if (lookups == named)
+            is_found = bsearch(&sorted[first + i].value, values, matcher->count, sizeof *values,
+                               compare_values) != NULL;
+        else
+            is_found = bsearch(&(struct ts_label){matcher->name, values[i]}, sorted + first, named,
+                               sizeof *sorted, compare_labels) != NULL;
     }
-    return false;
+    return is_found;
 }
 
 /* Gives an array of the labels in the order of compare_labels. */

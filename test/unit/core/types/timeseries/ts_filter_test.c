@@ -1,6 +1,7 @@
 /* ts_filter_test.c: a filter with many matchers against a series with many labels. */
 #include "core/types/timeseries/ts_filter.h"
 
+#include "core/base/buf.h"
 #include "core/types/timeseries/ts_series.h"
 
 #include <criterion/criterion.h>
@@ -43,4 +44,25 @@ Test(ts_filter, many_matchers_give_the_same_result_without_multiplying_the_work)
         ts_filter_deinit(&filter);
     }
     entry_free(e);
+}
+
+Test(ts_filter, a_long_list_of_values_is_not_walked_for_each_series) {
+    enum { MATCHERS = 100, VALUES = 50000 };
+    struct buf list = {0};
+    BUF_PUT_LIT(&list, "n5=(");
+    for (int i = 0; i < VALUES; i++)
+        buf_printf(&list, "a%d,", i);
+    BUF_PUT_LIT(&list, "v1005)");
+    struct bytes args[MATCHERS];
+    for (size_t i = 0; i < MATCHERS; i++)
+        args[i] = i == 0 ? buf_bytes(&list) : BYTES_LIT("missing=");
+    struct entry *e = new_series();
+    struct ts_filter filter = {0};
+    struct budget *budget = BUDGET_UNLIMITED;
+    cr_assert_null(ts_filter_parse(&filter, args, MATCHERS));
+    cr_expect(ts_filter_matches(&filter, e, budget));
+    cr_expect_lt(budget_spent(budget), 500 * (LABELS + MATCHERS));
+    ts_filter_deinit(&filter);
+    entry_free(e);
+    buf_deinit(&list);
 }
