@@ -127,6 +127,10 @@ static uint32_t topics_index_of(const struct topics *topics, const struct topic 
     return mine;
 }
 
+bool topics_is_subscribed(const struct topics *topics, const struct topic *topic, const struct conn *conn) {
+    return topics_index_of(topics, topic, conn) < topics_count(conn, topics->kind);
+}
+
 /* The memory charged to a subscriber, as if it were the topic's only one. */
 static size_t topic_conn_bytes(const struct topic *topic) {
     return sizeof(struct subscription) + sizeof(struct topic_subscriber) + sizeof *topic + topic->name_len;
@@ -139,7 +143,7 @@ int64_t topics_pattern_work(struct bytes pattern) {
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
     enum topic_kind kind = topics->kind;
     uint32_t mine = topics_count(conn, kind);
-    if (topics_index_of(topics, topic, conn) < mine)
+    if (topics_is_subscribed(topics, topic, conn))
         return false;
     if (!shard_conn_of(conn)->subscriptions)
         shard_conn_of(conn)->subscriptions = mem_zalloc(sizeof *shard_conn_of(conn)->subscriptions);

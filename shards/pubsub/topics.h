@@ -126,6 +126,8 @@ const struct topic *topics_next_candidate(struct topics_candidates *candidates);
 /* Frees the topic if nobody refers to it. */
 void topics_release(struct topics *topics, struct topic *topic);
 
+bool topics_is_subscribed(const struct topics *topics, const struct topic *topic, const struct conn *conn);
+
 /* Adds a subscriber. Returns false if it was already subscribed. */
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn);
 

@@ -141,6 +141,8 @@ def test_the_patterns_of_one_connection_are_limited(new_server, many):
         return [client.read() for _ in patterns][-1][2]
 
     assert change("PSUBSCRIBE", many) == len(many)
+    client.send("PSUBSCRIBE", *many)  # a repetition adds no work
+    assert all(client.read() == [b"psubscribe", pattern.encode(), len(many)] for pattern in many)
     assert "too much work per message" in client("PSUBSCRIBE", *more)
     assert change("PSUBSCRIBE", [f"{n}:*" for n in range(5000)]) == len(many) + 5000
     assert change("PUNSUBSCRIBE", many) == 5000
