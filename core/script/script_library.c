@@ -2,7 +2,10 @@
  *
  * As in Redis, a library sees only a reduced `redis` table while it loads, and the normal globals when its
  * functions run. All libraries of a VM share one empty, read-only environment whose __index is switched around
- * each load. */
+ * each load.
+ *
+ * Each VM has its own copy of what a library registers. Like the Lua heap, that copy is uncounted (mem.h). Otherwise a
+ * library would take its share of maxmemory once for each shard. */
 #include "core/script/script_library.h"
 
 #include "core/base/mem.h"
@@ -179,7 +182,7 @@ static const char *refusal_of_name(const struct script_library *library, struct 
 }
 
 static struct bytes copy_text(struct bytes text) {
-    char *copy = mem_alloc(text.len + 1);
+    char *copy = mem_alloc_uncounted(text.len + 1);
     memcpy(copy, text.ptr, text.len);
     return bytes_of(copy, text.len);
 }
@@ -199,12 +202,19 @@ static int register_function(lua_State *L) {
         return script_lua_fail(L, wrong);
     struct bytes description;
     description.ptr = lua_tolstring(L, ARG_DESCRIPTION, &description.len);
+    /* One Lua string can describe many functions, so the size of the Lua heap does not bound these copies. */
+    size_t text_bytes = library->text_bytes + name.len + description.len;
+    if (text_bytes > script_lua_vm(L)->max_bytes)
+        return script_lua_fail(
+            L, "the names and descriptions are too large; shorten them, or raise script-memory-limit");
     lua_pushvalue(L, ARG_CALLBACK);
     int function = luaL_ref(L, LUA_REGISTRYINDEX);
 
     /* Nothing raises an error from here on. */
+    library->text_bytes = text_bytes;
     int count = library->count + 1;
-    library->functions = mem_realloc(library->functions, (size_t)count * sizeof *library->functions);
+    library->functions =
+        mem_realloc_uncounted(library->functions, (size_t)count * sizeof *library->functions);
     library->functions[library->count++] = (struct script_function){
         .name = copy_text(name),
         .description = description.ptr ? copy_text(description) : BYTES_NONE,

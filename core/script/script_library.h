@@ -18,6 +18,7 @@ struct script_function {
 struct script_library {
     struct script_function *functions; /* in the order in which they were registered */
     int count;
+    size_t text_bytes; /* of the names and descriptions; the VM's memory limit applies to them separately */
 };
 
 /* Parses the shebang line. *skip_out is the offset of its line feed. *name_out borrows from `parser`, which

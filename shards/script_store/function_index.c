@@ -40,7 +40,7 @@ struct function_index_entry *function_index_find(const struct function_index *in
 }
 
 void function_index_add(struct function_index *index, struct bytes name, void *owner, int function) {
-    struct function_index_entry *entry = mem_alloc(sizeof *entry);
+    struct function_index_entry *entry = mem_alloc_uncounted(sizeof *entry);
     *entry = (struct function_index_entry){
         .node.hash = index_hash(name), .name = name, .owner = owner, .function = function};
     hashtable_add(&index->entries, &entry->node);

@@ -8,6 +8,7 @@
  * back; otherwise the change is committed. Its cost depends only on the libraries involved. */
 #include "shards/script_store/function_store.h"
 
+#include "core/base/budget.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/log/logger.h"
@@ -164,26 +165,24 @@ static bool store_index(struct function_store *store, struct function_library *l
     return true;
 }
 
-/* Estimates the memory of the libraries. A short source can register many functions, or long descriptions. */
+/* Estimates the memory of a library. A short source can register many functions, or long descriptions. */
+static uint64_t count_library_bytes(const struct function_library *library) {
+    size_t function_bytes = sizeof(struct script_function) + sizeof(struct function_index_entry);
+    return sizeof *library + library->name.len + library->text.len + library->compiled.text_bytes +
+           (size_t)library->compiled.count * function_bytes;
+}
+
 static uint64_t count_held_bytes(const struct function_list *list) {
     uint64_t bytes = 0;
-    for (size_t i = 0; i < list->count; i++) {
-        const struct function_library *library = list->items[i];
-        bytes += sizeof *library + library->name.len + library->text.len;
-        for (int j = 0; j < library->compiled.count; j++) {
-            const struct script_function *function = &library->compiled.functions[j];
-            bytes += sizeof *function + sizeof(struct function_index_entry) + function->name.len +
-                     function->description.len;
-        }
-    }
+    for (size_t i = 0; i < list->count; i++)
+        bytes += count_library_bytes(list->items[i]);
     return bytes;
 }
 
-/* Libraries count towards maxmemory, and no eviction of keys can free them. So their size is limited. */
-static bool store_has_room(const struct function_store *store, const struct function_list *removed,
-                           const struct function_list *added, struct function_limits limits,
+/* True if all libraries together may have this size. They count towards maxmemory, and no eviction of keys can free
+ * them. The caller holds the mutex, or runs a command on shard 0. */
+static bool store_may_hold(const struct function_store *store, uint64_t bytes, struct function_limits limits,
                            struct buf *error) {
-    uint64_t bytes = store->held_bytes - count_held_bytes(removed) + count_held_bytes(added);
     if (limits.is_replay || bytes <= store->held_bytes || bytes <= limits.held_bytes)
         return true;
     BUF_PUT_LIT(error, "the function libraries would be too large; delete some, or raise maxmemory");
@@ -256,7 +255,8 @@ static bool store_change(struct function_store *store, struct function_list *add
         ok = store_unindex_replaced(store, added, how, &removed, error);
     for (size_t i = 0; i < added->count && ok; i++)
         ok = store_index(store, added->items[i], error);
-    ok = ok && store_has_room(store, &removed, added, limits, error);
+    uint64_t bytes = store->held_bytes - count_held_bytes(&removed) + count_held_bytes(added);
+    ok = ok && store_may_hold(store, bytes, limits, error);
     if (ok) {
         store_commit(store, &removed, added);
     } else {
@@ -369,9 +369,11 @@ void function_store_save(struct function_store *store, struct rdb_writer *w) {
     function_list_deinit(&list);
 }
 
-/* Creates a library from each record. Returns false if one is invalid. */
+/* Creates a library from each record. Returns false if one is invalid. A short payload can have many libraries that
+ * each take much time and memory, so the limits are checked after each one. */
 static bool store_read(const struct function_store *store, struct rdb_reader *r,
                        struct function_limits limits, struct function_list *list, struct buf *error) {
+    uint64_t bytes = 0;
     while (rdb_reader_left(r) != 0) {
         struct rdb_string text;
         struct function_library *library = NULL;
@@ -392,6 +394,11 @@ static bool store_read(const struct function_store *store, struct rdb_reader *r,
         if (!library)
             return false;
         DYNARRAY_PUSH(list, library);
+        bytes += count_library_bytes(library);
+        if (!store_may_hold(store, bytes, limits, error))
+            return false;
+        if (limits.budget != NULL && !budget_spend(limits.budget, BUDGET_ALLOWANCE))
+            return false;
     }
     return true;
 }

@@ -15,6 +15,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+struct budget;
 struct rdb_writer;
 
 /* A library. It is constant, except for the atomics and the list node. */
@@ -59,9 +60,10 @@ void function_list_deinit(struct function_list *list);
 
 /* The limits on the code that a library runs while it loads, and on the size of all libraries. */
 struct function_limits {
-    bool is_replay;      /* the library comes from disk or the primary, so no limit applies */
-    size_t memory_bytes; /* the limit of the Lua heap */
-    uint64_t held_bytes; /* a change may not raise function_store.held_bytes above this */
+    bool is_replay;        /* the library comes from disk or the primary, so no limit applies */
+    size_t memory_bytes;   /* the limit of the Lua heap */
+    uint64_t held_bytes;   /* a change may not raise function_store.held_bytes above this */
+    struct budget *budget; /* a restore fails without a reason when this ends; may be NULL */
 };
 
 struct function_load {

@@ -20,10 +20,10 @@ static struct function_store *function_store_of(struct exec *x) {
     return x->engine->functions;
 }
 
-static struct function_limits function_limits_of(const struct exec *x) {
+static struct function_limits function_limits_of(struct exec *x) {
     const struct config *config = x->engine->config;
     return (struct function_limits){exec_is_replay(x), scripting_memory_limit(config),
-                                    script_store_bytes_max(config_memory(config)->maxmemory)};
+                                    script_store_bytes_max(config_memory(config)->maxmemory), exec_budget(x)};
 }
 
 /* Replies with an error from the store. */

@@ -48,7 +48,7 @@ static void functions_evict_all(struct functions *f, bool only_dropped) {
 /* Caches a library and takes the reference. Any cached library with a conflicting name was already dropped from the
  * store. */
 static void functions_cache(struct functions *f, struct function_library *library) {
-    struct cached_library *cached = mem_zalloc(sizeof *cached);
+    struct cached_library *cached = mem_zalloc_uncounted(sizeof *cached);
     cached->library = library;
     link_push_back(&f->cached, &cached->link);
     for (int i = 0; i < library->compiled.count; i++) {

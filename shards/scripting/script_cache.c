@@ -61,7 +61,7 @@ void script_cache_sweep(struct script_cache *cache) {
 static struct script_entry *cache_add(struct script_cache *cache, struct script_text *text,
                                       uint64_t text_hash, int function) {
     script_cache_sweep(cache);
-    struct script_entry *entry = mem_zalloc(sizeof *entry);
+    struct script_entry *entry = mem_zalloc_uncounted(sizeof *entry);
     entry->text = text;
     entry->function = function;
     entry->sha_node.hash = script_store_sha_hash(text->sha);

@@ -4,27 +4,17 @@ Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
 import pytest
 
 from support.memory import growth_below
-from support.resp import Closed, Error, info_dict
+from support.replication import DEBUG, assert_equal_data, start_replica, wait_for_replicas
+from support.resp import Closed, Error
+from support.script_limits import MB, TEXT, described, exceed_each_limit, leave_free, library, used
+from support.server import NEWER_PEERS
+from support.wait import wait_for_info
 
-MB = 1 << 20
 SET = [("SADD", "set", *[f"member{i}" for i in range(at, at + 500)]) for at in range(0, 40000, 500)]
-
-
-def used(client):
-    return int(info_dict(client("INFO", "memory"))["used_memory"])
-
-
-def leave_free(client, extra):
-    assert client("CONFIG", "SET", "maxmemory", used(client) + extra) == "OK"
-
-
-def library(name, code):
-    return "FUNCTION", "LOAD", f"#!lua name={name}\n{code}"
 
 
 # ---- script-memory-limit ----
 
-TEXT = "local s = string.rep('x', 500000) "
 COPIES = TEXT + "local t = {} for i = 1, 200 do t[i] = s end "
 GREEDY = {
     "a reply after a write": "redis.call('SADD', 's', 'm') return #redis.call('SRANDMEMBER', 's', -20000000)",
@@ -246,3 +236,51 @@ def test_function_libraries_cannot_empty_a_cache(new_server, description):
     assert [isinstance(reply, Error) for reply in replies] == [False] * 4 + [True] * 16 and "too large" in replies[-1]
     assert client("FUNCTION", "LOAD", "REPLACE", libraries[0][-1]) == b"l0"
     assert client.pipeline("DBSIZE", "FUNCTION DELETE l0", libraries[-1]) == [1000, "OK", b"l19"]
+
+
+def test_one_string_cannot_describe_any_number_of_functions(new_server):
+    server = new_server(shards=1, args={"script-memory-limit": "4mb"})
+    code = "local s = ('x'):rep(500000) for i = 1, 200 do redis.register_function{function_name='f' .. i, callback=function() end, description=s} end"
+    with growth_below(server, 30 * MB):
+        assert "script-memory-limit" in str(server.client()(*library("l", code)))
+
+
+def test_a_restore_ends_at_the_first_library_that_does_not_fit(new_server):
+    source, server = new_server(shards=1).client(), new_server(shards=1, args={"maxmemory": "16mb"})
+    source.pipeline(*[described(n, MB) for n in range(50)])
+    with growth_below(server, 30 * MB):
+        assert "libraries would be too large" in server.client()("FUNCTION", "RESTORE", source("FUNCTION", "DUMP"))
+
+
+def test_a_library_does_not_count_again_for_each_shard(new_server):
+    client = new_server(shards=4).client()
+    many = library("many", "local f = function() return 1 end for i = 1, 1000 do redis.register_function('g' .. i, f) end")
+    assert client.pipeline(described(0, MB), many) == [b"l0", b"many"]
+    before = used(client)
+    assert set(client.pipeline(*[("FCALL", name, 1, key) for name in ("f0", "g1") for key in range(40)])) == {1}
+    assert used(client) - before < 200_000
+
+
+def test_a_loaded_script_does_not_count_again_for_each_shard(new_server):
+    client = new_server(shards=4).client()
+    shas = client.pipeline(*[("SCRIPT", "LOAD", f"return {n}") for n in range(1000)])
+    before = used(client)
+    for key in range(12):
+        assert client.pipeline(*[("EVALSHA", sha, 1, key) for sha in shas]) == list(range(1000))
+    assert used(client) - before < 120_000
+
+
+# ---- replicas ----
+
+REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
+
+
+@pytest.mark.parametrize("peer", [None, *REDIS_8])
+def test_a_replica_has_the_writes_that_ran_before_a_limit_was_reached(new_server, peer):
+    server = new_server(shards=3, args=DEBUG | {"repl-diskless-sync-delay": 0, "repl-backlog-size": "16kb"})  # the backlog counts only at the next tick
+    client, replica = server.client(), start_replica(new_server, server, peer, {"maxmemory": "1mb"} | ({} if peer else {"script-memory-limit": "1mb"}))
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    assert client.pipeline(described(3, 3 * MB), "FUNCTION DELETE l3") == [b"l3", "OK"]  # above the replica's own limits
+    exceed_each_limit(client)
+    wait_for_replicas(client)
+    assert_equal_data(client, replica)

@@ -361,3 +361,14 @@ def test_a_script_whose_few_instructions_are_slow_can_be_killed(new_server):
     runner.send("EVAL", "local text = string.rep('a', 100000) for i = 1, 10000 do redis.sha1hex(text) end return 1", 0)
     wait_until(lambda: other("SCRIPT", "KILL") == "OK")
     assert "killed by user" in runner.reply()
+
+
+def test_a_restore_of_many_slow_libraries_is_killed_without_a_change(new_server):
+    source = new_server(shards=1).client()
+    code = "#!lua name=l{0}\nfor i = 1, 300000 do end redis.register_function('f{0}', function() end)".format
+    source.pipeline(*[("FUNCTION", "LOAD", code(n)) for n in range(5)])
+    dump = source("FUNCTION", "DUMP")
+    _, runner, other = start(new_server, 2)
+    runner.send("FUNCTION", "RESTORE", dump[:-10] * 1000 + dump[-10:-8] + bytes(8))  # the version, and no checksum
+    wait_until(lambda: other("SCRIPT", "KILL") == "OK")
+    assert runner.reply() == KILLED and other("FUNCTION", "LIST") == []
