@@ -1,9 +1,12 @@
-"""Search indexes as FT.INFO shows them."""
+"""Search indexes as FT.INFO shows them, and a deletion of their keys that can be paused."""
 
 from support.resp import Error, Map
 from support.wait import wait_until
 
 CREATE = "FT.CREATE idx PREFIX 1 doc: SCHEMA t TAG n NUMERIC"
+DOCUMENTS = 6000
+PAUSE = "CLIENT PAUSE 100000 WRITE"
+FILL = ("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 't', 'a') end", 0)
 
 
 def run(client, *commands):
@@ -28,3 +31,12 @@ def index_info(client, name="idx"):
         reply = client("FT.INFO", name)
         return reply[:7] != "LOADING" and as_dict(reply)["indexing"] == 0 and as_dict(reply)
     return wait_until(complete)
+
+
+def pause_in_the_middle(client):
+    """Pauses writes when only some documents have been deleted, and returns how many are left. The pause ends and begins again in one
+    pipeline, so the deletion cannot finish while this process waits for a CPU."""
+    while (left := client.pipeline("CLIENT UNPAUSE", "DBSIZE", PAUSE, "DBSIZE")[-1]) == DOCUMENTS:
+        pass
+    assert left > 500, "the keys were deleted in one step"
+    return left

@@ -14,7 +14,8 @@ from support.failpoints import failpoint_program
 from support.replication import NEWER_PEERS, info
 from support.resp import Error, info_dict
 from support.sample_data import describe, fill, pairs
-from support.search_catalog import run
+from support.script_limits import MB, described, exceed_each_limit
+from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle, run
 from support.stall import ARGS as STALL_ARGS, stalled
 from support.wait import suspend, wait_until
 
@@ -619,3 +620,51 @@ def test_a_replica_of_the_source_searches_the_slots_that_return(new_server):
     assert other("DEL", "{b}gone") == 1
     move(other, home, SLOTS)
     wait_for_replacement(replica)
+
+
+def test_the_writes_that_ran_before_a_limit_was_reached_are_migrated(new_server, start_until):
+    source, dest = create_cluster(new_server, 2)
+    gate = start_until(source, dest, "SNAPSHOT-EOF")
+    exceed_each_limit(source.client)
+    before = describe(source.client, databases=1)
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    assert describe(dest.client, databases=1) == before | {"functions": []}  # libraries move only with the snapshot
+
+
+def test_libraries_are_migrated_beyond_the_limits_of_the_destination(new_server):
+    source, dest = create_cluster(new_server, 2)
+    run(source.client, described(0, 3 * MB))
+    run(dest.client, "CONFIG SET maxmemory 16mb script-memory-limit 1mb")
+    move(source, dest, SLOTS)
+    assert dest("FUNCTION", "LIST", "WITHCODE") == source("FUNCTION", "LIST", "WITHCODE")
+
+
+@pytest.mark.parametrize("expires", [False, True])
+def test_the_deletion_of_the_keys_of_an_index_is_migrated(new_server, start_until, expires):
+    source, dest = with_empty_node(new_server, shards=3)
+    run(source.client, (*FILL, DOCUMENTS), f"FT.CREATE idx {'TEMPORARY 1' * expires} PREFIX 1 doc: SCHEMA t TAG")
+    gate = start_until(source, dest, "SNAPSHOT-EOF", (0, 16383))
+    assert expires or source("FT.DROPINDEX", "idx", "DD") == "OK"
+    wait_until(lambda: source("FT._LIST") == [])
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    assert dest.client.pipeline("FT._LIST", "DBSIZE") == [[], len(KEYS)]
+
+
+@pytest.mark.parametrize("last_slot", [8000, 16383])
+def test_slots_that_move_during_a_deletion_take_the_index_and_its_remaining_keys(new_server, last_slot):
+    source, dest = with_empty_node(new_server, shards=3)
+    runner = source.server.client()
+    run(source.client, (*FILL, DOCUMENTS), "FT.CREATE idx PREFIX 1 doc: SCHEMA t TAG", PAUSE)
+    runner.send("FT.DROPINDEX", "idx", "DD")
+    left = pause_in_the_middle(source.client)
+    move(source, dest, (0, last_slot))
+    wait_for_agreement([source, dest])
+    run(source.client, "CLIENT UNPAUSE")
+    assert isinstance(runner.reply(), Error) and dest("FT._LIST") == ["idx"]
+    if last_slot == 16383:
+        assert index_info(dest.client)["num_docs"] == dest("DBSIZE") == left
+        assert dest.client.pipeline("FT.DROPINDEX idx DD", "DBSIZE") == ["OK", 0]
+    else:
+        assert source("DBSIZE") + dest("DBSIZE") == left

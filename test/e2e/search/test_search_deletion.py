@@ -4,14 +4,13 @@ import re
 
 import pytest
 
-from support.replication import DEBUG, wait_for_replicas
-from support.search_catalog import index_info, run
+from support.replication import DEBUG, info, wait_for_replicas
+from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle, run
+from support.server import NEWER_PEERS
 from support.wait import wait_for_info, wait_until
 
-DOCUMENTS = 6000
-PAUSE = "CLIENT PAUSE 100000 WRITE"
-FILL = ("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 't', 'a') end", 0)
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "hz": 100}
+REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
 
 
 @pytest.fixture(params=[1, 3])
@@ -21,15 +20,6 @@ def server(request, new_server):
 
 def fill(client, options=""):
     run(client, (*FILL, DOCUMENTS), f"FT.CREATE idx {options} PREFIX 1 doc: SCHEMA t TAG")
-
-
-def pause_in_the_middle(client):
-    """Pauses writes when only some documents have been deleted, and returns how many are left. The pause ends and begins again in one
-    pipeline, so the deletion cannot finish while this process waits for a CPU."""
-    while (left := client.pipeline("CLIENT UNPAUSE", "DBSIZE", PAUSE, "DBSIZE")[-1]) == DOCUMENTS:
-        pass
-    assert left > 500, "the keys were deleted in one step"
-    return left
 
 
 def begin_drop(server, name="idx"):
@@ -172,3 +162,46 @@ def test_an_expiry_stops_deleting_when_its_creator_may_no_longer(new_server):
     run(admin, "ACL SETUSER u -ft.dropindex", "CLIENT UNPAUSE")
     wait_until(lambda: admin("FT._LIST") == [])
     assert admin("DBSIZE") == left
+
+
+# ---- replicas ----
+
+def interrupt(server, expires):
+    """Begins a deletion and pauses it. Returns the clients, of which the first may wait for FT.DROPINDEX, and the number of keys left."""
+    admin = server.client()
+    fill(admin, "TEMPORARY 1" * expires)
+    return (None, admin, pause_in_the_middle(admin)) if expires else begin_drop(server)
+
+
+@pytest.mark.parametrize("peer", REDIS_8)
+@pytest.mark.parametrize("expires", [False, True])
+def test_a_redis_replica_gets_each_installment(new_server, peer, expires):
+    """This Redis has no search module, so two commands without an effect take the names of the module's."""
+    server = new_server(shards=3, args=ARGS | {"repl-redis-modules": "search"})
+    renamed = new_server(program=peer, args={"rename-command": ["TOUCH", "_FT._CREATEIFNX", "--rename-command", "MGET", "_FT._DROPINDEXIFX"]})
+    replica = renamed.client()
+    run(replica, f"REPLICAOF 127.0.0.1 {server.port}")
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    _, admin, left = interrupt(server, expires)
+    wait_until(lambda: replica("DBSIZE") == left)
+    run(admin, "CLIENT UNPAUSE", "SET kept 1")
+    wait_until(lambda: replica("KEYS", "*") == [b"kept"])
+    assert (admin("KEYS", "*"), info(admin, "sync_full"), info(replica, "unexpected_error_replies")) == ([b"kept"], "1", "0")
+
+
+@pytest.mark.parametrize("expires", [False, True])
+def test_after_a_failover_the_new_primary_can_finish_the_deletion(new_server, expires):
+    server = new_server(shards=3, args=ARGS)
+    replica = new_server(shards=2, args=ARGS).client()
+    run(replica, f"REPLICAOF 127.0.0.1 {server.port}")
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    runner, admin, left = interrupt(server, expires)
+    run(admin, "FAILOVER")
+    wait_until(lambda: info(admin, "role") == "slave" and info(admin, "master_failover_state") == "no-failover")
+    run(admin, "CLIENT UNPAUSE")
+    assert expires or runner.reply().code == "READONLY"
+    assert index_info(replica) and count_found(replica) == replica("DBSIZE") == admin("DBSIZE") == left
+    run(replica, "FT.DROPINDEX idx DD")
+    wait_for_replicas(replica)
+    assert admin.pipeline("FT._LIST", "DBSIZE") == replica.pipeline("FT._LIST", "DBSIZE") == [[], 0]
+    assert info(replica, "sync_full") == "0"
