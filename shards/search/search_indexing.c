@@ -75,15 +75,13 @@ static bool may_scan(void *ctx, bool is_loaded) {
     return !eviction_has_limit(shard) || eviction_total_bytes(shard) <= limit + overdraft;
 }
 
-/* Returns how much one document may add to each of the `index_count` indexes that cover it. A document that needs more
- * is not indexed. The aim is that one oversized document cannot cost a cache its keys. The limit is the largest of:
+/* Returns how much one document may add to the `index_count` indexes that cover it, together. An index that would need
+ * more leaves it out, so that one oversized document cannot cost a cache its keys. The limit is the largest of:
  *
  *   - the free memory plus the *overdraft*, a 32nd of maxmemory. The overdraft is needed because after a restart a full
  *     server has only as much free as the document takes, and the estimate may be higher;
  *   - GROWTH_FACTOR times the document's size, as far as eviction can make room;
  *   - GROWTH_BYTES_MIN per index, for up to GROWTH_INDEXES_MAX indexes.
- *
- * The document's own size is added, for the copy that indexing makes of its values.
  *
  * A backlog may have hundreds of documents whose writes were admitted while there was room. Without eviction their
  * overdrafts would add up, so above a *ceiling* of 1.25 times maxmemory only the minimum is allowed. The ceiling is
@@ -101,7 +99,7 @@ static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_co
     if (!eviction_has_limit(shard))
         limit = ceiling;
     else if (total > ceiling && !eviction_is_possible(shard))
-        return GROWTH_BYTES_MIN / index_count + document_bytes;
+        return GROWTH_BYTES_MIN;
     uint64_t room = eviction_room_bytes(shard, 0), proportional = document_bytes * GROWTH_FACTOR;
     uint64_t choices[] = {limit / OVERDRAFT_DIVISOR + (limit > total ? limit - total : 0),
                           MIN_OF(proportional, room),
@@ -109,7 +107,7 @@ static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_co
     uint64_t most = 0;
     for (size_t i = 0; i < COUNT_OF(choices); i++)
         most = MAX_OF(choices[i], most);
-    return most / index_count + document_bytes;
+    return most;
 }
 
 /* Returns the user table that decides on permissions. Shards may have different tables for a moment. The parts of an

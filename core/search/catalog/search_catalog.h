@@ -75,8 +75,8 @@ struct search_catalog_ops {
     bool (*may_be_lent)(void *ctx, uint64_t hash);
     /* True if maxmemory lets a scan continue. `is_loaded` says that its index is from a file or a full sync. */
     bool (*may_scan)(void *ctx, bool is_loaded);
-    /* Returns the most bytes that a document of `document_bytes` may add to each of the `index_count` indexes that
-     * cover its key, or SIZE_MAX without a limit. The callback may be NULL. */
+    /* Returns the most bytes that a document of `document_bytes` may add to the `index_count` indexes that cover its
+     * key, together, or SIZE_MAX without a limit. The callback may be NULL. */
     size_t (*growth_bytes_max)(void *ctx, size_t document_bytes, size_t index_count);
     /* True if the client may run x->command, and read, or write, every key with the prefix. */
     bool (*may_use_prefix)(void *ctx, const struct exec *x, struct bytes prefix, bool is_write);

@@ -16,14 +16,21 @@ enum {
     SEARCH_KEY_WORK = 60,      /* estimated nanoseconds for looking at a key */
 };
 
+/* What the indexes of a key have added since the key last changed. Their changes share this, and the last frees it. */
+struct search_growth {
+    size_t used_bytes;
+    unsigned index_count; /* indexes that cover the key */
+    unsigned references;
+};
+
 /* A *change* is a key that an index has yet to read. */
 struct search_change {
     struct hashtable_node node; /* with the hash of the key */
     struct link in_queue;       /* in `written`, `other` or `lent` of struct search_changes */
     struct link in_awaited;     /* in search_scan.found or search_catalog.evicted, or in none */
     struct search_handle *handle;
-    bool is_written;      /* the change is in `written` or `lent`, and not in `other` */
-    unsigned index_count; /* indexes that cover the key; 0: not counted yet */
+    struct search_growth *growth; /* NULL until an index reads the key under maxmemory */
+    bool is_written;              /* the change is in `written` or `lent`, and not in `other` */
     size_t key_bytes;
     char key[];
 };

@@ -100,11 +100,19 @@ struct search_change *search_changes__find(const struct search_handle *handle, s
     return NULL;
 }
 
+static void release_growth(struct search_change *change) {
+    if (change->growth != NULL && --change->growth->references == 0)
+        mem_free(change->growth);
+    change->growth = NULL;
+}
+
 struct search_change *search_changes__add(struct search_handle *handle, struct bytes key, uint64_t hash) {
     struct search_changes *changes = &handle->changes;
     struct search_change *change = search_changes__find(handle, key, hash);
-    if (change != NULL)
+    if (change != NULL) {
+        release_growth(change); /* it was for the key's former value */
         return change;
+    }
     if (!can_advance(handle)) { /* I2 */
         link_remove(&changes->link);
         link_push_back(&handle->catalog->changed, &changes->link);
@@ -160,6 +168,7 @@ static void free_change(struct search_change *change) {
         link_remove(&change->in_awaited);
         search_catalog__note_garbage(change->handle->catalog);
     }
+    release_growth(change);
     mem_free(change);
 }
 
@@ -174,43 +183,43 @@ static void continue_update(struct search_handle *handle, struct budget *budget)
         end_reading(&handle->changes);
 }
 
-static void count_handle(void *count, ATTR_UNUSED struct search_handle *handle, ATTR_UNUSED struct bytes key,
-                         ATTR_UNUSED uint64_t hash) {
-    ++*(unsigned *)count;
-}
-
-static void share_count(void *count, struct search_handle *handle, struct bytes key, uint64_t hash) {
+static void share_growth(void *ctx, struct search_handle *handle, struct bytes key, uint64_t hash) {
+    struct search_growth *growth = ctx;
     struct search_change *change = search_changes__find(handle, key, hash);
-    if (change != NULL)
-        change->index_count = *(unsigned *)count;
+    growth->index_count++;
+    if (change != NULL && change->growth == NULL) {
+        change->growth = growth;
+        growth->references++;
+    }
 }
 
-/* Returns the number of indexes that cover a key. The first index that reads the key counts them, and stores the
- * result in the changes of the others. Otherwise n indexes would take n * n steps. */
-static unsigned count_indexes(const struct search_change *change, struct budget *budget) {
-    struct search_catalog *catalog = change->handle->catalog;
-    unsigned count = change->index_count;
-    if (count != 0)
-        return count;
-    search_catalog__visit_handles(catalog, search_change_key(change), change->node.hash, count_handle,
-                                  &count);
-    if (count > 1)
-        search_catalog__visit_handles(catalog, search_change_key(change), change->node.hash, share_count,
-                                      &count);
-    budget_charge(budget, (int64_t)count * VISIT_WORK);
-    return count != 0 ? count : 1;
+/* Returns the growth that a change shares with the key's other indexes. The first index that reads the key creates it
+ * for all of them. Otherwise n indexes would take n * n steps to count each other. */
+static struct search_growth *growth_of(struct search_change *change, struct budget *budget) {
+    if (change->growth != NULL)
+        return change->growth;
+    struct search_growth *growth = mem_alloc(sizeof *growth);
+    *growth = (struct search_growth){.references = 1};
+    change->growth = growth;
+    search_catalog__visit_handles(change->handle->catalog, search_change_key(change), change->node.hash,
+                                  share_growth, growth);
+    budget_charge(budget, (int64_t)growth->index_count * VISIT_WORK);
+    return growth;
 }
 
 /* Sets how much a document may add to its index. All indexes of a key share what one write may add, so that many
- * small additions cannot make up a large one. */
-static void limit_growth(const struct search_change *change, const struct entry *e, struct budget *budget) {
+ * small additions cannot make up a large one. Each takes what it needs, so an index that rejects the document, or has
+ * none of its fields, leaves the amount to the others. */
+static void limit_growth(struct search_change *change, const struct entry *e, struct budget *budget) {
     const struct engine *engine = change->handle->catalog->engine;
     const struct engine_ops *ops = &engine->ops;
-    size_t bytes = SIZE_MAX;
-    if (e != NULL && ops->search != NULL && ops->search->growth_bytes_max != NULL &&
-        config_memory(engine->config)->maxmemory != 0)
-        bytes = ops->search->growth_bytes_max(ops->ctx, entry_bytes(e), count_indexes(change, budget));
-    search_index_limit_growth(change->handle->index, bytes);
+    if (e == NULL || ops->search == NULL || ops->search->growth_bytes_max == NULL ||
+        config_memory(engine->config)->maxmemory == 0)
+        return;
+    struct search_growth *growth = growth_of(change, budget);
+    struct search_growth_limit limit = {.own_bytes = entry_bytes(e), .used_bytes = &growth->used_bytes};
+    limit.shared_bytes = ops->search->growth_bytes_max(ops->ctx, limit.own_bytes, growth->index_count);
+    search_index_limit_growth(change->handle->index, limit);
 }
 
 /* Begins to update the index from a changed key. If the key is missing and may be lent, moves the change to the

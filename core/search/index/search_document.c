@@ -147,8 +147,15 @@ static bool fail_paths(struct search_reader *reader) {
 }
 
 bool search_reader_check_growth(struct search_reader *reader, size_t bytes) {
-    return reader->growth_bytes_max == 0 || bytes <= reader->growth_bytes_max ||
-           fail(reader, "SEARCH_OOM The document needs more memory in the index than maxmemory allows");
+    const struct search_growth_limit *limit = &reader->growth;
+    size_t covered = limit->own_bytes + reader->charged_bytes;
+    if (limit->used_bytes == NULL || bytes <= covered)
+        return true;
+    if (*limit->used_bytes + (bytes - covered) > limit->shared_bytes)
+        return fail(reader, "SEARCH_OOM The document needs more memory in the index than maxmemory allows");
+    *limit->used_bytes += bytes - covered;
+    reader->charged_bytes += bytes - covered;
+    return true;
 }
 
 static bool has_room(struct search_reader *reader, size_t bytes) {

@@ -11,6 +11,14 @@ struct search_document {
     int64_t now_ms;            /* hash fields that have expired by then are absent */
 };
 
+/* How much a document may add to one index, counting the copy of its values that an update needs. The bytes are
+ * estimates. All indexes of a key share one amount, and each may add `own_bytes` besides. */
+struct search_growth_limit {
+    size_t own_bytes, shared_bytes;
+    size_t
+        *used_bytes; /* of `shared_bytes`, by all indexes; borrowed until the update ends; NULL: no limit */
+};
+
 #define SEARCH_PATHS_ERROR "SEARCH_LIMIT_OVER The JSON paths take too much work for one document"
 
 /* The state for reading fields of a document for a query. All JSON paths that are evaluated on one document share

@@ -32,9 +32,9 @@ const struct search_schema *search_index_schema(const struct search_index *index
 bool search_index_update(struct search_index *index, struct bytes key, uint64_t hash,
                          struct search_document document, struct budget *budget);
 
-/* From now on, a document is left out as a failure if it would add more than about `bytes` to the index, counting the
- * copy of its values that an update needs. Initially there is no such limit. */
-void search_index_limit_growth(struct search_index *index, size_t bytes);
+/* Makes the next update leave its document out, as a failure, if it would add more to the index than `limit` allows.
+ * Without this call, an update has no limit. */
+void search_index_limit_growth(struct search_index *index, struct search_growth_limit limit);
 
 /* Continues the update in progress, and returns true when it is complete. */
 bool search_index_continue_update(struct search_index *index, struct budget *budget);

@@ -535,6 +535,10 @@ static bool free_old_terms(struct search_index *index, struct budget *budget) {
 /* ---- documents ---- */
 
 static void note_failure(struct search_index *index, struct bytes key) {
+    if (index->reader.growth.used_bytes !=
+        NULL) /* the key's other indexes may use what this one has not kept */
+        *index->reader.growth.used_bytes -= index->reader.charged_bytes;
+    index->reader.charged_bytes = 0;
     index->failures++;
     index->error_key.len = 0;
     buf_put(&index->error_key, key.ptr, MIN_OF(key.len, ERROR_KEY_BYTES_MAX));
@@ -586,6 +590,8 @@ static void end_update(struct search_index *index) {
     for (size_t i = 0; i < COUNT_OF(scratch); i++)
         buf_clear(scratch[i], SCRATCH_BYTES_MAX);
     arena_clear(&index->reader.arena);
+    index->reader.growth = (struct search_growth_limit){0};
+    index->reader.charged_bytes = 0;
     index->update.is_running = false;
 }
 
@@ -603,8 +609,9 @@ bool search_index_continue_update(struct search_index *index, struct budget *bud
     return true;
 }
 
-void search_index_limit_growth(struct search_index *index, size_t bytes) {
-    index->reader.growth_bytes_max = bytes;
+void search_index_limit_growth(struct search_index *index, struct search_growth_limit limit) {
+    dcheck(!index->update.is_running);
+    index->reader.growth = limit;
 }
 
 bool search_index_is_updating(const struct search_index *index) {

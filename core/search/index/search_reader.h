@@ -27,7 +27,8 @@ struct search_reader {
     int64_t work;   /* estimated nanoseconds, which the caller charges to its budget */
     uint64_t path_steps, path_steps_max; /* the steps of JSON paths on this document, and their limit */
     bool is_over_limit;                  /* the JSON paths have exceeded path_steps_max */
-    size_t growth_bytes_max;             /* see search_index_limit_growth; 0: none */
+    struct search_growth_limit growth;
+    size_t charged_bytes; /* this document's part of *growth.used_bytes */
 };
 
 /* SEARCH_READ_FILTERED means that the document does not belong in the index, which is not a failure. */
@@ -38,7 +39,8 @@ enum search_reading { SEARCH_READ, SEARCH_READ_FILTERED, SEARCH_READ_FAILED };
 enum search_reading search_reader_read(struct search_reader *reader, struct bytes key,
                                        struct search_document document);
 
-/* True if a document may add `bytes` to its index. Otherwise replaces `error`. */
+/* True if a document may add `bytes` in all to its index, and then charges them to `growth`. Otherwise replaces
+ * `error`. */
 bool search_reader_check_growth(struct search_reader *reader, size_t bytes);
 
 static inline struct bytes search_reader_values(const struct search_reader *reader, unsigned field) {

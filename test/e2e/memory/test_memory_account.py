@@ -178,6 +178,10 @@ def test_a_ttl_enlarges_a_key_of_a_full_server_only_once(new_server):
     wait_until(lambda: info(client, "used_memory") < info(client, "maxmemory") + 5000 * 16)
 
 
+def indexes_with_documents(client, count):
+    return [i for i, reply in enumerate(send(client, [f"FT.SEARCH i{i} * NOCONTENT" for i in range(count)])) if reply != [0]]
+
+
 def aliases(count):
     return [word for i in range(count) for word in ("f", "AS", f"a{i}", "TAG")]
 
@@ -190,13 +194,14 @@ def test_a_document_that_does_not_fit_into_its_indexes_is_left_out(new_server, p
     run(client, ["DEBUG POPULATE 8000 k 1000"])
     limit(client, policy, 4 * MB)
     run(client, [("HSET", "app:1", "f", ",".join(f"{i:x}" for i in range(2000)))])
-    assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [0]
-    described = client("FT.INFO", "i0")
+    left_out = set(range(indexes)) - set(indexes_with_documents(client, indexes))
+    assert len(left_out) > indexes / 2
+    described = client("FT.INFO", f"i{min(left_out)}")
     assert int(described[described.index("hash_indexing_failures") + 1]) == 1
     assert client("DBSIZE") > 7000
     wait_until(lambda: info(client, "used_memory") < info(client, "maxmemory"))
     run(client, ["HSET app:1 f small"])
-    assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [1, b"app:1"]
+    assert len(indexes_with_documents(client, indexes)) == indexes
 
 
 def test_many_indexes_do_not_multiply_what_a_small_document_may_add(new_server):
@@ -204,9 +209,20 @@ def test_many_indexes_do_not_multiply_what_a_small_document_may_add(new_server):
     run(client, [*[f"FT.CREATE i{i} PREFIX 1 app: SCHEMA f TAG" for i in range(300)], "DEBUG POPULATE 8000 k 1000"])
     limit(client, "allkeys-lru", 0)
     run(client, [("HSET", "app:1", "f", ",".join(f"{i:x}" for i in range(80)))])
-    assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [0] and client("DBSIZE") > 6000  # some indexes may have taken their share
+    assert len(indexes_with_documents(client, 300)) < 150 and client("DBSIZE") > 6000
     run(client, ["HSET app:1 f small"])
-    assert client("FT.SEARCH", "i0", "*", "NOCONTENT") == [1, b"app:1"]
+    assert len(indexes_with_documents(client, 300)) == 300
+
+
+@pytest.mark.parametrize("others", ["FILTER @tenant==2 SCHEMA f TEXT tenant NUMERIC", "ON JSON SCHEMA $.f TEXT", "SCHEMA g TEXT"])
+def test_indexes_that_need_little_leave_the_allowance_of_a_document_to_the_others(new_server, others):
+    """Hundreds of tenants may have an index each on one prefix, and tell their documents apart by FILTER."""
+    client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
+    run(client, [f"FT.CREATE i{i} PREFIX 1 app: {'SCHEMA f TEXT' if i == 150 else others}" for i in range(300)])
+    run(client, ["DEBUG POPULATE 8000 k 1000"])
+    limit(client, "allkeys-lru", 0)
+    run(client, [("HSET", "app:1", "tenant", 1, "f", " ".join(f"word{i}" for i in range(200)))])
+    assert client("FT.SEARCH", "i150", "word7", "NOCONTENT") == [1, b"app:1"]
 
 
 @pytest.mark.parametrize("in_transaction", [False, True])

@@ -755,18 +755,21 @@ Test(search_index, a_document_over_the_limit_on_growth_leaves_no_trace) {
     put(&f, 1, "t|shared");
     struct search_index_info before = search_index_info(f.index);
     for (size_t bytes = 500, failures = 1;; bytes += 500, failures++) {
-        search_index_limit_growth(f.index, bytes);
         if (failures % 2 == 0)
             put(&f, 2, "t|old");
+        size_t used_bytes = 0;
+        search_index_limit_growth(
+            f.index, (struct search_growth_limit){.shared_bytes = bytes, .used_bytes = &used_bytes});
         put(&f, 2, text.ptr);
         search_index_check(f.index);
         struct search_index_info info = search_index_info(f.index);
         if (info.documents == 2) {
-            cr_assert_gt(bytes, (info.posting_bytes - before.posting_bytes) / 2);
+            cr_assert_gt(used_bytes, (info.posting_bytes - before.posting_bytes) / 2);
+            cr_assert_leq(used_bytes, bytes);
             break;
         }
         cr_assert(info.failures == failures && info.terms == before.terms &&
-                  info.postings == before.postings);
+                  info.postings == before.postings && used_bytes == 0);
     }
     buf_deinit(&text);
     close_index(&f);
