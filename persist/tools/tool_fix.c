@@ -247,6 +247,7 @@ static bool fix_open(struct fix *fix, bool *is_damaged_out) {
     for (unsigned k = 0; k < g->shard_count; k++) {
         const struct manifest_segment *m = &g->segments[k];
         manifest_segment_path(fix->location, g, k, path);
+        aof_files_find_listed(fix->location, path);
         enum err e = segment_reader_open(&fix->readers[k], io_fs_real(), path);
         if (e != ERR_OK || fix->readers[k].header.id != m->id) {
             printf("%s: %s\n", path, e == ERR_OK ? "does not match the manifest" : err_explain(e));
@@ -313,10 +314,22 @@ static bool fix_keep_tails(const struct fix *fix) {
     return e == ERR_OK;
 }
 
+/* Gives the segments their final names, as a start would, if a crash has left them under their temporary ones. */
+static bool fix_publish_segments(const struct fix *fix) {
+    enum err e = ERR_OK;
+    for (size_t i = 0; i < fix->manifest.count && e == ERR_OK; i++)
+        e = aof_files_publish_segments(fix->location, &fix->manifest.generations[i]);
+    if (e != ERR_OK)
+        printf("The segments could not be given their final names: %s\n", err_explain(e));
+    return e == ERR_OK;
+}
+
 /* Applies the cut in fix->tails: sets the later generations aside, truncates this one and replaces the manifest. */
 static bool fix_write(struct fix *fix) {
     char path[MANIFEST_PATH_MAX];
     struct manifest_generation *g = fix_generation(fix);
+    if (!fix_publish_segments(fix))
+        return false;
     for (size_t i = fix->at + 1; i < fix->manifest.count; i++)
         for (unsigned k = 0; k < fix->manifest.generations[i].shard_count; k++) {
             manifest_segment_path(fix->location, &fix->manifest.generations[i], k, path);

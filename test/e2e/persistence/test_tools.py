@@ -111,6 +111,34 @@ def test_an_export_needs_no_read_access_to_its_directory(new_server, tmp_path):
     assert ", 1 key" in tool("--check-rdb", backups / "out.rdb")
 
 
+def test_a_repair_finds_segments_that_a_crash_has_left_under_their_temporary_names(new_server):
+    """Enabling the AOF at run time lists the segments in the manifest first, and renames them afterwards."""
+    server = new_server(shards=2, args={"appendfsync": "always"})
+    client = server.client()
+    assert client("SET", "in_base", 1) == client("CONFIG", "SET", "appendonly", "yes") == "OK"
+    directory = server.data_dir / "appendonlydir"
+    wait_until(lambda: len(list(directory.glob("*.seg"))) == 2)
+    for number in range(40):
+        assert client("MSET", "left", number, "right", number, "other", number) == "OK"
+    assert server.terminate() == 0
+    segment = max(directory.glob("*.seg"), key=lambda path: path.stat().st_size)
+    for path in [*directory.glob("*.base.rdb"), *directory.glob("*.seg")]:
+        path.rename(f"{path}.tmp")
+    names = sorted(directory.iterdir())
+    assert "No errors found" in tool("--fix-aof", directory)
+    assert sorted(directory.iterdir()) == names, "an AOF without damage is not changed"
+
+    hidden = Path(f"{segment}.tmp")
+    data = bytearray(hidden.read_bytes())
+    data[len(data) // 2] ^= 1
+    hidden.write_bytes(data)
+    assert "No errors found" in tool("--fix-aof", directory)
+    assert Path(f"{segment}.damaged").read_bytes() == data
+    server.start(args={"appendonly": "yes"})
+    in_base, left, right, other = server.client()("MGET", "in_base", "left", "right", "other")
+    assert in_base == b"1" and left == right == other and 0 < int(left) < 39
+
+
 def test_help_fits_on_one_screen_and_points_to_the_directive_list():
     text = tool("--help")
     lines = text.splitlines()
