@@ -518,7 +518,8 @@ def area_stage(names):
         targets = [program.replace("/", "_") for program in programs] + ["basalt-server"] * bool(modules)
         build("dev", tier, " ".join(targets))
         server = str(ROOT / "build/dev/basalt-server")
-        steps = [(programs, lambda: ctest("build/dev", "unit|sim|stress", tally, names="|".join(programs))),
+        tests = f"({'|'.join(programs)})(_[0-9]+)?"  # the number is a seed that has found a fault: cmake/tests.cmake
+        steps = [(programs, lambda: ctest("build/dev", "unit|sim|stress", tally, names=tests)),
                  (modules, lambda: pytest(tally, *modules, "--matrix=1",
                                           env={"BASALT_SERVER": server, "BASALT_FAILPOINT_SERVER": server})),
                  ("model/run.sh" in files, lambda: stage_spin(tier, tally))]

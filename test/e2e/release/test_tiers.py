@@ -65,6 +65,19 @@ def test_each_redefined_assertion_fails_exactly_when_criterions_does(tmp_path):
     assert failed[1] == failed[0]
 
 
+def test_an_area_runs_the_seeds_that_have_found_faults_in_its_simulators(tmp_path, monkeypatch):
+    names = ["sim/cluster_sim", "sim/cluster_sim_11231472", "sim/cluster_injected_1", "sim/shards_sim_3885049095"]
+    (tmp_path / "CTestTestfile.cmake").write_text("".join(
+        f"add_test({name} touch {tmp_path}/{name.removeprefix('sim/')}.ran)\nset_tests_properties({name} PROPERTIES LABELS sim)\n"
+        for name in names))
+    ctest = ci.ctest
+    monkeypatch.setattr(ci.rules, "tracked_files", lambda: ["test/sim/cluster_sim.c", "test/sim/shards_sim.c"])
+    monkeypatch.setattr(ci, "build", lambda *_: None)
+    monkeypatch.setattr(ci, "ctest", lambda _, *arguments, **options: ctest(str(tmp_path), *arguments, **options))
+    ci.area_stage(["cluster"])(ci.Tier(), ci.Tally())
+    assert {path.stem for path in tmp_path.glob("*.ran")} == {"cluster_sim", "cluster_sim_11231472"}
+
+
 def test_a_label_without_tests_fails_the_stage(tmp_path):
     with pytest.raises(ci.StageFailed):
         ci.ctest(criterion_program(tmp_path, ""), "sim", ci.Tally())
