@@ -1,10 +1,12 @@
 """CONFIG: reading, changing and writing the configuration of a running server."""
 
+import time
+
 import pytest
 
 from support.resp import Client, Error, Map
 from support.server import free_port
-from support.wait import wait_until
+from support.wait import WAIT_SECONDS_MAX, wait_until
 
 
 def pairs(reply):
@@ -127,12 +129,14 @@ def test_help_and_unknown_subcommands(client):
     assert client("CONFIG", "NOPE") == Error("ERR unknown subcommand 'NOPE'. Try CONFIG HELP.")
 
 
-def test_a_changed_hz_takes_effect(client):
-    """Active expiry runs hz times per second."""
-    assert client("CONFIG", "SET", "hz", "100") == "OK"
-    for i in range(20):
-        client("SET", f"k{i}", "v", "PX", "1")
-    wait_until(lambda: client("DBSIZE") == 0)
+def test_a_changed_hz_takes_effect(new_server):
+    """Only active expiry deletes the key. At the old hz, each round would take a second, and all of them twice the time limit."""
+    client = new_server(shards=1, args={"hz": 1}).client()
+    assert client("CONFIG", "SET", "hz", "500") == "OK"
+    deadline = time.monotonic() + WAIT_SECONDS_MAX
+    for _ in range(2 * WAIT_SECONDS_MAX):
+        assert client("SET", "k", "v", "PX", 1) == "OK"
+        wait_until(lambda: client("DBSIZE") == 0, deadline - time.monotonic())
 
 
 # ---- listeners ----
