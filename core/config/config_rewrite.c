@@ -30,7 +30,7 @@ enum { OWNER_USERS = CONFIG_COUNT, OWNER_NONE, OWNER_SENTINEL /* and above: see 
 struct line {
     struct bytes text; /* points into the old file or to `own` */
     char *own;         /* allocated replacement text, or NULL */
-    unsigned owner;    /* an unsigned, or an OWNER_ value */
+    unsigned owner;    /* a directive's ID, or an OWNER_ value */
     bool is_used;      /* the line is kept */
 };
 
