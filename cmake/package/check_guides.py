@@ -231,8 +231,9 @@ def check_copy_without_a_guide():
 
 
 def check_tls():
-    authority, certificate, enable, connect = code_blocks("TLS.md", "Getting started")
+    authority, certificate, enable, connect, close_plain_port = code_blocks("TLS.md", "Getting started")
     assert run(authority + certificate + enable + connect).endswith("PONG\n")
+    assert run(close_plain_port) == "OK\nOK\n"
     (HOME / "client.py").write_text(*code_blocks("TLS.md", "Getting started", "python"))
     assert run("python3 client.py") == "True\n"
     run("openssl verify -x509_strict -CAfile ca.crt tls.crt; openssl x509 -checkend $((364 * 86400)) -in tls.crt; "

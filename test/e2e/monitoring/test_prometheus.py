@@ -11,6 +11,7 @@ import urllib.parse
 import pytest
 import yaml
 
+from support.guides import GUIDES
 from support.metrics import fetch, metrics_text, scrape
 from support.monitored import exercise, families, start_all_kinds
 from support.server import ROOT, free_port
@@ -118,6 +119,26 @@ def test_each_runbook_is_a_section_of_the_guide():
     headings = re.findall(r"^## (.*)", (ROOT / "docs/guides/TROUBLESHOOTING.md").read_text(), re.MULTILINE)
     sections = {"TROUBLESHOOTING.md#" + heading.lower().replace(",", "").replace(" ", "-") for heading in headings}
     assert {rule["annotations"]["runbook"] for rule in RULES.values()} <= sections
+
+
+@pytest.mark.parametrize("page", ["MONITORING.md", "CACHE.md"])
+def test_the_guides_quote_the_rules(page):
+    """A condition quotes parts of the rule's expression. A part that has a comparison must be a whole operand of `and` or `or`."""
+    rows = re.findall(r"^\| `(Basalt\w+)` \| (\w+) \| (.*?) \| (\w+) \|", (GUIDES / page).read_text(), re.MULTILINE)
+    assert rows and (page == "CACHE.md" or [row[0] for row in rows] == list(RULES))
+    for alert, severity, condition, duration in rows:
+        rule, quotes = RULES[alert], re.findall(r"`(.*?)`", condition)
+        assert (severity, duration) == (rule["labels"]["severity"], rule.get("for", "0m")), alert
+        assert quotes, alert
+        for quote in quotes:
+            ending = r"($| or | and )" if re.search(r" (==|<|>) ", quote) else ""
+            assert re.search(re.escape(quote) + ending, rule["expr"]), alert
+
+
+def test_the_guide_has_each_reason_of_readyz():
+    reasons = re.findall(r'^HEALTH\(\w+, "(.*?)", .*"(.*)"\)', (ROOT / "shards/health/health.def").read_text(), re.MULTILINE)
+    table = (GUIDES / "MONITORING.md").read_text().split("| `/readyz` says |")[1].split("\n\n")[0]
+    assert [(status, text) for text, status in re.findall(r"^\| (.*?) \| `(.*?)` \|", table, re.MULTILINE)] == reasons
 
 
 def test_panels_fill_the_grid_without_overlapping():
