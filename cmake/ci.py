@@ -24,7 +24,7 @@ import threading
 import time
 import xml.etree.ElementTree as ElementTree
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import areas
@@ -91,61 +91,65 @@ def build_commands(preset, tier, target=None):
                "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
                "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', FUZZ_SECONDS)}"]}
-    flags = tier.tsan_flags if preset == "tsan" else tier.flags
+    flags = tier.tsan_flags if preset == "tsan" else ""
     target = target or (tier.release_target if preset == "release" else "all")
     return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
             ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", *target.split()])
 
 
-class IdleBuilder:
-    """Builds the presets of later stages in the CPU time that earlier ones leave idle. A stage then continues the build
-    itself, and reports any errors."""
+class Builder:
+    """Builds the presets. Those of later stages are started early, in the CPU time that earlier stages leave idle. A stage
+    then continues the build itself, and reports any errors."""
 
     def __init__(self):
         self.lock = threading.Lock()
-        self.presets = []  # the first is being built
-        self.process = None
+        self.idle_presets = []  # the first is being built
+        self.idle_process = None
+        self.configured = set()  # each preset is configured once per run, because that takes seconds
 
-    def start(self, presets, tier):
-        self.presets = list(presets) if shutil.which("chrt") and shutil.which("ninja") else []
-        threading.Thread(target=self.run, args=(presets, tier), daemon=True).start()
+    def start_idle(self, presets, tier):
+        self.idle_presets = list(presets) if shutil.which("chrt") and shutil.which("ninja") else []
+        threading.Thread(target=self.run_idle, args=(presets, tier), daemon=True).start()
 
-    def run(self, presets, tier):
+    def run_idle(self, presets, tier):
         quietly = {"cwd": ROOT, "stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
         for preset in presets:
             with self.lock:
-                if preset not in self.presets:
+                if preset not in self.idle_presets:
                     continue
                 configure, make = build_commands(preset, tier)
-                subprocess.run(configure, check=False, **quietly)
-                self.process = subprocess.Popen(["chrt", "--idle", "0", *make], **quietly)
-            self.process.wait()
-            self.stop(preset)
+                if subprocess.run(configure, check=False, **quietly).returncode == 0:
+                    self.configured.add(preset)
+                self.idle_process = subprocess.Popen(["chrt", "--idle", "0", *make], **quietly)
+            self.idle_process.wait()
+            self.stop_idle(preset)
 
-    def stop(self, preset):
+    def stop_idle(self, preset):
         """Returns when nothing works in the preset's directory any more."""
         with self.lock:
-            if self.process and self.presets[:1] == [preset]:
-                self.process.terminate()
-                self.process.wait()
-            self.presets = [other for other in self.presets if other != preset]
+            if self.idle_process and self.idle_presets[:1] == [preset]:
+                self.idle_process.terminate()
+                self.idle_process.wait()
+            self.idle_presets = [other for other in self.idle_presets if other != preset]
+
+    def build(self, preset, tier, target=None):
+        """Configures and builds a preset; prints only the last line of a successful step."""
+        self.stop_idle(preset)
+        configure, make = build_commands(preset, tier, target)
+        for command in [make] if preset in self.configured else [configure, make]:
+            print("+", " ".join(command), flush=True)
+            result = subprocess.run(command, cwd=ROOT, text=True, errors="replace", check=False,
+                                    stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+            lines = result.stdout.splitlines()
+            if result.returncode != 0:
+                print("\n".join(line for line in lines if not re.match(r"^\[\d+/\d+\] ", line)))
+                raise StageFailed(f"the build of {preset} failed")
+            print(lines[-1] if lines else "", flush=True)
+        self.configured.add(preset)
 
 
-IDLE_BUILDER = IdleBuilder()
-
-
-def build(preset, tier, target=None):
-    """Configures and builds a preset; prints only the last line of a successful step."""
-    IDLE_BUILDER.stop(preset)
-    for command in build_commands(preset, tier, target):
-        print("+", " ".join(command), flush=True)
-        result = subprocess.run(command, cwd=ROOT, text=True, errors="replace", check=False,
-                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        lines = result.stdout.splitlines()
-        if result.returncode != 0:
-            print("\n".join(line for line in lines if not re.match(r"^\[\d+/\d+\] ", line)))
-            raise StageFailed(f"the build of {preset} failed")
-        print(lines[-1] if lines else "", flush=True)
+BUILDER = Builder()
+build = BUILDER.build
 
 
 def servers(preset, tier):
@@ -574,7 +578,6 @@ class Tier:
     e2e_marks: str = "not long_tools"
     model_arguments: tuple = ()
     tsan_flags: str = "-O0"  # for the compiler: optimising takes longer than the run
-    flags: str = ""  # for the compiler, in the other builds
     has_new_seed: bool = False  # otherwise randomised tests use fixed seeds
 
 
@@ -634,7 +637,6 @@ def main():
     parser.add_argument("names", nargs="*", help="a tier (default: ci), then the stages to run (default: the tier's)")
     parser.add_argument("--list", action="store_true", help="list the stages and the tiers that run them")
     parser.add_argument("--json", action="store_true", help="print the names of the tier's stages")
-    parser.add_argument("--line-tables", action="store_true", help="build faster, with line numbers as the only debug information")
     arguments = parser.parse_args()
     if arguments.list:
         for name, function in STAGES.items():
@@ -647,8 +649,6 @@ def main():
     if arguments.json:
         print(json.dumps(tier.stages))
         return 0
-    if arguments.line_tables:
-        tier = replace(tier, flags="-g1")
     stages = choose_stages(names, tier, parser)
     if not has_io_uring():
         print("warning: io_uring is denied here, so its tests will fail. A container needs --privileged.", flush=True)
@@ -658,12 +658,12 @@ def main():
     os.environ["LC_ALL"] = "C.UTF-8"  # Criterion translates its summary
     if tier.has_new_seed:
         os.environ.setdefault("BASALT_SEED", str(random.randrange(1, 1 << 32)))
-    IDLE_BUILDER.start([name for name in list(stages)[1:] if name in IDLE_BUILDS], tier)
+    BUILDER.start_idle([name for name in list(stages)[1:] if name in IDLE_BUILDS], tier)
     try:
         summary = [run_stage(name, stage, tier, tally) for name, stage in stages.items()]
     finally:
         for preset in reversed(IDLE_BUILDS):
-            IDLE_BUILDER.stop(preset)
+            BUILDER.stop_idle(preset)
     print(f"\n======== total: {time.monotonic() - started:.0f} s", *summary, sep="\n")
     print(f"{tally.passed} passed, {tally.failed} failed")
     return 1 if tally.failed else 0

@@ -10,9 +10,9 @@ if(NOT CMAKE_BUILD_TYPE)
     set(CMAKE_BUILD_TYPE Debug CACHE STRING "Debug or Release" FORCE)
 endif()
 # -O1 in debug builds: the compiler's flow analysis, and therefore many warnings, needs an optimiser.
-set(CMAKE_C_FLAGS_DEBUG "-O1 -g")
 # -g1 keeps the function names and line numbers that stack traces and profiles need. The locations of variables would make
-# the build slower; -DBASALT_EXTRA_FLAGS=-g adds them.
+# the build a quarter slower. The preset `debugger` has them, and -DBASALT_EXTRA_FLAGS=-g adds them to any other.
+set(CMAKE_C_FLAGS_DEBUG "-O1 -g1")
 set(CMAKE_C_FLAGS_RELEASE "-O2 -g1 -DNDEBUG")
 
 # If ccache is installed, all clones and worktrees share their objects: it ignores the path of the checkout.
@@ -87,12 +87,17 @@ if(BASALT_FUZZ)
     set(sanitize "address,undefined,fuzzer-no-link")
 endif()
 if(sanitize)
-    # Sanitizer reports need only line tables, which compile and link faster than full debug information.
-    set(CMAKE_C_FLAGS_DEBUG "-O1 -g1")
     add_compile_options(-fsanitize=${sanitize} -fno-sanitize-recover=all)
     # Instrumented code makes GCC warn about paths that cannot run. The other builds keep these warnings.
     add_compile_options("$<$<C_COMPILER_ID:GNU>:-Wno-array-bounds;-Wno-stringop-overread>")
     add_link_options(-fsanitize=${sanitize})
+endif()
+if(sanitize MATCHES address)
+    # The sanitizers' tables hold half a million pointers. In a position-independent program each needs a relocation, which
+    # more than doubles the time to link a test and slows every start.
+    set(CMAKE_POSITION_INDEPENDENT_CODE OFF)
+    add_compile_options(-fno-pie)
+    add_link_options(-no-pie)
 endif()
 if(BASALT_COVERAGE)
     if(NOT CMAKE_C_COMPILER_ID MATCHES Clang)
