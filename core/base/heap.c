@@ -432,9 +432,12 @@ void heap_purge(struct heap *heap) {
 
 /* ---- inspection ---- */
 
+size_t heap_active_bytes(const struct heap *heap) {
+    return heap->pages.used_pages * PAGE_HEAP_PAGE_BYTES;
+}
+
 struct heap_stats heap_stats(const struct heap *heap) {
-    struct heap_stats stats = {.allocated = heap->capacity_bytes,
-                               .active = heap->pages.used_pages * PAGE_HEAP_PAGE_BYTES};
+    struct heap_stats stats = {.allocated = heap->capacity_bytes, .active = heap_active_bytes(heap)};
     stats.resident =
         stats.active + heap->pages.dirty_pages * PAGE_HEAP_PAGE_BYTES + heap->pages.metadata_bytes;
     for (const struct heap_class *c = heap->classes; c < heap->classes + CLASS_COUNT; c++) {

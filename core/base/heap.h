@@ -111,5 +111,8 @@ void heap_purge(struct heap *heap);
 /* Measures the heap. It takes time in proportion to the number of size classes. */
 struct heap_stats heap_stats(const struct heap *heap);
 
+/* Returns heap_stats(heap).active in constant time. */
+size_t heap_active_bytes(const struct heap *heap);
+
 /* Asserts all invariants. O(spans + free blocks). */
 void heap_check(const struct heap *heap);

@@ -104,7 +104,7 @@ void memory_trim_tick(struct shard *shard) {
         heap_age(heap);
     }
     heap_set_retained_max(heap, trim_process_budget(shard) / shard->server->shard_count +
-                                    heap_stats(heap).active / RETAINED_ACTIVE_DIVISOR);
+                                    heap_active_bytes(heap) / RETAINED_ACTIVE_DIVISOR);
     shard->trim->tick_bytes_left = TRIM_BYTES_PER_TICK;
     if (!link_is_linked(&shard->trim->task.link) && heap_release_idle(heap, 0)) {
         shard->trim->task.step = release_pages;
