@@ -4,6 +4,7 @@ BASALT_SERVER names the binary; the default is the newer one of build/release an
 started without Basalt's own options, so the tests can also run against them.
 """
 
+import collections
 import itertools
 import os
 import random
@@ -12,6 +13,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+import threading
 import time
 from pathlib import Path
 
@@ -27,6 +29,7 @@ NEWER_PEERS = [path for path in os.environ.get("BASALT_PEERS", "").split(":") if
     str(path) for name in ("redis-server", "valkey-server") if (path := ROOT / "build/peers" / name / "bin" / name).exists()]
 
 CLUSTER_PORT_OFFSET = 10000
+RESERVATIONS_MAX = 32  # per process; each takes a file descriptor
 START_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 20
 
@@ -66,14 +69,35 @@ def port_cycle():
 
 
 PORTS = port_cycle()
+RESERVATIONS = collections.deque()  # one socket for each port that this process was given recently, oldest first
+RESERVATIONS_LOCK = threading.Lock()
+
+
+def reserve(port):
+    """Returns False if a test process has reserved the port. Otherwise this process now holds the reservation.
+
+    Several pytest runs may share a range of ports. Without reservations, two of them could pick the same port before either
+    server has bound it, and one test would talk to the other's server. A reservation is an abstract Unix socket: like a port,
+    it belongs to the network namespace and ends with its process."""
+    reservation = socket.socket(socket.AF_UNIX)
+    try:
+        reservation.bind(f"\0basalt-test-port-{port}")
+    except OSError:
+        reservation.close()
+        return False
+    with RESERVATIONS_LOCK:
+        RESERVATIONS.append(reservation)
+        if len(RESERVATIONS) > RESERVATIONS_MAX:
+            RESERVATIONS.popleft().close()
+    return True
 
 
 def free_port():
     """Returns a port that is free now. It is not returned again soon, because a test may bind it later or restart a server on
-    it. Another process may bind it first, so callers must handle that.
+    it. Other test processes avoid it, but an unrelated program may bind it first, so callers must handle that.
 
     Its default cluster bus port is free too. That one may be in the ephemeral range, which closed connections occupy for a minute."""
-    for port in PORTS:
+    for port in filter(reserve, PORTS):
         with socket.socket() as probe, socket.socket() as bus_probe:
             try:
                 probe.bind(("127.0.0.1", port))
@@ -164,8 +188,9 @@ class Server:
         raise ServerDied(f"did not start, status {code}:\n{' '.join(self.command())}\n{self.log()}")
 
     def _wait_until_ready(self):
-        deadline = time.monotonic() + START_SECONDS_MAX
-        while time.monotonic() < deadline:
+        started = time.monotonic()
+        while (waited := time.monotonic() - started) < START_SECONDS_MAX:
+            let_time_pass(min(0.01 + waited / 8, 0.05), "the interval of polling, which costs CPU time")
             if self.process.poll() is not None:
                 return False
             try:
@@ -175,7 +200,6 @@ class Server:
                         return True
             except (OSError, Closed):
                 pass
-            let_time_pass(0.005, "the interval of polling")
         self.process.kill()
         self.process.wait()
         return False
