@@ -38,7 +38,8 @@ class Filler:
 
 def commands_of(client):
     """The names of the commands that a server knows."""
-    return {row[0].decode().lower() for row in client("COMMAND")}
+    names = client("COMMAND", "LIST")  # new in Redis 7.0, and much shorter than the full table
+    return {name.decode().lower() for name in ([row[0] for row in client("COMMAND")] if isinstance(names, Error) else names)}
 
 
 def fill(client, known=None, is_fixture=False):
@@ -148,14 +149,16 @@ def describe(client, without_digest=(), databases=16):
     """Maps (database, key) to value, expiry time and digest. Digests of fractional numbers changed in Redis 7.2;
     `without_digest` lists further key substrings whose digests are not comparable."""
     found = {}
-    for db in range(databases):
-        client("SELECT", db)
-        keys = sorted(client("KEYS", "*"))
-        for key, digest in zip(keys, client("DEBUG", "DIGEST-VALUE", *keys) if keys else ()):
-            kind = str(client("TYPE", key))
+    listings = client.pipeline(*[command for db in range(databases) for command in (("SELECT", db), ("KEYS", "*"))])[1::2]
+    for db, keys in enumerate(map(sorted, listings)):
+        if not keys:
+            continue
+        _, digests, *facts = client.pipeline(("SELECT", db), ("DEBUG", "DIGEST-VALUE", *keys),
+                                             *[(name, key) for key in keys for name in ("TYPE", "PEXPIRETIME")])
+        for key, digest, kind, expiry in zip(keys, digests, map(str, facts[::2]), facts[1::2]):
             if any(part in key for part in (b"fractions", *without_digest)):
                 digest = None
-            found[db, key] = (kind, READERS[kind](client, key), client("PEXPIRETIME", key), digest)
+            found[db, key] = (kind, READERS[kind](client, key), expiry, digest)
     client("SELECT", 0)
     found["functions"] = sorted(pairs(library)[b"library_code"] for library in client("FUNCTION", "LIST", "WITHCODE"))
     return found

@@ -79,7 +79,7 @@ def catch_up(primary, *replicas, may_fail=False):
 def assert_converges(primary, *replicas, reference=None):
     for db in range(3):
         primary("SELECT", db)
-        wait_until(lambda: all(ttl == -1 or ttl > 1000 for ttl in [primary("PTTL", key) for key in primary("KEYS", "*")]))
+        wait_until(lambda: all(ttl == -1 or ttl > 1000 for ttl in primary.pipeline(*[("PTTL", key) for key in primary("KEYS", "*")])))
     catch_up(primary, *replicas, *filter(None, [reference]))
     for replica in replicas:
         assert_equal_data(reference or primary, replica)
