@@ -1,5 +1,6 @@
 """RDB snapshots, validated by loading them in Redis."""
 
+import contextlib
 import os
 import random
 import shutil
@@ -56,6 +57,16 @@ def wait_for_save(client, seconds=30):
     wait_until(lambda: persistence(client)["rdb_bgsave_in_progress"] == "0", seconds)
 
 
+@contextlib.contextmanager
+def held_save(client):
+    """Starts a save that pauses after its first keys. At the end of the context, the save continues and completes."""
+    assert client.pipeline("CONFIG SET rdb-key-save-delay 100000000", "BGSAVE") == ["OK", "Background saving started"]
+    yield
+    assert persistence(client)["rdb_bgsave_in_progress"] == "1"
+    assert client("CONFIG", "SET", "rdb-key-save-delay", 0) == "OK"
+    wait_for_save(client)
+
+
 def dump(server):
     return server.data_dir / "dump.rdb"
 
@@ -78,9 +89,10 @@ def test_every_type_is_read_by_redis(server, rdb_reader, seed):
     assert 0 < reader("PTTL", "soon") <= 10_000_000
 
 
-def test_a_snapshot_is_point_in_time_across_shards(server, rdb_reader):
-    client = server.client(timeout=30)
-    client("DEBUG", "POPULATE", 100000, "ballast", 50)
+def test_a_snapshot_is_point_in_time_across_shards(server, rdb_reader, tiered):
+    """Each save is held until every writer has made progress, so the writes overlap with it."""
+    client, ballast = server.client(timeout=30), tiered(20000, 100000)
+    client("DEBUG", "POPULATE", ballast, "ballast", 50)
     writers = [Writer(server, f"w{i}") for i in range(4)]
     for writer in writers:
         writer.start()
@@ -89,10 +101,11 @@ def test_a_snapshot_is_point_in_time_across_shards(server, rdb_reader):
         for _ in range(3):
             for i, writer in enumerate(writers):
                 writer.wait_for_round(last[i] + 2)
-            assert client("BGSAVE") == "Background saving started"
-            wait_for_save(client)
+            with held_save(client):
+                for writer in writers:
+                    writer.wait_for_round(writer.round_number + 2)
             reader = rdb_reader.read(dump(server))
-            assert reader("EXISTS", "ballast:0", "ballast:99999") == 2
+            assert reader("EXISTS", "ballast:0", f"ballast:{ballast - 1}") == 2
             for i, writer in enumerate(writers):
                 now = check_rounds(reader, writer.name)
                 assert now > last[i]
@@ -104,10 +117,10 @@ def test_a_snapshot_is_point_in_time_across_shards(server, rdb_reader):
     assert [writer.failure for writer in writers] == [None] * len(writers)
 
 
-def test_keys_modified_during_a_save_keep_their_old_value_in_the_snapshot(pair, rdb_reader):
-    client = pair.client(timeout=30)
-    client("DEBUG", "POPULATE", 40000, "k", 100)
-    for first in range(0, 30000, 10000):
+def test_keys_modified_during_a_save_keep_their_old_value_in_the_snapshot(pair, rdb_reader, tiered):
+    client, count = pair.client(timeout=30), tiered(8000, 40000)
+    client("DEBUG", "POPULATE", count, "k", 100)
+    for first in range(0, tiered(10000, 30000), 10000):
         client("HSET", "large", *[text for i in range(first, first + 10000) for text in (f"field{i}", f"value{i}" * 3)])
     client("SELECT", 1)
     client("SET", "elsewhere", "1")
@@ -115,12 +128,11 @@ def test_keys_modified_during_a_save_keep_their_old_value_in_the_snapshot(pair, 
     digest = client("DEBUG", "DIGEST")
     for change in (lambda: client("HSET", "large", "field7", "new"), lambda: client("DEL", "large"), lambda: client("SWAPDB", 0, 1),
                    lambda: client("FLUSHDB")):  # FLUSHALL aborts the save
-        assert client("BGSAVE") == "Background saving started"
         rng = random.Random(1)
-        change()
-        for _ in range(200):
-            client("SET", f"k:{rng.randrange(40000)}", "changed")
-        wait_for_save(client)
+        with held_save(client):
+            change()
+            for _ in range(200):
+                client("SET", f"k:{rng.randrange(count)}", "changed")
         assert rdb_reader.read(dump(pair))("DEBUG", "DIGEST") == digest
         digest = client("DEBUG", "DIGEST")
     assert client("SAVE") == "OK"
