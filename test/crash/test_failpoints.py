@@ -364,14 +364,15 @@ def test_shutdown_is_refused_while_the_new_aof_is_incomplete(failpoint_server):
 
 
 def restart_twice(server, acked, what):
-    """Starts, writes to and kills the server twice."""
+    """Starts the server, writes, kills it, starts it again and writes. Leaves it running."""
     for shards in (3, 2):
+        if server.is_alive():
+            server.kill()
         server.start(shards=shards)
         client = server.client()
         begin = check_rounds(client, acked)
         acked = begin + 3
         assert put_rounds(client, begin, acked) == acked, what
-        server.kill()
     return acked
 
 
@@ -409,10 +410,7 @@ def test_a_crash_at_each_step_of_a_rewrite(failpoint_server, failpoint):
     for skip in range(STEPS_MAX):
         server.client()("DEBUG", "FAILPOINT", failpoint, "exit", 1, skip)
         acked, has_survived = rewrite_while_writing(server, acked)
-        if has_survived:
-            server.kill()
         acked = restart_twice(server, acked, f"{failpoint}, after {skip}")
-        server.start()
         if has_survived:
             break
     assert skip > 0, "the failpoint was never hit"
@@ -445,12 +443,9 @@ def test_a_crash_at_each_step_of_startup(failpoint_server, monkeypatch, failpoin
         server.start(wait=False, shards=2 if failpoint == "aof_truncate" else 3)
         monkeypatch.delenv("BASALT_FAILPOINT")
         has_survived = server._wait_until_ready()
-        if has_survived:
-            server.kill()
-        else:
+        if not has_survived:
             assert server.wait_for_exit() == EXIT_STATUS, server.log()
         acked = restart_twice(server, acked, f"{failpoint}, after {skip}")
-        server.start()
         if has_survived:
             break
     assert skip > 0, "the failpoint was never hit"

@@ -105,9 +105,9 @@ class Held:
 
 @pytest.mark.axes("kind")
 @pytest.mark.parametrize("shards, kind", [(1, "BGSAVE"), (4, "BGSAVE"), (16, "BGSAVE"), (1, "BGREWRITEAOF"), (4, "PSYNC")])
-def test_a_small_change_does_not_take_the_memory_of_its_value(new_server, shards, kind, seed):
+def test_a_small_change_does_not_take_the_memory_of_its_value(new_server, shards, kind, seed, tiered):
     held, rng = Held(new_server, shards, kind), random.Random(seed)
-    groups = [[f"{{a}}{name}{i}" for name in TYPES] for i in range(220)]
+    groups = [[f"{{a}}{name}{i}" for name in TYPES] for i in range(tiered(80, 220))]
     held.run([("EVAL", FILL, len(keys), *keys) for keys in groups])
     writes = [rng.choice(["EXPIRE {} 999", "RENAME {0} {0}new", *SMALL_WRITES[name]]).format(key)
               for keys in groups for name, key in zip(TYPES, keys)]

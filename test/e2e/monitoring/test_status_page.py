@@ -279,11 +279,12 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
 
 @pytest.mark.slow
 def test_each_incident_is_named_until_it_ends(new_server):
-    """The incidents overlap, because each takes a second or two to show."""
-    remedies = {}
-    for problem, (cause, _) in INCIDENTS.items():
-        remedies[problem] = cause(new_server)
-    for problem, (server, remedy) in remedies.items():
+    """The incidents overlap, because each takes a second or two to show. A stuck script keeps a CPU busy, so it is caused
+    last and ended first."""
+    others = [problem for problem in INCIDENTS if problem != "script-stuck"]
+    remedies = {problem: INCIDENTS[problem][0](new_server) for problem in (*others, "script-stuck")}
+    for problem in ("script-stuck", *others):
+        server, remedy = remedies[problem]
         wait_until(lambda: problems(server)[:1] == [problem])
         if problem == "superseded":  # it has no replicas either, but that is a consequence
             wait_until(lambda: complete_samples(server))

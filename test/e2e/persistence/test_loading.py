@@ -23,11 +23,11 @@ def batches():
     return [b"".join(b"SET k%d %d\r\n" % (i % 5000, i) for i in range(first, first + BATCH_SIZE)) for first in range(0, COUNT, BATCH_SIZE)]
 
 
-def fill(server):
-    """Writes an AOF that takes a few hundred milliseconds to load."""
+def fill(server, batch_count=None):
+    """Writes an AOF. With all batches, it takes a few hundred milliseconds to load."""
     client = server.client(timeout=60)
     with client.sock.makefile("rb") as replies:
-        for batch in batches():
+        for batch in batches()[:batch_count]:
             client.send_raw(batch)
             assert replies.read(len(OK) * BATCH_SIZE) == OK * BATCH_SIZE  # parsing them would take seconds
     assert client("DBSIZE") == 5000
@@ -91,28 +91,28 @@ def test_clients_get_replies_during_loading(stopped):
 
 
 @pytest.mark.parametrize("stopped", [(2, 2, "epoll")], indirect=True)
-@pytest.mark.parametrize("how", ("SIGTERM", "SHUTDOWN", "SIGKILL"))
-def test_shutdown_during_loading_loses_nothing(stopped, how):
+def test_shutdown_during_loading_loses_nothing(stopped):
     server, shards = stopped
-    client = start_without_waiting(server, shards=shards)
-    assert client("PING") == LOADING
-    if how == "SHUTDOWN":
-        client.send("SHUTDOWN")
-        assert server.wait_for_exit() == 0
-    elif how == "SIGTERM":
-        assert server.terminate() == 0
-    else:
-        server.kill()
-    if how != "SIGKILL":
-        assert "Loading was interrupted" in server.log_since_start()
-        assert "Ready to accept" not in server.log_since_start()
+    for how in ("SIGTERM", "SHUTDOWN", "SIGKILL"):
+        client = start_without_waiting(server, shards=shards)
+        assert client("PING") == LOADING, how
+        if how == "SHUTDOWN":
+            client.send("SHUTDOWN")
+            assert server.wait_for_exit() == 0
+        elif how == "SIGTERM":
+            assert server.terminate() == 0
+        else:
+            server.kill()
+        if how != "SIGKILL":
+            assert "Loading was interrupted" in server.log_since_start(), how
+            assert "Ready to accept" not in server.log_since_start(), how
     server.start()
     check_data(server.client())
 
 
 def test_an_unreadable_aof_fails_startup(new_server):
     server = new_server(shards=2, args={"appendonly": "yes"})
-    fill(server)
+    fill(server, batch_count=5)
     assert server.terminate() == 0
     segment = next(server.data_dir.glob("appendonlydir/*0-of-2.seg"))
     data = bytearray(segment.read_bytes())

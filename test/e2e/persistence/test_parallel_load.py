@@ -142,10 +142,10 @@ def test_damage_inside_a_block_is_found_by_the_checksum(new_server, saved):
     assert server.start(wait=False).wait_for_exit() == 1 and "CRC error" in server.log()
 
 
-def fill_one_value(client, kind):
-    """About 40 MiB under the key "a", which shard 0 does not own if there are several."""
+def fill_one_value(client, kind, size):
+    """About `size` bytes under the key "a", which shard 0 does not own if there are several."""
     rng = random.Random(2)
-    pieces = [rng.randbytes(4096) for _ in range(10_000)]
+    pieces = [rng.randbytes(4096) for _ in range(size // 4096)]
     if kind == "string":
         assert client("SET", "a", b"".join(pieces)) == "OK"
     elif kind == "compressed":
@@ -158,14 +158,15 @@ def fill_one_value(client, kind):
 @pytest.mark.parametrize("kind, shards, source", [
     ("string", 1, "basalt"), ("HSET", 4, "basalt"), ("RPUSH", 16, "redis"), ("compressed", 4, "redis"), ("ZADD", 4, "socket"),
     ("string", 16, "socket"), ("SADD", 1, "redis")])
-def test_a_replica_does_not_hold_a_large_value_twice(new_server, kind, shards, source):
+def test_a_replica_does_not_hold_a_large_value_twice(new_server, tiered, kind, shards, source):
     """As in Redis 8.8, the peak is little more than the data."""
     primary = new_server(shards=2, args=ARGS) if source != "redis" else new_server(
         program=PEERS[0], args=DEBUG | {"repl-diskless-sync-delay": 0, "rdbcompression": "yes" if kind == "compressed" else "no"})
-    fill_one_value(primary.client(), kind)
+    size_mb, limit_mb = tiered((24, 40), (40, 62))
+    fill_one_value(primary.client(), kind, size_mb * MB)
     replica = new_server(shards=shards, args=ARGS | {"repl-diskless-load": "swapdb" if source == "socket" else "disabled"})
     client = replica.client()
-    with growth_below(replica, 62 * MB):
+    with growth_below(replica, limit_mb * MB):
         assert client("REPLICAOF", "127.0.0.1", primary.port) == "OK"
         wait_for_info(client, "replication", "master_link_status", "up")
     assert client("DEBUG", "DIGEST") == primary.client()("DEBUG", "DIGEST")

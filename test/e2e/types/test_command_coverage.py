@@ -9,8 +9,6 @@ import functools
 import re
 from pathlib import Path
 
-import pytest
-
 from support.data_types import COMMAND_TABLES
 
 TEST = Path(__file__).resolve().parents[2]
@@ -74,9 +72,9 @@ def test_command_table_is_not_empty():
     assert len(rows()) > 60
 
 
-@pytest.mark.parametrize("name", rows())
-def test_command_is_used_by_a_test(name):
-    assert name in used(), f"no test sends {name.upper().replace('|', ' ')}"
+def test_every_command_is_used_by_a_test():
+    unused = [name.upper().replace("|", " ") for name in rows() if name not in used()]
+    assert not unused, f"no test sends {', '.join(unused)}"
 
 
 def test_an_unused_command_is_detected():

@@ -95,7 +95,8 @@ def test_long_replies_equal_those_of_a_transaction(new_server, shards, resp):
     for query in "TS.MRANGE - + WITHLABELS FILTER kind=a", "TS.MREVRANGE - + FILTER kind=a GROUPBY kind REDUCE avg":
         sliced = client.call_raw(*query.split())[1]
         client.pipeline("MULTI", query)
-        assert len(sliced) > 300000 and b"*1\r\n" + sliced == client.call_raw("EXEC")[1]
+        client.send("EXEC")
+        assert len(sliced) > 300000 and client.skip_reply(b"*1\r\n" + sliced)
 
 
 def test_latest_reads_sources_on_other_shards(new_server):

@@ -260,8 +260,9 @@ def test_a_write_that_waits_for_a_search_is_redirected_in_a_cluster_failover(new
 def test_a_long_write_is_not_acknowledged_if_the_aof_fails(new_server, seed, has_waited):
     rng = random.Random(seed)
     client = new_server(program=failpoint_program(), shards=1, args=DEBUG | {"appendonly": "yes"}).client()
-    fill_wide(client, rng)
-    run(client, ["DEBUG FAILPOINT aof_write enospc"])
+    builder = new_server().client()  # the build with failpoints is several times slower at building the graph
+    fill_wide(builder, rng)
+    run(client, [("RESTORE", "wide", 0, builder("DUMP", "wide")), "DEBUG FAILPOINT aof_write enospc"])
     search = [("VSIM", "wide", "ELE", 0, "COUNT", 1000)] * has_waited
     reply = client.pipeline(*search, add_wide(rng, "new"))[-1]
     assert isinstance(reply, Error) and reply.code == "MISCONF"
