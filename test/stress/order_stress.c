@@ -35,8 +35,9 @@ struct order_shard {
     atomic_uint inside;
     pthread_mutex_t guard; /* see order_guard */
     unsigned last[SENDERS];
-    atomic_uint full[SENDERS];  /* latest broadcast run here */
-    struct order_message **log; /* messages in execution order */
+    atomic_uint full[SENDERS];      /* latest broadcast run here */
+    struct order_message *messages; /* one for each sender and flush */
+    struct order_message **log;     /* messages in execution order */
     unsigned log_count;
 };
 
@@ -149,7 +150,7 @@ static void order_flush(struct order_run *run, const struct order_message *like,
     for (unsigned i = 0; i < SHARDS; i++) {
         if (!(bits >> i & 1))
             continue;
-        struct order_message *m = mem_alloc(sizeof *m);
+        struct order_message *m = &run->shards[i].messages[like->sender * run->flushes + like->number - 1];
         *m = *like;
         messages[i] = &m->message;
         shard_set_add(&set, i);
@@ -252,6 +253,7 @@ static bool order_holds(unsigned broken) {
         run->shard_of[i] = &s->shard;
         s->shard.inbox = inbox_new();
         sequencer_init(&s->shard.sequencer, s->shard.inbox, &run->server.stamp_clock);
+        s->messages = mem_alloc((size_t)SENDERS * run->flushes * sizeof *s->messages);
         s->log = mem_alloc((size_t)SENDERS * run->flushes * sizeof *s->log);
         sem_init(&s->wake, 0, 0);
         pthread_mutex_init(&s->guard, NULL);
@@ -271,8 +273,7 @@ static bool order_holds(unsigned broken) {
     order_check(run);
     bool ok = !atomic_load(&run->has_failed);
     for (unsigned i = 0; i < SHARDS; i++) {
-        for (unsigned k = 0; k < run->shards[i].log_count; k++)
-            mem_free(run->shards[i].log[k]);
+        mem_free(run->shards[i].messages);
         mem_free(run->shards[i].log);
         inbox_free(run->shards[i].shard.inbox);
         sem_destroy(&run->shards[i].wake);

@@ -4,6 +4,7 @@
 #include "cluster/replication/repl_backlog.h"
 #include "cluster/replication/repl_log.h"
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -138,7 +139,7 @@ static size_t check_round(unsigned seed, bool is_held) {
 }
 
 Test(repl_merge, the_stream_is_the_serial_order) {
-    for (unsigned seed = 0; seed < 1000; seed++)
+    for (unsigned seed = 0; seed < test_rounds(1000); seed++)
         cr_assert_eq(check_round(seed, false), 0);
 }
 

@@ -106,7 +106,7 @@ Test(bitops, combines_strings_of_different_lengths) {
     struct rng rng = seeded();
     char *rooms = mem_alloc(SOURCES * LONGEST);
     char *dst = mem_alloc(LONGEST);
-    for (int round = 0; round < 160; round++) {
+    for (unsigned round = 0; round < test_rounds(160); round++) {
         enum bitops_op op = (enum bitops_op)(round % (BITOPS_ONE + 1));
         size_t count = op == BITOPS_NOT                          ? 1
                        : op >= BITOPS_DIFF && op <= BITOPS_ANDOR ? 2 + rng_below(&rng, 3)

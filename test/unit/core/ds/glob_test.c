@@ -357,7 +357,7 @@ Test(glob, random_long_patterns_agree_with_the_model) {
     static const char *const rare[] = {"b", "B", "\\*", "[B-C]", "[^a]", "[\\b]", "[Z-a]"};
     struct rng rng;
     rng_init(&rng, 7);
-    size_t matches = 0, trials = 400;
+    size_t matches = 0, trials = test_rounds(400);
     for (size_t trial = 0; trial < trials; trial++) {
         struct buf p = {0}, t = {0};
         bool nocase = rng_below(&rng, 2);

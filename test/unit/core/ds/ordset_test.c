@@ -42,10 +42,15 @@ static bool id_before(struct ordset_id a, struct ordset_id b) {
 
 /* Index of the first item >= `id`. */
 static size_t model_rank(const struct model *m, struct ordset_id id) {
-    size_t at = 0;
-    while (at < m->count && id_before(m->things[at].id, id))
-        at++;
-    return at;
+    size_t low = 0, high = m->count;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        if (id_before(m->things[middle].id, id))
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
 }
 
 static bool model_has(const struct model *m, size_t at, struct ordset_id id) {

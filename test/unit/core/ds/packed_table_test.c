@@ -34,7 +34,8 @@ static struct rng seeded(void) {
 
 static struct model_item *model_find(struct model *model, struct bytes field) {
     for (size_t i = 0; i < model->count; i++)
-        if (bytes_equal(bytes_of(model->items[i].field, model->items[i].field_len), field))
+        if (model->items[i].field_len == field.len &&
+            memcmp(model->items[i].field, field.ptr, field.len) == 0)
             return &model->items[i];
     return NULL;
 }
@@ -134,14 +135,14 @@ static void step_expire(struct packed_table *t, struct model *model, int64_t now
         cr_assert_gt(model->items[i].expire_ms, now_ms);
 }
 
-static void run_model(bool has_values, int rounds) {
+static void run_model(bool has_values, unsigned rounds) {
     struct rng rng = seeded();
     struct packed_table *t = packed_table_new(has_values, 7);
     struct model *model = calloc(1, sizeof *model);
     char field_buf[FIELD_MAX];
     char value_buf[VALUE_MAX];
     int64_t now_ms = 1000;
-    for (int round = 0; round < rounds; round++) {
+    for (unsigned round = 0; round < rounds; round++) {
         bool is_filling = round / 1500 % 2 == 0; /* to several hundred items, and down to none */
         struct bytes field = make_field(&rng, field_buf, MODEL_MAX);
         struct bytes value = make_value(&rng, value_buf);
@@ -183,11 +184,11 @@ static void run_model(bool has_values, int rounds) {
 }
 
 Test(packed_table, matches_model_with_values, .timeout = 120) {
-    run_model(true, 12000);
+    run_model(true, test_rounds(12000));
 }
 
 Test(packed_table, matches_model_without_values, .timeout = 120) {
-    run_model(false, 12000);
+    run_model(false, test_rounds(12000));
 }
 
 /* ---- scanning ---- */

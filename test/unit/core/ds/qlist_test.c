@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -308,7 +309,7 @@ Test(qlist, random_changes_agree_with_an_array, .timeout = 120) {
         {300, SIZE_MAX, 1, 0}, {300, SIZE_MAX, 3, 0}, {2000, SIZE_MAX, 2, 5}, {30, SIZE_MAX, 1, 0},
     };
     for (size_t i = 0; i < COUNT_OF(all); i++) {
-        for (uint64_t seed = 1; seed <= 3; seed++) {
+        for (uint64_t seed = 1; seed <= test_rounds(3); seed++) {
             cr_log_info("limits %zu, seed %llu", i, (unsigned long long)seed);
             run_model(all[i], seed);
         }

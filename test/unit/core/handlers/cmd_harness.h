@@ -153,17 +153,28 @@ static void harness_compare_hash(const struct entry *e, const struct entry *twin
     }
 }
 
+/* Equal values usually have equal dumps, which are much faster to compute than digests. */
+static bool harness_is_same_value(const struct entry *e, const struct entry *twin) {
+    struct buf dump = {0}, twin_dump = {0};
+    rdb_dump(e, RDB_TARGET_BASALT, false, &dump);
+    rdb_dump(twin, RDB_TARGET_BASALT, false, &twin_dump);
+    bool is_same_dump = bytes_equal(buf_bytes(&dump), buf_bytes(&twin_dump));
+    buf_deinit(&dump);
+    buf_deinit(&twin_dump);
+    if (is_same_dump)
+        return true;
+    struct digest digest = content_digest(e), twin_digest = content_digest(twin);
+    return memcmp(&digest, &twin_digest, sizeof digest) == 0;
+}
+
 static void harness_compare_visit(void *ctx, struct entry *e, uint64_t hash) {
     const struct harness_compare *c = ctx;
     const struct keyspace *ks = engine_find_db(c->other, c->db);
     struct bytes key = entry_key(e);
     struct entry *twin = ks == NULL ? NULL : keyspace_find(ks, key, hash);
     cr_assert_not_null(twin, "replay lost key %.*s", (int)key.len, key.ptr);
-    entry_check(e);
     cr_assert_eq(entry_type(e), entry_type(twin));
-    struct digest digest = content_digest(e), twin_digest = content_digest(twin);
-    cr_assert(memcmp(&digest, &twin_digest, sizeof digest) == 0, "replay differs in key %.*s", (int)key.len,
-              key.ptr);
+    cr_assert(harness_is_same_value(e, twin), "replay differs in key %.*s", (int)key.len, key.ptr);
     if (entry_type(e) == VALUE_HASH)
         harness_compare_hash(e, twin);
     cr_assert_eq(entry_expire_ms(e), entry_expire_ms(twin), "replay: different TTL of %.*s", (int)key.len,
@@ -180,7 +191,7 @@ static inline void harness_compare(struct harness *h) {
                      db);
         if (ks == NULL)
             continue;
-        keyspace_check(ks);
+        keyspace_check(ks); /* also checks each value */
         keyspace_scan(ks, 0, SIZE_MAX, (struct keyspace_visitor){harness_compare_visit, &c});
     }
 }

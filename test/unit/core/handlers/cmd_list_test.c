@@ -215,6 +215,7 @@ Test(cmd_list, random_commands_replay_to_the_same_lists, .timeout = 60) {
         "LINSERT %c AFTER %d a_rather_long_element_that_takes_more_room_than_others_%d",
     };
     for (uint64_t seed = 1; seed <= 6; seed++) {
+        cr_log_info("seed %llu", (unsigned long long)seed);
         struct harness h;
         harness_init(&h);
         struct rng rng;
@@ -230,7 +231,6 @@ Test(cmd_list, random_commands_replay_to_the_same_lists, .timeout = 60) {
             snprintf(line, sizeof line, form, (int)('a' + rng_below(&rng, 3)), (int)rng_below(&rng, 20),
                      (int)rng_below(&rng, 20));
 #pragma GCC diagnostic pop
-            cr_log_info("seed %llu: %s", (unsigned long long)seed, line);
             harness_run(&h, line, &effects);
             buf_deinit(&effects);
         }

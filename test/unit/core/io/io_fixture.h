@@ -50,7 +50,8 @@ struct fixture {
     struct io_sim *sim; /* NULL with a real backend */
     struct io_listener listener;
     int port;
-    bool conns_echo; /* whether new connections echo */
+    bool conns_echo;      /* whether new connections echo */
+    bool keeps_last_only; /* whether conn.in holds only the data that was received last */
     struct conn *conns[FIXTURE_CONNS_MAX];
     unsigned conn_count;
     unsigned lookahead_calls; /* on_lookahead calls */
@@ -99,6 +100,8 @@ static inline void fixture_on_data(struct io_stream *stream, struct bytes data) 
     c->received += data.len;
     c->last_view = (uintptr_t)data.ptr;
     c->data_calls++;
+    if (c->fixture->keeps_last_only)
+        c->in.len = 0;
     buf_put_bytes(c->echoes ? &c->out : &c->in, data);
 }
 

@@ -1,12 +1,13 @@
 /* io_sender_test.c: the io_sender.h contract, on every backend, with and without TLS. */
 #include "test/unit/core/io/io_fixture.h"
 
+#include "core/base/min_max.h"
 #include "core/io/io_sender.h"
 
 #include <openssl/ssl.h>
 #include <pthread.h>
 
-enum { OFFER_BYTES = 300000, PATTERN_PERIOD = 251, ROUNDS_MAX = 100000 };
+enum { OFFER_BYTES = 300000, READ_BYTES = 16384, PATTERN_PERIOD = 251, ROUNDS_MAX = 100000 };
 
 static struct fixture fixture_storage;
 static struct fixture *const fixture = &fixture_storage;
@@ -48,18 +49,24 @@ static SSL *new_session(bool is_server) {
     return ssl;
 }
 
+/* Writes the `len` bytes of the pattern that begin at `offset`: one period, and then copies of what is there. */
+static void put_pattern(char *to, size_t offset, size_t len) {
+    for (size_t i = 0; i < len && i < PATTERN_PERIOD; i++)
+        to[i] = (char)((offset + i) % PATTERN_PERIOD);
+    for (size_t done = PATTERN_PERIOD; done < len; done *= 2)
+        memcpy(to + done, to, MIN_OF(done, len - done));
+}
+
 static void check_data(struct pair *p, const unsigned char *data, size_t len) {
-    size_t i = 0;
-    while (i < len && data[i] == (p->received + i) % PATTERN_PERIOD)
-        i++;
-    if (i != len)
-        cr_assert_fail("%s: wrong byte at %zu", fixture->name, p->received + i);
+    char wanted[READ_BYTES];
+    put_pattern(wanted, p->received, len);
+    cr_assert_eq(memcmp(data, wanted, len), 0, "%s: wrong data after %zu bytes", fixture->name, p->received);
     p->received += len;
 }
 
 /* Reads what has arrived; with TLS it also advances the handshake. */
 static void receive(struct pair *p) {
-    unsigned char data[16384];
+    unsigned char data[READ_BYTES];
     if (fixture->sim)
         io_sim_advance(fixture->sim, 1000000);
     while ((p->last_read = peer_read(p->peer, data, sizeof data)) > 0) {
@@ -92,8 +99,7 @@ static struct pair open_pair(bool is_tls) {
 /* Offers the next bytes from a new address. Returns how many were taken. */
 static size_t offer(struct pair *p, size_t len) {
     char *data = mem_alloc(len + 1);
-    for (size_t i = 0; i < len; i++)
-        data[i] = (char)((p->sent + i) % PATTERN_PERIOD);
+    put_pattern(data, p->sent, len);
     size_t sent;
     p->result = io_sender_send(p->sender, bytes_of(data, len), &sent);
     memset(data, '#', len);

@@ -4,6 +4,7 @@
 #include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <fcntl.h>
@@ -358,9 +359,9 @@ static unsigned sectors_lost(uint64_t seed) {
 
 Test(io_sim, every_sector_holds_a_version_between_the_last_synced_and_the_last_written) {
     unsigned runs_with_loss = 0;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++)
+    for (uint64_t seed = 1; seed <= test_rounds(SEEDS); seed++)
         runs_with_loss += sectors_lost(seed) > 0;
-    cr_assert_gt(runs_with_loss, SEEDS / 4);
+    cr_assert_gt(runs_with_loss, test_rounds(SEEDS) / 4);
 }
 
 Test(io_sim, a_name_is_durable_only_after_its_directory_was_synced) {

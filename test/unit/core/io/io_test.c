@@ -137,6 +137,12 @@ Test(io, bytes_come_back_from_an_echoing_connection) {
 }
 
 /* The peer reads nothing until it has written everything, which forces short sends. */
+/* `len` is a multiple of 8. */
+static void fill_randomly(struct rng *rng, char *to, size_t len) {
+    for (size_t i = 0; i < len; i += sizeof(uint64_t))
+        memcpy(to + i, &(uint64_t){rng_next(rng)}, sizeof(uint64_t));
+}
+
 Test(io, ten_megabytes_come_back_unharmed_through_short_sends, .timeout = 60) {
     const size_t total = 10 << 20;
     FOR_EACH_BACKEND(fixture) {
@@ -148,8 +154,7 @@ Test(io, ten_megabytes_come_back_unharmed_through_short_sends, .timeout = 60) {
         size_t written = 0, read = 0, chunk_left = 0;
         while (written < total) {
             if (chunk_left == 0) {
-                for (size_t i = 0; i < sizeof chunk; i++)
-                    chunk[i] = (char)rng_next(&writing);
+                fill_randomly(&writing, chunk, sizeof chunk);
                 chunk_left = sizeof chunk;
             }
             ssize_t n = peer_write(p, bytes_of(chunk + sizeof chunk - chunk_left, chunk_left));
@@ -162,9 +167,8 @@ Test(io, ten_megabytes_come_back_unharmed_through_short_sends, .timeout = 60) {
             char got[8192];
             size_t n = read_exactly(p, got, sizeof got);
             cr_assert_eq(n, sizeof got, "%s: the echo ends after %zu bytes", fixture->name, read);
-            for (size_t i = 0; i < n; i++)
-                cr_assert_eq(got[i], (char)rng_next(&reading), "%s: byte %zu differs", fixture->name,
-                             read + i);
+            fill_randomly(&reading, chunk, sizeof chunk);
+            cr_assert_eq(memcmp(got, chunk, n), 0, "%s: the chunk at byte %zu differs", fixture->name, read);
             read += n;
         }
         FIXTURE_UNTIL(fixture,
@@ -304,6 +308,7 @@ Test(io, receiving_goes_on_when_the_buffers_run_out, .timeout = 60) {
     const size_t each = 1 << 20;
     FOR_EACH_BACKEND(fixture) {
         fixture->conns_echo = false;
+        fixture->keeps_last_only = true;
         struct peer peers[COUNT];
         for (unsigned i = 0; i < COUNT; i++)
             peers[i] = fixture_connect_one(fixture);

@@ -2,6 +2,7 @@
 #include "core/io/timer_wheel.h"
 
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 
@@ -95,7 +96,7 @@ static void model_check(const struct model *m) {
 }
 
 Test(timer_wheel, behaves_like_a_naive_list_of_timers) {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
         cr_log_info("seed %lu", (unsigned long)seed);
         struct rng r;
         rng_init(&r, seed);

@@ -15,7 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { SCANS = 4, KEY_TEXT_MAX = 24 };
+enum { SCANS = 4, KEY_TEXT_MAX = 4 + NUM_INT_TEXT_MAX };
 
 struct ref_key {
     bool present;
@@ -38,7 +38,8 @@ struct model {
 };
 
 static struct bytes key_of(char text[KEY_TEXT_MAX], size_t id) {
-    return bytes_of(text, (size_t)snprintf(text, KEY_TEXT_MAX, "key:%zu", id));
+    memcpy(text, "key:", 4);
+    return bytes_of(text, 4 + num_from_uint(text + 4, id));
 }
 
 static size_t id_of(const struct entry *e) {
@@ -266,8 +267,8 @@ static void run_model(uint64_t (*hash)(struct bytes, uint64_t), size_t universe,
             step_scan(&m, rng_below(&m.rng, SCANS));
         if (rng_below(&m.rng, 500) == 0)
             step_expire(&m);
-        struct entry *any = keyspace_random(m.ks, &m.rng);
-        cr_assert_eq(any != NULL, m.count > 0);
+        if (step % 16 == 0 || m.count < 3) /* with a bad hash function, a draw takes many attempts */
+            cr_assert_eq(keyspace_random(m.ks, &m.rng) != NULL, m.count > 0);
         if (step % (steps / 40) == 0)
             model_check(&m);
     }
@@ -391,7 +392,8 @@ Test(keyspace, prefetch_finds_nearly_all_entries) {
 }
 
 Test(keyspace, random_key_is_uniform) {
-    enum { KEYS = 3000, DRAWS = 300000 };
+    enum { KEYS = 3000 };
+    const unsigned draws = test_rounds(300000);
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 5});
     for (size_t id = 0; id < KEYS; id++)
         put_number(ks, id, id % 10 ? ENTRY_NO_EXPIRE : 1000);
@@ -399,7 +401,7 @@ Test(keyspace, random_key_is_uniform) {
     rng_init(&rng, 77);
     static uint32_t drawn[KEYS];
     static uint32_t drawn_expiring[KEYS];
-    for (size_t i = 0; i < DRAWS; i++) {
+    for (size_t i = 0; i < draws; i++) {
         drawn[id_of(keyspace_random(ks, &rng))]++;
         drawn_expiring[id_of(keyspace_random_expiring(ks, &rng))]++;
     }
@@ -407,11 +409,11 @@ Test(keyspace, random_key_is_uniform) {
     double chi = 0;
     double chi_expiring = 0;
     for (size_t id = 0; id < KEYS; id++) {
-        double d = drawn[id] - (double)DRAWS / KEYS;
-        chi += d * d / ((double)DRAWS / KEYS);
-        double x = drawn_expiring[id] - (double)DRAWS / (KEYS / 10);
+        double d = drawn[id] - (double)draws / KEYS;
+        chi += d * d / ((double)draws / KEYS);
+        double x = drawn_expiring[id] - (double)draws / (KEYS / 10);
         if (id % 10 == 0)
-            chi_expiring += x * x / ((double)DRAWS / (KEYS / 10));
+            chi_expiring += x * x / ((double)draws / (KEYS / 10));
         else
             cr_assert_eq(drawn_expiring[id], 0);
     }

@@ -8,7 +8,23 @@
 
 #include <stdlib.h>
 
-enum { ENTRIES = 2500 };
+enum { FEW_ENTRIES = 12 };
+
+struct written_entry {
+    struct digest digest;
+    size_t end; /* the file offset after the entry */
+};
+
+/* A reader loads each entry from number `first` on whose number modulo `count` is `index`, and skips the others. */
+struct share {
+    size_t first;
+    size_t index;
+    size_t count;
+};
+
+static size_t many_entries(void) {
+    return test_rounds(2500);
+}
 
 static enum err read_bytes(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     const struct bytes *file = ctx;
@@ -30,8 +46,8 @@ static void put_entry(struct rdb_writer *w, const struct entry *e, struct rdb_ac
     }
 }
 
-/* A file of `count` random values, whose digests are noted. */
-static void make_file(struct rng *rng, size_t count, struct buf *out, struct digest *digests) {
+/* Writes a file of `count` random values, and describes them in `written`. */
+static void make_file(struct rng *rng, size_t count, struct buf *out, struct written_entry *written) {
     struct rdb_writer w;
     rdb_writer_init(&w, out, true);
     rdb_file_put_magic(&w, RDB_VERSION_COMMON);
@@ -47,7 +63,7 @@ static void make_file(struct rng *rng, size_t count, struct buf *out, struct dig
         if (i % 3 == 0)
             e = entry_set_expire(e, (int64_t)i * 1000);
         put_entry(&w, e, (struct rdb_access){.idle = i, .has_idle = i % 5 == 0});
-        digests[i] = sample_digest(e);
+        written[i] = (struct written_entry){sample_digest(e), out->len};
         entry_free(e);
     }
     rdb_file_put_end(&w, crc64_feed(0, out->ptr, out->len));
@@ -63,8 +79,17 @@ static void check_entry(const struct rdb_file_reader *f, const struct entry *e, 
     cr_expect(!f->access.has_idle || f->access.idle == i);
 }
 
-/* Reads the file and loads every entry whose number modulo `shares` is `share`. */
-static enum rdb_item read_share(struct bytes *file, size_t share, size_t shares, const struct digest *digests,
+/* Returns the number of the last entry that ends at or before `offset`, or 0. Damage at `offset` cannot affect the
+ * entries before that one, so a test need not load them again. */
+static size_t last_intact(const struct written_entry written[FEW_ENTRIES], size_t offset) {
+    size_t i = 0;
+    while (i + 1 < FEW_ENTRIES && written[i + 1].end <= offset)
+        i++;
+    return i;
+}
+
+/* Reads the file and loads a share of its entries, which must match `written` unless that is NULL. */
+static enum rdb_item read_share(struct bytes *file, struct share share, const struct written_entry *written,
                                 struct rdb_file_reader *f) {
     size_t i = 0;
     enum rdb_item item;
@@ -72,35 +97,36 @@ static enum rdb_item read_share(struct bytes *file, size_t share, size_t shares,
     while ((item = rdb_file_next(f)) != RDB_ITEM_END && item != RDB_ITEM_BAD) {
         if (item != RDB_ITEM_ENTRY)
             continue;
-        if (i % shares == share) {
+        if (i >= share.first && i % share.count == share.index) {
             enum rdb_loaded result;
             struct entry *e = rdb_file_load(f, &sample_rules, &result);
             if (e == NULL)
                 return RDB_ITEM_BAD;
             sample_check(e);
-            if (digests != NULL)
-                check_entry(f, e, i, &digests[i]);
+            if (written != NULL)
+                check_entry(f, e, i, &written[i].digest);
             entry_free(e);
         }
         i++;
     }
-    cr_expect(digests == NULL || i == ENTRIES);
+    cr_expect(written == NULL || i == many_entries());
     return item;
 }
 
 Test(rdb_file_reader, parallel_readers_load_their_keys) {
-    static struct digest digests[ENTRIES];
+    struct written_entry *written = mem_alloc(many_entries() * sizeof *written);
     struct rng rng;
     struct buf out;
     struct rdb_file_reader f;
     rng_init(&rng, 5);
     buf_init(&out);
-    make_file(&rng, ENTRIES, &out, digests);
-    cr_assert_gt(out.len, 1 << 20, "the file should not fit into the window");
+    make_file(&rng, many_entries(), &out, written);
+    cr_assert_gt(out.len, 256 << 10, "the file should not fit into the window");
     struct bytes file = buf_bytes(&out);
     for (size_t shares = 1; shares < 4; shares++)
         for (size_t share = 0; share < shares; share++) {
-            cr_assert_eq(read_share(&file, share, shares, digests, &f), RDB_ITEM_END, "%s", f.why);
+            enum rdb_item last = read_share(&file, (struct share){0, share, shares}, written, &f);
+            cr_assert_eq(last, RDB_ITEM_END, "%s", f.why);
             cr_expect_eq(f.checksum_offset, out.len - 8);
             cr_expect_eq(f.end, out.len);
             cr_expect(f.checksum_stored != 0 &&
@@ -108,23 +134,24 @@ Test(rdb_file_reader, parallel_readers_load_their_keys) {
             rdb_file_close(&f);
         }
     buf_deinit(&out);
+    mem_free(written);
 }
 
 Test(rdb_file_reader, a_truncated_file_is_rejected) {
-    struct digest digests[12];
+    struct written_entry written[FEW_ENTRIES];
     struct rng rng;
     struct buf out;
     rng_init(&rng, 7);
     buf_init(&out);
-    make_file(&rng, COUNT_OF(digests), &out, digests);
+    make_file(&rng, FEW_ENTRIES, &out, written);
     for (size_t len = 0; len < out.len; len += test_stride()) {
         char *copy = mem_alloc(len + 1); /* exact size, so that ASan detects overreads */
         memcpy(copy, out.ptr, len);
         struct bytes file = bytes_of(copy, len);
         for (size_t shares = 1; shares < 3; shares++) {
             struct rdb_file_reader f;
-            cr_expect_eq(read_share(&file, 0, shares, NULL, &f), RDB_ITEM_BAD, "%zu of %zu bytes", len,
-                         out.len);
+            struct share share = {last_intact(written, len), 0, shares};
+            cr_expect_eq(read_share(&file, share, NULL, &f), RDB_ITEM_BAD, "%zu of %zu bytes", len, out.len);
             cr_expect_neq(f.why[0], '\0');
             rdb_file_close(&f);
         }
@@ -134,19 +161,19 @@ Test(rdb_file_reader, a_truncated_file_is_rejected) {
 }
 
 Test(rdb_file_reader, a_changed_byte_is_noticed) {
-    struct digest digests[12];
+    struct written_entry written[FEW_ENTRIES];
     struct rng rng;
     struct buf out;
     rng_init(&rng, 8);
     buf_init(&out);
-    make_file(&rng, COUNT_OF(digests), &out, digests);
+    make_file(&rng, FEW_ENTRIES, &out, written);
     struct bytes file = buf_bytes(&out);
     size_t step = test_rounds(1) > 1 ? 1 : 8; /* every bit, or one per byte */
     for (size_t at = 0; at < out.len; at += test_stride())
         for (size_t bit = at % step; bit < 8; bit += step) {
             struct rdb_file_reader f;
             out.ptr[at] = (char)(out.ptr[at] ^ 1 << bit);
-            enum rdb_item item = read_share(&file, 0, 1, NULL, &f);
+            enum rdb_item item = read_share(&file, (struct share){last_intact(written, at), 0, 1}, NULL, &f);
             cr_expect(item == RDB_ITEM_BAD ||
                           !rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed) ||
                           (at >= RDB_FILE_MAGIC_BYTES - 1 && f.version < 5),
@@ -159,7 +186,8 @@ Test(rdb_file_reader, a_changed_byte_is_noticed) {
 
 static void expect_refused(struct bytes file, const char *why) {
     struct rdb_file_reader f;
-    cr_expect_eq(read_share(&file, 0, 1, NULL, &f), RDB_ITEM_BAD);
+    struct share all = {.count = 1};
+    cr_expect_eq(read_share(&file, all, NULL, &f), RDB_ITEM_BAD);
     cr_expect_not_null(strstr(f.why, why), "\"%s\" should tell: %s", f.why, why);
     rdb_file_close(&f);
 }

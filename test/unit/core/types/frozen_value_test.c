@@ -248,11 +248,11 @@ Test(frozen_value, a_rollback_restores_the_structure) {
             for (size_t f = 0; kind->fill[f] != NULL; f++)
                 command(&r, kind->fill[f]);
             if (i % 1000 == 300)
-                attempt(&r, kind, ~0u, r.size / 2, false);
+                attempt(&r, kind, ~0u, test_rounds(r.size / 2), false);
         }
         attempt(&r, kind, ~0u, r.size / 2, true);
         for (unsigned i = 0; kind->changes[i] != NULL; i++)
-            attempt(&r, kind, 1u << i, r.size / 8, false);
+            attempt(&r, kind, 1u << i, test_rounds(r.size / 8), false);
         harness_deinit(&r.h);
     }
 }

@@ -39,7 +39,7 @@ static struct bytes value_of(const struct model_row *row) {
 
 static struct model_row *model_find(struct model *model, struct bytes field) {
     for (size_t i = 0; i < model->count; i++)
-        if (bytes_equal(field_of(&model->rows[i]), field))
+        if (model->rows[i].field_len == field.len && memcmp(model->rows[i].field, field.ptr, field.len) == 0)
             return &model->rows[i];
     return NULL;
 }
@@ -274,7 +274,8 @@ static void record_sample(void *ctx, const struct hash_item *item) {
 
 /* Asserts a uniform distribution, within five standard deviations. */
 static void expect_fair(size_t fields_max, size_t wanted, bool is_distinct) {
-    enum { FIELDS = 30, ROUNDS = 6000 };
+    enum { FIELDS = 30 };
+    const unsigned rounds = test_rounds(6000);
     struct hash_limits limits = {.fields_max = fields_max, .string_bytes_max = 64, .seed = 5};
     struct entry *e = hash_new_entry(BYTES_LIT("h"));
     struct drawn drawn = {{0}};
@@ -285,7 +286,7 @@ static void expect_fair(size_t fields_max, size_t wanted, bool is_distinct) {
         struct bytes field = bytes_of(text, (size_t)snprintf(text, sizeof text, "f%d", i));
         cr_assert_eq(hash_put(e, &limits, field, BYTES_LIT("v"), HASH_NO_EXPIRE), HASH_ADDED);
     }
-    for (int i = 0; i < ROUNDS; i++) {
+    for (unsigned i = 0; i < rounds; i++) {
         struct hash_visitor visitor = {record_sample, &drawn};
         if (is_distinct)
             hash_sample_distinct(e, wanted, &rng, visitor);
@@ -293,7 +294,7 @@ static void expect_fair(size_t fields_max, size_t wanted, bool is_distinct) {
             hash_sample(e, wanted, &rng, visitor);
     }
     double p = (double)wanted / FIELDS;
-    double mean = ROUNDS * p;
+    double mean = rounds * p;
     for (int i = 0; i < FIELDS; i++)
         cr_assert_lt(fabs(drawn.times[i] - mean), 5 * sqrt(mean), "field %d: %u times, %f wanted", i,
                      drawn.times[i], mean);

@@ -23,7 +23,8 @@ static struct set_rules small_rules(void) {
 
 static size_t model_find(const struct model *model, struct bytes text) {
     size_t i = 0;
-    while (i < model->count && !bytes_equal(bytes_of(model->texts[i], model->lens[i]), text))
+    while (i < model->count &&
+           (model->lens[i] != text.len || memcmp(model->texts[i], text.ptr, text.len) != 0))
         i++;
     return i;
 }

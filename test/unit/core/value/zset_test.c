@@ -38,9 +38,12 @@ static size_t model_rank(const struct model *t, unsigned n) {
     char other[16];
     name_of(n, mine);
     for (unsigned i = 0; i < NAMES; i++) {
+        if (!t->is_found[i] || t->score[i] != t->score[n]) {
+            rank += t->is_found[i] && t->score[i] < t->score[n];
+            continue;
+        }
         name_of(i, other);
-        rank += t->is_found[i] &&
-                (t->score[i] < t->score[n] || (t->score[i] == t->score[n] && strcmp(other, mine) < 0));
+        rank += strcmp(other, mine) < 0;
     }
     return rank;
 }

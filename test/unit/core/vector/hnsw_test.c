@@ -1,6 +1,8 @@
 /* The graph against exact searches, through insertions and removals. */
+#include "core/base/min_max.h"
 #include "core/base/rng.h"
 #include "core/vector/hnsw_update.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 
@@ -14,6 +16,11 @@ struct fixture {
     unsigned twin_percent; /* of the vectors are one and the same */
     int64_t longest_step;
 };
+
+/* A short run uses smaller graphs. A long run does not use larger ones, because their recall would be lower. */
+static unsigned scaled(unsigned count) {
+    return MIN_OF(count, test_rounds(count));
+}
 
 static struct fixture fixture_of(enum vector_kind kind, unsigned clusters, double spread) {
     struct fixture f = {.clusters = clusters, .spread = spread};
@@ -110,12 +117,12 @@ Test(hnsw, recall_stays_high_through_removals_and_updates_in_short_steps) {
     struct fixture fixtures[] = {fixture_of(VECTOR_INT8, 1, 100), fixture_of(VECTOR_FLOATS, 15, 0.2),
                                  fixture_of(VECTOR_SIGNS, 4, 2)};
     for (struct fixture *f = fixtures; f < fixtures + COUNT_OF(fixtures); f++) {
-        add(f, 1500);
+        add(f, scaled(1500));
         expect_recall(f, "new");
-        change(f, 700, true);
-        change(f, 400, false);
+        change(f, scaled(700), true);
+        change(f, scaled(400), false);
         expect_recall(f, "changed");
-        change(f, 600, true);
+        change(f, scaled(600), true);
         expect_recall(f, "mostly removed");
         cr_expect_lt(f->longest_step, 5 * STEP_WORK);
         change(f, f->graph.count, true);
@@ -185,11 +192,11 @@ Test(hnsw, equal_vectors_hide_neither_others_nor_each_other) {
     for (enum vector_kind kind = VECTOR_FLOATS; kind <= VECTOR_INT8; kind++) {
         struct fixture f = fixture_of(kind, 1, 100);
         f.twin_percent = 50;
-        add(&f, 1500);
+        add(&f, scaled(1500));
         hnsw_check(&f.graph);
         expect_twins_and_others(&f, "new");
-        change(&f, 600, true);
-        change(&f, 400, false);
+        change(&f, scaled(600), true);
+        change(&f, scaled(400), false);
         expect_twins_and_others(&f, "changed");
         cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
     }

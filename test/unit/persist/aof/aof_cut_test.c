@@ -3,6 +3,7 @@
 
 #include "core/base/rng.h"
 #include "test/unit/persist/aof/segment_fixture.h"
+#include "test/unit/seed.h"
 
 enum { SHARDS = 3, EVENTS_MAX = 14, FRAMES_MAX = EVENTS_MAX + 1 };
 
@@ -153,7 +154,7 @@ static enum err cut_files(const struct fixture *fixture, unsigned count, struct 
 Test(aof_cut, is_the_greatest_consistent_cut, .timeout = 120) {
     struct rng rng;
     struct fixture fixture = fixture_new();
-    for (uint64_t seed = 1; seed <= 3000; seed++) {
+    for (uint64_t seed = 1; seed <= test_rounds(3000); seed++) {
         struct aof_cut_tail tails[SHARDS];
         size_t end[SHARDS][FRAMES_MAX + 1];
         unsigned best[SHARDS], bad;

@@ -165,6 +165,8 @@ static enum err load(struct host *host) {
 Test(rdb_load, a_huge_value_loads_in_steps_below_one_percent_and_can_be_canceled) {
     static const enum rdb_type types[] = {RDB_STRING, RDB_SET, RDB_HASH, RDB_ZSET_2};
     for (size_t i = 0; i < 2 * COUNT_OF(types); i++) {
+        if (test_rounds(2) == 1 && i % 2 == i / 2 % 2) /* a short run loads each type on only one thread */
+            continue;
         struct host host = {.file = file_of_one_value(types[i / 2], i % 2 ? "a" : "b"),
                             .cancel_at = UINT64_MAX};
         uint64_t percent = host.file.len / 100;
@@ -244,10 +246,11 @@ Test(rdb_load, a_wrong_index_changes_nothing_but_the_speed) {
         .file = file_with_index(0, &small_bytes), .cancel_at = UINT64_MAX, .is_stream = true};
     cr_assert_eq(load(&plain), ERR_OK);
     cr_assert(plain.result.block_count == 0 && plain.result.is_checksum_valid);
-    for (int64_t shift = -(int64_t)small_bytes; shift <= (int64_t)small_bytes; shift++) {
-        struct host host = {.file = file_with_index(shift, &small_bytes),
-                            .cancel_at = UINT64_MAX,
-                            .is_check = shift % 5 == 1};
+    int64_t steps = (int64_t)(small_bytes / test_stride());
+    for (int64_t step = -steps; step <= steps; step++) {
+        int64_t shift = step * test_stride();
+        struct host host = {
+            .file = file_with_index(shift, &small_bytes), .cancel_at = UINT64_MAX, .is_check = step % 5 == 1};
         cr_assert_eq(load(&host), ERR_OK, "shift %d: %s", (int)shift, host.result.why);
         cr_assert(host.is_check || (host.contents == plain.contents && host.result.keys == plain.result.keys),
                   "shift %d", (int)shift);
@@ -258,7 +261,7 @@ Test(rdb_load, a_wrong_index_changes_nothing_but_the_speed) {
         second_attempts += host.result.is_second_attempt;
         buf_deinit(&host.file);
     }
-    cr_assert_gt(second_attempts, small_bytes);
+    cr_assert_gt(second_attempts, steps);
     buf_deinit(&plain.file);
 }
 

@@ -6,12 +6,13 @@
 #include "core/base/mem.h"
 #include "core/rdb/rdb_file_reader.h"
 #include "test/unit/core/rdb/rdb_samples.h"
+#include "test/unit/seed.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-enum { ENTRIES = 1500, LARGE_EVERY = 250 };
+enum { ENTRIES = 1500, LARGE_EVERY = 251 }; /* odd, so that the writers get large values in turn */
 
 struct fixture {
     struct rng rng;
@@ -136,8 +137,9 @@ Test(snapshot_writer, writers_share_a_file) {
                                                                                     .has_checksum = true});
     for (size_t i = 0; i < ENTRIES; i++) {
         char key[16];
+        bool is_large = i % LARGE_EVERY == 0 && i / LARGE_EVERY <= test_rounds(5);
         struct entry *e =
-            i % LARGE_EVERY ? samples[i % COUNT_OF(samples)].make(&fixture.rng) : make_large(&fixture.rng);
+            is_large ? make_large(&fixture.rng) : samples[i % COUNT_OF(samples)].make(&fixture.rng);
         fixture.entries[i] = entry_rekey(e, bytes_of(key, (size_t)snprintf(key, sizeof key, "%zu", i)));
     }
     for (size_t i = 0; i < ENTRIES; i++)

@@ -14,6 +14,7 @@
 #include "shards/server/shard_lifecycle.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/txn_lend.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -275,6 +276,6 @@ static void run_model(int shards, uint64_t seed) {
 Test(wait_queue, serving_order_matches_the_reference_model) {
     static const int shard_counts[] = {1, 2, 5};
     for (size_t i = 0; i < COUNT_OF(shard_counts); i++)
-        for (uint64_t seed = 1; seed <= 3; seed++)
+        for (uint64_t seed = 1; seed <= test_rounds(3); seed++)
             run_model(shard_counts[i], seed);
 }

@@ -2,6 +2,7 @@
 #include "core/base/rng.h"
 #include "core/types/timeseries/ts_excerpt.h"
 #include "core/types/timeseries/ts_merge.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <math.h>
@@ -61,7 +62,7 @@ static void assert_same_rows(const struct ts_query *q, const struct ts_series *s
 
 Test(ts_excerpt, random_queries_give_the_rows_of_the_series) {
     rng_init(&rng, 1);
-    for (int round = 0; round < 150; round++) {
+    for (unsigned round = 0; round < test_rounds(150); round++) {
         struct entry *e = new_series(below(4) ? 48 : 4096, below(3) ? 0 : below(1000));
         int64_t time = 0, nan_share = below(8), times[100];
         for (int64_t left = below(400); left > 0; left--, time += 1 + (below(20) ? below(4) : below(60)))

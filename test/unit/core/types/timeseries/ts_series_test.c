@@ -2,6 +2,7 @@
 #include "core/base/rng.h"
 #include "core/types/timeseries/ts_scan.h"
 #include "core/types/timeseries/ts_value.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <math.h>
@@ -92,7 +93,8 @@ Test(ts_series, a_late_sample_cannot_grow_a_chunk_beyond_its_limit) {
         ts_series_new(BYTES_LIT("k"), &(struct ts_options){.chunk_size = TS_CHUNK_SIZE_MAX}, NULL);
     struct ts_series *series = entry_object(e);
     int64_t time = 0;
-    for (int64_t count = HALF; count <= 2 * HALF; count += HALF) {
+    const int64_t count_max = test_rounds(2) > 1 ? 2 * HALF : HALF;
+    for (int64_t count = HALF; count <= count_max; count += HALF) {
         int64_t begin = time;
         for (; time < begin + 2 * count; time++)
             ts_series_put(series, (struct ts_sample){time, time > begin + count && time % 2 ? 1.5 : 1});
