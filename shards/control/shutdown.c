@@ -5,7 +5,7 @@
  *
  *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
- *   drain_tick     also waits while the AOF is being replaced, and checks that its files are still in `dir`
+ *   drain_tick     also waits while the AOF is being replaced or rewritten, and checks that its files are still in `dir`
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
  *
  * For example, SIGTERM reaches a primary that has `save 3600 1` and a replica that lags by 2 s. Writes pause, 2 s later
@@ -16,6 +16,9 @@
  * the initial AOF is complete, a restart would lose the data, so only FORCE shuts down then. If the AOF is incomplete
  * because of a full sync, or because its files have been moved or deleted (dir_watch.h), the shutdown waits instead of
  * failing.
+ *
+ * An AOF records no reads, so only its base tells allkeys-auto which keys are hot. Under that policy, a shutdown
+ * therefore rewrites the AOF first. It goes on if that rewrite fails, because the old files still hold all data.
  *
  * While a script is busy, the behavior follows Redis. SHUTDOWN without NOSAVE is refused. A signal waits for the script
  * to end, while clients get -BUSY and can kill it.
@@ -30,6 +33,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
+#include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/scripts.h"
@@ -234,7 +238,20 @@ static void drain_join(struct server *server, const struct stop *stop) {
     **last = *stop;
 }
 
+/* True if the AOF should be rewritten to keep the hot keys, and neither `stop` nor a later request is urgent. */
+static bool wants_rewrite(const struct server *server, const struct stop *stop) {
+    for (; stop != NULL; stop = stop->next)
+        if (stop->options & (CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_NOW | CONFIG_SHUTDOWN_FORCE))
+            return false;
+    return server->shards[0]->engine.evict.policy == EVICT_ALLKEYS_AUTO &&
+           config_memory(server->config)->maxmemory != 0 && config_aof(server->config)->appendonly &&
+           has_data_set(server) && aof_rewrite_is_aof_loadable(server) && rdb_save_can_stop(server) &&
+           !atomic_load(&server->is_stopping);
+}
+
 static bool must_wait_for_aof(const struct server *server, const struct stop *stop) {
+    if (wants_rewrite(server, stop) && (server->rewrite->run != NULL || server->rewrite->is_starting))
+        return true;
     return !(stop->options & CONFIG_SHUTDOWN_FORCE) && has_data_set(server) &&
            !atomic_load(&server->is_stopping) && aof_toggle_is_replacing(server);
 }
@@ -270,7 +287,15 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
                    "Not shutting down, because SAFE was given and this node owns slots. Run CLUSTER FAILOVER "
                    "on one of its replicas first.");
         stop_refuse(shard, stop);
-    } else if (may_wait && shutdown->draining != NULL && shutdown->draining->has_paused_writes) {
+        return;
+    }
+    if (shutdown->draining == NULL && wants_rewrite(server, stop)) {
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
+                   "Rewriting the AOF, so that allkeys-auto knows its hot keys after the restart. "
+                   "SHUTDOWN NOW skips this.");
+        (void)aof_rewrite_request(shard); /* a rewrite that is already running serves as well */
+    }
+    if (may_wait && shutdown->draining != NULL && shutdown->draining->has_paused_writes) {
         drain_join(shard->server, stop);
     } else if (may_wait && shutdown->draining == NULL && replication_begin_drain(shard)) {
         stop->has_paused_writes = true;

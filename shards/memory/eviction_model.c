@@ -13,6 +13,7 @@
 #include "shards/memory/eviction_model.h"
 
 #include "core/config/sections/memory.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/runtime/server.h"
@@ -21,6 +22,7 @@ enum {
     MODEL_FRACTION_BITS = 24, /* the shared clock is a fixed-point number of ticks */
     MODEL_EXPOSE_TICKS = 2,   /* between two samplings of a shard's keys */
     MODEL_RANK_TICKS = 16,    /* between two computations of a shard's scores */
+    MODEL_RESTART_TICKS = 4,  /* the age of a replayed key; enough for its next access to count as a use */
     MODEL_CAPACITY_BYTES_MIN = 256 * 1024,
 };
 
@@ -66,7 +68,7 @@ ATTR_NOINLINE static void model_rank(struct shard *shard, uint32_t clock) {
 void eviction_model_update(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
     if (shard->engine.evict.policy != EVICT_ALLKEYS_AUTO ||
-        config_memory(shard->engine.config)->maxmemory == 0)
+        config_memory(shard->engine.config)->maxmemory == 0 || gate_is_loading(shard->server))
         return;
     uint32_t clock = shard->engine.evict.model_clock = model_advance_clock(shard);
     if (clock - eviction->exposed_clock < MODEL_EXPOSE_TICKS)
@@ -76,6 +78,18 @@ void eviction_model_update(struct shard *shard) {
     eviction->exposed_clock = clock;
     if (clock - eviction->ranked_clock >= MODEL_RANK_TICKS)
         model_rank(shard, clock);
+}
+
+void eviction_model_end_replay(struct shard *shard) {
+    struct evict_rules *rules = &shard->engine.evict;
+    if (rules->policy != EVICT_ALLKEYS_AUTO)
+        return;
+    rules->model->counts = (struct hit_counts){0};
+    rules->model->created_bytes = 0;
+    rules->model_clock += MODEL_RESTART_TICKS;
+    if (shard->index == 0)
+        atomic_fetch_add_explicit(&shard->server->eviction->model_clock,
+                                  (uint64_t)MODEL_RESTART_TICKS << MODEL_FRACTION_BITS, memory_order_relaxed);
 }
 
 void eviction_model_size_ghosts(struct shard *shard, bool may_create) {

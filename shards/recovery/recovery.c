@@ -49,6 +49,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/gate/gate.h"
+#include "shards/memory/eviction_model.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
 #include "shards/recovery/reload.h"
@@ -416,12 +417,14 @@ static void recovery_add_generation(struct recovery *r) {
         m->end_bytes = r->segments[k].tail.end;
         m->end_frames = r->segments[k].tail.seq;
     }
-    logger_log(&r->server->logger, LOGLEVEL_NOTICE,
-               "The AOF was written by %u shard%s, and this server has %u: new writes go to new segments "
-               "(key placement %s, "
-               "was %s)",
-               r->segment_count, num_plural(r->segment_count), r->threads,
-               placement_name(r->server->placement.kind), placement_name(r->generation->placement.kind));
+    if (r->segment_count != r->threads)
+        logger_log(&r->server->logger, LOGLEVEL_NOTICE,
+                   "The AOF was written by %u shard%s, and this server has %u. Its keys have been "
+                   "redistributed, and new writes go to new segments",
+                   r->segment_count, num_plural(r->segment_count), r->threads);
+    if (r->server->placement.kind != r->generation->placement.kind)
+        logger_log(&r->server->logger, LOGLEVEL_NOTICE, "The key placement has changed from '%s' to '%s'",
+                   placement_name(r->generation->placement.kind), placement_name(r->server->placement.kind));
     if (strcmp(r->server->placement.prefixes, r->generation->placement.prefixes) != 0)
         logger_log(&r->server->logger, LOGLEVEL_NOTICE,
                    "Keys are now placed by the prefixes '%s' instead of '%s'", r->server->placement.prefixes,
@@ -611,8 +614,10 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
     if (r->step == STEP_RDB_VERIFY || r->step == STEP_RESHARD_PUT)
         for (unsigned k = thread; k < r->engine_count; k += r->threads)
             search_persist_load(r->engines[k], buf_bytes(&r->indexes));
-    if (r->step == STEP_OPEN)
+    if (r->step == STEP_OPEN) {
+        eviction_model_end_replay(shard);
         recovery_open_aof(r, shard);
+    }
     if (r->step == STEP_ABORT)
         recovery_abort(r, shard);
 }

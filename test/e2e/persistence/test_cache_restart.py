@@ -14,6 +14,9 @@ AUTO = {"maxmemory": "16mb", "maxmemory-policy": "allkeys-auto", "maxmemory-samp
 KEYS, VALUE = 10800, bytes(900)
 HEAD_BYTES = 128 << 10  # the server reads the beginning of its AOF files again, to see that they are still there
 HOT = [f"old{i}" for i in range(0, KEYS, 6)]
+SMALL_AUTO = AUTO | {"maxmemory": "8mb"}
+SMALL_KEYS = 8000  # a little more than fit
+FEW_HOT = [f"hot{i}" for i in range(200)]
 
 
 def write(client, prefix, count):
@@ -50,6 +53,95 @@ def test_allkeys_auto_keeps_its_hot_keys(new_server, shards, way):
     assert set(client.pipeline(*(("OBJECT", "FREQ", key) for key in HOT))) == {1}
     write(client, "new", 9000)
     assert int(info(client, "evicted_keys")) > 2000 and client("EXISTS", *HOT) >= 0.99 * len(HOT)
+
+
+def serve_traffic(client, prefix, count):
+    """Writes keys that nobody reads, and reads FEW_HOT after every 500 of them."""
+    for batch in range(count // 500):
+        write(client, f"{prefix}{batch}:", 500)
+        client("MGET", *FEW_HOT)
+
+
+def full_cache(new_server, shards, **args):
+    server = new_server(shards=shards, args=SMALL_AUTO | {"appendonly": "yes"} | args)
+    client = server.client()
+    write(client, "hot", len(FEW_HOT))
+    serve_traffic(client, "cold", SMALL_KEYS * 3 // 2)
+    return server, client
+
+
+def hot_keys_after_flood(client):
+    write(client, "new", SMALL_KEYS * 5 // 4)
+    return client("EXISTS", *FEW_HOT) / len(FEW_HOT)
+
+
+@pytest.mark.parametrize("shards, save", [(1, ""), (4, [3600, 1])])
+def test_a_planned_restart_with_the_aof_keeps_the_hot_keys(new_server, shards, save):
+    server, _ = full_cache(new_server, shards, save=save)
+    assert server.terminate() == 0
+    assert hot_keys_after_flood(server.start().client()) >= 0.95
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_crash_keeps_the_keys_that_were_hot_at_the_last_rewrite(new_server, shards):
+    """The AOF ends with the evictions of the keys of its base, which must not count as hits."""
+    server, client = full_cache(new_server, shards)
+    client("BGREWRITEAOF")
+    wait_until(lambda: info(client, "aof_rewrite_in_progress") == "0")
+    serve_traffic(client, "later", SMALL_KEYS * 3 // 2)
+    server.kill()
+    assert hot_keys_after_flood(server.start().client()) >= 0.95
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_keys_that_are_read_after_a_crash_are_hot_again(new_server, shards):
+    server, _ = full_cache(new_server, shards)
+    server.kill()
+    client = server.start().client()
+    assert None not in client("MGET", *FEW_HOT)
+    assert set(client.pipeline(*(("OBJECT", "FREQ", key) for key in FEW_HOT))) == {1}
+    serve_traffic(client, "later", 2000)
+    assert hot_keys_after_flood(client) >= 0.95
+
+
+def test_a_promoted_replica_has_not_learned_from_evictions(new_server):
+    server, client = full_cache(new_server, 2, appendonly="no")
+    replica = start_replica(new_server, server, program_under_test(), SMALL_AUTO)
+    serve_traffic(client, "later", SMALL_KEYS)
+    wait_for_replicas(client)
+    assert replica.do("REPLICAOF NO ONE") == "OK"
+    assert hot_keys_after_flood(replica) >= 0.95
+
+
+@pytest.mark.parametrize("option, policy, rewrites", [("", "allkeys-auto", True), ("NOW", "allkeys-auto", False), ("NOSAVE", "allkeys-auto", False),
+                                                      ("", "allkeys-lru", False)])
+def test_which_shutdowns_rewrite_the_aof(new_server, option, policy, rewrites):
+    server = new_server(shards=2, args=AUTO | {"appendonly": "yes", "maxmemory-policy": policy})
+    client = server.client()
+    assert client("SET", "k", "v") == "OK"
+    client.send("SHUTDOWN", *option.split())
+    assert server.wait_for_exit() == 0
+    assert bool(list(server.data_dir.glob("appendonlydir/*.rdb"))) == rewrites
+    assert server.start().client()("GET", "k") == b"v"
+
+
+def test_an_urgent_shutdown_does_not_wait_for_the_rewrite(new_server):
+    server = new_server(shards=2, args=AUTO | {"appendonly": "yes", "rdb-key-save-delay": 1000000})
+    client = server.client()
+    write(client, "key", 1000)
+    server.process.terminate()
+    wait_until(lambda: info(client, "aof_rewrite_in_progress") == "1")
+    assert client("SET", "last", 1) == "OK"
+    client.send("SHUTDOWN", "NOW")
+    assert server.wait_for_exit() == 0
+    assert server.start().client()("DBSIZE") == 1001
+
+
+def test_a_primary_with_a_replica_rewrites_the_aof_before_it_stops(new_server):
+    server = new_server(shards=2, args=AUTO | {"appendonly": "yes"})
+    start_replica(new_server, server, program_under_test(), AUTO)
+    write(server.client(), "key", 100)
+    assert server.terminate() == 0 and list(server.data_dir.glob("appendonlydir/*.rdb"))
 
 
 @pytest.mark.parametrize("policy, command", [("allkeys-lfu", "FREQ"), ("allkeys-lru", "IDLETIME")])
