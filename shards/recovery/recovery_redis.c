@@ -323,6 +323,25 @@ static enum err redis_complete_base(struct rdb_write_file *file) {
     return e;
 }
 
+/* A snapshot is not called unneeded, because the server's next save replaces that file. */
+static void redis_log_import(struct recovery *r, const char *original) {
+    const struct logger *logger = &r->server->logger;
+    if (r->has_kept_originals)
+        logger_log(logger, LOGLEVEL_NOTICE,
+                   "Imported into %s all that was not skipped. The original, %s, is unchanged",
+                   r->redis->base, original);
+    else if (r->redis->files.kind == REDIS_FILES_SNAPSHOT)
+        logger_log(
+            logger, LOGLEVEL_NOTICE,
+            "Imported all data of the snapshot %s into %s. Later starts load the AOF instead. Snapshots "
+            "are still saved to %s",
+            original, r->redis->base, original);
+    else
+        logger_log(logger, LOGLEVEL_NOTICE,
+                   "Imported all data into %s. The original, %s, is unchanged and no longer needed",
+                   r->redis->base, original);
+}
+
 void recovery__redis_commit(struct recovery *r) {
     struct recovery_redis *redis = r->redis;
     char why[RECOVERY_WHY_MAX] = "";
@@ -343,9 +362,5 @@ void recovery__redis_commit(struct recovery *r) {
     }
     if (dir[0])
         redis_move_files(r, dir);
-    logger_log(&r->server->logger, LOGLEVEL_NOTICE,
-               r->has_kept_originals
-                   ? "Imported into %s all that was not skipped. The original, %s, is unchanged"
-                   : "Imported all data into %s. The original, %s, is unchanged and no longer needed",
-               redis->base, dir[0] ? dir : redis->files.paths[0]);
+    redis_log_import(r, dir[0] ? dir : redis->files.paths[0]);
 }

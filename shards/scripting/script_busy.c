@@ -36,6 +36,7 @@
 #include "shards/request/undo_log.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
+#include "shards/scripting/busy_log.h"
 #include "shards/scripting/scripting.h"
 #include "shards/suspend/busy.h"
 #include "shards/txn/lock_wait.h"
@@ -137,12 +138,7 @@ static void busy_announce_script(struct shard *shard, const struct script_run *r
     busy_announce(shard, run->x,
                   (run->has_written ? BUSY_HAS_WRITTEN : BUSY_MAY_BE_KILLED) |
                       (run->is_function ? BUSY_IS_FUNCTION : 0) | (run->x->is_in_exec ? BUSY_MAY_WRITE : 0));
-    logger_log(
-        &shard->server->logger, LOGLEVEL_WARNING,
-        "Slow script detected: still in execution after %lld milliseconds. You can try killing the script "
-        "using the %s command. Script name is: %.*s.",
-        (long long)elapsed_ms, run->is_function ? "FUNCTION KILL" : "SCRIPT KILL", (int)run->name.len,
-        run->name.ptr);
+    busy_log_script(shard, run, elapsed_ms);
 }
 
 /* Sets the state of a busy command, unless it has been killed. */
@@ -160,10 +156,7 @@ static void busy_announce_command(struct shard *shard, const struct exec *x, enu
     /* A nested command does not know the rest of its transaction. */
     bool may_write = x->is_in_exec || request_may_write(r);
     busy_announce(shard, x, state | BUSY_IS_COMMAND | (may_write ? BUSY_MAY_WRITE : 0));
-    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "Slow command detected: still in execution after %lld milliseconds. You can try killing it "
-               "using the SCRIPT KILL command. Command name is: %s.",
-               (long long)elapsed_ms, x->is_in_exec ? "exec" : x->command->fullname);
+    busy_log_command(shard, x, state == BUSY_MAY_BE_KILLED, elapsed_ms);
 }
 
 struct yield_timer {
@@ -364,7 +357,7 @@ static bool busy_kill(struct shard *shard, uint_fast64_t word) {
 
 void script_busy_kill(struct server *server, bool is_function, struct resp_out *out) {
     uint64_t other_kind = 0;
-    bool has_written = false;
+    uint64_t unkillable = 0;
     bool is_killed = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
         uint_fast64_t word = atomic_load_explicit(&server->shards[i]->busy->word, memory_order_acquire);
@@ -375,12 +368,12 @@ void script_busy_kill(struct server *server, bool is_function, struct resp_out *
         else if (busy_kill(server->shards[i], word))
             is_killed = true;
         else
-            has_written = true;
+            unkillable = word;
     }
     if (is_killed)
         resp_ok(out);
-    else if (has_written)
-        resp_err(out, REPLY_ERR_UNKILLABLE);
+    else if (unkillable != 0)
+        resp_err(out, unkillable & BUSY_IS_COMMAND ? REPLY_ERR_UNKILLABLE_COMMAND : REPLY_ERR_UNKILLABLE);
     else if (other_kind != 0)
         resp_err(out, busy_word_error(other_kind));
     else

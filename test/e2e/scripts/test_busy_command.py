@@ -342,6 +342,41 @@ def test_a_transaction_with_only_writes_left_is_unkillable(new_server, shards, c
     assert kill_transaction(runner, other, commands) == {"UNKILLABLE"}
 
 
+def test_an_unkillable_transaction_is_not_called_a_script(new_server):
+    server, runner, other = start(new_server, 1)
+    send_transaction(runner, "SET a 1", LONG_WRITE)
+    await_busy(other)
+    reply = other("SCRIPT", "KILL")
+    assert reply.code == "UNKILLABLE" and "transaction" in reply and "script" not in reply
+    assert "cannot be killed: wait for it" in server.log() and "SCRIPT KILL" not in server.log()
+    other.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
+
+
+@pytest.mark.parametrize("work", [[("EVAL", "while true do end", 1, key)] for key in "abcd"] + [[LONG_READ], ["MULTI", "DBSIZE", LONG_READ, ("EXEC",)]],
+                         ids=[*"abcd", "command", "global"])
+def test_the_log_names_the_client(new_server, work):
+    """The scripts run on different shards, so at most one runs on the shard of its connection."""
+    server, runner, other = start(new_server, 4)
+    user = 'bo"b\x1b'
+    assert runner.pipeline(("ACL", "SETUSER", user, "on", ">pw", "~*", "+@all"), ("AUTH", user, "pw"), "CLIENT SETNAME job") == ["OK"] * 3
+    client = "id={} addr={}:{}".format(runner("CLIENT", "ID"), *runner.sock.getsockname())
+    runner.pipeline(*work[:-1])
+    runner.send(*work[-1])
+    wait_until(lambda: f'is: {client} name="job" user="bo\\"b\\x1b"' in server.log())
+    assert f". Client: {client}\n" in server.log()
+    assert other("SCRIPT", "KILL") == "OK"
+
+
+def test_the_log_can_hide_the_name_and_user_of_the_client(new_server):
+    server, runner, other = start(new_server, 1, **{"hide-user-data-from-log": "yes"})
+    assert runner.do("CLIENT SETNAME secret") == "OK"
+    runner.send(*LONG_READ)
+    await_busy(other)
+    assert other("SCRIPT", "KILL") == "OK" and runner.reply() == KILLED
+    assert "Client: id=" in server.log() and "secret" not in server.log()
+
+
 def test_a_transaction_can_be_killed_during_a_write_if_a_read_follows(new_server):
     _, runner, other = start(new_server, 1, **{"busy-reply-threshold": "1"})
     assert kill_transaction(runner, other, [SLOW_WRITE, "ZCARD z"]) == {"OK"}
