@@ -5,7 +5,7 @@
  *
  *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
- *   drain_tick     also waits while the AOF is being replaced or rewritten, and checks that its files are still in `dir`
+ *   drain_tick     also waits while the AOF is replaced or rewritten, and checks that its files are still in `dir`
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
  *
  * For example, SIGTERM reaches a primary that has `save 3600 1` and a replica that lags by 2 s. Writes pause, 2 s later
