@@ -34,7 +34,7 @@ static int usage(void) {
 static bool run_one(const struct workload *workload, const struct workload_options *options, bool has_noise) {
     struct workload_result result = has_noise && workload->noise != WORKLOAD_NO_NOISE
                                         ? workload_admin_beside(workload, options, stdout)
-                                        : workload->run(options, stdout);
+                                        : workload_run(workload, options, stdout);
     printf("%s  %s: %ld commands in %ld rounds, seed %llu\n", result.is_valid ? "sound " : "BROKEN",
            workload->name, result.commands, result.rounds, (unsigned long long)options->seed);
     fflush(stdout);

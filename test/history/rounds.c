@@ -48,8 +48,7 @@ static void run_part(struct wire *wire, void *context) {
 static void run_thread(struct coordinator *coordinator, int index) {
     struct rounds *rounds = coordinator->rounds;
     struct wire wire;
-    bool is_on_replica = rounds->options->replica_port != 0 && index % 4 == 1;
-    wire_open(&wire, is_on_replica ? rounds->options->replica_port : rounds->options->port);
+    wire_open(&wire, rounds->options->port);
     uint64_t random = rounds->options->seed * 1000 + (uint64_t)index;
     int first = 1 + index * coordinator->per_thread;
     struct part part = {coordinator, &random, first};
@@ -58,7 +57,7 @@ static void run_thread(struct coordinator *coordinator, int index) {
         if (coordinator->is_over)
             break;
         for (int i = 0; i < coordinator->per_thread; i++)
-            rounds->txns[first + i] = (struct txn){.conn = index + 1, .is_on_replica = is_on_replica};
+            rounds->txns[first + i] = (struct txn){.conn = index + 1};
         if (!workload_try(rounds->options, &wire, run_part, &part))
             atomic_store(&coordinator->has_crash, true);
         pthread_barrier_wait(&coordinator->end);
@@ -89,8 +88,6 @@ static void coordinate(struct coordinator *coordinator) {
     int64_t until = wire_now_ns() + (int64_t)(rounds->options->seconds * 1e9);
     wire_open(&wire, rounds->options->port);
     wire_call(&wire, "FLUSHALL");
-    if (rounds->options->replica_port != 0)
-        wire_call(&wire, "WAIT 1 0");
     crash_begin(rounds->options, &wire);
     while (result->is_valid && (wire_now_ns() < until || result->rounds == 0)) {
         rounds->number = result->rounds++;

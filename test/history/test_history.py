@@ -8,7 +8,7 @@ from support.server import REDIS
 from support.wait import wait_for_info
 
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
-         "ring", "exclusive", "whole", "queues", "queue-order", "messages")
+         "ring", "lock", "whole", "queues", "queue-order", "messages")
 ADMIN_LOADS = ("admin-registers", "admin-sequence", "admin-fences", "admin-census", "admin-saves")
 ADMIN_ARGS = {"enable-debug-command": "yes"}
 INJECTED = {1: "no stamps", 2: "stamps numbered too early", 3: "keys unlocked too early", 4: "local commands overtake",
@@ -36,9 +36,10 @@ def test_histories_are_consistent(history_program, server, load, long, tiered, s
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
-def test_keys_that_expire_together_are_seen_together(history_program, server, long, tiered, seed):
-    """Each shard has its own clock. Not run against the reference Redis, which lacks MSETEX."""
-    result = run_load(history_program, server, "expiring", tiered(0.3, 1.2) * long, seed)
+@pytest.mark.parametrize("load", ["expiring", "registers-types"])
+def test_histories_of_newer_commands_are_consistent(history_program, server, load, long, tiered, seed):
+    """Not run against the reference Redis, which lacks MSETEX, JSON and sketches."""
+    result = run_load(history_program, server, load, tiered(0.3, 1.2) * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 

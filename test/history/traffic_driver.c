@@ -7,20 +7,47 @@
 #include "test/workloads/traffic.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { PIPELINES = 40, NOISE_CLIENTS = 2, NOISE_PIPELINES = 10, IDLE_US = 200, READ_BYTES = 16384 };
+enum { NOISE_CLIENTS = 2, NOISE_PIPELINES = 10, IDLE_US = 200, READ_BYTES = 16384, SAMPLE_NS = 10000000 };
+
+/* A copy of round->known, from which the durable state at a crash is chosen. */
+struct sample {
+    int64_t time_ns;
+    long known[TRAFFIC_KEYS];
+};
 
 struct driver {
     struct traffic_round *round;
-    int port;
-    bool expects_crash, has_crashed;
+    bool expects_crash;
     pthread_mutex_t mutex;
     struct wire wires[TRAFFIC_CLIENTS_MAX];
+    struct sample *samples;
+    size_t sample_count;
 };
+
+static void take_sample(struct driver *driver) {
+    int64_t now_ns = wire_now_ns();
+    if (driver->sample_count != 0 && now_ns < driver->samples[driver->sample_count - 1].time_ns + SAMPLE_NS)
+        return;
+    driver->samples = realloc(driver->samples, (driver->sample_count + 1) * sizeof *driver->samples);
+    if (!driver->samples)
+        wire_fail("out of memory");
+    struct sample *sample = &driver->samples[driver->sample_count++];
+    sample->time_ns = now_ns;
+    memcpy(sample->known, driver->round->known, sizeof sample->known);
+}
+
+static void reconnect(struct wire *wire, int port) {
+    wire_close(wire);
+    wire_open(wire, port);
+}
 
 /* Sends the client's output or receives some input. Called with the mutex. */
 static void exchange(struct driver *driver, struct traffic_client *client) {
@@ -35,17 +62,25 @@ static void exchange(struct driver *driver, struct traffic_client *client) {
     pthread_mutex_lock(&driver->mutex);
     if (len > 0 && output.len) {
         traffic_on_sent(client, (size_t)len);
+        if (client->is_leaving) {
+            unsigned delay_us = traffic_pick(client, IDLE_US);
+            traffic_abandon(client);
+            pthread_mutex_unlock(&driver->mutex);
+            usleep(delay_us);
+            reconnect(wire, wire->port);
+            pthread_mutex_lock(&driver->mutex);
+        }
     } else if (len > 0) {
         traffic_on_received(client, input, (size_t)len);
+        if (driver->expects_crash)
+            take_sample(driver);
     } else if (error == EAGAIN) {
         traffic_fail(client, "no reply came");
     } else if (error != EINTR && driver->expects_crash) {
-        driver->has_crashed = true;
         driver->round->phase = TRAFFIC_OVER;
     } else if (error != EINTR) {
         traffic_on_closed(client);
-        wire_close(wire);
-        wire_open(wire, driver->port);
+        reconnect(wire, wire->port);
     }
 }
 
@@ -67,77 +102,84 @@ static void run_client(void *context, int index) {
     pthread_mutex_unlock(&driver->mutex);
 }
 
-/* Runs one more round and adds it to `result`. Returns false if the expected crash has ended it. */
-static bool run_round(const struct traffic_workload *workload, int port, bool expects_crash,
-                      struct traffic_options options, struct workload_result *result) {
-    options.seed = options.seed * 100003 + (uint64_t)result->rounds++;
-    options.has_files = options.is_alone = true;
-    struct driver driver = {.round = traffic_round_new(workload, &options),
-                            .port = port,
-                            .expects_crash = expects_crash,
-                            .mutex = PTHREAD_MUTEX_INITIALIZER};
+/* Runs the setup before the crash may come. */
+static void prepare_crash(struct driver *driver, const struct workload_options *options) {
+    struct traffic_round *round = driver->round;
+    pthread_mutex_lock(&driver->mutex);
+    while (round->phase == TRAFFIC_SETUP)
+        if (traffic_poll(&round->clients[0]))
+            exchange(driver, &round->clients[0]);
+    pthread_mutex_unlock(&driver->mutex);
+    take_sample(driver);
+    crash_begin(options, &driver->wires[0]);
+    driver->expects_crash = true;
+}
+
+/* Waits for the restart, and runs the rest of the round without further requests. */
+static void check_recovery(struct driver *driver, const struct workload_options *options) {
+    struct traffic_round *round = driver->round;
+    int64_t safe_ns = crash_end(options, &driver->wires[0]);
+    struct traffic_crash crash = {.may_lose = safe_ns != INT64_MAX, .keeps_prefix = safe_ns != INT64_MAX};
+    size_t sample = driver->sample_count - 1; /* crash_begin has made the first one durable */
+    while (sample > 0 && driver->samples[sample].time_ns >= safe_ns)
+        sample--;
+    memcpy(crash.durable, crash.may_lose ? driver->samples[sample].known : round->known,
+           sizeof crash.durable);
+    for (unsigned i = 0; i < round->options.clients; i++)
+        round->clients[i].pipelines_left = 0;
+    driver->expects_crash = false;
+    traffic_on_crash(round, &crash);
+    run_client(driver, 0);
+}
+
+/* Runs one more round and adds it to `result`. With options->has_crash, the round lasts until the crash. */
+static void run_round(const struct traffic_workload *workload, const struct workload_options *options,
+                      unsigned pipelines, FILE *why, struct workload_result *result) {
+    struct traffic_options round = {.seed = options->seed * 100003 + (uint64_t)result->rounds++,
+                                    .clients = (unsigned)options->threads,
+                                    .pipelines = options->has_crash ? INT_MAX : pipelines,
+                                    .has_files = true,
+                                    .is_alone = true,
+                                    .expects_crash = options->has_crash,
+                                    .why = why};
+    struct driver driver = {.round = traffic_round_new(workload, &round), .mutex = PTHREAD_MUTEX_INITIALIZER};
     unsigned clients = driver.round->options.clients;
-    for (unsigned i = 0; i < clients; i++)
-        wire_open(&driver.wires[i], port);
+    for (unsigned i = 0; i < clients; i++) {
+        bool is_on_replica = driver.round->clients[i].is_on_replica =
+            options->replica_port != 0 && i % 4 == 1;
+        wire_open(&driver.wires[i], is_on_replica ? options->replica_port : options->port);
+    }
+    if (options->has_crash)
+        prepare_crash(&driver, options);
     workload_run_threads((int)clients, run_client, &driver);
+    if (options->has_crash)
+        check_recovery(&driver, options);
     for (unsigned i = 0; i < clients; i++)
         wire_close(&driver.wires[i]);
     result->is_valid = !driver.round->has_failed;
     result->commands += driver.round->commands;
     traffic_round_free(driver.round);
-    return !driver.has_crashed;
+    free(driver.samples);
 }
 
-static struct workload_result run_rounds(const struct traffic_workload *workload,
-                                         const struct workload_options *options, FILE *why) {
+struct workload_result workload_run(const struct workload *workload, const struct workload_options *options,
+                                    FILE *why) {
+    if (workload->run)
+        return workload->run(options, why);
+    if (options->has_crash && !workload->traffic->may_crash)
+        wire_fail("%s does not support --crash", workload->name);
     struct workload_result result = {.is_valid = true};
-    struct traffic_options round = {
-        .seed = options->seed, .clients = (unsigned)options->threads, .pipelines = PIPELINES, .why = why};
     int64_t until_ns = wire_now_ns() + (int64_t)(options->seconds * 1e9);
     struct wire wire;
-    if (options->has_crash && !workload->may_crash)
-        wire_fail("%s does not support --crash", workload->name);
     wire_open(&wire, options->port);
-    crash_begin(options, &wire);
-    bool is_up;
-    do
-        is_up = run_round(workload, options->port, options->has_crash, round, &result);
-    while (is_up && result.is_valid && wire_now_ns() < until_ns);
-    crash_end(options, &wire);
-    if (!is_up && result.is_valid) {
-        round.pipelines = 0; /* only the final checks */
-        run_round(workload, wire.port, false, round, &result);
-    }
+    do {
+        wire_call(&wire, "FLUSHALL");
+        if (options->replica_port != 0 && result.rounds == 0)
+            wire_call(&wire, "WAIT 1 0"); /* an earlier run may have used the same keys */
+        run_round(workload->traffic, options, workload->pipelines, why, &result);
+    } while (result.is_valid && !options->has_crash && wire_now_ns() < until_ns);
     wire_close(&wire);
     return result;
-}
-
-struct workload_result workload_whole(const struct workload_options *options, FILE *why) {
-    return run_rounds(&traffic_whole, options, why);
-}
-
-struct workload_result workload_expiring(const struct workload_options *options, FILE *why) {
-    return run_rounds(&traffic_expiring, options, why);
-}
-
-struct workload_result workload_admin_registers(const struct workload_options *options, FILE *why) {
-    return run_rounds(&admin_registers, options, why);
-}
-
-struct workload_result workload_admin_sequence(const struct workload_options *options, FILE *why) {
-    return run_rounds(&admin_sequence, options, why);
-}
-
-struct workload_result workload_admin_fences(const struct workload_options *options, FILE *why) {
-    return run_rounds(&admin_fences, options, why);
-}
-
-struct workload_result workload_admin_census(const struct workload_options *options, FILE *why) {
-    return run_rounds(&admin_census, options, why);
-}
-
-struct workload_result workload_admin_saves(const struct workload_options *options, FILE *why) {
-    return run_rounds(&admin_saves, options, why);
 }
 
 struct pair {
@@ -151,17 +193,15 @@ struct pair {
 static void run_half(void *context, int index) {
     struct pair *pair = context;
     if (index == 0) {
-        pair->result = pair->workload->run(pair->options, pair->why);
+        pair->result = workload_run(pair->workload, pair->options, pair->why);
         atomic_store(&pair->is_over, true);
         return;
     }
-    struct traffic_options round = {.seed = pair->options->seed,
-                                    .clients = NOISE_CLIENTS,
-                                    .pipelines = NOISE_PIPELINES,
-                                    .why = pair->why};
+    struct workload_options options = {
+        .port = pair->options->port, .threads = NOISE_CLIENTS, .seed = pair->options->seed};
     bool is_quiet = pair->workload->noise == WORKLOAD_QUIET_NOISE;
     do
-        run_round(is_quiet ? &admin_noise_quiet : &admin_noise, pair->options->port, false, round,
+        run_round(is_quiet ? &admin_noise_quiet : &admin_noise, &options, NOISE_PIPELINES, pair->why,
                   &pair->noise);
     while (pair->noise.is_valid && !atomic_load(&pair->is_over));
 }

@@ -1,51 +1,54 @@
 /* workload.c: the workload table, and shared thread and random number helpers. */
 #include "test/history/workload.h"
 
-#include "test/history/traffic_driver.h"
 #include "test/history/wire.h"
 #include "test/history/workload_bank.h"
-#include "test/history/workload_counters.h"
 #include "test/history/workload_jobs.h"
 #include "test/history/workload_lists.h"
-#include "test/history/workload_messages.h"
-#include "test/history/workload_queues.h"
-#include "test/history/workload_registers.h"
-#include "test/history/workload_tokens.h"
+#include "test/workloads/traffic.h"
 
 #include <pthread.h>
 
 const struct workload workload_table[] = {
     {"registers", "MSET, MGET, SET with GET and pipelines of them are strictly serializable",
-     workload_registers},
+     .traffic = &traffic_registers, 75},
     {"registers-calls", "the same without pipelines: one command at a time on many connections",
-     workload_registers_calls},
-    {"registers-multi", "the same with GETs and SETs inside MULTI and EXEC", workload_registers_multi},
+     .traffic = &traffic_registers_calls, 75},
+    {"registers-multi", "the same with GETs and SETs inside MULTI and EXEC",
+     .traffic = &traffic_registers_multi, 75},
+    {"registers-types", "the same for JSON.MSET, JSON.MGET and merges of sketches",
+     .traffic = &traffic_registers_types, 75},
     {"lists-multi", "RPUSH and LRANGE inside MULTI and EXEC are strictly serializable", workload_lists_multi},
     {"lists-script", "the same inside scripts, with and without declared keys", workload_lists_script},
     {"bank", "transfers by MULTI, WATCH or a script preserve the total", workload_bank},
     {"bank-flushed", "the same while FLUSHALL and SWAPDB reset the accounts", workload_bank_flushed},
-    {"causal", "INCR a, INCR b: nobody sees b ahead of a", workload_causal},
-    {"counters", "no increment is lost or done twice, and a connection sees its own", workload_counters},
-    {"ring", "RENAME and RENAMENX never lose, double or tear a token", workload_ring},
-    {"whole", "keys that are set, deleted, flushed and swapped together are seen together", workload_whole},
-    {"expiring", "keys of one MSETEX expire together (needs MSETEX)", workload_expiring},
-    {"queues", "blocking pops deliver each element once and lose no wake-up", workload_queues},
+    {"causal", "a client that sees a write also sees the earlier writes of that connection",
+     .traffic = &traffic_causal, 100},
+    {"counters", "one serial order explains increments by INCR, MULTI and scripts",
+     .traffic = &traffic_counters, 100},
+    {"ring", "RENAME and RENAMENX never lose, double or tear a token", .traffic = &traffic_ring, 300},
+    {"whole", "keys that are set, deleted, flushed and swapped together are seen together",
+     .traffic = &traffic_whole, 40},
+    {"expiring", "keys of one MSETEX expire together (needs MSETEX)", .traffic = &traffic_expiring, 40},
+    {"queues", "blocking pops deliver each element once and lose no wake-up", .traffic = &traffic_queues, 40},
     /* It watches blocked_clients, which counts paused clients too. */
-    {"queue-order", "blocked clients are served in FIFO order", workload_queue_order, WORKLOAD_QUIET_NOISE},
+    {"queue-order", "blocked clients are served in FIFO order", NULL, WORKLOAD_QUIET_NOISE,
+     &traffic_queue_order, 1},
     {"jobs", "pushes, moves and pops never lose or duplicate a job", workload_jobs},
-    {"messages", "PUBLISH in MULTI and scripts is ordered like their writes", workload_messages},
-    {"exclusive", "exactly one concurrent MSETNX succeeds, atomically", workload_exclusive},
-    {"admin-registers", "parameters, a user and a function are registers in one serial order with keys",
-     workload_admin_registers, WORKLOAD_NO_NOISE},
-    {"admin-sequence", "administrative commands take effect at their place in the pipeline",
-     workload_admin_sequence, WORKLOAD_NO_NOISE},
+    {"messages", "PUBLISH in MULTI and scripts is ordered like their writes", .traffic = &traffic_messages,
+     60},
+    {"lock", "exactly one concurrent MSETNX succeeds, atomically", .traffic = &traffic_lock, 100},
+    {"admin-registers", "parameters, a user and a function are registers in one serial order with keys", NULL,
+     WORKLOAD_NO_NOISE, &admin_registers, 40},
+    {"admin-sequence", "administrative commands take effect at their place in the pipeline", NULL,
+     WORKLOAD_NO_NOISE, &admin_sequence, 40},
     {"admin-fences",
-     "nothing takes effect after CLIENT PAUSE, ACL SETUSER or another command has forbidden it",
-     workload_admin_fences, WORKLOAD_NO_NOISE},
-    {"admin-census", "DBSIZE, INFO keyspace and DEBUG DIGEST see lent keys and earlier commands",
-     workload_admin_census, WORKLOAD_NO_NOISE},
-    {"admin-saves", "SAVE and BGSAVE store exactly the earlier writes of their pipeline",
-     workload_admin_saves, WORKLOAD_NO_NOISE},
+     "nothing takes effect after CLIENT PAUSE, ACL SETUSER or another command has forbidden it", NULL,
+     WORKLOAD_NO_NOISE, &admin_fences, 40},
+    {"admin-census", "DBSIZE, INFO keyspace and DEBUG DIGEST see lent keys and earlier commands", NULL,
+     WORKLOAD_NO_NOISE, &admin_census, 40},
+    {"admin-saves", "SAVE and BGSAVE store exactly the earlier writes of their pipeline", NULL,
+     WORKLOAD_NO_NOISE, &admin_saves, 40},
 };
 const int workload_count = sizeof workload_table / sizeof workload_table[0];
 

@@ -25,11 +25,16 @@ struct workload_result {
 /* The administrative commands that may run beside a workload (test/workloads/traffic.h). */
 enum workload_noise { WORKLOAD_ANY_NOISE, WORKLOAD_QUIET_NOISE, WORKLOAD_NO_NOISE };
 
+struct traffic_workload;
+
 struct workload {
     const char *name;
     const char *property; /* the property checked, for the usage text */
     struct workload_result (*run)(const struct workload_options *options, FILE *why);
     enum workload_noise noise;
+    /* If `run` is NULL: a workload of test/workloads, and the pipelines per client in each of its rounds. */
+    const struct traffic_workload *traffic;
+    unsigned pipelines;
 };
 
 struct wire;

@@ -1,7 +1,7 @@
 /* crash_sim.c: runs the workloads across process crashes and power losses, with the AOF enabled.
  *
  * A crash can occur at any yield point, and the restart may change the shard count. After each recovery,
- * workload.check_recovery compares the data with the replies that clients received. Some runs inject disk faults, or
+ * each workload compares the data with the replies that clients received. Some runs inject disk faults, or
  * crash again immediately to check that recovery is idempotent.
  *
  * See seeds.h for usage. SIM_WORKLOAD=name runs a single workload. */
@@ -57,6 +57,7 @@ static void inject_disk_fault(struct harness *h) {
 }
 
 static void run_until_crash(struct harness *h) {
+    harness_check_traffic(h);
     uint64_t steps = rng_below(&h->rng, CYCLE_STEPS_MAX);
     bool is_faulty = rng_below(&h->rng, 3) == 0;
     uint64_t breaks_at = rng_below(&h->rng, steps + 1);
@@ -145,6 +146,7 @@ static bool run_seed(uint64_t seed) {
         harness_crash(&h, !h.sched.has_exited && rng_below(&rng, 2));
         restart(&h);
     }
+    harness_check_traffic(&h);
     if (!h.has_failed)
         harness_crash(&h, true);
     if (h.has_failed)

@@ -104,6 +104,7 @@ static void groups_finish(struct traffic_client *client) {
 const struct traffic_workload traffic_whole = {
     .name = "whole",
     .clients_min = 2,
+    .may_disconnect = true,
     .may_crash = true,
     .request = groups_request,
     .finish = groups_finish,
@@ -112,6 +113,7 @@ const struct traffic_workload traffic_whole = {
 const struct traffic_workload traffic_expiring = {
     .name = "expiring",
     .clients_min = 2,
+    .may_disconnect = true,
     .may_crash = true,
     .request = groups_request,
     .finish = groups_finish,

@@ -42,6 +42,30 @@ unsigned traffic_pick(struct traffic_client *client, unsigned limit) {
     return (unsigned)((client->random >> 32) * limit >> 32);
 }
 
+unsigned traffic_pick_length(struct traffic_client *client, unsigned max) {
+    unsigned length = 1 + traffic_pick(client, max < client->pipelines_left ? max : client->pipelines_left);
+    client->pipelines_left -= length - 1;
+    return length;
+}
+
+unsigned traffic_variant(const struct traffic_client *client, unsigned limit) {
+    uint64_t mixed = client->round->options.seed * UINT64_C(0x9e3779b97f4a7c15);
+    return (unsigned)((mixed ^ mixed >> 29) * UINT64_C(0xbf58476d1ce4e5b9) >> 40) % limit;
+}
+
+const char *traffic_tag(const struct traffic_client *client, unsigned n) {
+    return client->round->tags[n % TRAFFIC_KEYS];
+}
+
+struct traffic_list traffic_keys(const struct traffic_client *client, const char *prefix, unsigned first,
+                                 unsigned count, unsigned total, const char *suffix) {
+    struct traffic_list list = {""};
+    for (size_t at = 0; count > 0; count--, first++)
+        at += (size_t)snprintf(list.text + at, sizeof list.text - at, " %s%u%s%s", prefix, first % total,
+                               traffic_tag(client, first % total), suffix);
+    return list;
+}
+
 void traffic_pick_keys(struct traffic_client *client) {
     client->a = traffic_pick(client, TRAFFIC_KEYS);
     client->b = (client->a + 1 + traffic_pick(client, TRAFFIC_KEYS - 1)) % TRAFFIC_KEYS;
@@ -52,9 +76,16 @@ static char *expand(const struct traffic_client *client, const char *text) {
     struct traffic_bytes result = {0};
     long first_key = (long)(client->round->options.seed % 1000) * TRAFFIC_KEY_NAMES;
     for (const char *at = text; *at; at++) {
-        if (*at != '$')
+        size_t plain = strcspn(at, "$");
+        append(&result, at, plain);
+        at += plain;
+        if (*at++ == '\0')
+            break;
+        if (*at == '$')
             append(&result, at, 1);
-        else if (*++at == 'n' || *at == 'r')
+        else if (*at >= 'A' && *at <= 'D')
+            append(&result, client->round->tags[*at - 'A'], strlen(client->round->tags[*at - 'A']));
+        else if (*at == 'n' || *at == 'r')
             append_number(&result, "", *at == 'n' ? client->number : (long)client->role, "");
         else if (*at == 'a' || *at == 'b')
             append_number(&result, "k", first_key + (*at == 'a' ? client->a : client->b), "");
@@ -102,6 +133,14 @@ struct traffic_call *traffic_add(struct traffic_client *client, const char *expe
         encode(&client->output, call->text);
     }
     return &client->calls[client->call_count - 1];
+}
+
+struct traffic_call *traffic_then(struct traffic_call *call,
+                                  void (*on_reply)(struct traffic_client *, const struct traffic_call *),
+                                  long tag) {
+    call->on_reply = on_reply;
+    call->tag = tag;
+    return call;
 }
 
 void traffic_add_write(struct traffic_client *client, const char *expected, const char *value) {
@@ -152,6 +191,28 @@ long traffic_number(struct traffic_client *client, const struct traffic_call *ca
         return strtol(at, NULL, 10);
     traffic_fail(client, "no number in the reply to %s", call->text);
     return 0;
+}
+
+long traffic_element(struct traffic_client *client, const struct traffic_call *call, unsigned n) {
+    for (const char *at = call->reply; at; at = strchr(at, ' ') ? strchr(at, ' ') + 1 : NULL) {
+        bool is_null = strncmp(at, "$-1", 3) == 0;
+        if (*at == '*' || (*at == '$' && !is_null) || n-- > 0)
+            continue;
+        if (is_null || strncmp(at, "nan", 3) == 0) /* an empty t-digest answers nan */
+            return 0;
+        if (!isdigit((unsigned char)at[*at == ':']))
+            break;
+        return strtol(at + (*at == ':'), NULL, 10);
+    }
+    traffic_fail(client, "a number is missing in the reply to %s", call->text);
+    return 0;
+}
+
+void traffic_check_recovered(struct traffic_client *client, unsigned n, long value, long max) {
+    long min = client->round->crash.durable[n];
+    if (value < min || value > max)
+        traffic_fail(client, "value %u is %ld after the crash, not %ld to %ld", n, value, min, max);
+    client->round->known[n] = value;
 }
 
 /* The length of the reply at `text`, or 0 if it is incomplete. */
@@ -218,6 +279,7 @@ static void forget_pipeline(struct traffic_client *client) {
         free(client->calls[i].reply);
     }
     client->call_count = client->reply_count = 0;
+    client->is_leaving = false;
     consume(&client->output, client->output.len);
 }
 
@@ -233,8 +295,10 @@ static void end_pipeline(struct traffic_client *client) {
     round->clock++;
     round->commands += client->call_count;
     client->is_new = false;
-    if (round->options.has_disk_faults && is_refused(client))
+    if (round->options.has_disk_faults && is_refused(client)) {
         forget_pipeline(client);
+        return;
+    }
     for (unsigned i = 0; i < client->call_count; i++)
         if (!is_expected(&client->calls[i]))
             traffic_fail(client, "reply %u is not %s", i, client->calls[i].expected);
@@ -243,6 +307,17 @@ static void end_pipeline(struct traffic_client *client) {
             client->calls[i].on_reply(client, &client->calls[i]);
     client->step++;
     forget_pipeline(client);
+}
+
+/* Passes a Pub/Sub message to the workload. Returns false if the reply is something else. */
+static bool take_message(struct traffic_client *client, const char *text, size_t len) {
+    if (!client->round->workload->on_message || !memmem(text, len < 18 ? len : 18, "message\r\n", 9))
+        return false;
+    struct traffic_call message = {.text = (char[]){"a subscription"}};
+    set_reply(&message, text, len);
+    client->round->workload->on_message(client, &message);
+    free(message.reply);
+    return true;
 }
 
 void traffic_on_received(struct traffic_client *client, const char *bytes, size_t len) {
@@ -254,6 +329,8 @@ void traffic_on_received(struct traffic_client *client, const char *bytes, size_
             client->pushes++;
             continue;
         }
+        if (take_message(client, input->ptr, len))
+            continue;
         if (client->reply_count == client->call_count) {
             traffic_fail(client, "a reply to no command: %.80s", input->ptr);
             return;
@@ -283,13 +360,26 @@ void traffic_abandon(struct traffic_client *client) {
     client->is_new = true;
 }
 
+void traffic_on_crash(struct traffic_round *round, const struct traffic_crash *crash) {
+    round->crash = *crash;
+    round->phase = round->has_failed ? TRAFFIC_OVER : TRAFFIC_RECOVERY;
+    for (struct traffic_client *client = round->clients; client < round->clients + round->options.clients;
+         client++) {
+        traffic_abandon(client);
+        memset(client->own, 0, round->workload->client_bytes);
+        client->step = 0;
+        client->messages_due = 0;
+    }
+}
+
 /* ---- rounds ---- */
 
 bool traffic_is_last(const struct traffic_client *client) {
     const struct traffic_round *round = client->round;
     for (const struct traffic_client *other = round->clients; other < round->clients + round->options.clients;
          other++)
-        if (other != client && (other->pipelines_left != 0 || other->call_count != 0))
+        if (other != client &&
+            (other->pipelines_left != 0 || other->call_count != 0 || other->messages_due > 0))
             return false;
     return true;
 }
@@ -309,17 +399,18 @@ bool traffic_poll(struct traffic_client *client) {
         round->workload->request(client);
         client->pipelines_left -= client->call_count != 0 && client->pipelines_left != 0;
     } else if (round->phase == TRAFFIC_RUNNING) {
-        if (traffic_is_last(client))
+        if (client->messages_due <= 0 && traffic_is_last(client))
             next_phase(round);
     } else if (client->role == 0) {
-        void (*add)(struct traffic_client *) =
-            round->phase == TRAFFIC_SETUP ? round->workload->setup : round->workload->finish;
+        void (*add)(struct traffic_client *) = round->phase == TRAFFIC_RECOVERY ? round->workload->recover
+                                               : round->phase == TRAFFIC_SETUP  ? round->workload->setup
+                                                                                : round->workload->finish;
         if (add)
             add(client);
         if (client->call_count == 0)
             next_phase(round);
     }
-    return client->call_count != 0;
+    return client->call_count != 0 || client->messages_due > 0;
 }
 
 struct traffic_round *traffic_round_new(const struct traffic_workload *workload,
@@ -327,6 +418,9 @@ struct traffic_round *traffic_round_new(const struct traffic_workload *workload,
     struct traffic_round *round = allocated(calloc(1, sizeof *round));
     round->workload = workload;
     round->options = *options;
+    round->phase = TRAFFIC_SETUP;
+    for (unsigned i = 0; i < TRAFFIC_KEYS; i++)
+        snprintf(round->tags[i], sizeof round->tags[i], "{%u}", (unsigned)options->seed * TRAFFIC_KEYS + i);
     if (options->clients < workload->clients_min)
         round->options.clients = workload->clients_min;
     if (options->clients > TRAFFIC_CLIENTS_MAX)
@@ -351,6 +445,8 @@ void traffic_round_free(struct traffic_round *round) {
         free(round->clients[i].input.ptr);
         free(round->clients[i].own);
     }
+    if (round->workload->deinit)
+        round->workload->deinit(round->shared);
     free(round->shared);
     free(round);
 }

@@ -16,8 +16,9 @@ struct client;
 
 struct workload {
     const char *name;
-    size_t shared_bytes; /* size of the zero-initialized shared state */
-    size_t client_bytes; /* size of the zero-initialized client->own */
+    const struct traffic_workload *traffic; /* what traffic_driver.c runs, or NULL */
+    size_t shared_bytes;                    /* size of the zero-initialized shared state */
+    size_t client_bytes;                    /* size of the zero-initialized client->own */
     unsigned clients_min, clients_max;
     unsigned first_replica_role; /* clients from this role on connect to the replica; 0: none */
     bool may_disconnect;         /* clients may disconnect during an operation */
@@ -124,6 +125,9 @@ void *harness_add_clients(struct harness *harness, const struct workload *worklo
 /* Adds one round of a workload of test/workloads (traffic_driver.c). */
 void harness_add_traffic(struct harness *harness, const struct traffic_workload *workload,
                          unsigned pipelines);
+
+/* After harness_restart, steps the server until the workloads of test/workloads have read and checked their data. */
+void harness_check_traffic(struct harness *harness);
 
 /* Creates the simulator and the server; returns false if the server cannot start. */
 bool harness_open(struct harness *harness, uint64_t seed, const struct node_options *options);
