@@ -12,9 +12,8 @@ set(BASALT_SIM_SEEDS "" CACHE STRING "Seeds per simulator under ctest; empty for
 # A sanitizer's report goes to a file: Criterion hides what its workers print, and a leaking test still exits with 0.
 # The fixture makes ctest itself fail when a run of tests has left such a file.
 # Two slow interceptors are off: Criterion calls __tls_get_addr for each assertion, and strstr often when it starts a test.
-# The quarantine and the fake stacks are smaller than by default, because each page that they take costs a page fault.
 set(sanitizer_logs ${CMAKE_BINARY_DIR}/sanitizer-logs)
-set(asan_savings intercept_tls_get_addr=0:intercept_strstr=0:quarantine_size_mb=16:max_uar_stack_size_log=16)
+set(asan_savings intercept_tls_get_addr=0:intercept_strstr=0)
 set(sanitizer_env
     "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1:${asan_savings}"
     "UBSAN_OPTIONS=log_path=${sanitizer_logs}/ubsan:print_stacktrace=1"
