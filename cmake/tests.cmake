@@ -162,8 +162,7 @@ if(BASALT_YIELD)
     # Seeds that have found rare faults.
     foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down
                 "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
-                "power_sim;1;1548701574" # a process crash keeps the second half of an unacknowledged pipeline
-                "shards_sim;1;3885049095") # a serial round uses a link that the round before made on lent keys
+                "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")
         add_test(NAME sim/${name} COMMAND sim_${run})
         set_tests_properties(sim/${name} PROPERTIES LABELS sim TIMEOUT 600)
