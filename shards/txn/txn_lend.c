@@ -476,6 +476,8 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     shard->cause = lend->cause;
     for (unsigned i = 0; i < lend->key_count; i++) {
         struct lent_key *key = &lend->keys[i];
+        dcheck(key->entry == NULL ||
+               linked_keys_note_entry(shard->server, key->entry)); /* linked_keys.c, I1 */
         if (key->entry && lend->is_write && lend->coordinator != shard->index)
             key->entry = defrag_adopt(key->entry);
         if (key->entry && lend->is_write)
