@@ -5,7 +5,7 @@
  *
  *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
- *   drain_tick     also waits while the AOF is replaced or rewritten, and checks that its files are still in `dir`
+ *   drain_tick     also waits while the AOF is being replaced, and checks that its files are still in `dir`
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
  *
  * For example, SIGTERM reaches a primary that has `save 3600 1` and a replica that lags by 2 s. Writes pause, 2 s later
@@ -18,7 +18,8 @@
  * failing.
  *
  * An AOF records no reads, so only its base tells allkeys-auto which keys are hot. Under that policy, a shutdown
- * therefore rewrites the AOF first. It goes on if that rewrite fails, because the old files still hold all data.
+ * therefore rewrites the AOF first. It goes on if that rewrite fails or has not ended within shutdown-timeout, because
+ * the old files still hold all data. Writes pause only afterwards, and the replicas then get the whole timeout again.
  *
  * While a script is busy, the behavior follows Redis. SHUTDOWN without NOSAVE is refused. A signal waits for the script
  * to end, while clients get -BUSY and can kill it.
@@ -238,20 +239,72 @@ static void drain_join(struct server *server, const struct stop *stop) {
     **last = *stop;
 }
 
+/* Returns the options that `stop` or any later request has. */
+static unsigned drain_options(const struct stop *stop) {
+    unsigned options = 0;
+    for (; stop != NULL; stop = stop->next)
+        options |= stop->options;
+    return options;
+}
+
+static bool may_wait(const struct server *server, const struct stop *stop) {
+    return !(drain_options(stop) & CONFIG_SHUTDOWN_NOW) &&
+           config_process(server->config)->shutdown_timeout != 0;
+}
+
+static void drain_set_deadline(struct shard *shard) {
+    shard->server->shutdown->drain_deadline_ns =
+        io_fresh_ns(shard->io) + (int64_t)config_process(shard->server->config)->shutdown_timeout * NS_PER_S;
+}
+
+/* Pauses writes for the first request `stop`. Returns false if there is no replication to wait for. */
+static bool drain_pause_writes(struct shard *shard, struct stop *stop) {
+    if (!may_wait(shard->server, stop) || !replication_begin_drain(shard))
+        return false;
+    stop->has_paused_writes = true;
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
+    drain_set_deadline(shard);
+    return true;
+}
+
 /* True if the AOF should be rewritten to keep the hot keys, and neither `stop` nor a later request is urgent. */
 static bool wants_rewrite(const struct server *server, const struct stop *stop) {
-    for (; stop != NULL; stop = stop->next)
-        if (stop->options & (CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_NOW | CONFIG_SHUTDOWN_FORCE))
-            return false;
+    if (!may_wait(server, stop) || (drain_options(stop) & (CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_FORCE)))
+        return false;
     return server->shards[0]->engine.evict.policy == EVICT_ALLKEYS_AUTO &&
            config_memory(server->config)->maxmemory != 0 && config_aof(server->config)->appendonly &&
            has_data_set(server) && aof_rewrite_is_aof_loadable(server) && rdb_save_can_stop(server) &&
            !atomic_load(&server->is_stopping);
 }
 
+static void drain_begin_rewrite(struct shard *shard) {
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+               "Rewriting the AOF, so that allkeys-auto knows its hot keys after the restart. "
+               "SHUTDOWN NOW skips this.");
+    (void)aof_rewrite_request(shard); /* a rewrite that is already running serves as well */
+    shard->server->shutdown->is_rewriting = true;
+    drain_set_deadline(shard);
+}
+
+/* Goes on to the wait for replicas if the rewrite has ended, is overdue or is no longer wanted. */
+static void drain_tick_rewrite(struct shard *shard) {
+    struct server *server = shard->server;
+    struct shutdown *shutdown = server->shutdown;
+    if (wants_rewrite(server, shutdown->draining) &&
+        (server->rewrite->run != NULL || server->rewrite->is_starting)) {
+        if (io_fresh_ns(shard->io) < shutdown->drain_deadline_ns)
+            return;
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "The AOF rewrite did not finish within shutdown-timeout. Shutting down without it: no data "
+            "is lost, but allkeys-auto will know only the hot keys of the last complete rewrite.");
+    }
+    shutdown->is_rewriting = false;
+    if (!atomic_load(&server->is_stopping))
+        (void)drain_pause_writes(shard, shutdown->draining);
+}
+
 static bool must_wait_for_aof(const struct server *server, const struct stop *stop) {
-    if (wants_rewrite(server, stop) && (server->rewrite->run != NULL || server->rewrite->is_starting))
-        return true;
     return !(stop->options & CONFIG_SHUTDOWN_FORCE) && has_data_set(server) &&
            !atomic_load(&server->is_stopping) && aof_toggle_is_replacing(server);
 }
@@ -280,8 +333,6 @@ static void drain_check_aof(struct shard *shard) {
 static void drain_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     struct shutdown *shutdown = server->shutdown;
-    bool may_wait =
-        !(stop->options & CONFIG_SHUTDOWN_NOW) && config_process(server->config)->shutdown_timeout != 0;
     if (shutdown_is_unsafe(shard, stop->options)) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Not shutting down, because SAFE was given and this node owns slots. Run CLUSTER FAILOVER "
@@ -289,20 +340,12 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
         stop_refuse(shard, stop);
         return;
     }
-    if (shutdown->draining == NULL && wants_rewrite(server, stop)) {
-        logger_log(&server->logger, LOGLEVEL_NOTICE,
-                   "Rewriting the AOF, so that allkeys-auto knows its hot keys after the restart. "
-                   "SHUTDOWN NOW skips this.");
-        (void)aof_rewrite_request(shard); /* a rewrite that is already running serves as well */
-    }
-    if (may_wait && shutdown->draining != NULL && shutdown->draining->has_paused_writes) {
+    if (shutdown->draining == NULL && wants_rewrite(server, stop))
+        drain_begin_rewrite(shard);
+    bool is_waiting =
+        shutdown->is_rewriting || (shutdown->draining != NULL && shutdown->draining->has_paused_writes);
+    if (is_waiting ? may_wait(server, stop) : shutdown->draining == NULL && drain_pause_writes(shard, stop)) {
         drain_join(shard->server, stop);
-    } else if (may_wait && shutdown->draining == NULL && replication_begin_drain(shard)) {
-        stop->has_paused_writes = true;
-        logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
-        drain_join(shard->server, stop);
-        shutdown->drain_deadline_ns =
-            io_fresh_ns(shard->io) + (int64_t)config_process(server->config)->shutdown_timeout * NS_PER_S;
     } else if (must_wait_for_aof(server, stop)) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for the AOF rewrite before shutting down.");
         drain_join(shard->server, stop);
@@ -320,6 +363,7 @@ static void drain_end(struct server *server) {
     bool has_paused_writes = server->shutdown->draining->has_paused_writes;
     for (struct stop *stop; (stop = server->shutdown->draining) != NULL; mem_free(stop))
         server->shutdown->draining = stop->next;
+    server->shutdown->is_rewriting = false;
     health_set(server, HEALTH_SHUTTING_DOWN, false);
     if (has_paused_writes && !atomic_load(&server->is_stopping))
         replication_end_drain(server);
@@ -329,7 +373,9 @@ static void drain_end(struct server *server) {
  * the check of drain_check_aof. */
 static void drain_tick(struct shard *shard, bool is_aof_checked) {
     struct server *server = shard->server;
-    if (must_wait_for_aof(server, server->shutdown->draining))
+    if (server->shutdown->is_rewriting)
+        drain_tick_rewrite(shard);
+    if (server->shutdown->is_rewriting || must_wait_for_aof(server, server->shutdown->draining))
         return;
     bool is_drained = !server->shutdown->draining->has_paused_writes || replication_is_drained(server);
     if (!is_drained && io_fresh_ns(shard->io) < server->shutdown->drain_deadline_ns)

@@ -137,6 +137,39 @@ def test_an_urgent_shutdown_does_not_wait_for_the_rewrite(new_server):
     assert server.start().client()("DBSIZE") == 1001
 
 
+@pytest.mark.parametrize("obstacle, timeout, save", [("rewrite", 1, ""), ("rewrite", 1, [3600, 1]), ("rewrite", 0, ""), ("BGSAVE", 1, ""), ("replica", 1, "")])
+def test_shutdown_timeout_limits_the_wait_for_the_rewrite(new_server, obstacle, timeout, save):
+    """The rewrite, or the BGSAVE that it waits for, would take minutes."""
+    server = new_server(shards=2, args=AUTO | {"appendonly": "yes", "shutdown-timeout": timeout, "save": save})
+    client = server.client()
+    if obstacle == "replica":
+        start_replica(new_server, server, program_under_test(), AUTO)
+    write(client, "key", 1000)
+    assert client("CONFIG", "SET", "rdb-key-save-delay", 500000) == "OK"
+    if obstacle == "BGSAVE":
+        assert client("BGSAVE") == "Background saving started"
+    server.process.terminate()
+    if save:
+        wait_until(lambda: "Saving the final RDB snapshot" in server.log())
+        client.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0
+    assert ("rewrite did not finish within shutdown-timeout" in server.log()) == (timeout != 0)
+    assert server.start().client()("DBSIZE") == 1000
+
+
+def test_writes_go_on_during_the_rewrite_and_reach_the_replica(new_server):
+    server = new_server(shards=2, args=AUTO | {"appendonly": "yes", "shutdown-timeout": 600})
+    replica, client = start_replica(new_server, server, program_under_test(), AUTO), server.client()
+    write(client, "key", 1000)
+    assert client("CONFIG", "SET", "rdb-key-save-delay", 500000) == "OK"
+    server.process.terminate()
+    wait_until(lambda: info(client, "aof_rewrite_in_progress") == "1")
+    assert client("SET", "last", 1) == "OK"
+    client.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 0 and "Waiting for replicas" in server.log()
+    assert replica("GET", "last") == b"1"
+
+
 def test_a_primary_with_a_replica_rewrites_the_aof_before_it_stops(new_server):
     server = new_server(shards=2, args=AUTO | {"appendonly": "yes"})
     start_replica(new_server, server, program_under_test(), AUTO)
