@@ -145,12 +145,16 @@ static bool check_segment(const char *path, struct segment_reader *reader, struc
         printf("%s: damaged: %s\n", path, why);
         return false;
     }
+    const char *rest = scan->rest == SEGMENT_REST_GARBLED
+                           ? ", and an invalid frame, which the next start drops with all that follows it"
+                           : ", and an incomplete last write, which the next start drops";
     printf("%s: %" PRIu64 " frame%s%s\n", path, scan->seq, num_plural(scan->seq),
-           scan->end < scan->size ? ", and an incomplete last write, which the next start drops" : "");
+           scan->end < scan->size ? rest : "");
     return true;
 }
 
-static bool check_cut(struct segment_reader *readers, const struct segment_scan *scans, unsigned count) {
+static bool check_cut(struct segment_reader *readers, const struct segment_scan *scans, unsigned count,
+                      struct tool_check_loss *loss) {
     struct aof_cut_tail *tails = mem_zalloc(count * sizeof *tails);
     char why[CHECK_WHY_MAX];
     unsigned bad;
@@ -162,12 +166,15 @@ static bool check_cut(struct segment_reader *readers, const struct segment_scan 
         puts("A segment is short, as in a copy of a running server's files. The AOF loads unless "
              "aof-load-truncated is no.");
     for (unsigned k = 0; ok && k < count; k++) {
+        loss->total_bytes += scans[k].size;
         if (tails[k].end >= scans[k].size)
             continue;
         uint64_t bytes = scans[k].size - tails[k].end;
         uint64_t commands = aof_dropped_count(&readers[k], tails[k].end, scans[k].end);
         printf("Segment %u: loading drops the last %" PRIu64 " byte%s, with %" PRIu64 " complete command%s\n",
                k, bytes, num_plural(bytes), commands, num_plural(commands));
+        loss->dropped_bytes += bytes;
+        loss->is_garbled |= scans[k].rest == SEGMENT_REST_GARBLED && scans[k].end < scans[k].size;
     }
     for (unsigned k = 0; k < count; k++)
         aof_cut_tail_deinit(&tails[k]);
@@ -175,7 +182,8 @@ static bool check_cut(struct segment_reader *readers, const struct segment_scan 
     return ok;
 }
 
-static bool check_generation(const struct manifest_location *location, const struct manifest_generation *g) {
+static bool check_generation(const struct manifest_location *location, const struct manifest_generation *g,
+                             struct tool_check_loss *loss) {
     struct segment_reader *readers = mem_zalloc(g->shard_count * sizeof *readers);
     struct segment_scan *scans = mem_zalloc(g->shard_count * sizeof *scans);
     bool ok = true;
@@ -198,7 +206,7 @@ static bool check_generation(const struct manifest_location *location, const str
         ok = false;
     }
     if (ok && !g->segments[0].is_closed)
-        ok = check_cut(readers, scans, g->shard_count);
+        ok = check_cut(readers, scans, g->shard_count, loss);
     for (unsigned k = 0; k < g->shard_count; k++) {
         if (readers[k].fd >= 0)
             segment_reader_close(&readers[k]);
@@ -209,7 +217,7 @@ static bool check_generation(const struct manifest_location *location, const str
     return ok;
 }
 
-static bool check_manifest(const struct manifest_location *location) {
+static bool check_manifest(const struct manifest_location *location, struct tool_check_loss *loss) {
     struct manifest manifest;
     char why[CHECK_WHY_MAX];
     uint64_t end;
@@ -227,12 +235,12 @@ static bool check_manifest(const struct manifest_location *location) {
         }
     }
     for (size_t i = 0; i < manifest.count; i++)
-        ok = check_generation(location, &manifest.generations[i]) && ok;
+        ok = check_generation(location, &manifest.generations[i], loss) && ok;
     manifest_deinit(&manifest);
     return ok;
 }
 
-static bool check_directory(const struct manifest_location *location) {
+static bool check_directory(const struct manifest_location *location, struct tool_check_loss *loss) {
     struct redis_files files = {0};
     struct buf text;
     char why[CHECK_WHY_MAX];
@@ -242,7 +250,7 @@ static bool check_directory(const struct manifest_location *location) {
     if (!ok)
         printf("%s/%s.manifest: %s\n", location->dir, location->name, err_explain(e));
     else if (!redis_files_is_manifest(buf_bytes(&text)))
-        ok = check_manifest(location);
+        ok = check_manifest(location, loss);
     else if (redis_files_parse(location, buf_bytes(&text), &files, why, sizeof why))
         ok = check_redis_files(&files);
     else {
@@ -328,9 +336,9 @@ static bool is_incremental_file(const char *path) {
 }
 
 enum tool_check_found tool_check_aof(const char *path, char *dir, char *name,
-                                     struct manifest_location *location_out) {
+                                     struct manifest_location *location_out, struct tool_check_loss *loss) {
     if (tool_check_find_location(path, dir, name, location_out))
-        return check_directory(location_out) ? TOOL_CHECK_DIRECTORY : TOOL_CHECK_FAILED;
+        return check_directory(location_out, loss) ? TOOL_CHECK_DIRECTORY : TOOL_CHECK_FAILED;
     if (tool_check_is_directory(path))
         return TOOL_CHECK_FAILED;
     if (tool_check_is_segment(path))

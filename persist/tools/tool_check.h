@@ -36,6 +36,13 @@ enum tool_check_found {
     TOOL_CHECK_PART,      /* an undamaged segment or incremental file, which cannot be loaded alone */
 };
 
-/* Checks whatever AOF the path names. The other arguments are those of tool_check_find_location. */
+/* What a start would drop from the ends of the open segments. */
+struct tool_check_loss {
+    uint64_t dropped_bytes;
+    uint64_t total_bytes; /* of the open segments */
+    bool is_garbled;      /* it includes an invalid frame, which either a power loss or damage has left */
+};
+
+/* Checks whatever AOF the path names, and adds to *loss. The other arguments are those of tool_check_find_location. */
 enum tool_check_found tool_check_aof(const char *path, char *dir, char *name,
-                                     struct manifest_location *location_out);
+                                     struct manifest_location *location_out, struct tool_check_loss *loss);

@@ -250,6 +250,11 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
                " byte%s with %" PRIu64 " complete command%s; %s",
                path, s->tail.end, s->tail.seq, reasons[r->cause], bytes, num_plural(bytes), commands,
                num_plural(commands), where);
+    if (s->scan.rest == SEGMENT_REST_GARBLED && s->scan.end < s->scan.size)
+        logger_log(&r->server->logger, LOGLEVEL_WARNING,
+                   "%s: the frame at offset %" PRIu64 " is invalid, so the commands in the last %" PRIu64
+                   " bytes are not in that count. If the machine has not crashed, the file is damaged",
+                   path, s->scan.end, s->scan.size - s->scan.end);
 }
 
 /* Rewrites the data not known to be durable, and fsyncs the file (I2). After a failed fsync the kernel marks the pages

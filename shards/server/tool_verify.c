@@ -16,6 +16,7 @@
 #include "shards/server/export.h"
 #include "shards/server/tool.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 /* Without a configuration file it is unknown how many databases the server has. A low guess would refuse good files. */
@@ -28,13 +29,30 @@ struct verification {
     const char *program;
     char *path;
     FILE *answers; /* for tool_fix_aof */
+    struct recovery_check check;
+    struct tool_check_loss loss;
 };
 
-static int try_load(struct server *server, const void *check) {
-    int code = export_try_load(server, check);
+/* Prints the last lines for files that load. */
+static void print_verdict(const struct tool_check_loss *loss, bool has_skipped) {
+    if (has_skipped)
+        puts("All that was not skipped can be loaded.");
+    else if (loss->is_garbled)
+        puts(
+            "The AOF loads only up to an invalid frame. Nothing shows that this frame had been fsynced, so a "
+            "start takes it for a power loss. If the machine has not crashed, the file is damaged.");
+    else
+        puts(NO_ERRORS);
+    if (loss->dropped_bytes != 0)
+        printf("A start drops the last %" PRIu64 " of %" PRIu64 " bytes of the open segments.\n",
+               loss->dropped_bytes, loss->total_bytes);
+}
+
+static int try_load(struct server *server, const void *verification) {
+    const struct verification *v = verification;
+    int code = export_try_load(server, &v->check);
     if (code == 0)
-        puts(atomic_load(&server->loading->skipped) == 0 ? NO_ERRORS
-                                                         : "All that was not skipped can be loaded.");
+        print_verdict(&v->loss, atomic_load(&server->loading->skipped) != 0);
     return code;
 }
 
@@ -43,7 +61,8 @@ static int load(struct verification *v, struct recovery_check check) {
     config_process_mut(&v->config)->loglevel = LOGLEVEL_WARNING;
     config_basalt_mut(&v->config)->io_backend =
         IO_BACKEND_EPOLL; /* there are no clients, and epoll needs no permission */
-    return tool_with_server(&v->config, v->program, try_load, &check);
+    v->check = check;
+    return tool_with_server(&v->config, v->program, try_load, v);
 }
 
 static int check_rdb(struct verification *v) {
@@ -54,7 +73,7 @@ static int check_rdb(struct verification *v) {
 static int check_aof(struct verification *v) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
     struct recovery_check check = {.is_aof = true};
-    switch (tool_check_aof(v->path, dir, name, &check.location)) {
+    switch (tool_check_aof(v->path, dir, name, &check.location, &v->loss)) {
     case TOOL_CHECK_FAILED: return 1;
     case TOOL_CHECK_PART:
         puts("This is one part of an AOF, so its commands were not replayed. For that, give the manifest.");

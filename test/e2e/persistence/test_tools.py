@@ -62,6 +62,23 @@ def test_a_repair_says_how_much_it_drops(new_server, shard_counts):
     assert "dropped" not in tool("--fix-aof", directory).lower()
 
 
+def test_damage_that_passes_for_a_power_loss_is_reported(new_server):
+    """Without an fsync, no later frame shows that the damaged one was durable."""
+    server = new_server(shards=1, args={"appendonly": "yes", "appendfsync": "no"})
+    client = server.client()
+    assert client("SET", "first", 1) == client("SET", "second", "damage") == client("SET", "third", 3) == "OK"
+    server.kill()
+    [segment] = server.data_dir.glob("appendonlydir/*.seg")
+    data = segment.read_bytes()
+    segment.write_bytes(data.replace(b"damage", b"Damage"))
+    report = tool("--check-aof", segment.parent)
+    assert "No errors found" not in report and "incomplete last write" not in report and "loads only up to an invalid frame" in report
+    offset = data.rindex(b"#e ", 0, data.index(b"damage"))
+    assert report.splitlines()[-1].startswith(f"A start drops the last {len(data) - offset} of {len(data)} bytes")
+    assert server.start().client()("KEYS", "*") == [b"first"]
+    assert f"the frame at offset {offset} is invalid" in server.log_since_start()
+
+
 def test_a_repair_that_fails_leaves_the_original_in_place(tmp_path, monkeypatch):
     path = tmp_path / "appendonly.aof"
     valid = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"
