@@ -6,6 +6,7 @@ The replies and status fields are those that Redis 8.8 uses for a failed write.
 import pytest
 from test_failpoints import persistence_info
 
+from support.barrier import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.resp import Error
 from support.wait import wait_until
@@ -79,8 +80,8 @@ def test_a_write_that_waits_for_the_final_snapshot_gets_misconf(new_server):
     server.process.terminate()
     wait_until(lambda: int(persistence_info(client)["rdb_pending_io_ms"]) > 0)
     writer = server.client()
-    writer.send("SET", "key", 2)
-    assert writer.is_silent()
+    send_and_confirm(client, writer, "SET", "key", 2)
+    assert has_no_reply(client, writer)
     assert client("CONFIG", "SET", "disk-stall-timeout", 100) == "OK"
     assert is_misconf(writer.reply())
     client.send("DEBUG", "FAILPOINT", "snapshot_write", "off")

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from support.barrier import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.resp import Closed, Error, info_dict
 from support.wait import wait_until
@@ -173,7 +174,7 @@ def test_appendfsync_always_delays_replies_while_the_disk_is_full(failpoint_serv
     other = server.client()
     wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
     assert other("SET", "a", 1).code == "MISCONF"
-    assert client.is_silent(0.2)
+    assert has_no_reply(other, client)
     other("DEBUG", "FAILPOINT", "aof_write", "off")
     assert client.reply() == "OK"
     server.kill()
@@ -191,12 +192,12 @@ def test_appendfsync_always_never_exposes_unsynced_writes(failpoint_server, shar
     client("DEBUG", "FAILPOINT", "aof_write", "enospc")
     writer.send("EVAL", "return redis.call('set', ARGV[1], 1)", 1, "{k}named", "{k}a")
     wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "err")
-    readers[0].send("GET", "{k}a")
-    readers[1].send("EVAL_RO", "return redis.call('get', ARGV[1])", 1, "{k}other", "{k}a")
-    readers[2].send("SORT_RO", "{k}list", "BY", "{k}*", "GET", "{k}*")
-    replies = [reader.reply() for reader in readers if not reader.is_silent()]
-    assert replies in ([], [None, None, [None, None]])  # the latter if a marker has failed first, so that the script was refused
-    assert not replies or writer.reply().code == "MISCONF"
+    send_and_confirm(client, readers[0], "GET", "{k}a")
+    send_and_confirm(client, readers[1], "EVAL_RO", "return redis.call('get', ARGV[1])", 1, "{k}other", "{k}a")
+    send_and_confirm(client, readers[2], "SORT_RO", "{k}list", "BY", "{k}*", "GET", "{k}*")
+    if not has_no_reply(client, *readers):  # a marker has failed first, so the script was refused
+        assert [reader.reply() for reader in readers] == [None, None, [None, None]]
+        assert writer.reply().code == "MISCONF"
 
 
 def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
@@ -207,7 +208,7 @@ def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
     client.send("SET", "a", 1)
     wait_until(lambda: dict(others[0]("DEBUG", "FAILPOINT"))[b"aof_fsync"] > before[b"aof_fsync"])
     assert [other("ECHO", "x") for other in others] == [b"x"] * 8  # PING soon waits for a hung disk (health.h)
-    assert client.is_silent(0.1)
+    assert has_no_reply(others[0], client)
     others[0]("DEBUG", "FAILPOINT", "aof_fsync", "off")
     assert client.reply() == "OK"
 
@@ -220,7 +221,7 @@ def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server, retry):
     client("DEBUG", "FAILPOINT", "aof_write", "enospc")
     client.send("MSET", "left", 0, "right", 0, "one0", "x")
     wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
-    assert client.is_silent()
+    assert has_no_reply(other, client)
     other("DEBUG", "FAILPOINT", "aof_write", retry)
     writes = dict(other("DEBUG", "FAILPOINT"))[b"aof_write"]
     wait_until(lambda: dict(other("DEBUG", "FAILPOINT"))[b"aof_write"] > writes or not client.is_silent(0.001))

@@ -26,15 +26,16 @@ def persistence_info(client):
     return info_dict(client("INFO", "persistence"))
 
 
-def fill(client, begin):
-    """Writes until a write fails or times out; returns the first unacknowledged index.
+def fill(client, observer):
+    """Writes until a write fails or waits for disk space; returns the first unacknowledged index.
 
     Throttled, because the data that everysec buffers must also fit on the disk later.
     """
-    for number in range(begin, begin + 10000):
+    for number in range(10000):
         let_time_pass(0.002, "the load is paced")
         client.send("SET", f"key{number}", VALUE)
-        if client.is_silent(2) or client.reply() != "OK":
+        wait_until(lambda: not client.is_silent(0.05) or persistence_info(observer)["aof_last_write_status"] == "err")
+        if client.is_silent(0.001) or client.reply() != "OK":
             return number
     raise AssertionError("the disk did not fill up")
 
@@ -44,7 +45,7 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, data_dir, policy)
     (data_dir / "spare").write_bytes(bytes(SPARE_BYTES))
     server = new_server(shards=2, data_dir=data_dir, args={"appendonly": "yes", "appendfsync": policy, "auto-aof-rewrite-percentage": 0})
     client, other = server.client(), server.client()
-    acked = fill(client, 0)
+    acked = fill(client, other)
     assert other("SET", "a", 1).code == "MISCONF"
     assert other("GET", "key0") == VALUE.encode()
     assert persistence_info(other)["aof_last_write_status"] == "err"
@@ -62,7 +63,7 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, data_dir, policy)
     assert "started" in client("BGREWRITEAOF")
     wait_until(lambda: persistence_info(client)["aof_rewrite_in_progress"] == "0")
     assert persistence_info(client)["aof_last_bgrewrite_status"] == "ok"
-    assert fill(client, 0) > acked // 2, "the failed rewrite must release its disk space"
+    assert fill(client, server.client()) > acked // 2, "the failed rewrite must release its disk space"
 
 
 def test_a_full_disk_keeps_a_source_and_its_remote_destination_together(new_server, data_dir):

@@ -21,6 +21,7 @@ import time
 import pytest
 
 from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
+from support.placement import client_on, owner
 from support.resp import Status
 from support.wait import let_time_pass, suspend, wait_until
 
@@ -178,24 +179,11 @@ def test_state_after_a_power_cut_is_consistent_with_the_history(history_program,
         assert not violation, f"after {number} cuts: {violation}"
 
 
-def client_on_other_thread(server, busy, key):
-    """Returns a client on the thread that owns `key`, not the thread that runs scripts for `busy`."""
-    script = server.client()
-    script.send("EVAL", "for i = 1, 1e8 do end", 1, busy)
-    for client in [server.client(timeout=8) for _ in range(4)]:
-        client.send("GET", key)
-        if not client.is_silent(0.05):
-            assert client.reply() is None and script.is_silent(0.001)
-            assert script.reply() is None
-            return client
-    raise AssertionError("no client is served while the script runs")
-
-
 @pytest.mark.slow
 def test_a_power_cut_during_a_long_script_loses_at_most_two_seconds(disk, new_disk_server):
     """While a script occupies one shard, no common epoch marker covers the writes that other shards acknowledge."""
     server = new_disk_server("everysec", shards=2, **{"busy-reply-threshold": "30000"})
-    writer = client_on_other_thread(server, "key", "k2")
+    writer = client_on(server, owner("k2", 2))  # the script runs on the other shard
     probe = FsyncProbe(disk.data_dir)
     probe.start()
     answered = []

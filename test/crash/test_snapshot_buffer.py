@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 
+from support.barrier import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.mounts import mounted
 from support.replication import DEBUG, RawReplica, info
@@ -163,8 +164,8 @@ def test_a_server_whose_writes_wait_for_a_hung_snapshot_says_so(new_server):
     writer = held.write_until_waiting(("DEL", key) for key in keys)
     wait_until(lambda: info(held.client, "health_status") == "disk-stuck")
     probe = held.server.client()
-    probe.send("PING")
-    assert probe.is_silent(0.1)
+    send_and_confirm(held.client, probe, "PING")
+    assert has_no_reply(held.client, probe)
     held.release()
     assert writer.reply() == 1 and probe.reply() == "PONG"
 

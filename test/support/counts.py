@@ -18,7 +18,13 @@ def read_counters(client):
 @contextmanager
 def counting(client):
     """Afterwards the result has `messages`, `global_stops`, `rollbacks` and `stopped`, a set of shards. The messages of
-    INFO itself are subtracted."""
+    INFO itself are subtracted.
+
+    Turns the slow log off and leaves it off. Any command is slow if its thread is preempted, and the key's owner then sends
+    the entry to the client's shard, which would count as a message."""
+    if b"-1" not in client("CONFIG", "GET", "slowlog-log-slower-than"):
+        assert client("CONFIG", "SET", "slowlog-log-slower-than", -1) == "OK"
+        read_counters(client)  # every shard has now received the messages of CONFIG SET
     result = SimpleNamespace()
     first, before = read_counters(client), read_counters(client)
     yield result

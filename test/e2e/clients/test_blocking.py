@@ -7,9 +7,10 @@ import time
 import pytest
 
 from support import stall
+from support.barrier import has_no_reply
 from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
-from support.wait import wait_for_blocked
+from support.wait import wait_for_blocked, wait_until
 
 KEYS = [f"key:{i}" for i in range(12)]
 
@@ -148,7 +149,7 @@ def test_two_blocking_commands_in_one_pipeline(server, client):
     other.send("PING")
     for key in (KEYS[0], KEYS[2]):
         wait_for_blocked(server, 1)
-        assert other.is_silent()
+        assert has_no_reply(client, other)
         client("RPUSH", key, "v")
         assert other.reply() == [key.encode(), b"v"]
     assert other.reply() == "PONG"
@@ -291,7 +292,7 @@ def test_a_key_of_another_type_does_not_unblock(server, client):
     other = start_blocked(server, "BLPOP", KEYS[0], KEYS[1], "0")
     client("SET", KEYS[0], "string")
     client("SET", KEYS[1], "string")
-    assert other.is_silent()
+    assert has_no_reply(client, other)
     assert client("BLPOP", KEYS[0], "1").code == "WRONGTYPE"
     client("DEL", KEYS[0])
     client("RPUSH", KEYS[0], "v")
@@ -325,7 +326,7 @@ def test_move_and_swapdb_unblock_in_the_destination_database(server, client):
         one.send("BLPOP", key, KEYS[11], "0")
         wait_for_blocked(server, 1)
         client("RPUSH", key, "v")
-        assert one.is_silent()
+        assert has_no_reply(client, one)
         assert client("MOVE", key, "1") == 1
         assert one.reply() == [key.encode(), b"v"]
         one.send("BLPOP", key, KEYS[11], "0")
@@ -339,7 +340,7 @@ def test_move_and_swapdb_unblock_in_the_destination_database(server, client):
 def test_flushall_leaves_clients_blocked(server, client):
     other = start_blocked(server, "BLPOP", KEYS[0], KEYS[1], "0")
     client("FLUSHALL")
-    assert other.is_silent()
+    assert has_no_reply(client, other)
     client("RPUSH", KEYS[1], "v")
     assert other.reply() == [KEYS[1].encode(), b"v"]
 
@@ -375,7 +376,7 @@ def test_blocking_zset_pops_are_served_fifo(server, client):
         assert lowest.reply() == [key.encode(), b"a", b"1"]
         assert highest.reply() == [key.encode(), b"e", b"5"]
         assert several.reply() == [key.encode(), [[b"b", b"2"], [b"c", b"3"]]]
-        assert lists.is_silent()
+        assert has_no_reply(client, lists)
         client("DEL", key)
         client("RPUSH", key, "v")
         assert lists.reply() == [key.encode(), b"v"]
@@ -388,7 +389,7 @@ def test_all_blocked_stream_readers_are_served(server, client):
         assert client("XADD", key, "1-1", "f", "v") == b"1-1"
         for reader in readers:
             assert reader.reply() == [[key.encode(), [[b"1-1", [b"f", b"v"]]]]]
-        assert late.is_silent()
+        assert has_no_reply(client, late)
         client("XADD", key, "2-1", "f", "w")
         assert late.reply() == [[key.encode(), [[b"2-1", [b"f", b"w"]]]]]
 
@@ -410,15 +411,11 @@ def test_groups_deliver_each_entry_once_across_shards(server, client):
                    for i in range(3)]
         ids = [line.split()[0][3:] for line in client("CLIENT", "LIST").decode().splitlines() if "cmd=xreadgroup" in line]
         entries = [client("XADD", key, "*", "n", "v") for key in (one, two, one)]
-        got = []
-        deadline = time.monotonic() + 30
-        while len(got) < len(entries) and time.monotonic() < deadline:
-            for reader in readers:
-                if not reader.is_silent(0.005):
-                    got += [entry[0] for _, stream in reader.reply() for entry in stream]
-        assert sorted(got) == sorted(entries)
-        for number in ids:
+        wait_until(lambda: all(client("XPENDING", key, "g")[0] == client("XLEN", key) for key in (one, two)))
+        for number in ids:  # a reader that has taken two entries leaves another without any
             client("CLIENT", "UNBLOCK", number)
+        got = [entry[0] for reader in readers for _, stream in reader.reply() or [] for entry in stream]
+        assert sorted(got) == sorted(entries)
 
 
 def test_deleting_a_stream_unblocks_group_readers(server, client):

@@ -8,6 +8,7 @@ import time
 import pytest
 
 from support import stall
+from support.barrier import has_no_reply
 from support.placement import client_on, keys_of
 from support.resp import Client, Closed, Error, encode, info_dict
 from support.wait import let_time_pass, wait_for_info, wait_until
@@ -318,7 +319,7 @@ def test_client_eviction_closes_the_largest_clients_first(server):
     wait_until(lambda: input_bytes() >= 2100000)
     observer("CONFIG", "SET", "maxmemory-clients", "1500000")
     assert clients[5].is_closed()
-    assert clients[0].is_silent() and clients[1].is_silent()
+    assert has_no_reply(observer, *clients[:2])
     assert 0 < int(info_dict(observer("INFO"))["evicted_clients"]) < 6
     observer("CONFIG", "SET", "maxmemory-clients", "0")
 
@@ -368,7 +369,7 @@ def test_output_limit_applies_before_client_eviction(server):
     non_reading = server.client()
     non_reading.send("GET", "big")
     assert non_reading.is_closed()
-    assert heavy.is_silent()
+    assert has_no_reply(control, heavy)
     control("CONFIG", "SET", "maxmemory-clients", 0, "client-output-buffer-limit", "normal 0 0 0")
 
 

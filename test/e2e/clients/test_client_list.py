@@ -207,7 +207,7 @@ def test_one_reply_can_be_skipped(server):
     client.send("CLIENT", "REPLY", "SKIP")
     client.send("NOSUCHCOMMAND")
     assert client("MGET", "a", "b") == [b"1", b"2"]
-    assert client.is_silent()
+    assert client("PING") == "PONG"
 
 
 def test_replies_are_skipped_in_the_middle_of_a_pipeline(server):

@@ -3,6 +3,7 @@
 import re
 import time
 
+from support.barrier import has_no_reply
 from support.resp import Closed, Error, Status
 from support.wait import wait_until
 
@@ -123,7 +124,7 @@ def test_reset_and_quit_leave_monitor_mode(server):
         replies.append(watcher.read())
     client("ECHO", "unseen")
     assert watcher("ECHO", "x") == b"x"
-    assert watcher.is_silent()
+    assert has_no_reply(client, watcher)
     other = monitor(server)
     other.send("QUIT")
     while True:

@@ -75,12 +75,14 @@ def test_pause_times_out(server):
 
 
 def test_pause_all_blocks_reads_until_its_timeout(server):
+    """As in Redis, UNPAUSE is paused too, so only the timeout ends the pause."""
     clients = [server.client() for _ in range(8)]
     control = server.client()
     for c in clients:
         c("PING")
     started_at = time.monotonic()
     assert control("CLIENT", "PAUSE", "400") == "OK"
+    control.send("CLIENT", "UNPAUSE")
     for c in clients:
         c.send("GET", "k")
         c.send("PING")
@@ -88,6 +90,7 @@ def test_pause_all_blocks_reads_until_its_timeout(server):
     for c in clients:
         assert (c.reply(), c.reply()) == (None, "PONG")
     assert time.monotonic() - started_at > 0.35
+    assert control.reply() == "OK"
 
 
 def test_pause_applies_to_the_rest_of_its_pipeline(server):
@@ -125,11 +128,10 @@ def test_a_second_pause_does_not_shorten_the_first(server):
 
 def test_keys_are_not_deleted_during_a_pause(server):
     control = server.client()
-    for key in KEYS:
-        control("SET", key, "v", "PX", "50")
-    control("CLIENT", "PAUSE", "60000", "WRITE")
+    control.pipeline("MULTI", *(f"SET {key} v PX 50" for key in KEYS), "CLIENT PAUSE 60000 WRITE", "EXEC")
     let_time_pass(0.4, "the TTLs run out, and several cycles of active expiry are due")
     assert control("GET", KEYS[0]) is None
+    assert control("DBSIZE") == len(KEYS)
     control("CLIENT", "UNPAUSE")
     wait_until(lambda: control("DBSIZE") == 0)
 

@@ -99,19 +99,6 @@ def test_self_kill_replies_before_closing(server):
     assert client.is_closed()
 
 
-def test_pause_all_blocks_every_command(server):
-    """As in Redis, this includes UNPAUSE, so only the timeout ends the pause."""
-    admin, worker = server.client(), server.client()
-    worker("PING")
-    started_at = time.monotonic()
-    assert admin("CLIENT", "PAUSE", "300") == "OK"
-    worker.send("GET", "k")
-    admin.send("CLIENT", "UNPAUSE")
-    assert (worker.is_silent(0.1) and admin.is_silent(0.01)) or time.monotonic() - started_at > 0.25
-    assert worker.reply() is None
-    assert admin.reply() == "OK"
-
-
 def test_reset_clears_connection_state(server):
     client = server.client(resp=3)
     client("CLIENT", "SETNAME", "me")

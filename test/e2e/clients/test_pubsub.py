@@ -6,6 +6,7 @@ import threading
 import pytest
 
 from support import stall
+from support.barrier import has_no_reply
 from support.placement import client_on, keys_of
 from support.resp import Error, Push, encode, info_dict
 from support.wait import wait_until
@@ -248,7 +249,7 @@ def test_lazy_and_active_expiry_notify(server):
     assert {subscriber.read()[3] for _ in keys} == keys
     client("SET", "not", "told")
     client("DEL", "not")
-    assert subscriber.is_silent()
+    assert has_no_reply(client, subscriber)
 
 
 def test_eviction_notifies(server):

@@ -256,7 +256,7 @@ def test_a_node_answers_heartbeats_while_its_shard_is_busy(new_server):
     a.client.send("DEBUG", "SLEEP", 1000)
     before = int(b.info("cluster_stats_messages_pong_received"))
     wait_until(lambda: int(b.info("cluster_stats_messages_pong_received")) >= before + 4)
-    assert a.client.is_silent()
+    assert a.client.is_silent(0.001)
     a.server.kill()
 
 

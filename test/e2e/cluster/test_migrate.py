@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support.barrier import has_no_reply, send_and_confirm
 from support.replication import DEBUG, NEWER_PEERS, PEERS, RawReplica, info
 from support.sample_data import commands_of, describe, fill
 from support.server import REDIS, free_port
@@ -104,8 +105,8 @@ def test_a_slow_target_delays_only_writes_to_the_moving_keys(new_server, manual)
     replica = RawReplica(server)
     mover.send(*migrate(manual, "KEYS", "k"))
     manual.receive()
-    writer.send("INCR", "k")
-    assert writer.is_silent()
+    send_and_confirm(client, writer, "INCR", "k")
+    assert has_no_reply(client, writer)
     assert client.pipeline("GET k", "SET {k}2 v", "DBSIZE") == [b"5", "OK", 2]
     manual.sock.sendall(b"+OK\r\n")
     assert (mover.reply(), writer.reply()) == ("OK", 1)

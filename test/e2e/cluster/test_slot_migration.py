@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support.barrier import has_no_reply, send_and_confirm
 from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
 from support.failpoints import failpoint_program
 from support.replication import NEWER_PEERS, info
@@ -300,11 +301,12 @@ def test_limits_for_clients_do_not_end_a_migration(new_server, limit):
 def test_the_hand_over_pauses_only_its_slots_and_a_late_destination_does_not_claim_them(new_server, start_until):
     source, dest = create_cluster(new_server, 2, args={"cluster-slot-migration-write-pause-timeout": 600000})
     gate, writer = start_until(source, dest, "STREAM-EOF"), source.server.client()
-    writer.send("INCR", KEYS[0])
+    send_and_confirm(source.client, writer, "INCR", KEYS[0])
     assert source.client.pipeline("SET {c} v", ("GET", KEYS[0]), "CLUSTER MIGRATION CANCEL ALL") == ["OK", b"1", 0]
-    assert writer.is_silent()
-    (loader := source.server.client()).send("FUNCTION", "LOAD", LIBRARY)  # it could add writes to a running FCALL
-    assert loader.is_silent()
+    assert has_no_reply(source.client, writer)
+    loader = source.server.client()
+    send_and_confirm(source.client, loader, "FUNCTION", "LOAD", LIBRARY)  # it could add writes to a running FCALL
+    assert has_no_reply(source.client, loader)
     for node in source, dest:
         node("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 0)
     assert (writer.reply(), loader.reply()) == (2, b"lib")

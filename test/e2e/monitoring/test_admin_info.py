@@ -162,13 +162,11 @@ def test_memory_grows_with_data_and_shrinks_again(client):
 
 
 def test_operations_per_second_follow_the_load(client):
-    deadline = time.monotonic() + 1
-    while time.monotonic() < deadline:
-        for _ in range(50):
-            client.send("PING")
-        for _ in range(50):
-            client.read()
-    assert int(info(client, "stats")["Stats"]["instantaneous_ops_per_sec"]) > 100
+    def rate_under_load():
+        client.pipeline(*["PING"] * 500)
+        return int(info(client, "stats")["Stats"]["instantaneous_ops_per_sec"])
+
+    wait_until(lambda: rate_under_load() > 100)
 
 
 def test_clients_are_counted(server, client):

@@ -8,6 +8,7 @@ import time
 import pytest
 
 from support import cluster
+from support.barrier import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.metrics import get, scrape, start_with_metrics
 from support.placement import client_on, keys_of
@@ -111,16 +112,15 @@ def start_slow_write(new_server, action):
 def test_ping_waits_for_the_disk_under_always(new_server):
     """As in Redis 8.8, whose only thread waits for the fsync."""
     _, (admin, writer, probe, _) = start_slow_write(new_server, "hang")
-    probe.send("PING")
-    assert probe.is_silent(0.3)
+    send_and_confirm(admin, probe, "PING")
+    assert has_no_reply(admin, probe)
     assert admin("DEBUG", "FAILPOINT", "aof_fsync", "off") == writer.reply() == "OK" and probe.reply() == "PONG"
 
 
 def test_ping_does_not_wait_for_a_script_that_starts_meanwhile(new_server):
     """Redis 8.8 also answers between two slow operations. Those that overlap on several shards are only load."""
-    server, (_, _, probe, runner) = start_slow_write(new_server, "delay=2000")
-    probe.send("PING")
-    probe.is_silent(0.3)
+    server, (admin, _, probe, runner) = start_slow_write(new_server, "delay=2000")
+    send_and_confirm(admin, probe, "PING")
     runner.send("EVAL_RO", LOOP, 1, *keys_of(3, 4))
     assert probe.reply() == "PONG"
     server.kill()

@@ -2,7 +2,9 @@
 
 import pytest
 
+from support.barrier import has_no_reply
 from support.resp import Error
+from support.wait import wait_for_blocked
 
 AOF_DISABLED = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
 
@@ -42,7 +44,7 @@ def test_clients_blocked_in_wait_are_counted_and_can_be_unblocked(server):
         blocked.send("WAIT", 1, 0)
         while b"blocked_clients:1" not in other("INFO", "clients"):
             pass
-        assert blocked.is_silent(0.01)
+        assert has_no_reply(other, blocked)
         assert other("CLIENT", "UNBLOCK", number, how) == 1
         assert blocked.reply() == reply
     blocked.send("WAIT", 1, 0)
@@ -91,7 +93,7 @@ def test_waitaof_follows_appendfsync_and_appendonly_changes(new_server):
     while client("WAITAOF", 1, 0, 10) == [1, 0]:  # the policy changes at the next epoch marker
         pass
     client.send("WAITAOF", 1, 0, 0)
-    assert client.is_silent(0.2)
+    wait_for_blocked(server, 1)
     other("CONFIG", "SET", "appendonly", "no")
     assert client.reply() == AOF_DISABLED
     other("CONFIG", "SET", "appendfsync", "everysec", "appendonly", "yes")

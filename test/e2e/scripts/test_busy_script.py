@@ -9,7 +9,7 @@ import pytest
 
 from support import stall
 from support.metrics import start_with_metrics
-from support.placement import client_on, keys_of
+from support.placement import client_on, keys_of, owner
 from support.resp import Closed, Error, Status, encode
 from support.wait import wait_until
 
@@ -277,16 +277,6 @@ def test_an_earlier_reply_is_not_delayed_by_a_writing_script(new_server, fsync):
     server.wait_for_exit()
 
 
-def client_on_free_thread(server, key):
-    """Returns a client whose thread is not running the script."""
-    for client in [server.client(timeout=8) for _ in range(4)]:
-        client.send("GET", key)
-        if not client.is_silent(0.3):
-            client.reply()
-            return client
-    raise AssertionError("no client is served")
-
-
 def assert_writes_continue(client, key):
     until = time.monotonic() + 1.5
     while time.monotonic() < until:  # a stalled AOF would be detected after one second
@@ -348,8 +338,8 @@ def test_a_crash_loses_at_most_one_second_of_acknowledged_writes(new_server):
     second.
     """
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "everysec", "busy-reply-threshold": "30000"})
+    client = client_on(server, owner("k2", 2))  # the script runs on the other shard
     start_endless_script(server)
-    client = client_on_free_thread(server, "k2")  # on the other shard
     answered = [time.monotonic()]
     client.send("SET", "k2", 0)
     while not client.is_silent(0.4):
@@ -393,8 +383,8 @@ def test_earlier_pipeline_replies_are_sent_while_a_script_runs(new_server):
         for here, there in (("{foo}", "{bar}"), ("{bar}", "{foo}")):
             client.send_raw(b"".join(encode(*words) for words in (("GET", there), ("GET", here), ("EVAL", FOREVER, 1, here))))
             assert client.reply() is None
-            is_early = bool(client.buffer) or not client.is_silent(0.3)
             assert await_busy(other, "GET", here) == BUSY
+            is_early = not client.is_silent(0.001)
             assert other("SCRIPT", "KILL") == Status("OK")
             assert client.reply() is None
             assert "Script killed by user" in client.reply()

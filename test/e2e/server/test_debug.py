@@ -238,7 +238,8 @@ def test_loadaof_under_load_loses_nothing_that_was_acknowledged(aof_server):
     done = 0
     for _ in range(8):
         done += client("DEBUG", "LOADAOF") == "OK"
-        let_time_pass(0.05, "the writers run between two reloads")
+        before = list(acknowledged)
+        wait_until(lambda: all(now > then for now, then in zip(acknowledged, before)))
     stop.set()
     for thread in threads:
         thread.join()
@@ -254,8 +255,9 @@ def test_shutdown_during_loadaof_keeps_the_data(aof_server):
     for first in range(0, 100_000, 10_000):
         client.pipeline(*[("SET", f"k{i % 1000}", i) for i in range(first, first + 10_000)])
     digest = client("DEBUG", "DIGEST")
+    observer = aof_server.client(timeout=60)
     client.send("DEBUG", "LOADAOF")
-    let_time_pass(0.005, "the load probably runs by then; the result is the same if it does not")
+    wait_until(lambda: observer("PING") == LOADING or not client.is_silent(0.001))
     assert aof_server.terminate() == 0
     aof_server.start()
     assert aof_server.client()("DEBUG", "DIGEST") == digest

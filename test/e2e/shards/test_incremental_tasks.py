@@ -1,9 +1,8 @@
 """Incremental tasks that interleave with commands: KEYS on a large database and lazy free of a flushed one."""
 
 import threading
-import time
 
-from support.resp import info_dict
+from support.wait import wait_for_info
 
 KEYS = 60000
 
@@ -61,9 +60,7 @@ def test_flushed_databases_are_freed(server):
     fill(client)
     client("FLUSHALL")
     assert client("DBSIZE") == 0
-    deadline = time.monotonic() + 30
-    while int(info_dict(client("INFO", "memory"))["lazyfree_pending_objects"]) > 0:
-        assert time.monotonic() < deadline
+    wait_for_info(client, "memory", "lazyfree_pending_objects", 0)
 
 
 def test_multiple_keys_commands_run_concurrently(server):

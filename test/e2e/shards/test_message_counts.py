@@ -53,6 +53,11 @@ def multi(*commands):
     return ["MULTI", *commands, "EXEC"]
 
 
+def test_slow_log_entries_are_not_counted(client):
+    client("CONFIG", "SET", "slowlog-log-slower-than", 0)
+    check_count(client, "two slow commands", 4, ["SET a v", "SET b v"], lambda reply: reply == "OK")
+
+
 def test_multi_with_set_and_publish(client, subscribers):
     check_count(client, "MULTI SET PUBLISH", 6, multi("SET k v", "PUBLISH news x"), lambda reply: reply == ["OK", 1])
 

@@ -214,8 +214,8 @@ def test_a_client_that_waits_for_an_administrative_transaction_can_kill_a_script
 
 @pytest.mark.parametrize("line", ["PING", "SELECT 0", "CLIENT SETINFO lib-name x"])
 def test_a_command_that_needs_no_order_costs_no_message_and_does_not_split_a_batch(new_server, line):
-    """If a thread is preempted, the end of a turn could split the batch, and the owner of a SET could send a slow log entry."""
-    client = client_on(new_server(shards=4, args={"client-turn-us": 1000000, "slowlog-log-slower-than": -1}), 0)
+    """If a thread is preempted, the end of a turn could split the batch."""
+    client = client_on(new_server(shards=4, args={"client-turn-us": 1000000}), 0)
     with counting(client) as counted:
         client.pipeline(*[f"SET {A} 1", line] * 10)
     assert (counted.messages, counted.global_stops) == (2, 0)
