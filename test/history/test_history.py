@@ -8,7 +8,7 @@ from support.server import REDIS
 from support.wait import wait_for_info
 
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
-         "ring", "lock", "whole", "queues", "queue-order", "messages")
+         "ring", "lock", "whole", "queues", "queue-order", "messages", "sort", "watch")
 ADMIN_LOADS = ("admin-registers", "admin-sequence", "admin-fences", "admin-census", "admin-saves")
 ADMIN_ARGS = {"enable-debug-command": "yes"}
 INJECTED = {1: "no stamps", 2: "stamps numbered too early", 3: "keys unlocked too early", 4: "local commands overtake",

@@ -24,6 +24,7 @@ enum {
     SHARDS_REPLICA_ONE_IN = 5,
     SHARDS_ACKED_ONE_IN = 20,
     SHARDS_VECTORS_ONE_IN = 20,
+    SHARDS_READERS_ONE_IN = 20,
     SHARDS_ACKED_STEP_NS = 20000
 };
 
@@ -132,6 +133,13 @@ static void add_admin_workload(struct harness *h) {
     harness_add_traffic(h, rows[row].workload, rows[row].pipelines);
 }
 
+/* They run without other workloads, because they may take nearly all client slots. */
+static void add_reader_workloads(struct harness *h) {
+    harness_add_traffic(h, &traffic_sort, 15);
+    harness_add_traffic(h, &traffic_watch, 20);
+    harness_add_traffic(h, &traffic_tracking, 20);
+}
+
 static void add_replica(struct harness *h, bool has_clients) {
     struct node_options options = {.shards = 1 + (unsigned)rng_below(&h->rng, 4), .is_replica = true};
     options.is_visiting_on = rng_below(&h->rng, 4) != 0;
@@ -211,7 +219,10 @@ static bool shards_one(uint64_t seed) {
     };
     must(harness_open(&h, seed, &options));
     bool is_admin = seed % SHARDS_ADMIN_ONE_IN == 0 && !options.is_cluster;
-    bool may_add_noise = !is_admin && add_workloads(&h);
+    bool has_readers = seed % SHARDS_READERS_ONE_IN == 17 && !is_admin;
+    bool may_add_noise = !is_admin && !has_readers && add_workloads(&h);
+    if (has_readers)
+        add_reader_workloads(&h);
     if (seed % SHARDS_REPLICA_ONE_IN == 0)
         add_replica(&h, !is_admin && !is_acked(seed));
     if (is_admin)

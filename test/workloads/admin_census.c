@@ -1,8 +1,8 @@
 /* admin_census.c: commands that describe the whole data set see all of it, at one point of the serial order.
  *
  * Transactions take the data apart and restore it. Only client 0 changes it, by adding and removing one key. Its own
- * DBSIZE, INFO keyspace and DEBUG DIGEST must show the state at their place in its pipeline, and those of the others
- * one of the two states. */
+ * key counts and digests must show the state at their place in its pipeline, and those of the others one of the two
+ * states. */
 #include "test/workloads/traffic.h"
 
 #include <string.h>
@@ -34,27 +34,35 @@ static void census_setup(struct traffic_client *client) {
 }
 
 static void add_observation(struct traffic_client *client, const struct census *census) {
+    /* The reply to each has the number of keys between these two patterns. */
+    static const struct {
+        const char *command, *before, *after;
+    } counts[] = {
+        {"DBSIZE", ":", ""},
+        {"INFO keyspace", "* db0:keys=", ",*"},
+        {"MEMORY STATS", "* keys.count :", " *"},
+        {"KEYS *", "[*]", " *"},
+        {"SCAN 0 COUNT 1000", "[*]2 ?1 0 [*]", " *"},
+    };
     char expected[2 * DIGEST_MAX + 1];
     int low = client->role == 0 && census->has_extra_key, high = client->role != 0 || census->has_extra_key;
-    switch (traffic_pick(client, 3)) {
-    case 0:
-        snprintf(expected, sizeof expected, ":%d|:%d", TRAFFIC_KEYS + low, TRAFFIC_KEYS + high);
-        traffic_add(client, expected, "DBSIZE");
-        break;
-    case 1:
-        snprintf(expected, sizeof expected, "* db0:keys=%d,*|* db0:keys=%d,*", TRAFFIC_KEYS + low,
-                 TRAFFIC_KEYS + high);
-        traffic_add(client, expected, "INFO keyspace");
-        break;
-    default:
+    if (traffic_pick(client, 4) == 0) {
         snprintf(expected, sizeof expected, "%s|%s", census->digests[low], census->digests[high]);
         traffic_add(client, expected, "DEBUG DIGEST");
+        return;
     }
+    unsigned row = traffic_pick(client, TRAFFIC_COUNT(counts));
+    const char *before = counts[row].before, *after = counts[row].after;
+    snprintf(expected, sizeof expected, "%s%d%s|%s%d%s", before, TRAFFIC_KEYS + low, after, before,
+             TRAFFIC_KEYS + high, after);
+    traffic_add(client, expected, "%s", counts[row].command);
 }
 
 static void add_step(struct traffic_client *client, struct census *census) {
     static const char *const round_trips[] = {
         "COPY $a $b REPLACE",
+        "BITOP OR $a $0 $1 $2 $3",
+        "LCS $a $b",
         "MULTI; RENAME $a $5; RENAME $5 $a; EXEC",
         "MULTI; DEL $a $b; MSET $a x $b x; EXEC",
         "MULTI; DEL $a; ACL SETUSER noise; SET $a x; EXEC",

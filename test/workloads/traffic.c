@@ -249,7 +249,7 @@ static void distribute(struct traffic_client *client, struct traffic_call *exec,
     struct traffic_call *call = exec;
     while (!is_named(call - 1, "MULTI"))
         call--;
-    bool is_array = text[0] == '*';
+    bool is_array = text[0] == '*' && text[1] != '-';
     if (is_array && strtol(text + 1, NULL, 10) != exec - call) {
         traffic_fail(client, "EXEC has the wrong number of replies");
         return;

@@ -23,7 +23,7 @@ struct traffic_call {
     char *text;
     char *expected; /* see traffic_add */
     /* The reply in RESP, with one space for each line end. Inside MULTI it is the command's part of the reply to EXEC,
-     * or the error that prevented it. */
+     * or the error or null reply that prevented it. */
     char *reply;
     /* Called in order once the whole pipeline has been answered as expected. May be NULL. */
     void (*on_reply)(struct traffic_client *client, const struct traffic_call *call);
@@ -126,6 +126,9 @@ extern const struct traffic_workload traffic_whole, traffic_expiring;
 extern const struct traffic_workload traffic_causal, traffic_counters, traffic_ring, traffic_lock,
     traffic_queues, traffic_queue_order, traffic_messages, traffic_registers, traffic_registers_calls,
     traffic_registers_multi, traffic_registers_types;
+
+/* They can share a server with each other. traffic_tracking uses database 9. */
+extern const struct traffic_workload traffic_sort, traffic_watch, traffic_tracking;
 
 /* ---- for drivers ---- */
 

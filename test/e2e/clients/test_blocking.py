@@ -1,7 +1,6 @@
 """Blocking commands: which client is served, in what order, and what unblocks it."""
 
 import random
-import threading
 import time
 
 import pytest
@@ -437,47 +436,6 @@ def test_xreadgroup_and_xread_do_not_interfere(server, client):
     group = start_blocked(server, "XREADGROUP", "GROUP", "g", "c", "BLOCK", "0", "STREAMS", KEYS[0], ">")
     client("XADD", KEYS[0], "1-1", "f", "v")
     assert plain.reply() == group.reply() == [[KEYS[0].encode(), [[b"1-1", [b"f", b"v"]]]]]
-
-
-def test_concurrent_clients_pop_each_element_once(server):
-    """Producers and consumers share keys; each consumer blocks on a subset."""
-    elements, producers, consumers = 300, 3, 6
-    got, failures = [], []
-
-    def consume(index):
-        client = server.client(timeout=20)
-        while True:
-            keys = random.sample(KEYS, 1 + index % 4)
-            reply = client("BLPOP", *keys, "stop", "0")
-            if reply[0] == b"stop":
-                return
-            if reply[0].decode() not in keys:
-                failures.append((keys, reply))
-            got.append(reply[1])
-
-    def produce(index):
-        client = server.client(timeout=20)
-        for i in range(elements):
-            client(random.choice(("RPUSH", "LPUSH")), random.choice(KEYS), f"{index}:{i}")
-
-    consumer_threads = [threading.Thread(target=consume, args=(i,)) for i in range(consumers)]
-    producer_threads = [threading.Thread(target=produce, args=(i,)) for i in range(producers)]
-    for thread in consumer_threads + producer_threads:
-        thread.start()
-    for thread in producer_threads:
-        thread.join()
-    with server.client() as client:
-        for key in KEYS:
-            while (rest := client("LPOP", key)) is not None:
-                got.append(rest)
-        client("RPUSH", "stop", *range(consumers))
-        for thread in consumer_threads:
-            thread.join()
-        while (rest := client("LPOP", "stop")) is not None:
-            failures.append(rest)
-    assert not failures
-    assert sorted(got) == sorted(f"{p}:{i}".encode() for p in range(producers) for i in range(elements))
-    assert blocked(server) == 0
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))

@@ -1,7 +1,6 @@
 """CLIENT TRACKING: changed keys are invalidated regardless of the shards of the key and the client."""
 
 import random
-import threading
 
 import pytest
 
@@ -42,31 +41,18 @@ class Cache:
 
 @pytest.mark.parametrize("options", [(), ("BCAST",)], ids=["read", "broadcast"])
 def test_no_cache_keeps_a_stale_value(server, seed, options):
+    """The simulator's `tracking` workload explores the interleavings."""
     keys = [b"k%d" % i for i in range(12)]
     caches = [Cache(server, *options) for _ in range(3)]
-    writers = [server.client() for _ in range(2)]
-    stop = threading.Event()
-
-    def write(client, number):
-        rng = random.Random(seed + number)
-        while not stop.is_set():
-            key = rng.choice(keys)
-            command = rng.choice([("SET", key, rng.random()), ("DEL", key), ("APPEND", key, "x"),
-                                     ("MSET", key, rng.random(), rng.choice(keys), 1), ("RENAMENX", key, rng.choice(keys)),
-                                     ("FLUSHALL",) if rng.random() < 0.1 else ("DEL", key)])
-            client(*command)
-
-    threads = [threading.Thread(target=write, args=(client, i)) for i, client in enumerate(writers)]
-    for thread in threads:
-        thread.start()
-    rng = random.Random(seed)
-    for _ in range(60):
+    writer, rng = server.client(), random.Random(seed)
+    for number in range(20):
+        one, two = rng.sample(keys, 2)
+        writer.send(*rng.choice([("SET", one, number), ("DEL", one), ("APPEND", one, "x"), ("MSET", one, number, two, number),
+                                 ("RENAMENX", one, two), ("FLUSHALL",)]))
         for cache in caches:
             cache.read(*rng.sample(keys, 6))
-    stop.set()
-    for thread in threads:
-        thread.join()
-    true = dict(zip(keys, writers[0]("MGET", *keys)))
+        writer.reply()
+    true = dict(zip(keys, writer("MGET", *keys)))
     for cache in caches:
         wait_until(lambda: cache.listen() or all(true[key] == value for key, value in cache.kept.items()), 5)
 

@@ -276,18 +276,6 @@ def test_a_change_inside_a_transaction_does_not_overtake_one_in_flight(new_serve
         assert second.pipeline("RPUSH l a b c", "OBJECT ENCODING l") == [3, b"quicklist"]
 
 
-@pytest.mark.smoke
-def test_concurrent_changes_inside_and_outside_transactions(new_server):
-    server = new_server(shards=4)
-    clients = [server.client() for _ in range(6)]
-    for turn in range(100):
-        for n, client in enumerate(clients):
-            change = f"CONFIG SET slowlog-max-len {turn * 6 + n}\r\nACL SETUSER u{n} reset ~{turn}\r\n"
-            client.send_raw((f"MULTI\r\n{change}EXEC\r\n" if n % 2 else change).encode())
-        for n, client in enumerate(clients):
-            assert [client.read() for _ in range(4 if n % 2 else 2)][-1] == (["OK", "OK"] if n % 2 else "OK")
-
-
 def test_a_change_of_a_listener_is_not_overtaken_by_a_later_change(site):
     """`bind` is changed on shard 0's own thread, in a round that waits for all shards."""
     other, user = client_on(site.server, 0), site.user()

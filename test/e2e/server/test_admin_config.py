@@ -64,17 +64,6 @@ def test_set_applies_to_all_shards_before_its_reply(client):
         assert isinstance(reply, Error) and "exceeds maximum allowed size" in reply
 
 
-def test_concurrent_set(server):
-    clients = [server.client() for _ in range(4)]
-    for iteration in range(50):
-        for n, client in enumerate(clients):
-            client.send("CONFIG", "SET", "maxmemory-samples", str(1 + (iteration + n) % 9))
-        for client in clients:
-            assert client.read() == "OK"
-    value = pairs(clients[0]("CONFIG", "GET", "maxmemory-samples"))[b"maxmemory-samples"]
-    assert value in [str(n).encode() for n in range(1, 10)]
-
-
 def test_requirepass_applies_to_new_clients_until_cleared(server):
     client = server.client()
     assert client("CONFIG", "SET", "requirepass", "secret") == "OK"

@@ -1,7 +1,5 @@
 """Cross-shard commands behave as they do on a single shard."""
 
-import threading
-
 import pytest
 
 pytestmark = pytest.mark.smoke
@@ -128,28 +126,6 @@ def test_pipelined_commands_see_earlier_writes(client):
                               ("COPY", "c", "a"), ("DEL", "c"), ("DBSIZE",), ("FLUSHALL",), ("DBSIZE",),
                               ("MSETNX", "a", "x", "b", "y"), ("MGET", "a", "b"))
     assert replies == ["OK", "OK", "OK", [None, None, b"1"], 1, 1, 1, "OK", 0, 1, [b"x", b"y"]]
-
-
-def test_concurrent_two_phase_commands_finish(server):
-    """Threads rename the same keys concurrently; every lock request is eventually granted."""
-    errors = []
-
-    def work(seed):
-        try:
-            client = server.client(timeout=20)
-            for i in range(300):
-                a, b = KEYS[(seed * 7 + i) % 10], KEYS[(seed * 3 + i * i) % 10]
-                client.pipeline(("RENAME", a, b), ("COPY", b, a, "REPLACE"), ("MSET", a, i, b, i), ("BITOP", "OR", a, b),
-                                ("MSETNX", a, 1, "fresh", 2))
-        except Exception as error:  # noqa: BLE001 - shown by the assertion below
-            errors.append(repr(error))
-
-    threads = [threading.Thread(target=work, args=(seed,)) for seed in range(8)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert not errors
 
 
 MANY = [f"{{tag}}:{i}" for i in range(100)]

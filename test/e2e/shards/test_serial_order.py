@@ -2,7 +2,6 @@
 
 import re
 import socket
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -82,20 +81,6 @@ def test_keys_does_not_see_a_later_command(server):
     client = server.client()
     assert client("DEBUG", "POPULATE", 50000) == "OK"
     assert client.pipeline("KEYS later*", "MSET " + " ".join(f"later{i} 1" for i in range(20)))[0] == []
-
-
-def test_keys_that_another_client_has_lent_are_counted(server):
-    client, lender = server.client(), server.client()
-    client("MSET", A, 1, B, 1)
-    digest = client("DEBUG", "DIGEST")
-    with ThreadPoolExecutor() as pool:
-        lending = pool.submit(lambda: [lender.pipeline(*[f"LCS {A} {B}"] * 100) for _ in range(100)])
-        while not lending.done():
-            assert info_dict(client("INFO", "keyspace"))["db0"].startswith("keys=2,")
-            assert client("DEBUG", "DIGEST") == digest
-            stats = client("MEMORY", "STATS")
-            assert stats[stats.index(b"keys.count") + 1] == 2
-        lending.result()
 
 
 def test_unsubscribe_follows_an_earlier_publish(server):

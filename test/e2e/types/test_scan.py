@@ -1,7 +1,5 @@
 """SCAN as applications use it. Redis 8.8.0 gives the same results."""
 
-import threading
-
 import pytest
 
 from support.placement import keys_of
@@ -75,18 +73,6 @@ def test_scan_keeps_its_place_in_a_pipeline(new_server):
     first, last = keys_of(0, 4)[0], keys_of(3, 4)[0]
     lines = [f"SET {first} 1", f"RENAME {first} {last}", "SCAN 0", f"DEL {last}", "SCAN 0", f"SET {last} 1", "SCAN 0", f"DEL {last}"]
     assert client.pipeline(*lines * 20) == ["OK", "OK", [b"0", [last.encode()]], 1, [b"0", []], "OK", [b"0", [last.encode()]], 1] * 20
-
-
-def test_keys_that_are_lent_to_a_transaction_are_found(new_server):
-    server = new_server(shards=4)
-    keys = [keys_of(shard, 4)[0] for shard in range(4)]
-    client, writer = server.client(), server.client()
-    client("MSET", *(word for key in keys for word in (key, 1)))
-    thread = threading.Thread(target=writer.pipeline, args=[("BITOP", "OR", *keys)] * 2000)
-    thread.start()
-    replies = client.pipeline(*["SCAN 0"] * 300)
-    thread.join()
-    assert all(in_order(reply) == (b"0", sorted(key.encode() for key in keys)) for reply in replies)
 
 
 def test_any_cursor_is_accepted(client):

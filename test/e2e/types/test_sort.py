@@ -1,12 +1,11 @@
 """Cross-shard SORT is atomic, including the keys of BY and GET patterns, and preserves pipeline order."""
 
-import itertools
 import threading
 
 import pytest
 
-from support.resp import Error
-from support.wait import wait_for_info, wait_until
+from support.resp import Error, encode
+from support.wait import wait_for_info
 
 pytestmark = pytest.mark.smoke
 
@@ -25,48 +24,15 @@ def is_consistent(found):
     return values == sorted(values) and len({value // 1000 for value in values}) <= 1
 
 
-@pytest.mark.parametrize("shards, backend", [(1, "io_uring"), (2, "epoll"), (7, "io_uring")])
-def test_weights_are_read_atomically(new_server, shards, backend, long):
-    server = new_server(shards=shards, backend=backend)
-    client = server.client()
+def test_weights_are_read_atomically(server):
+    """The simulator's `sort` workload explores the interleavings."""
+    client, writer = server.client(), server.client()
     client("RPUSH", "list", *ELEMENTS)
     client("MSET", *weights(0))
-    stop = threading.Event()
-    generations = itertools.count(1)
-    wrong = []
-    full = []
-
-    def repeat(work):
-        def run(client=server.client()):
-            while not stop.is_set():
-                work(client)
-        return run
-
-    def write(client):
-        client.pipeline(*[("MSET", *weights(next(generations))) for _ in range(10)])
-
-    def move(client):
-        client.pipeline(("RENAME", "list", "other"), ("RENAME", "other", "list"))
-
-    def read(client):
-        for found in client.pipeline(*[("SORT", "list", "BY", "weight_*", "GET", "weight_*")] * 10,
-                                     ("SORT", "list", "BY", "weight_*", "GET", "weight_*", "STORE", "stored"),
-                                     ("LRANGE", "stored", 0, -1)):
-            if isinstance(found, list):
-                full.append(len(found))
-                if len(found) not in (0, len(ELEMENTS)) or not is_consistent(found):
-                    wrong.append(found)
-
-    threads = [threading.Thread(target=repeat(work)) for work in (write, write, move, read, read)]
-    for thread in threads:
-        thread.start()
-    try:
-        wait_until(lambda: wrong or (len(full) > 2000 * long and full.count(len(ELEMENTS)) > 20), 120)
-    finally:
-        stop.set()
-    for thread in threads:
-        thread.join()
-    assert not wrong, wrong[0]
+    writer.send_raw(b"".join(encode("MSET", *weights(generation)) for generation in range(100)))
+    for found in client.pipeline(*["SORT list BY weight_* GET weight_*"] * 100):
+        assert len(found) == len(ELEMENTS) and is_consistent(found), found
+    assert [writer.reply() for _ in range(100)] == ["OK"] * 100
 
 
 @pytest.mark.parametrize("shards", [1, 3, 7])

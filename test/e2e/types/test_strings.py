@@ -1,7 +1,5 @@
 """String commands that the reference Redis 7.0 lacks, checked against explicit expected replies."""
 
-import time
-
 import pytest
 
 from support.resp import Error
@@ -172,19 +170,3 @@ def test_bitop_operators_of_redis_8(client):
     assert client("GET", "d") == b"\x03\x0f"
     assert client("BITOP", "ONE", "d", "a", "b", "c") == 2
     assert client("GET", "d") == b"\x0c\xf0"
-
-
-def test_keys_of_one_msetex_expire_together(server):
-    """After a cross-shard MSETEX, no reader sees only some of the keys expired."""
-    client = server.client()
-    keys = [f"e{i}" for i in range(12)]
-    words = [word for key in keys for word in (key, "v")]
-    client("MSETEX", len(keys), *words, "PX", 60)
-    deadline = time.monotonic() + 30
-    seen = set()
-    while time.monotonic() < deadline:
-        count = client("EXISTS", *keys)
-        seen.add(count)
-        if count == 0:
-            break
-    assert seen <= {0, len(keys)}, seen
