@@ -24,7 +24,7 @@ enum busy_state {
     BUSY_KILLED = 3,
     BUSY_STATE_BITS = 3,
     BUSY_IS_FUNCTION = 4, /* flag, combined with a state */
-    BUSY_IS_GLOBAL = 8,   /* uses lent keys or a global transaction: all shards are busy */
+    BUSY_IS_GLOBAL = 8,   /* uses lent keys, stops shards or writes on several: all shards are busy */
     BUSY_IS_COMMAND = 16, /* EXEC or a single command, and not a script. */
     BUSY_MAY_WRITE = 32,  /* a write, or part of a transaction: writes may follow or precede a kill */
     BUSY_RUN_SHIFT = 6,
