@@ -4,6 +4,7 @@ Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
 import pytest
 
 from support.memory import growth_below
+from support.placement import keys_of
 from support.replication import DEBUG, assert_equal_data, start_replica, wait_for_replicas
 from support.resp import Closed, Error
 from support.script_limits import MB, TEXT, described, exceed_each_limit, leave_free, library, used
@@ -261,13 +262,18 @@ def test_a_library_does_not_count_again_for_each_shard(new_server):
     assert used(client) - before < 200_000
 
 
-def test_a_loaded_script_does_not_count_again_for_each_shard(new_server):
+def test_each_shard_counts_only_the_table_slots_of_a_loaded_script(new_server):
     client = new_server(shards=4).client()
     shas = client.pipeline(*[("SCRIPT", "LOAD", f"return {n}") for n in range(1000)])
+    keys = [keys_of(shard, 4)[0] for shard in range(4)]
+
+    def run_on_each_shard(shas):
+        return [client("EVALSHA", sha, 1, key) for key in keys for sha in shas]  # a pipeline would leave buffers of varying sizes
+
+    run_on_each_shard(shas[:1])
     before = used(client)
-    for key in range(12):
-        assert client.pipeline(*[("EVALSHA", sha, 1, key) for sha in shas]) == list(range(1000))
-    assert used(client) - before < 120_000
+    assert run_on_each_shard(shas) == list(range(1000)) * 4
+    assert used(client) - before < 35 * 1000 * 4
 
 
 # ---- replicas ----
