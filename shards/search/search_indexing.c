@@ -89,7 +89,8 @@ static bool may_scan(void *ctx, bool is_loaded) {
  *
  * A replica that ignores maxmemory has no ceiling, and always allows the growth in proportion. It still leaves out a
  * document that a primary with the same maxmemory would leave out. Otherwise one small write could exhaust the memory
- * of all replicas. It calculates with a higher limit than it has, so that it accepts what its primary has accepted. */
+ * of all replicas. It calculates with a higher limit than it has, so that it accepts a document that its primary has
+ * put into all indexes. If a document fits into only some of them, the two servers may choose different ones. */
 static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_count) {
     struct shard *shard = ctx;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory;
