@@ -5,6 +5,7 @@ servers filled alike hold the same. `describe` reads all values back in a form t
 
 
 from support.resp import Error
+from support.wait import wait_until
 
 FAR_MS = 4_000_000_000_000  # expiry time for keys and fields, in the year 2096
 LIBRARY = "#!lua name=kept\nredis.register_function('kept', function(keys, args) return 'kept' end)"
@@ -60,6 +61,7 @@ def fill(client, known=None, is_fixture=False):
     run("SET", "alone", 1, "PX", 1)
     run("SET", "later", 2)
     run("PEXPIREAT", "later", FAR_MS)
+    wait_until(lambda: client("KEYS", "alone") == [])  # KEYS hides an expired key without deleting it
     client("SELECT", 0)
 
 
