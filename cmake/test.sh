@@ -23,6 +23,7 @@ docs/internals/TESTING.md describes the tests.
 USAGE
     exit 0
     ;;
+--list) exec /usr/bin/python3 cmake/ci.py --list ;;
 esac
 
 cmake/setup.sh test
