@@ -30,6 +30,7 @@ void recovery__name_repair(const struct recovery *r, const char *path) {
         &r->server->logger, LOGLEVEL_WARNING,
         "Copy the data directory before you repair the AOF. A replica or a recent snapshot is usually a "
         "better source, because the repair drops all writes after the damage and can drop earlier ones. "
+        "PERSISTENCE.md compares them under 'Recovering from a damaged AOF'. "
         "If you have neither, repair the AOF with: "
         "basalt-server --fix-aof %s%s%s",
         quote, path, quote);
