@@ -2,7 +2,11 @@
  *
  * Under everysec and no there is one marker per tick, ten a second at the default hz, so that a power loss drops little
  * more than the unsynced data. Under always there is one a second, only to bound recovery's search for incomplete
- * transactions. An idle server sends none.
+ * transactions.
+ *
+ * Each marker also records the last epoch that is durable on all shards (`settled`). Only this record lets recovery
+ * tell damage to fsynced writes from a torn tail. So when writes cease, one more marker follows as soon as the last is
+ * durable. After that, an idle server sends none.
  *
  * All shards share one dirty flag. A shard's first frame after a marker sets it, and shard 0 clears it before
  * sending the next marker. A frame created between the clearing and the marker's arrival precedes the marker and is
@@ -97,6 +101,8 @@ static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
     uint64_t epoch = ++server->aof->epoch;
     uint64_t settled = aof_epoch_settled(server);
     struct commit_group *group = NULL;
+    if (settled >= server->aof->unsettled_epoch)
+        server->aof->unsettled_epoch = 0;
     if (sync != AOF_SYNC_ALWAYS) {
         server->aof->always_epoch = UINT64_MAX;
         atomic_store(&server->aof->is_always, false);
@@ -174,6 +180,11 @@ void aof_epoch_check_lag(struct shard *shard) {
         aof_check_marker_lag(shard, aof_epoch_common(shard), aof_epoch_is_on(shard));
 }
 
+/* Whether the last writes have become durable, and no marker records that yet. */
+static bool aof_epoch_can_settle(const struct server *server) {
+    return server->aof->unsettled_epoch != 0 && aof_epoch_settled(server) >= server->aof->unsettled_epoch;
+}
+
 void aof_epoch_tick(struct shard *shard) {
     struct server *server = shard->server;
     if (atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
@@ -186,8 +197,11 @@ void aof_epoch_tick(struct shard *shard) {
     bool has_changed = sync != aof_policy(shard);
     if (!has_changed && is_always && io_now_ns(shard->io) < server->aof->next_marker_ns)
         return;
-    if (!atomic_exchange_explicit(&server->aof->is_dirty, false, memory_order_relaxed) && !has_changed)
+    bool has_writes = atomic_exchange_explicit(&server->aof->is_dirty, false, memory_order_relaxed);
+    if (!has_writes && !has_changed && !aof_epoch_can_settle(server))
         return;
     server->aof->next_marker_ns = io_now_ns(shard->io) + MARKER_ALWAYS_NS;
     aof_epoch_send(shard, sync);
+    if (has_writes)
+        server->aof->unsettled_epoch = server->aof->epoch;
 }

@@ -26,6 +26,8 @@ struct aof_shared {
     uint64_t always_epoch;
     /* The first epoch of the current segments; 0 if they were opened by recovery. */
     uint64_t first_epoch;
+    /* The marker that follows the last writes, until a later marker records that it is durable. Otherwise 0. */
+    uint64_t unsettled_epoch;
     /* Recovery sets `lock` and `fingerprint`. Afterwards only background I/O changes them. */
     atomic_int lock;                  /* descriptor that locks the AOF directory; -1: none */
     atomic_uint_fast64_t fingerprint; /* of the segments in use (aof_dir.h) */

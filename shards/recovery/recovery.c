@@ -488,6 +488,8 @@ static void recovery_finish(struct recovery *r) {
     uint64_t keys = 0;
     server->aof->epoch = r->epoch + 1;
     server->aof->first_epoch = 0;
+    server->aof->unsettled_epoch =
+        r->epoch != 0 ? r->epoch + 1 : 0; /* a crash may have left writes unsettled */
     server->aof->always_epoch = r->sync == AOF_SYNC_ALWAYS ? 0 : UINT64_MAX;
     if (r->is_startup && server->aof->lock >= 0)
         server->aof->fingerprint = aof_dir_fingerprint(&r->location);

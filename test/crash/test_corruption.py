@@ -4,13 +4,14 @@ After damage that a power cut can do, it serves a prefix of the writes. It never
 """
 
 import random
+import re
 import shutil
 
 import pytest
 
 from write_model import Model, contents, prefix_length, random_command
 
-from support.wait import let_time_pass
+from support.wait import let_time_pass, wait_until
 
 
 def make_aof(new_server, seed, commands=120, policy="always", shards=2):
@@ -198,3 +199,28 @@ def test_corruption_in_the_middle_is_rejected(new_server, tmp_path, seed):
         found, rest = try_start(new_server, data_dir)
         assert found is None, f"started with {len(found)} keys although {path.name} is damaged in its first half"
         assert path.name in rest, f"the error does not name the file:\n{rest}"
+
+
+def is_settled(segment, value):
+    """Whether a marker records that the write of `value` is durable (docs/internals/FORMATS.md)."""
+    after = segment.read_bytes().partition(value)[2]
+    markers = [(int(epoch, 16), int(settled, 16)) for epoch, settled in re.findall(rb"#[mM] \w+ 0 \w+ (\w+) (\w+) ", after)]
+    return any(settled >= markers[0][0] for _, settled in markers)
+
+
+@pytest.mark.parametrize("policy, is_restarted", [("everysec", False), ("always", False), ("everysec", True)])
+def test_damage_to_the_last_write_of_an_idle_server_is_rejected(new_server, tmp_path, policy, is_restarted):
+    """No later write is needed to record that this one was fsynced. Without the record, the damage would pass for a torn
+    tail, and the start would drop the write."""
+    server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": policy})
+    assert server.client()("SET", "k", "last value") == "OK"
+    if is_restarted:
+        server.kill()
+        server.start()
+    [segment] = [path for path in aof_files(server.data_dir) if b"last value" in path.read_bytes()]
+    wait_until(lambda: is_settled(segment, b"last value"))
+    server.kill()
+    data_dir = copy_of(server, tmp_path, "damaged")
+    (data_dir / "appendonlydir" / segment.name).write_bytes(segment.read_bytes().replace(b"last value", b"lost value"))
+    found, log = try_start(new_server, data_dir)
+    assert found is None and segment.name in log
