@@ -28,10 +28,10 @@ void recovery__name_repair(const struct recovery *r, const char *path) {
     const char *quote = path[strspn(path, plain)] ? "'" : "";
     logger_log(
         &r->server->logger, LOGLEVEL_WARNING,
-        "Copy the data directory before you repair the AOF. A replica or a recent snapshot is usually a "
-        "better source, because the repair drops all writes after the damage and can drop earlier ones. "
-        "PERSISTENCE.md compares them under 'Recovering from a damaged AOF'. "
-        "If you have neither, repair the AOF with: "
+        "Copy the data directory before you repair the AOF. The repair drops all writes after the "
+        "damage, and can drop earlier ones. A replica that was in sync has more of the data, and a snapshot "
+        "may have more or less: see 'Recovering from a damaged AOF' in PERSISTENCE.md. "
+        "Repair the AOF with: "
         "basalt-server --fix-aof %s%s%s",
         quote, path, quote);
 }
