@@ -367,7 +367,7 @@ def test_shutdown_is_refused_while_the_new_aof_is_incomplete(failpoint_server):
 def restart_twice(server, acked, what):
     """Starts the server, writes, kills it, starts it again and writes. Leaves it running."""
     for shards in (3, 2):
-        if server.is_alive():
+        if server.process:  # it may have reached its failpoint and exited since its last reply
             server.kill()
         server.start(shards=shards)
         client = server.client()

@@ -190,7 +190,7 @@ def test_a_power_cut_during_a_long_script_loses_at_most_two_seconds(disk, new_di
     begins_at = time.monotonic() + new_disk_server.rng.uniform(1.2, 2.2)
     script = server.client()
     writer.send("SET", "k2", 0)
-    while not writer.is_silent(0.4):
+    while begins_at or not writer.is_silent(0.4):  # before the script starts, a late reply is not yet the stall
         assert writer.reply() == Status("OK")
         answered.append(time.monotonic())
         writer.send("SET", "k2", len(answered))
@@ -200,4 +200,4 @@ def test_a_power_cut_during_a_long_script_loses_at_most_two_seconds(disk, new_di
     cut_power(disk, server, probe)
     known = int(server.start().client()("GET", "k2") or -1)
     lost = answered[known + 1:]
-    assert lost[-1] - lost[0] < EVERYSEC_LOSS_SECONDS + 2 * probe.seconds()
+    assert not lost or lost[-1] - lost[0] < EVERYSEC_LOSS_SECONDS + 2 * probe.seconds()

@@ -310,10 +310,10 @@ def test_the_hand_over_pauses_only_its_slots_and_a_late_destination_does_not_cla
     for node in source, dest:
         node("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 0)
     assert (writer.reply(), loader.reply()) == (2, b"lib")
-    source("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 600000)
     gate.opened.set()
     wait_until(lambda: status(dest)["last_error"])
-    dest("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 600000)
+    for node in dest, source:  # in the other order, the source could pause for a retry that the destination then refuses
+        node("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 600000)
     wait_for_state(dest, "completed")
     assert dest("GET", KEYS[0]) == b"2"
 

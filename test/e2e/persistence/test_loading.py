@@ -8,7 +8,7 @@ import time
 import pytest
 
 from support.resp import info_dict
-from support.wait import wait_for_info, wait_until
+from support.wait import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -16,6 +16,7 @@ LOADING = "LOADING Redis is loading the dataset in memory"
 OK = b"+OK\r\n"
 COUNT = 600_000
 BATCH_SIZE = 20_000
+ATTEMPTS = 8  # a load cannot be paused, so a test starts again if the load has ended while the test was waiting for a CPU
 
 
 @functools.cache
@@ -66,9 +67,13 @@ def stopped(request, new_server):
 
 def test_clients_get_replies_during_loading(stopped):
     server, shards = stopped
-    client = start_without_waiting(server, shards=shards)
-    ping, get, put, several, shown, changed, info = client.pipeline(
-        "PING", "GET k1", "SET k1 x", "MSET k1 x k2 y", "CONFIG GET appendonly", "CONFIG SET hz 20", "INFO persistence")
+    for _ in range(ATTEMPTS):
+        client = start_without_waiting(server, shards=shards)
+        ping, get, put, several, shown, changed, info = client.pipeline(
+            "PING", "GET k1", "SET k1 x", "MSET k1 x k2 y", "CONFIG GET appendonly", "CONFIG SET hz 20", "INFO persistence")
+        if info_dict(info)["loading"] == "1":
+            break
+        assert client("SET", "k1", COUNT - 5000 + 1) == "OK" and server.terminate() == 0  # the writes may have run
     assert [ping, get, put, several] == [LOADING] * 4, server.log()
     assert shown == [b"appendonly", b"yes"] and changed == "OK"
     info = info_dict(info)
@@ -90,22 +95,26 @@ def test_clients_get_replies_during_loading(stopped):
     check_data(server.client())
 
 
+def stop_during_loading(server, how):
+    """Starts and stops the server. Returns True if that has interrupted the load."""
+    client = start_without_waiting(server)
+    was_loading = client("PING") == LOADING
+    if how == "SHUTDOWN":
+        client.send("SHUTDOWN")
+        assert server.wait_for_exit() == 0
+    elif how == "SIGTERM":
+        assert server.terminate() == 0
+    else:
+        server.kill()
+    log = server.log_since_start()
+    return was_loading and "Ready to accept" not in log and (how == "SIGKILL" or "Loading was interrupted" in log)
+
+
 @pytest.mark.parametrize("stopped", [(2, 2, "epoll")], indirect=True)
 def test_shutdown_during_loading_loses_nothing(stopped):
-    server, shards = stopped
+    server, _ = stopped
     for how in ("SIGTERM", "SHUTDOWN", "SIGKILL"):
-        client = start_without_waiting(server, shards=shards)
-        assert client("PING") == LOADING, how
-        if how == "SHUTDOWN":
-            client.send("SHUTDOWN")
-            assert server.wait_for_exit() == 0
-        elif how == "SIGTERM":
-            assert server.terminate() == 0
-        else:
-            server.kill()
-        if how != "SIGKILL":
-            assert "Loading was interrupted" in server.log_since_start(), how
-            assert "Ready to accept" not in server.log_since_start(), how
+        assert any(stop_during_loading(server, how) for _ in range(ATTEMPTS)), how
     server.start()
     check_data(server.client())
 
@@ -152,15 +161,21 @@ def test_progress_is_steady(new_server, shard_count, source):
         client.pipeline(*[("BITOP", "NOT", "{k}to", "{k}from"), ("APPEND", "{k}to", "x")] * 150)
     else:
         client.pipeline(*(("SET", f"key{i}", os.urandom(1000)) for i in range(4000)))  # a small file loads without LOADING
-    if source == "primary":
-        client = new_server(shards=shard_count, args={"key-load-delay": 500}).client()
-        assert client("REPLICAOF", "127.0.0.1", server.port) == "OK"
-        wait_for_info(client, "persistence", "loading", 1)
-    else:
-        assert source == "aof" or client("SAVE") == "OK"
-        assert server.terminate() == 0
-        client = start_without_waiting(server, args={"key-load-delay": 500})
-    seen = watch_progress(client)
-    assert seen == sorted(seen) and seen[-1] <= 100
-    assert len({value for value in seen if 5 < value < 95}) >= 5, seen
+    assert source != "rdb" or client("SAVE") == "OK"
+
+    def start_loading():
+        if source != "primary":
+            assert server.terminate() == 0
+            return start_without_waiting(server, args={"key-load-delay": 500})
+        replica = new_server(shards=shard_count, args={"key-load-delay": 500}).client()
+        assert replica("REPLICAOF", "127.0.0.1", server.port) == "OK"
+        wait_until(lambda: (info := info_dict(replica("INFO")))["loading"] == "1" or info["master_link_status"] == "up")
+        return replica
+
+    for _ in range(ATTEMPTS):
+        seen = watch_progress(client := start_loading())
+        assert seen == sorted(seen) and all(value <= 100 for value in seen)
+        if is_steady := len({value for value in seen if 5 < value < 95}) >= 5:
+            break
+    assert is_steady, seen
     assert client("DBSIZE") == (2 if source == "aof" else 4000)

@@ -406,7 +406,7 @@ def test_a_script_whose_few_instructions_are_slow_can_be_killed(new_server):
     """It ends by itself after 60,000 instructions, which is fewer than the longest interval between two checks."""
     server = new_server(shards=1, args={"busy-reply-threshold": "1"})
     runner, other = server.client(), server.client()
-    runner.send("EVAL", "local text = string.rep('a', 100000) for i = 1, 10000 do redis.sha1hex(text) end return 1", 0)
+    runner.send("EVAL", "local text = string.rep('a', 1000000) for i = 1, 10000 do redis.sha1hex(text) end return 1", 0)
     wait_until(lambda: other("SCRIPT", "KILL") == "OK")
     assert "killed by user" in runner.reply()
 

@@ -11,7 +11,7 @@ from support import stall
 from support.metrics import start_with_metrics
 from support.placement import client_on, keys_of, owner
 from support.resp import Closed, Error, Status, encode
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 BUSY = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 BUSY_FUNCTION = BUSY.replace("SCRIPT KILL", "FUNCTION KILL")
@@ -263,18 +263,22 @@ def test_shutdown_sent_before_the_busy_threshold(new_server):
 
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
 def test_an_earlier_reply_is_not_delayed_by_a_writing_script(new_server, fsync):
-    """One event loop iteration replies to the first client and runs the second client's script. The threshold is high, so that the
-    short script before them does not become busy while the server waits for a CPU."""
-    server = new_server(shards=1, args={"busy-reply-threshold": "1000", "appendonly": "yes", "appendfsync": fsync})
-    reader, writer, other = [server.client(timeout=8) for _ in range(3)]
-    pause = start_endless_script(server, "local t = os.clock() while os.clock() < t + 0.03 do end")
-    reader.send("GET", "key")
-    writer.send("EVAL", "redis.call('set', KEYS[1], 1) " + FOREVER, 1, "key")
-    assert reader.reply() is None
-    assert pause.reply() is None
-    assert await_busy(other, "PING") == BUSY
-    other.send("SHUTDOWN", "NOSAVE")
-    server.wait_for_exit()
+    """One event loop iteration replies to the first client and runs the second client's script."""
+    def reply_to_reader():
+        server = new_server(shards=1, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
+        reader, writer, other = clients = [server.client(timeout=8) for _ in range(3)]
+        assert [client("PING") for client in clients] == ["PONG"] * 3
+        suspend(server.process)
+        reader.send("GET", "key")
+        writer.send("EVAL", "redis.call('set', KEYS[1], 1) " + FOREVER, 1, "key")
+        server.process.send_signal(signal.SIGCONT)
+        reply = reader.reply()
+        assert await_busy(other, "PING") == BUSY
+        other.send("SHUTDOWN", "NOSAVE")
+        server.wait_for_exit()
+        return reply
+
+    assert any(reply_to_reader() is None for _ in range(3))  # the reply is BUSY if the server has read the script first
 
 
 def assert_writes_continue(client, key):

@@ -190,7 +190,8 @@ def test_an_expiry_in_a_failed_attempt_is_reported_once(new_server, command):
     server = new_server(shards=4, args={"enable-debug-command": "yes", "notify-keyspace-events": "Exh"})
     client, subscriber = server.client(), server.client()
     subscriber("PSUBSCRIBE", "__keyevent@0__:*expired")
-    client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", "SET k v PX 1", "HSET h f v g v", "HPEXPIRE h 1 FIELDS 1 f", "SET last v PX 1")
+    client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", "SET k v PX 1", "HSET h f v g v", "HPEXPIRE h 1 FIELDS 1 f")
+    client("SET", "last", "v", "PX", 1)  # in the pipeline, its shard could run it long before the others set their TTLs
     wait_until(lambda: client("EXISTS", "last") == 0)
     assert subscriber.reply()[-1] == b"last"
     client("EVAL", RUN, 1, command.split()[1], len(command.split()), *command.split(), 1)

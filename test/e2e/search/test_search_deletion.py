@@ -18,8 +18,10 @@ def server(request, new_server):
     return new_server(shards=request.param, args=ARGS | {"appendonly": "yes"})
 
 
-def fill(client, options=""):
-    run(client, (*FILL, DOCUMENTS), f"FT.CREATE idx {options} PREFIX 1 doc: SCHEMA t TAG")
+def fill(client, expires=False):
+    """If the index expires, this also pauses writes, so that it cannot expire before pause_in_the_middle is called."""
+    create = f"FT.CREATE idx {'TEMPORARY 1' * expires} PREFIX 1 doc: SCHEMA t TAG"
+    run(client, (*FILL, DOCUMENTS), create, *[PAUSE] * expires)
 
 
 def begin_drop(server, name="idx"):
@@ -97,7 +99,7 @@ def test_the_keys_that_swapdb_brings_in_are_kept(new_server, expires):
     server = new_server(shards=2, args=ARGS)
     client = server.client()
     run(client, "SELECT 1", (*FILL, 10), "SELECT 0")
-    fill(client, "TEMPORARY 1" * expires)
+    fill(client, expires)
     if expires:
         pause_in_the_middle(client)
     else:
@@ -145,7 +147,7 @@ def test_writers_that_outrun_the_scan_cannot_keep_the_deletion_from_ending(new_s
 
 def test_an_expiry_is_sliced_and_a_query_does_not_cancel_it(server):
     client = server.client()
-    fill(client, "TEMPORARY 1")
+    fill(client, expires=True)
     left = pause_in_the_middle(client)
     assert index_info(client) and count_found(client) == client("DBSIZE") == left
     client("CLIENT", "UNPAUSE")
@@ -157,7 +159,7 @@ def test_an_expiry_stops_deleting_when_its_creator_may_no_longer(new_server):
     server = new_server(shards=2, args=ARGS)
     admin, user = server.client(), server.client()
     run(user, "ACL SETUSER u on nopass ~* +@all", "AUTH u x")
-    fill(user, "TEMPORARY 1")
+    fill(user, expires=True)
     left = pause_in_the_middle(admin)
     run(admin, "ACL SETUSER u -ft.dropindex", "CLIENT UNPAUSE")
     wait_until(lambda: admin("FT._LIST") == [])
@@ -169,7 +171,7 @@ def test_an_expiry_stops_deleting_when_its_creator_may_no_longer(new_server):
 def interrupt(server, expires):
     """Begins a deletion and pauses it. Returns the clients, of which the first may wait for FT.DROPINDEX, and the number of keys left."""
     admin = server.client()
-    fill(admin, "TEMPORARY 1" * expires)
+    fill(admin, expires)
     return (None, admin, pause_in_the_middle(admin)) if expires else begin_drop(server)
 
 
@@ -196,12 +198,13 @@ def test_after_a_failover_the_new_primary_can_finish_the_deletion(new_server, ex
     run(replica, f"REPLICAOF 127.0.0.1 {server.port}")
     wait_for_info(replica, "replication", "master_link_status", "up")
     runner, admin, left = interrupt(server, expires)
+    run(replica, "DEBUG PAUSE-CRON 1")  # or the index would expire a second after the promotion
     run(admin, "FAILOVER")
     wait_until(lambda: info(admin, "role") == "slave" and info(admin, "master_failover_state") == "no-failover")
     run(admin, "CLIENT UNPAUSE")
     assert expires or runner.reply().code == "READONLY"
     assert index_info(replica) and count_found(replica) == replica("DBSIZE") == admin("DBSIZE") == left
-    run(replica, "FT.DROPINDEX idx DD")
+    run(replica, "FT.DROPINDEX idx DD", "DEBUG PAUSE-CRON 0")
     wait_for_replicas(replica)
     assert admin.pipeline("FT._LIST", "DBSIZE") == replica.pipeline("FT._LIST", "DBSIZE") == [[], 0]
     assert info(replica, "sync_full") == "0"
