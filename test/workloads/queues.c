@@ -12,6 +12,7 @@
 #include "test/workloads/traffic.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 enum { PRODUCERS = 2, MOVER = 4, LEAVER = 5, BATCH_MAX = 6, ELEMENTS_MAX = 1024 };
 
@@ -65,10 +66,20 @@ static void deliver(struct traffic_client *client, long value) {
     queues->delivered++;
 }
 
+/* The reply to BLPOP must name the list of its element, unless the mover may have put it into another. */
+static void deliver_popped(struct traffic_client *client, const struct traffic_call *call) {
+    const struct queues *queues = client->round->shared;
+    long value = traffic_element(client, call, 1);
+    deliver(client, value);
+    if (!client->round->has_failed && !is_disturbed(client) &&
+        !strstr(call->reply, list_name(client, "q", queues->elements[value].key).text))
+        traffic_fail(client, "element %ld was pushed to another list", value);
+}
+
 static void on_pop(struct traffic_client *client, const struct traffic_call *call) {
     struct queues *queues = client->round->shared;
     if (call->reply[1] != '-')
-        deliver(client, traffic_element(client, call, 1));
+        deliver_popped(client, call);
     else if (!is_disturbed(client))
         traffic_fail(client, "BLPOP has ended without an element");
     else if (!call->tag)

@@ -23,7 +23,8 @@ static bool is_copying(const struct traffic_client *client) {
     return !client->round->options.is_alone || traffic_variant(client, 2) == 0;
 }
 
-/* The keys must have each of the tokens 1 to call->tag once. */
+/* The keys must have each of the tokens 1 to call->tag once. A crash may lose the transaction that has created them,
+ * but not only some of them. */
 static void on_tokens(struct traffic_client *client, const struct traffic_call *call) {
     struct traffic_round *round = client->round;
     bool is_recovery = round->phase == TRAFFIC_RECOVERY;
@@ -35,7 +36,7 @@ static void on_tokens(struct traffic_client *client, const struct traffic_call *
         seen |= 1L << (token & 15);
         found += token != 0;
     }
-    if (found != call->tag && (!is_recovery || round->crash.durable[0]))
+    if (found != call->tag && (!is_recovery || round->crash.durable[0] || found != 0))
         traffic_fail(client, "%ld of %ld tokens exist", found, call->tag);
     if (found != call->tag)
         round->known[0] = 0;

@@ -52,9 +52,9 @@ def test_no_cache_keeps_a_stale_value(server, seed, options):
         for cache in caches:
             cache.read(*rng.sample(keys, 6))
         writer.reply()
-    true = dict(zip(keys, writer("MGET", *keys)))
-    for cache in caches:
-        wait_until(lambda: cache.listen() or all(true[key] == value for key, value in cache.kept.items()), 5)
+        true = dict(zip(keys, writer("MGET", *keys)))  # after each write, because a later read would repair a stale value
+        for cache in caches:
+            wait_until(lambda: cache.listen() or all(true[key] == value for key, value in cache.kept.items()))
 
 
 @pytest.mark.parametrize("target_resp", [2, 3])

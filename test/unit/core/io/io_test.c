@@ -136,13 +136,13 @@ Test(io, bytes_come_back_from_an_echoing_connection) {
     }
 }
 
-/* The peer reads nothing until it has written everything, which forces short sends. */
 /* `len` is a multiple of 8. */
 static void fill_randomly(struct rng *rng, char *to, size_t len) {
     for (size_t i = 0; i < len; i += sizeof(uint64_t))
         memcpy(to + i, &(uint64_t){rng_next(rng)}, sizeof(uint64_t));
 }
 
+/* The peer reads nothing until it has written everything, which forces short sends. */
 Test(io, ten_megabytes_come_back_unharmed_through_short_sends, .timeout = 60) {
     const size_t total = 10 << 20;
     FOR_EACH_BACKEND(fixture) {
