@@ -21,6 +21,7 @@ struct search_growth {
     size_t used_bytes;
     unsigned index_count; /* indexes that cover the key */
     unsigned references;
+    struct search_change *paused; /* a change whose update has begun and not ended, or NULL */
 };
 
 /* A *change* is a key that an index has yet to read. */

@@ -101,6 +101,8 @@ struct search_change *search_changes__find(const struct search_handle *handle, s
 }
 
 static void release_growth(struct search_change *change) {
+    if (change->growth != NULL && change->growth->paused == change)
+        change->growth->paused = NULL;
     if (change->growth != NULL && --change->growth->references == 0)
         mem_free(change->growth);
     change->growth = NULL;
@@ -242,6 +244,21 @@ static void read_change(struct search_change *change, const struct search_catalo
     handle->changes.reading = change;
     if (search_index_update(handle->index, key, change->node.hash, document, budget))
         end_reading(&handle->changes);
+    else if (change->growth != NULL)
+        change->growth->paused = change;
+}
+
+/* Continues another index's update from the same key, and returns false if there is none. Each update holds a copy of
+ * the document's values. So under maxmemory the indexes of a key read it one after the other. */
+static bool continue_paused(const struct search_change *change, struct budget *budget) {
+    if (change->growth == NULL || change->growth->paused == NULL)
+        return false;
+    struct search_handle *other = change->growth->paused->handle;
+    if (is_retired(other))
+        return false;
+    continue_update(other, budget);
+    search_catalog__settle(other);
+    return true;
 }
 
 /* Does one piece of work for a handle that can advance. The queues `written` and `other` are read alternately. */
@@ -254,9 +271,12 @@ static void advance(struct search_handle *handle, const struct search_catalog_op
     }
     bool is_other =
         link_is_empty(&changes->written) || (changes->is_other_next && !link_is_empty(&changes->other));
-    changes->is_other_next = !is_other;
     struct link *queue = is_other ? &changes->other : &changes->written;
-    read_change(LINK_FIRST(struct search_change, queue, in_queue), ops, budget);
+    struct search_change *change = LINK_FIRST(struct search_change, queue, in_queue);
+    if (continue_paused(change, budget))
+        return;
+    changes->is_other_next = !is_other;
+    read_change(change, ops, budget);
 }
 
 void search_catalog_read_changes(struct search_catalog *catalog, struct budget *budget) {

@@ -146,9 +146,10 @@ static bool fail_paths(struct search_reader *reader) {
     return fail(reader, SEARCH_PATHS_ERROR);
 }
 
-bool search_reader_check_growth(struct search_reader *reader, size_t bytes) {
+bool search_reader_check_growth(struct search_reader *reader, size_t copy_bytes, size_t kept_bytes) {
     const struct search_growth_limit *limit = &reader->growth;
-    size_t covered = limit->own_bytes + reader->charged_bytes;
+    size_t bytes = copy_bytes + kept_bytes;
+    size_t covered = MIN_OF(copy_bytes, limit->own_bytes) + reader->charged_bytes;
     if (limit->used_bytes == NULL || bytes <= covered)
         return true;
     if (*limit->used_bytes + (bytes - covered) > limit->shared_bytes)
@@ -161,7 +162,7 @@ bool search_reader_check_growth(struct search_reader *reader, size_t bytes) {
 static bool has_room(struct search_reader *reader, size_t bytes) {
     if (reader->schema->is_json && (reader->path_steps += bytes) > reader->path_steps_max)
         return fail_paths(reader);
-    if (!search_reader_check_growth(reader, reader->values.len + reader->arena.bytes + bytes))
+    if (!search_reader_check_growth(reader, reader->values.len + reader->arena.bytes + bytes, 0))
         return false;
     return reader->values.len + bytes <= VALUES_BYTES_MAX ||
            fail(reader, "SEARCH_LIMIT_OVER The indexed fields exceed %d bytes", VALUES_BYTES_MAX);

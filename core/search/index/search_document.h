@@ -12,11 +12,11 @@ struct search_document {
 };
 
 /* How much a document may add to one index, counting the copy of its values that an update needs. The bytes are
- * estimates. All indexes of a key share one amount, and each may add `own_bytes` besides. */
+ * estimates. All indexes of a key share one amount, and up to `own_bytes` of the copy do not count towards it. */
 struct search_growth_limit {
     size_t own_bytes, shared_bytes;
-    size_t
-        *used_bytes; /* of `shared_bytes`, by all indexes; borrowed until the update ends; NULL: no limit */
+    /* What all indexes have used of `shared_bytes`; borrowed until the update ends. NULL: there is no limit. */
+    size_t *used_bytes;
 };
 
 #define SEARCH_PATHS_ERROR "SEARCH_LIMIT_OVER The JSON paths take too much work for one document"

@@ -143,9 +143,8 @@ static bool draft_fits(struct search_index *index) {
     size_t repeated = MIN_OF(update->repeated_bytes, growth);
     size_t posting_bytes = repeated + (growth - repeated) * POSTING_BYTES_PER_BYTE;
     update->is_too_large =
-        update->is_too_large ||
-        !search_reader_check_growth(&index->reader,
-                                    index->reader.values.len + update->added_bytes + posting_bytes);
+        update->is_too_large || !search_reader_check_growth(&index->reader, index->reader.values.len,
+                                                            update->added_bytes + posting_bytes);
     return !update->is_too_large;
 }
 
@@ -535,8 +534,8 @@ static bool free_old_terms(struct search_index *index, struct budget *budget) {
 /* ---- documents ---- */
 
 static void note_failure(struct search_index *index, struct bytes key) {
-    if (index->reader.growth.used_bytes !=
-        NULL) /* the key's other indexes may use what this one has not kept */
+    /* The key's other indexes may use what this one has not kept. */
+    if (index->reader.growth.used_bytes != NULL)
         *index->reader.growth.used_bytes -= index->reader.charged_bytes;
     index->reader.charged_bytes = 0;
     index->failures++;

@@ -39,9 +39,9 @@ enum search_reading { SEARCH_READ, SEARCH_READ_FILTERED, SEARCH_READ_FAILED };
 enum search_reading search_reader_read(struct search_reader *reader, struct bytes key,
                                        struct search_document document);
 
-/* True if a document may add `bytes` in all to its index, and then charges them to `growth`. Otherwise replaces
- * `error`. */
-bool search_reader_check_growth(struct search_reader *reader, size_t bytes);
+/* True if a document may take `copy_bytes` for the copy of its values and add `kept_bytes` to its index, and then
+ * charges them to `growth`. Both are totals for the document so far. Otherwise replaces `error`. */
+bool search_reader_check_growth(struct search_reader *reader, size_t copy_bytes, size_t kept_bytes);
 
 static inline struct bytes search_reader_values(const struct search_reader *reader, unsigned field) {
     const struct search_input *input = &reader->inputs[field];

@@ -214,6 +214,18 @@ def test_many_indexes_do_not_multiply_what_a_small_document_may_add(new_server):
     assert len(indexes_with_documents(client, 300)) == 300
 
 
+@pytest.mark.parametrize("fields", [("unindexed", bytes(MB // 4), "f", " ".join(f"w{i}" for i in range(1000))), ("f", ("a" * 63 + " ") * 4000)],
+                         ids=["unindexed field", "copies of the text"])
+def test_many_indexes_do_not_multiply_the_size_of_a_large_document(new_server, fields):
+    """A copy of the document for each index would take 25 MB, which is more than the whole cache."""
+    client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
+    run(client, [*[f"FT.CREATE i{i} PREFIX 1 app: SCHEMA f TEXT" for i in range(100)], "DEBUG POPULATE 8000 k 1000"])
+    limit(client, "allkeys-random", 2 * MB)
+    run(client, [("HSET", "app:1", *fields)])
+    indexes_with_documents(client, 100)  # waits for the indexing
+    assert client("DBSIZE") > 5000
+
+
 @pytest.mark.parametrize("others", ["FILTER @tenant==2 SCHEMA f TEXT tenant NUMERIC", "ON JSON SCHEMA $.f TEXT", "SCHEMA g TEXT"])
 def test_indexes_that_need_little_leave_the_allowance_of_a_document_to_the_others(new_server, others):
     """Hundreds of tenants may have an index each on one prefix, and tell their documents apart by FILTER."""
