@@ -100,8 +100,9 @@ static void busy_announce(struct shard *shard, const struct exec *x, uint64_t fl
     busy->host = shard->server->hooks->busy_loop.begin(shard);
     atomic_store_explicit(&shard->busy->client, (uintptr_t)runner->current->to.conn, memory_order_relaxed);
     uint64_t word = ++busy->run << BUSY_RUN_SHIFT | flags;
-    /* The other shards of a writing transaction may have ended their parts, but cannot commit without this one. */
-    bool holds_up_commits = request_is_txn_part(runner->current) && request_may_write(runner->current);
+    /* The other shards of a writing transaction may have ended their parts, but cannot commit without this one. A
+     * nested command lacks REQUEST_IS_PART, but has the fan-out of its transaction. */
+    bool holds_up_commits = runner->current->to.fanout != NULL && request_may_write(runner->current);
     if (x->engines != NULL || x->lent != NULL || holds_up_commits)
         word |= BUSY_IS_GLOBAL;
     atomic_store_explicit(&shard->busy->word, word, memory_order_release);

@@ -73,16 +73,19 @@ def test_a_killed_transaction_loses_its_reads_and_keeps_all_writes(new_server, s
     assert other.pipeline("DEBUG LOADAOF", "MGET a b", "ZCARD copy") == ["OK", [b"1", b"2"], 20000]
 
 
-@pytest.mark.parametrize("appendonly", ["yes", "no"])
-def test_clients_of_a_shard_that_has_ended_its_part_of_a_busy_transaction_get_busy(new_server, appendonly):
+@pytest.mark.parametrize("appendonly, slow", [("yes", [SLOW_READ] * 10000), ("no", [SLOW_READ] * 10000),
+                                              ("yes", [("EVAL_RO", "while true do end", 1, "bits")])],
+                         ids=["short commands", "without the AOF", "script"])
+def test_clients_of_a_shard_that_has_ended_its_part_of_a_busy_transaction_get_busy(new_server, appendonly, slow):
     """With the AOF, their replies would wait for the whole transaction. Redis 8.8 shows no write before EXEC has ended."""
     server, runner, other = start(new_server, 4, appendonly=appendonly, appendfsync="no")
     keys = [f"key{i}" for i in range(20)]
     runner("SETRANGE", "bits", 16 << 20, "x")
-    send_transaction(runner, *[("SET", key, 1) for key in keys], *[SLOW_READ] * 10000)  # each command needs one shard
-    await_busy(other)
-    assert other.pipeline(*[("GET", key) for key in keys], *[("SET", f"other{key}", 1) for key in keys]) == [BUSY] * 40
-    assert other("SCRIPT", "KILL") == "OK" and runner.reply()[-1] == KILLED
+    send_transaction(runner, *[("SET", key, 1) for key in keys], *slow)  # each command needs one shard
+    busy = BUSY if slow[0] == SLOW_READ else BUSY.replace("a command", "a script")
+    wait_until(lambda: other("ECHO", 1) == busy)
+    assert other.pipeline(*[("GET", key) for key in keys], *[("SET", f"other{key}", 1) for key in keys]) == [busy] * 40
+    assert other("SCRIPT", "KILL") == "OK" and "killed by user" in runner.reply()[-1]
     assert other("MGET", *keys) == [b"1"] * 20
 
 
