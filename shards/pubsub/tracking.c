@@ -382,14 +382,14 @@ static bool tracking_free_step(ATTR_UNUSED struct shard *shard, struct task *tas
     return false;
 }
 
-void tracking_note_flush(struct shard *shard) {
+void tracking_note_flush(struct shard *shard, bool is_shard_only) {
     struct tracking *t = shard->tracking;
     /* Identifies this flush; the iteration is added because a full sync is no command. */
     uint64_t now = shard->engine.stats.commands + shard->iteration + 1;
     if (t->flushed_at == now)
         return;
     t->flushed_at = now; /* FLUSHALL empties one database after the other */
-    if (t->table.keys.count) {
+    if (t->table.keys.count && !is_shard_only) {
         struct tracking_dropped *d = mem_alloc(sizeof *d);
         *d = (struct tracking_dropped){.task.step = tracking_free_step, .table = t->table};
         tracking_table_init(&t->table);

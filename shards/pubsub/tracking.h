@@ -110,8 +110,9 @@ void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash)
 void tracking_begin_broadcast(struct shard *shard);
 
 /* engine_ops.on_db_replaced: forgets all tracked keys, and sends a null invalidation to the shard's tracking
- * clients. */
-void tracking_note_flush(struct shard *shard);
+ * clients. A flush of this shard only (port_request.h) keeps the tracked keys, because their readers on other shards
+ * get no null invalidation. */
+void tracking_note_flush(struct shard *shard, bool is_shard_only);
 
 /* Evicts and invalidates tracked keys in excess of tracking-table-max-keys. */
 void tracking_enforce_limit(struct shard *shard);

@@ -30,6 +30,11 @@
 #include "shards/txn/nested_memory.h"
 #include "shards/txn/watch.h"
 
+static bool shard_is_shard_only(void *ctx) {
+    const struct shard *shard = ctx;
+    return shard->server->shard_count > 1 && port_request_is_running(shard);
+}
+
 static void shard_on_db_replaced(void *ctx, int db) {
     wait_queue_note_replaced(ctx, db);
     watch_note_replaced(ctx, db);
@@ -38,7 +43,7 @@ static void shard_on_db_replaced(void *ctx, int db) {
     const struct request *r = ((const struct shard *)ctx)->current;
     if (r != NULL && r->command->id == COMMAND_SWAPDB)
         return;
-    tracking_note_flush(ctx);
+    tracking_note_flush(ctx, shard_is_shard_only(ctx));
     replication_note_flush(ctx, db);
 }
 
@@ -68,11 +73,6 @@ static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes) {
 
 static uint64_t shard_note_expire(void *shard, uint64_t bytes) {
     return eviction_note_expire(shard, bytes);
-}
-
-static bool shard_is_shard_only(void *ctx) {
-    const struct shard *shard = ctx;
-    return shard->server->shard_count > 1 && port_request_is_running(shard);
 }
 
 static bool shard_is_other_shard(void *ctx) {

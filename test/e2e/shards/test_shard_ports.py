@@ -82,6 +82,17 @@ def test_a_flush_removes_only_the_ports_keys_from_replicas_caches_and_the_aof(ne
     assert set(server.start(shards=2).client()("KEYS", "*")) == set(KEYS) - {KEYS[shard]}
 
 
+@pytest.mark.parametrize("db", [0, 1], ids=["missing key", "other database"])
+def test_a_flush_does_not_end_the_tracking_of_keys_that_it_leaves_unchanged(new_server, db):
+    server, ports = start_with_shard_ports(new_server)
+    main, caches = server.client(), [server.client(resp=3) for _ in KEYS]
+    assert main.pipeline("SELECT 1", "SET b 1", ("SELECT", db)) == ["OK"] * 3
+    for cache in caches:
+        cache.pipeline(("SELECT", db), "CLIENT TRACKING ON", "GET b")
+    assert ports[0]("FLUSHDB") == main("SET", "b", 2) == "OK"
+    assert all(cache.read() in ([b"invalidate", [b"b"]], [b"invalidate", None]) for cache in caches)
+
+
 def test_server_wide_commands_succeed_once_on_every_port(new_server):
     _, ports = start_with_shard_ports(new_server, args={"rdb-key-save-delay": 100000})
 
