@@ -45,6 +45,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/aof_toggle.h"
 #include "shards/durability/dir_watch.h"
+#include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
@@ -61,15 +62,27 @@
 #include <signal.h>
 #include <unistd.h>
 
+static _Noreturn void remove_files_and_exit(struct server *server, int status) {
+    runtime_file_remove(&server->listeners->unix_file);
+    if (server->pid_file)
+        runtime_file_remove(&server->pid_file->file);
+    _exit(status);
+}
+
 _Noreturn void shutdown_exit_now(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_WARNING,
                "Aborting a script or command that cannot be killed: exiting immediately");
     if (server->aof->lock >= 0)
         (void)syncfs(server->aof->lock);
-    runtime_file_remove(&server->listeners->unix_file);
-    if (server->pid_file)
-        runtime_file_remove(&server->pid_file->file);
-    _exit(0);
+    remove_files_and_exit(server, 0);
+}
+
+_Noreturn void shutdown_exit_stalled(struct server *server) {
+    logger_log(
+        &server->logger, LOGLEVEL_WARNING,
+        "Exiting without waiting for the stalled file operation. The last writes may not have reached the "
+        "disk yet.");
+    remove_files_and_exit(server, 1);
 }
 
 void shutdown_while_busy(struct server *server) {
@@ -210,12 +223,23 @@ static void stop_refuse(struct shard *shard, struct stop *stop) {
     (void)server_cancel_stop_signal(shard->server);
 }
 
+/* Returns false and logs the reason if SAFE forbids the shutdown. A node may get slots while its shutdown waits, so
+ * this is checked before and after that wait. */
+static bool stop_check_safe(struct shard *shard, const struct stop *stop) {
+    if (!shutdown_is_unsafe(shard, stop->options))
+        return true;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Not shutting down, because SAFE was given and this node owns slots. Run CLUSTER FAILOVER "
+               "on one of its replicas first.");
+    return false;
+}
+
 static void stop_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     if (stop->caller != NULL)
         deferred_resume(stop->caller);
     server->shutdown->wants_failover = (stop->options & CONFIG_SHUTDOWN_FAILOVER) != 0;
-    if (!shutdown_may_begin(server, stop->options)) {
+    if (!stop_check_safe(shard, stop) || !shutdown_may_begin(server, stop->options)) {
         stop_refuse(shard, stop);
     } else if (!shutdown_must_save(server, stop->options)) {
         server_stop(server); /* first, so that the caller is not resumed */
@@ -309,8 +333,10 @@ static bool must_wait_for_aof(const struct server *server, const struct stop *st
            !atomic_load(&server->is_stopping) && aof_toggle_is_replacing(server);
 }
 
+/* A check that has begun is not awaited during a stall, because it may be queued behind the stalled operation. */
 static bool must_check_aof(const struct server *server, const struct stop *stop) {
-    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && dir_watch_can_check_aof(server);
+    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && dir_watch_can_check_aof(server) &&
+           !(server->shutdown->is_checking && disk_stall_is_any(server));
 }
 
 static void drain_tick(struct shard *shard, bool is_aof_checked);
@@ -333,10 +359,7 @@ static void drain_check_aof(struct shard *shard) {
 static void drain_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     struct shutdown *shutdown = server->shutdown;
-    if (shutdown_is_unsafe(shard, stop->options)) {
-        logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Not shutting down, because SAFE was given and this node owns slots. Run CLUSTER FAILOVER "
-                   "on one of its replicas first.");
+    if (!stop_check_safe(shard, stop)) {
         stop_refuse(shard, stop);
         return;
     }

@@ -51,6 +51,10 @@ void shutdown_publish(struct server *server, const struct config *config);
  * writes nothing more, so the command's partial effects are not persisted. Any thread. */
 _Noreturn void shutdown_exit_now(struct server *server);
 
+/* Exits at once with status 1, for a server that is stopping while a file operation is stalled (disk_stall.h). It syncs
+ * nothing, because that could stall too. Any thread. */
+_Noreturn void shutdown_exit_stalled(struct server *server);
+
 /* Shuts down gracefully once no script is busy, saving a snapshot if configured. Called by the signal thread. */
 void shutdown_by_signal(struct server *server, int number);
 

@@ -7,7 +7,9 @@
  *   I1  The watchdog learns about the shards only through atomics that publish no other data. A shard may continue at
  *       any moment after it has been found stuck. An exit is then like a process crash, which the AOF survives.
  *   I2  A SHUTDOWN NOSAVE is forgotten once every shard has run after it. The request may have been refused, and must
- *       not end the server when a shard gets stuck later. */
+ *       not end the server when a shard gets stuck later.
+ *   I3  A stall ends the process only if it was measured after the server began to stop. An earlier one may have been
+ *       that of the final snapshot, which has completed since. */
 #include "shards/control/watchdog.h"
 
 #include "core/base/min_max.h"
@@ -77,6 +79,9 @@ void watchdog_sample(void *ctx) {
         note_stuck(server, i, watchdog->silent_samples[i] >= stuck_samples);
     if (silence >= stuck_samples && is_exit_wanted(watchdog))
         shutdown_exit_now(server);
+    if (watchdog->was_stopping && disk_stall_is_any(server)) /* I3 */
+        shutdown_exit_stalled(server);
+    watchdog->was_stopping = atomic_load(&server->is_stopping);
     if (watchdog->silent_samples[0] >= stuck_samples)
         stand_in_serve(&watchdog->stand_in, server);
     else

@@ -8,7 +8,8 @@
  *   - keeps new connections away from the stuck shard;
  *   - takes new connections itself if shard 0, which accepts them, is stuck (stand_in.h).
  *
- * A shard that waits for the disk is not stuck; see disk_stall.h. */
+ * A shard that waits for the disk is not stuck; see disk_stall.h. But a server that is stopping has nothing left to
+ * save, so the watchdog ends it if a file operation is stalled. */
 #pragma once
 
 #include "core/base/shard_set.h"
@@ -22,6 +23,7 @@ struct watchdog {
     uint64_t heartbeats[SHARDS_MAX];    /* each shard's heartbeat at the last sample */
     int64_t silent_samples[SHARDS_MAX]; /* samples since each shard's heartbeat last changed */
     int64_t request_samples;            /* samples since a SHUTDOWN NOSAVE that may be waiting; 0: none */
+    bool was_stopping;                  /* server->is_stopping at the last sample */
     struct stand_in stand_in;
 };
 

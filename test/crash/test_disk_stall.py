@@ -7,6 +7,7 @@ import pytest
 from test_failpoints import persistence_info
 
 from support.barrier import has_no_reply, send_and_confirm
+from support.cluster import Node
 from support.failpoints import failpoint_program
 from support.resp import Error
 from support.wait import wait_until
@@ -19,6 +20,8 @@ CASES = {
     "snapshot_write": ("BGSAVE", *RDB),
     "snapshot_rename": ("BGSAVE", *RDB),
 }
+REWRITE_AT_SHUTDOWN = {"appendonly": "yes", "maxmemory": "64mb", "maxmemory-policy": "allkeys-auto", "shutdown-timeout": 600,
+                       "enable-debug-command": "yes"}
 
 
 def start_hanging(new_server, point, args, **layout):
@@ -27,6 +30,10 @@ def start_hanging(new_server, point, args, **layout):
     assert client("SET", "key", 1) == "OK"
     assert client("DEBUG", "FAILPOINT", point, "hang") == "OK"
     return server, client
+
+
+def hits(client, point):
+    return dict(client("DEBUG", "FAILPOINT"))[point.encode()]
 
 
 def is_misconf(reply):
@@ -87,6 +94,42 @@ def test_a_write_that_waits_for_the_final_snapshot_gets_misconf(new_server):
     client.send("DEBUG", "FAILPOINT", "snapshot_write", "off")
     assert server.wait_for_exit() == 0
     assert server.start().client()("GET", "key") == b"1"
+
+
+@pytest.mark.parametrize("point", ["base_open", "manifest_fsync", "base_write", "base_rename", "aof_fsync"])
+def test_a_stall_in_the_rewrite_of_a_shutdown_does_not_prevent_the_exit(new_server, point):
+    server = new_server(program=failpoint_program(), shards=4, args=REWRITE_AT_SHUTDOWN)
+    client = server.client()
+    assert client("SET", "key", 1) == "OK"
+    earlier_hits = hits(client, point)
+    assert client("DEBUG", "FAILPOINT", point, "hang") == "OK"
+    server.process.terminate()
+    wait_until(lambda: hits(client, point) > earlier_hits)
+    assert client("CONFIG", "SET", "disk-stall-timeout", 100) == "OK"
+    wait_until(lambda: "AOF I/O is stalled" in server.log())
+    client.send("CONFIG", "SET", "shutdown-timeout", 0)
+    assert server.wait_for_exit() == 1 and "without waiting for the stalled file operation" in server.log()
+    assert server.start().client()("GET", "key") == b"1"
+
+
+def test_shutdown_nosave_ends_a_server_whose_final_snapshot_is_stalled(new_server):
+    server, client = start_hanging(new_server, "snapshot_write", {"save": "3600 1"})
+    server.process.terminate()
+    wait_until(lambda: hits(client, "snapshot_write") > 0)
+    assert client("CONFIG", "SET", "disk-stall-timeout", 100) == "OK"
+    wait_until(lambda: "Snapshot I/O is stalled" in server.log())
+    client.send("SHUTDOWN", "NOSAVE")
+    assert server.wait_for_exit() == 1
+
+
+def test_shutdown_safe_is_refused_if_the_node_gets_slots_while_it_waits(new_server):
+    node = Node(new_server, REWRITE_AT_SHUTDOWN, program=failpoint_program())
+    assert node("DEBUG", "FAILPOINT", "base_write", "hang") == "OK"
+    operator = node.server.client()
+    operator.send("SHUTDOWN", "SAFE")
+    wait_until(lambda: "Rewriting the AOF" in node.server.log())
+    assert node("CLUSTER", "ADDSLOTS", 0) == node("DEBUG", "FAILPOINT", "base_write", "off") == "OK"
+    assert operator.reply() == "ERR Errors trying to SHUTDOWN. Check logs."
 
 
 def test_the_aof_does_not_wait_behind_a_stalled_snapshot(new_server):
