@@ -20,6 +20,8 @@
  * An AOF records no reads, so only its base tells allkeys-auto which keys are hot. Under that policy, a shutdown
  * therefore rewrites the AOF first. It goes on if that rewrite fails or has not ended within shutdown-timeout, because
  * the old files still hold all data. Writes pause only afterwards, and the replicas then get the whole timeout again.
+ * A rewrite also erases the AOF's history, which an operator may have stopped the server to recover: see
+ * rewrite_is_worth_the_history.
  *
  * While a script is busy, the behavior follows Redis. SHUTDOWN without NOSAVE is refused. A signal waits for the script
  * to end, while clients get -BUSY and can kill it.
@@ -49,6 +51,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
+#include "shards/memory/eviction.h"
 #include "shards/replication/replication.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
@@ -291,6 +294,13 @@ static bool drain_pause_writes(struct shard *shard, struct stop *stop) {
     return true;
 }
 
+/* False if the operator has asked for point-in-time recovery, or if the cache is less than half full, as it is after a
+ * mistaken FLUSHALL. Such a cache has time to find its hot keys again before it must evict. */
+static bool rewrite_is_worth_the_history(const struct server *server) {
+    return !config_aof(server->config)->aof_timestamp_enabled &&
+           eviction_published_bytes(server) >= (uint64_t)config_memory(server->config)->maxmemory / 2;
+}
+
 /* True if the AOF should be rewritten to keep the hot keys, and neither `stop` nor a later request is urgent. */
 static bool wants_rewrite(const struct server *server, const struct stop *stop) {
     if (!may_wait(server, stop) || (drain_options(stop) & (CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_FORCE)))
@@ -298,7 +308,7 @@ static bool wants_rewrite(const struct server *server, const struct stop *stop) 
     return server->shards[0]->engine.evict.policy == EVICT_ALLKEYS_AUTO &&
            config_memory(server->config)->maxmemory != 0 && config_aof(server->config)->appendonly &&
            has_data_set(server) && aof_rewrite_is_aof_loadable(server) && rdb_save_can_stop(server) &&
-           !atomic_load(&server->is_stopping);
+           rewrite_is_worth_the_history(server) && !atomic_load(&server->is_stopping);
 }
 
 static void drain_begin_rewrite(struct shard *shard) {

@@ -20,7 +20,7 @@ CASES = {
     "snapshot_write": ("BGSAVE", *RDB),
     "snapshot_rename": ("BGSAVE", *RDB),
 }
-REWRITE_AT_SHUTDOWN = {"appendonly": "yes", "maxmemory": "64mb", "maxmemory-policy": "allkeys-auto", "shutdown-timeout": 600,
+REWRITE_AT_SHUTDOWN = {"appendonly": "yes", "maxmemory": "32mb", "maxmemory-policy": "allkeys-auto", "shutdown-timeout": 600,
                        "enable-debug-command": "yes"}
 
 
@@ -100,6 +100,7 @@ def test_a_write_that_waits_for_the_final_snapshot_gets_misconf(new_server):
 def test_a_stall_in_the_rewrite_of_a_shutdown_does_not_prevent_the_exit(new_server, point):
     server = new_server(program=failpoint_program(), shards=4, args=REWRITE_AT_SHUTDOWN)
     client = server.client()
+    assert client("SETRANGE", "filler", 16 << 20, "x") == client("SETRANGE", "filler", 0, "x") > 0  # only a half-full cache is rewritten
     assert client("SET", "key", 1) == "OK"
     earlier_hits = hits(client, point)
     assert client("DEBUG", "FAILPOINT", point, "hang") == "OK"
@@ -123,7 +124,7 @@ def test_shutdown_nosave_ends_a_server_whose_final_snapshot_is_stalled(new_serve
 
 
 def test_shutdown_safe_is_refused_if_the_node_gets_slots_while_it_waits(new_server):
-    node = Node(new_server, REWRITE_AT_SHUTDOWN, program=failpoint_program())
+    node = Node(new_server, REWRITE_AT_SHUTDOWN | {"maxmemory": 1}, program=failpoint_program())
     assert node("DEBUG", "FAILPOINT", "base_write", "hang") == "OK"
     operator = node.server.client()
     operator.send("SHUTDOWN", "SAFE")
