@@ -8,7 +8,22 @@
  *   I4  a member is settled or removed, or `needed` raised, only when every quorum of the settled members includes one
  *       that has adopted the announcement. A replaced primary can therefore complete no change.
  *   I5  a roster shrinks only to a primary and at least `needed` settled replicas, so that I4 can still be met.
- *   I6  a promise is never withdrawn. After a failed election the primary needs a proof for a later term. */
+ *   I6  a promise is never withdrawn. After a failed election the primary needs a proof for a later term.
+ *   I7  a term that begins without a proof is *provisional*, and is no evidence of data. No node publishes it as the
+ *       term of its data, and no acknowledgement counts in it. Its primary publishes the record that it had before. A
+ *       replica that copies the primary's data gives up its own term, and gets none in return.
+ *   I8  the primary *confirms* a provisional term, by promising it, when `needed` settled members have promised it and
+ *       follow it. If the primary is demoted or fenced first, it gives the term up.
+ *
+ * Three events begin a provisional term: a forced promotion such as REPLICAOF NO ONE, min-replicas-to-ack 0 on a
+ * primary, and a group's first term. By I7, a replica that is promoted by mistake returns as one that has fallen
+ * behind: it neither deposes its primary nor outranks another replica.
+ *
+ * A write that is acknowledged in such a term survives like any other. By I8, the primary and `needed` members have
+ * durably promised the term before then, and by I2 those that acknowledge the write publish the term. Every quorum of
+ * the roster includes one of them, and that one supports no candidate of an earlier term. The argument needs these
+ * nodes to be in the candidate's roster too, which is why a promoted member keeps its roster. A primary that starts a
+ * new roster has founded a new group, and a failover among the rest of the old group knows nothing of its writes. */
 #include "cluster/witness/witness.h"
 
 #include "core/base/min_max.h"
@@ -28,15 +43,43 @@ static bool is_leading(const struct witness *w) {
     return is_primary(w) && w->self.term != 0 && w->self.term == w->self.promised; /* I1 */
 }
 
-static void drop_term(struct witness *w) {
+/* A node has promised every other term that it has. */
+static bool is_provisional(const struct witness_record *record) {
+    return record->term > record->promised;
+}
+
+/* True for a primary that has promised a later term than its own, and needs a proof to go on. */
+static bool is_fenced(const struct witness_record *record) {
+    return record->term != 0 && record->term < record->promised;
+}
+
+static uint64_t latest_term(const struct witness_record *record) {
+    return MAX_OF(record->term, record->promised);
+}
+
+/* What the node can state about its data (I7). */
+static struct witness_record evidence(const struct witness *w) {
+    struct witness_record record = w->self.term == 0 || is_provisional(&w->self) ? w->prior : w->self;
+    record.id = w->self.id;
+    record.promised = w->self.promised;
+    return record;
+}
+
+static void leave_term(struct witness *w) {
     w->self = (struct witness_record){.id = w->self.id, .promised = w->self.promised};
+}
+
+/* Afterwards the node proves nothing. */
+static void drop_term(struct witness *w) {
+    leave_term(w);
+    w->prior = (struct witness_record){0};
 }
 
 /* Every ID has 19 digits, so that the sizes of messages do not depend on it. */
 static void forget(struct witness *w) {
     uint64_t id = rng_next(&w->rng) >> 2 | UINT64_C(1) << 62;
     w->self = (struct witness_record){.id = id & ~(uint64_t)WITNESS_ANONYMOUS};
-    w->offer = (struct witness_record){0};
+    w->offer = w->prior = (struct witness_record){0};
     w->fenced_until_ms = w->superseded_until_ms = 0;
 }
 
@@ -69,13 +112,13 @@ void witness_note_saved(struct witness *w, const struct witness_record *saved) {
 }
 
 bool witness_is_saved(const struct witness *w) {
-    return w->saved_promised == w->self.promised && (w->saved_id == w->self.id || w->self.promised == 0);
+    return w->saved_promised == w->self.promised && (w->saved_id == w->self.id || latest_term(&w->self) == 0);
 }
 
 /* ---- elections ---- */
 
 struct witness_record witness_publish(const struct witness *w) {
-    struct witness_record record = w->self;
+    struct witness_record record = evidence(w);
     if (!witness_is_active(w))
         return (struct witness_record){0};
     if (record.term == 0 || w->facts.data != WITNESS_DATA_INTACT)
@@ -87,6 +130,8 @@ struct witness_record witness_publish(const struct witness *w) {
 void witness_fence(struct witness *w, uint64_t term) {
     if (w->self.promised == 0 || !witness_term_is_allowed(term, w->self.promised) || term == w->self.term)
         return;
+    if (is_provisional(&w->self)) /* I8 */
+        leave_term(w);
     w->self.promised = term;
     w->fenced_until_ms = w->facts.now_ms + FENCE_MS;
 }
@@ -97,7 +142,7 @@ bool witness_can_lead(const struct witness *w, uint64_t term) {
 
 static void begin_term(struct witness *w, uint64_t term) {
     w->self.term = term;
-    w->offer = (struct witness_record){0};
+    w->offer = w->prior = (struct witness_record){0};
     w->is_async = w->is_raising = false;
     w->superseded_until_ms = 0;
     reset_presence(w);
@@ -105,6 +150,7 @@ static void begin_term(struct witness *w, uint64_t term) {
 
 void witness_lead(struct witness *w, uint64_t term) {
     w->facts.upstream = 0;
+    w->self = evidence(w);
     if (witness_publish(w).term == 0 || !witness_term_is_allowed(term, w->self.term))
         drop_term(w);
     else if (term != w->self.term)
@@ -142,13 +188,18 @@ static void clear_roster(struct witness *w) {
     change_roster(w);
 }
 
-/* Begins a term without a proof. */
-static void seize_term(struct witness *w, uint64_t term) {
-    int index = witness_record_find(&w->self, w->self.id);
-    w->self.promised = term;
-    begin_term(w, term);
-    if (index < 0 || (unsigned)index >= w->self.settled)
+/* Begins a provisional term, `steps` elections after the latest that the node knows. */
+static void seize_term(struct witness *w, unsigned steps) {
+    begin_term(w, witness_term_after(latest_term(&w->self), steps, &w->rng));
+    if (!witness_record_is_settled(&w->self, w->self.id))
         clear_roster(w);
+}
+
+static void force_promotion(struct witness *w, bool is_data_intact) {
+    struct witness_record prior = w->self = evidence(w);
+    seize_term(w, FORCED_STEPS);
+    if (is_data_intact)
+        w->prior = prior;
 }
 
 /* ---- a primary ---- */
@@ -156,9 +207,13 @@ static void seize_term(struct witness *w, uint64_t term) {
 static void start_bid(struct witness *w, uint64_t beyond) {
     if (w->facts.now_ms < w->fenced_until_ms || witness_is_superseded(w))
         return;
-    w->self.promised = w->bid = witness_term_after(MAX_OF(beyond, w->self.promised), 1, &w->rng);
-    if (w->facts.needed == 0)
-        begin_term(w, w->bid);
+    uint64_t term = witness_term_after(MAX_OF(beyond, latest_term(&w->self)), 1, &w->rng);
+    if (is_provisional(&w->self)) { /* it had no proof before either */
+        w->self.term = term;
+        change_roster(w);
+    } else {
+        w->self.promised = w->bid = term;
+    }
 }
 
 /* I6 */
@@ -175,12 +230,14 @@ static void advance_bid(struct witness *w) {
         begin_term(w, w->bid);
 }
 
-/* An anonymous member is in no quorum. */
+/* An anonymous member is in no quorum. Even so, a forced primary admits no stranger on the strength of one that does
+ * not follow it. */
 static bool is_roster_known(const struct witness *w) {
     const struct witness_record *r = &w->self;
     unsigned unaware = 0;
     for (unsigned i = 0; i < r->settled; i++)
-        unaware += r->members[i] != r->id && !(r->members[i] & WITNESS_ANONYMOUS) && !w->presence[i].is_told;
+        unaware += r->members[i] != r->id && !w->presence[i].is_told &&
+                   (!(r->members[i] & WITNESS_ANONYMOUS) || w->prior.term != 0);
     return unaware < witness_quorum(r->settled, r->needed);
 }
 
@@ -241,19 +298,34 @@ static void complete_changes(struct witness *w) {
     change_roster(w);
 }
 
+/* I8. The new version of the roster makes the members reconnect, and adopt the term. They then list this node's ID, so
+ * that must be durable. */
+static void confirm_term(struct witness *w) {
+    unsigned told = 0;
+    for (unsigned i = 0; i < w->self.settled; i++)
+        told += w->presence[i].is_told;
+    if (w->facts.needed == 0 || told < w->facts.needed || !witness_is_saved(w))
+        return;
+    w->self.promised = w->self.term;
+    w->prior = (struct witness_record){0};
+    change_roster(w);
+}
+
 static void update_primary(struct witness *w) {
     if (w->self.term == 0)
         return;
-    if (w->facts.needed == 0 && w->self.needed != 0) {
+    if (w->facts.needed == 0 && (w->self.needed != 0 || !is_provisional(&w->self))) {
         clear_roster(w);
-        seize_term(w, witness_term_after(w->self.promised, 1, &w->rng));
+        seize_term(w, 1);
     }
-    if (!is_leading(w)) {
+    if (is_fenced(&w->self)) {
         advance_bid(w);
         return;
     }
     announce_changes(w);
     complete_changes(w);
+    if (is_provisional(&w->self))
+        confirm_term(w);
 }
 
 /* A replica with the data of another group has no say here. */
@@ -265,7 +337,7 @@ static void note_call(struct witness *w, const struct witness_record *call) {
     if (w->self.term == 0 ? call->promised != 0
                           : is_related && witness_term_is_later(call->term, w->self.term))
         w->superseded_until_ms = w->facts.now_ms + SUPERSEDED_MS;
-    else if (is_related && !witness_term_is_allowed(w->self.promised, call->promised))
+    else if (is_related && !witness_term_is_allowed(latest_term(&w->self), call->promised))
         start_bid(w, call->promised);
     update_primary(w);
 }
@@ -291,17 +363,17 @@ bool witness_is_outdated(const struct witness *w, const struct witness_follower 
     if (ticket->id == 0 || !is_primary(w))
         return false;
     return ticket->term != w->self.term || ticket->version != w->self.version ||
-           w->self.term != w->self.promised;
+           w->self.term < w->self.promised;
 }
 
 void witness_see(struct witness *w, const struct witness_follower *follower) {
     struct witness_record *r = &w->self;
     if (!is_primary(w) || w->facts.needed == 0)
         return;
-    if (r->promised == 0 && w->facts.is_supervised && follower->has_acked && !witness_is_superseded(w))
-        seize_term(w, witness_term_after(0, 0, &w->rng));
+    if (latest_term(r) == 0 && w->facts.is_supervised && follower->has_acked && !witness_is_superseded(w))
+        seize_term(w, 0);
     int index = witness_record_find(r, member_id(follower));
-    if (index < 0 && is_leading(w) && follower->has_acked && r->count < WITNESS_MEMBERS_MAX) {
+    if (index < 0 && r->term != 0 && !is_fenced(r) && follower->has_acked && r->count < WITNESS_MEMBERS_MAX) {
         index = (int)r->count++;
         r->members[index] = member_id(follower);
         w->presence[index] = (struct witness_presence){0};
@@ -320,7 +392,7 @@ bool witness_counts(const struct witness *w, const struct witness_follower *foll
     if (w->self.promised == 0 || w->facts.needed == 0)
         return !witness_is_superseded(w);
     int index = witness_record_find(&w->self, member_id(follower));
-    return is_leading(w) && index >= 0 && (unsigned)index < w->self.settled &&
+    return is_leading(w) && witness_is_saved(w) && index >= 0 && (unsigned)index < w->self.settled &&
            w->presence[index].serial == follower->serial && !witness_is_outdated(w, follower); /* I3 */
 }
 
@@ -350,12 +422,12 @@ struct witness_record witness_call(struct witness *w) {
  * I4, the roster might never admit its new ID. So it resumes the old one without a term, as after a crash, unless that
  * one's promise would force the primary into a bid for which this node could not vouch. */
 static bool rejoin_group(struct witness *w, const struct witness_record *answer) {
-    if (w->self.term != 0 || witness_record_find(answer, w->self.id) >= 0)
+    if (evidence(w).term != 0 || witness_record_find(answer, w->self.id) >= 0)
         return false;
     for (size_t i = 0; i < COUNT_OF(w->former); i++) {
         struct witness_identity former = w->former[i];
         if (former.id == 0 || witness_record_find(answer, former.id) < 0 ||
-            !witness_term_is_allowed(answer->promised, former.promised))
+            !witness_term_is_allowed(latest_term(answer), former.promised))
             continue;
         w->former[i] = (struct witness_identity){w->self.id, w->self.promised};
         w->self = (struct witness_record){.id = former.id, .promised = former.promised};
@@ -365,7 +437,7 @@ static bool rejoin_group(struct witness *w, const struct witness_record *answer)
 }
 
 const char *witness_accept(struct witness *w, const struct witness_record *answer, bool is_from_primary) {
-    bool is_bidding = is_from_primary && answer->term != 0 && answer->promised != answer->term;
+    bool is_bidding = is_from_primary && is_fenced(answer);
     uint64_t term = is_from_primary ? answer->term : answer->promised;
     if (!witness_may_keep_link(w))
         return "an election has begun";
@@ -380,11 +452,14 @@ const char *witness_accept(struct witness *w, const struct witness_record *answe
     if (!witness_term_is_allowed(term, w->self.promised)) /* I1 */
         return "it may lack acknowledged writes; setting min-replicas-to-ack to 0 here overrides this";
     w->is_async = answer->needed == 0;
-    w->is_chained = !is_from_primary;
+    w->is_termless = !is_from_primary || is_provisional(answer); /* I7 */
     if (w->is_async)
         drop_term(w);
+    /* Only a settled member helps to confirm a term. Another replica stays free to follow this node back. */
+    if (is_from_primary && is_provisional(answer) && !witness_record_is_settled(answer, w->self.id))
+        term = w->self.promised;
     w->link_promised = w->self.promised = w->is_async ? 0 : term;
-    if (is_from_primary && !w->is_async)
+    if (!w->is_termless && !w->is_async)
         w->offer = *answer;
     return NULL;
 }
@@ -402,30 +477,33 @@ static void update_replica(struct witness *w) {
     const struct witness_facts *facts = &w->facts;
     bool is_receiving =
         facts->is_link_up || facts->data == WITNESS_DATA_SYNCING || facts->offset != w->self.offset;
-    if (facts->data == WITNESS_DATA_LOST || (w->is_chained && is_receiving)) /* I2 */
+    if (is_provisional(&w->self)) /* I8 */
+        leave_term(w);
+    if (facts->data == WITNESS_DATA_LOST || (w->is_termless && is_receiving)) /* I2 */
         drop_term(w);
     if (w->offer.term == 0 || !witness_may_keep_link(w) || !facts->is_link_up ||
         facts->data != WITNESS_DATA_INTACT || facts->offset < w->offer.offset) /* I2 */
         return;
     w->offer.id = w->self.id;
     w->self = w->offer;
-    w->offer = (struct witness_record){0};
+    w->offer = w->prior = (struct witness_record){0};
 }
 
 void witness_update(struct witness *w, const struct witness_facts *facts) {
     bool is_promoted = !is_primary(w) && facts->upstream == 0;
     bool is_turned_off = facts->needed == 0 && (w->facts.needed != 0 || w->self.promised != 0);
+    bool was_intact = w->facts.data == WITNESS_DATA_INTACT;
     if (facts->upstream != w->facts.upstream)
         w->fenced_until_ms = 0;
     w->facts = *facts;
     w->is_async &= !is_primary(w);
-    w->is_chained &= !is_primary(w);
+    w->is_termless &= !is_primary(w);
     if (is_turned_off)
         memset(w->former, 0, sizeof w->former);
     if (is_turned_off && (!is_primary(w) || is_promoted || w->self.term == 0))
         forget(w);
     if (is_promoted && w->self.promised != 0)
-        seize_term(w, witness_term_after(w->self.promised, FORCED_STEPS, &w->rng));
+        force_promotion(w, was_intact);
     if (!is_primary(w))
         update_replica(w);
     w->self.offset = w->self.term != 0 ? facts->offset : 0;

@@ -52,16 +52,17 @@ struct witness_identity {
 /* Private. */
 struct witness {
     struct witness_record self;
+    struct witness_record prior; /* from a forced promotion until the next real term: the record before it */
     struct witness_facts facts;
     struct rng rng;
     uint64_t saved_id, saved_promised;
     int64_t fenced_until_ms; /* it leaves the elector this long to finish */
 
     /* A replica. */
-    uint64_t link_id, link_promised;   /* under which the link was opened */
-    struct witness_record offer;       /* the primary's record, until the data has caught up with it */
-    bool is_async;                     /* the primary has said that it waits for no replica */
-    bool is_chained;                   /* the link is to a replica, whose data may be of any term */
+    uint64_t link_id, link_promised; /* under which the link was opened */
+    struct witness_record offer;     /* the primary's record, until the data has caught up with it */
+    bool is_async;                   /* the primary has said that it waits for no replica */
+    bool is_termless; /* the link is to a replica or a provisional primary, and so gives no term */
     struct witness_identity former[4]; /* in the groups that it has left, the latest first; not saved */
 
     /* A primary. */
@@ -79,7 +80,7 @@ void witness_update(struct witness *w, const struct witness_facts *facts);
 /* False if the node behaves as if this module did not exist, and will until min-replicas-to-ack is set. */
 bool witness_is_active(const struct witness *w);
 
-/* The state to save; witness_note_saved takes it back once it is durable. */
+/* The state to save; witness_note_saved takes it back once it is durable. A term beyond the promise is provisional. */
 struct witness_record witness_export(const struct witness *w);
 void witness_note_saved(struct witness *w, const struct witness_record *saved);
 bool witness_is_saved(const struct witness *w);
@@ -95,7 +96,8 @@ void witness_fence(struct witness *w, uint64_t term);
 /* True if the promise and the data are still those that a proof for `term` has seen. */
 bool witness_can_lead(const struct witness *w, uint64_t term);
 
-/* The node becomes, or stays, a primary with a proof for `term`. Any other promotion counts as forced. */
+/* The node becomes, or stays, a primary with a proof for `term`. Any other promotion counts as forced, and its term
+ * is provisional until enough replicas follow it. */
 void witness_lead(struct witness *w, uint64_t term);
 
 /* What a cluster's elections have decided so far. A field that has changed takes effect. */

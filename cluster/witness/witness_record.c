@@ -64,6 +64,11 @@ int witness_record_find(const struct witness_record *record, uint64_t id) {
     return -1;
 }
 
+bool witness_record_is_settled(const struct witness_record *record, uint64_t id) {
+    int index = witness_record_find(record, id);
+    return index >= 0 && (unsigned)index < record->settled;
+}
+
 uint64_t witness_term_after(uint64_t term, unsigned steps, struct rng *rng) {
     uint64_t elections = (term >> TERM_RANDOM_BITS) + steps;
     return MIN_OF(elections, UINT32_MAX) << TERM_RANDOM_BITS | (1 + rng_below(rng, UINT32_MAX));
@@ -94,8 +99,7 @@ void witness_proof_add(struct witness_proof *proof, const struct witness_record 
 
 /* A primary that is not a settled member would make acknowledging sets that a quorum can miss. */
 static bool is_settled(const struct witness_record *record) {
-    int index = witness_record_find(record, record->id);
-    return index >= 0 && (unsigned)index < record->settled;
+    return witness_record_is_settled(record, record->id);
 }
 
 bool witness_proof_holds(const struct witness_proof *proof) {

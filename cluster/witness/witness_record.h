@@ -33,6 +33,7 @@ bool witness_record_parse(struct bytes text, struct witness_record *record_out);
 
 /* The member's index, or -1. */
 int witness_record_find(const struct witness_record *record, uint64_t id);
+bool witness_record_is_settled(const struct witness_record *record, uint64_t id);
 
 /* A new term, `steps` elections after `term`. */
 uint64_t witness_term_after(uint64_t term, unsigned steps, struct rng *rng);

@@ -218,7 +218,7 @@ void repl_witness__stop(struct shard *shard) {
     struct witness *w = update_witness(shard);
     struct witness_record record = witness_export(w);
     struct buf position = {0};
-    if (witness_publish(w).term == 0)
+    if (record.term == 0 || classify_data(server) != WITNESS_DATA_INTACT)
         return;
     record.offset = MIN_OF(record.offset, server->primary->final_offset);
     format_position(server->repl_id, atomic_load(&server->is_replica), &position);
@@ -233,14 +233,15 @@ void repl_witness__stop(struct shard *shard) {
 
 static void log_changes(struct server *server, struct repl_witness *host) {
     struct witness_record now = witness_export(&host->state);
-    if (now.promised != host->logged.promised && now.promised != now.term && now.term != 0)
+    if (now.promised != host->logged.promised && now.promised > now.term && now.term != 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Acknowledging no writes of terms before %" PRIu64,
                    now.promised);
     if ((now.term != host->logged.term || now.version != host->logged.version) && now.term != 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Term %" PRIu64
-                   ": replicas that count for min-replicas-to-ack: %u; waiting for admission: %u",
-                   now.term, now.settled - 1, now.count - now.settled);
+                   "%s: replicas that count for min-replicas-to-ack: %u; waiting for admission: %u",
+                   now.term, now.term > now.promised ? " (provisional until enough replicas follow it)" : "",
+                   now.settled - 1, now.count - now.settled);
     host->logged = now;
 }
 

@@ -511,6 +511,26 @@ static void check_recovery(struct world *w) {
         settle(w, "the old primary to rejoin");
 }
 
+static void set_upstream(struct host *h, int upstream) {
+    sync_node_of(h)->upstream = h->upstream = upstream;
+}
+
+/* An operator sends REPLICAOF NO ONE to a replica. That alone must lose nothing. If the other replica is pointed at it
+ * too, the writes so far are given up, but no later one. The faults begin at any stage of this. */
+static void detach_replica(struct world *w) {
+    set_upstream(&w->hosts[2], NONE);
+    run_for(w, pick(w, 4000));
+    if (pick(w, 2)) {
+        set_upstream(&w->hosts[1], 2);
+        memset(w->sync->nodes[0].sessions, 0, sizeof w->sync->nodes[0].sessions);
+        w->sync->acked = 0;
+        run_for(w, pick(w, 4000));
+    } else if (pick(w, 2)) {
+        expect(w, settle(w, "a detached replica to return") == 0 && w->elections == 0,
+               "a detached replica to cause no failover");
+    }
+}
+
 static void run_seed(struct world *w) {
     rng_init(&w->rng, w->seed);
     w->host_count = DATA_NODES + 3 + pick(w, 3);
@@ -525,6 +545,8 @@ static void run_seed(struct world *w) {
     }
     heal(w->hosts);
     expect(w, settle(w, "discovery") == 0 && w->elections == 0, "no failover without a fault");
+    if (w->sync && w->sync->is_harsh && !w->bug && pick(w, 2))
+        detach_replica(w);
     w->latency_steps = 1 + rng_below(&w->rng, 6);
     for (int i = 0; i < FAULTS; i++) {
         inject_fault(w);

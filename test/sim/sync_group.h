@@ -278,7 +278,7 @@ static inline void sync_step_primary(struct sync_group *g, struct sync_node *n) 
     struct witness *w = &n->witness;
     int lowest = n->tip, highest = 0;
     unsigned count = 0;
-    if (g->bug == SYNC_RENEW_UNPROVEN && w->self.term != 0 && w->self.promised == w->bid)
+    if (g->bug == SYNC_RENEW_UNPROVEN && w->self.term != 0 && w->bid != 0 && w->self.promised == w->bid)
         w->self.term = w->bid;
     for (int i = 0; g->bug == SYNC_CHANGE_UNTOLD && i < WITNESS_MEMBERS_MAX; i++)
         w->presence[i].is_told = true;

@@ -36,6 +36,10 @@ def state(node):
     return info_dict(ask(node, "INFO", "replication"))
 
 
+def term_of(node):
+    return int(state(node)["witness"].split("-")[2])
+
+
 def increment(primary):
     """Waits until the primary has the replicas to accept a write."""
     wait_until(lambda: ask(primary, "SET", "b", 1) == "OK")
@@ -110,6 +114,52 @@ def test_force_replaces_a_failover_that_is_waiting_for_a_proof(site):
     with sentinel.client() as client:
         assert client.pipeline(*orders) == ["OK", "INPROG Failover already in progress", "OK"]
     site.wait_for_primary(left)
+
+
+@pytest.mark.parametrize("settings", [(), (0, 1)], ids=["untouched", "switched-off-and-on"])
+def test_a_replica_that_was_detached_returns_without_harming_its_primary(site, settings):
+    primary, other, detached, sentinel = deploy(site, [], [], [])
+    assert sentinel.terminate() == 0  # or it might bring the replica back before the write
+    term = term_of(primary)
+    assert detached("REPLICAOF", "NO", "ONE") == "OK"
+    for value in settings:
+        assert detached("CONFIG", "SET", "min-replicas-to-ack", value) == "OK" and state(detached)["role"] == "master"
+    assert increment(primary) == 1
+    assert detached("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    wait_until(lambda: detached("GET", "a") == b"1" or primary.info()["health_status"] != "ok")
+    assert primary("PING") == "PONG" and increment(primary) == 2
+    wait_for_roster(primary, other, detached)
+    assert term_of(primary) == term_of(detached) == term
+
+
+def test_a_detached_replica_vouches_for_the_replica_with_the_writes(site):
+    old, current, detached, sentinel = deploy(site, [], [], ["replica-priority 1"])
+    assert sentinel("SENTINEL", "DEBUG", "publish-period", 600000) == "OK"  # it then tolerates a second primary
+    assert detached("REPLICAOF", "NO", "ONE") == "OK"
+    assert increment(old) == 1
+    old.kill()
+    site.detect_quickly()
+    site.wait_for_primary(current)
+    assert increment(current) == 2
+
+
+def test_a_write_after_a_forced_promotion_survives_the_next_failover(site):
+    """The old primary has the greater offset and the better priority. The forced one restarts before any replica follows it."""
+    old, follower, forced, sentinel = deploy(site, ["replica-priority 1"], [], ["save 3600 1"])
+    assert sentinel.terminate() == 0
+    site.sentinels.clear()
+    assert forced("REPLICAOF", "NO", "ONE") == forced("CONFIG", "REWRITE") == "OK" and forced.terminate() == 0
+    wait_until(lambda: old("SET", "given-up", "x" * 10000) == "OK")
+    assert forced.start()("PING") == "PONG" and follower("REPLICAOF", "127.0.0.1", forced.port) == "OK"
+    assert increment(forced) == 1
+    assert old("CONFIG", "SET", "masterauth", "wrong") == old("REPLICAOF", "127.0.0.1", forced.port) == "OK"
+    sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {old.port}", quorum=1, port=forced.port)
+    wait_until(lambda: [replica["flags"] for replica in sentinel.members("REPLICAS")] == ["slave"] * 2)
+    forced.kill()
+    site.detect_quickly()
+    site.wait_for_primary(follower)
+    assert old("CONFIG", "SET", "masterauth", "") == "OK"
+    assert increment(follower) == 2
 
 
 def test_a_sentinel_names_the_permission_that_it_lacks(site):
@@ -238,7 +288,7 @@ def test_a_fence_survives_a_crash_and_the_primary_recovers_from_an_abandoned_ele
     replica.kill()
     replica.start()
     assert increment(primary) == 1
-    assert int(state(primary)["witness"].split("-")[2]) > term
+    assert term_of(primary) > term
 
 
 def test_setting_zero_releases_a_group_that_has_no_proof(site):
@@ -327,6 +377,21 @@ def test_a_cluster_replica_refuses_without_a_proof_beside_stock_voters(new_serve
     assert old("CLUSTER", "FAILOVER", "FORCE") == "OK"
     wait_until(old.is_primary)
     assert not any("extension" in node.server.log() for node in voters)
+
+
+def test_a_takeover_counts_once_a_replica_follows_it(new_server):
+    old, new = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
+    wait_for_roster(old, new)
+    term = term_of(new)
+    suspend(old.server.process)
+    try:
+        assert new("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
+        wait_until(lambda: state(new)["role"] == "master")
+        assert term_of(new) == term
+    finally:
+        old.server.process.send_signal(signal.SIGCONT)
+    assert increment(new) == 1
+    assert term_of(old) == term_of(new) > term
 
 
 def test_a_cluster_replica_stays_a_member_under_a_successor_that_it_has_never_seen(new_server):

@@ -1,0 +1,250 @@
+/* witness_test.c: what a term without a proof, and a record that nobody has checked, can do to a group.
+ *
+ * Links, files and data are instant here. sync_group.h runs the same code with delays and faults. */
+#include "cluster/witness/witness.h"
+
+#include <criterion/criterion.h>
+
+enum { NODES = 6, NONE = -1, STEP_MS = 100, SETTLE_STEPS = 20 };
+
+struct node {
+    struct witness w;
+    struct witness_facts facts;
+    int upstream;
+    bool is_down;
+    struct witness_follower follower; /* valid while facts.is_link_up */
+};
+
+/* Node 0 is the first primary. */
+struct group {
+    struct node nodes[NODES];
+    uint64_t serial;
+};
+
+static void update(struct node *n) {
+    n->facts.upstream = (uint64_t)(n->upstream + 1);
+    witness_update(&n->w, &n->facts);
+    struct witness_record record = witness_export(&n->w);
+    witness_note_saved(&n->w, &record);
+}
+
+static void point(struct group *g, int index, int upstream) {
+    g->nodes[index].upstream = upstream;
+    g->nodes[index].is_down = g->nodes[index].facts.is_link_up = false;
+    update(&g->nodes[index]);
+}
+
+static void step_link(struct group *g, struct node *n, struct node *primary) {
+    if (!n->facts.is_link_up && witness_may_connect(&n->w)) {
+        struct witness_record call = witness_call(&n->w);
+        n->follower =
+            (struct witness_follower){.address = (uint64_t)(n - g->nodes + 1) * 2, .serial = ++g->serial};
+        struct witness_record answer = witness_answer(&primary->w, &call, &n->follower.ticket);
+        n->facts.is_link_up = witness_accept(&n->w, &answer, primary->upstream == NONE) == NULL;
+    }
+    if (!n->facts.is_link_up)
+        return;
+    n->facts.offset = primary->facts.offset;
+    update(n);
+    n->follower.has_acked = witness_may_ack(&n->w);
+    witness_see(&primary->w, &n->follower);
+    n->facts.is_link_up = witness_may_keep_link(&n->w) && !witness_is_outdated(&primary->w, &n->follower);
+}
+
+static void run(struct group *g, int steps) {
+    for (int i = 0; i < steps; i++) {
+        for (struct node *n = g->nodes; n < g->nodes + NODES; n++) {
+            n->facts.now_ms += STEP_MS;
+            update(n);
+            if (!n->is_down && n->upstream != NONE && !g->nodes[n->upstream].is_down)
+                step_link(g, n, &g->nodes[n->upstream]);
+        }
+    }
+}
+
+/* The nodes from `count` on are down until `point` is called for them. */
+static void start(struct group *g, int count, unsigned needed) {
+    *g = (struct group){0};
+    for (int i = 0; i < NODES; i++) {
+        struct node *n = &g->nodes[i];
+        n->facts = (struct witness_facts){
+            .needed = needed, .absence_ms = 60000, .is_supervised = true, .upstream = i != 0};
+        n->upstream = i == 0 ? NONE : 0;
+        n->is_down = i >= count;
+        witness_init(&n->w, (uint64_t)i + 1, &(struct witness_record){0}, &n->facts);
+    }
+    run(g, SETTLE_STEPS);
+}
+
+static struct witness_record record_of(const struct group *g, int index) {
+    return witness_publish(&g->nodes[index].w);
+}
+
+/* The number of replicas whose acknowledgements count. */
+static int counted(const struct group *g, int primary) {
+    int count = 0;
+    for (const struct node *n = g->nodes; n < g->nodes + NODES; n++)
+        count += !n->is_down && n->upstream == primary && n->facts.is_link_up &&
+                 witness_counts(&g->nodes[primary].w, &n->follower);
+    return count;
+}
+
+/* True if the nodes that are up would give this candidate a proof. */
+static bool can_win(const struct group *g, int candidate) {
+    struct witness_record own = record_of(g, candidate);
+    struct witness_proof proof = witness_proof_begin(&own, 0);
+    for (int i = 0; i < NODES; i++) {
+        struct witness_record record = record_of(g, i);
+        if (!g->nodes[i].is_down)
+            witness_proof_add(&proof, &record);
+    }
+    return witness_proof_holds(&proof);
+}
+
+static void add_writes(struct group *g, int primary, int64_t bytes) {
+    g->nodes[primary].facts.offset += bytes;
+    run(g, SETTLE_STEPS);
+}
+
+static void set_needed(struct node *n, unsigned needed) {
+    n->facts.needed = needed;
+    update(n);
+}
+
+/* The node keeps only its ID and its promise. */
+static void crash(struct node *n) {
+    struct witness_record record = witness_export(&n->w);
+    n->facts.is_link_up = false;
+    witness_init(&n->w, record.id, &(struct witness_record){.id = record.id, .promised = record.promised},
+                 &n->facts);
+}
+
+/* Node 0 must stay in `term`, and count `replicas` in the end. */
+static void expect_undisturbed(struct group *g, uint64_t term, int replicas) {
+    for (int i = 0; i < SETTLE_STEPS; i++) {
+        run(g, 1);
+        cr_assert(!witness_is_superseded(&g->nodes[0].w));
+        cr_assert_eq(record_of(g, 0).promised, term);
+    }
+    cr_assert_eq(counted(g, 0), replicas);
+}
+
+/* ---- terms without a proof ---- */
+
+Test(witness, a_detached_replica_returns_without_disturbing_its_primary) {
+    enum { PLAIN, CRASHED_BEFORE, CRASHED_AFTER, SWITCHED_OFF_AND_ON, DETACHED_TWICE, VARIANTS };
+    for (int variant = 0; variant < VARIANTS; variant++) {
+        struct group g;
+        start(&g, 3, 1);
+        uint64_t term = record_of(&g, 0).term;
+        if (variant == CRASHED_BEFORE)
+            crash(&g.nodes[2]);
+        point(&g, 2, NONE);
+        if (variant == CRASHED_AFTER)
+            crash(&g.nodes[2]);
+        for (unsigned needed = 0; variant == SWITCHED_OFF_AND_ON && needed <= 1; needed++)
+            set_needed(&g.nodes[2], needed);
+        if (variant == DETACHED_TWICE) {
+            point(&g, 2, 0);
+            point(&g, 2, NONE);
+        }
+        add_writes(&g, 0, 100);
+        point(&g, 2, 0);
+        expect_undisturbed(&g, term, 2);
+    }
+}
+
+Test(witness, a_detached_replica_vouches_only_for_the_data_that_it_had) {
+    struct group g;
+    start(&g, 3, 1);
+    point(&g, 2, NONE);
+    add_writes(&g, 0, 100);
+    add_writes(&g, 2, 5000);
+    g.nodes[0].is_down = true;
+    cr_assert(can_win(&g, 1) && !can_win(&g, 2));
+    point(&g, 2, 0);
+    cr_assert(can_win(&g, 1) && !can_win(&g, 2));
+}
+
+Test(witness, a_chained_replica_confirms_no_term_and_follows_its_upstream_back) {
+    struct group g;
+    start(&g, 3, 1);
+    uint64_t term = record_of(&g, 0).term;
+    point(&g, 3, 2);
+    point(&g, 2, NONE);
+    run(&g, SETTLE_STEPS);
+    cr_assert(g.nodes[3].facts.is_link_up);
+    cr_assert_eq(counted(&g, 2), 0);
+    point(&g, 2, 0);
+    point(&g, 3, 2);
+    expect_undisturbed(&g, term, 2);
+    cr_assert(g.nodes[3].facts.is_link_up);
+}
+
+Test(witness, fewer_followers_than_needed_give_a_forced_term_no_weight) {
+    struct group g;
+    start(&g, 5, 2);
+    point(&g, 4, NONE);
+    point(&g, 3, 4);
+    add_writes(&g, 0, 100);
+    cr_assert(counted(&g, 4) == 0 && !can_win(&g, 3) && !can_win(&g, 4));
+    point(&g, 3, 0);
+    point(&g, 4, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(!witness_is_superseded(&g.nodes[0].w));
+    cr_assert_eq(counted(&g, 0), 4);
+}
+
+Test(witness, a_forced_term_outranks_the_old_one_as_soon_as_a_write_can_be_acknowledged) {
+    struct group g;
+    start(&g, 3, 1);
+    point(&g, 2, NONE);
+    add_writes(&g, 0, 5000);
+    point(&g, 1, 2);
+    for (int i = 0; i < SETTLE_STEPS && counted(&g, 2) == 0; i++)
+        run(&g, 1);
+    cr_assert_eq(counted(&g, 2), 1);
+    g.nodes[2].is_down = true;
+    cr_assert(can_win(&g, 1) && !can_win(&g, 0));
+    g.nodes[2].is_down = false;
+    g.nodes[1].is_down = true;
+    cr_assert(can_win(&g, 2) && !can_win(&g, 0));
+}
+
+Test(witness, a_fence_ends_a_provisional_term) {
+    struct group g;
+    start(&g, 3, 1);
+    uint64_t term = witness_term_after(record_of(&g, 0).term, 1, &g.nodes[0].w.rng);
+    point(&g, 2, NONE);
+    witness_fence(&g.nodes[2].w, term);
+    point(&g, 1, 2);
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 2), 0);
+    cr_assert(witness_can_lead(&g.nodes[2].w, term));
+    witness_lead(&g.nodes[2].w, term);
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 2) == 1 && record_of(&g, 1).term == term);
+}
+
+Test(witness, a_primary_saves_its_id_before_it_confirms_its_first_term) {
+    struct group g;
+    start(&g, 1, 1);
+    witness_note_saved(&g.nodes[0].w, &(struct witness_record){0});
+    point(&g, 1, 0);
+    for (int i = 0; i < SETTLE_STEPS; i++) {
+        step_link(&g, &g.nodes[1], &g.nodes[0]);
+        witness_update(&g.nodes[0].w, &g.nodes[0].facts);
+    }
+    cr_assert(!witness_is_saved(&g.nodes[0].w) && record_of(&g, 1).term == 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert_neq(record_of(&g, 1).term, 0);
+}
+
+Test(witness, a_first_term_needs_its_replicas_too) {
+    struct group g;
+    start(&g, 2, 2);
+    cr_assert(record_of(&g, 0).term == 0 && record_of(&g, 1).term == 0);
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 0) == 2 && can_win(&g, 1));
+}
