@@ -79,7 +79,8 @@ bool gossip_fencing_run(struct gossip *g) {
     if (!gossip_fencing_is_needed(g) || (e->term != 0 && witness_proof_holds(&proof)))
         return true;
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
-        if (node->witness.promised != e->term)
+        if (node->witness.promised != e->term &&
+            witness_term_is_plausible(node->witness.promised, g->myself->witness.promised))
             latest = MAX_OF(latest, node->witness.promised);
     if (e->epoch == 0 && (e->term == 0 || !witness_term_is_allowed(e->term, latest))) {
         e->term = witness_term_after(MAX_OF(latest, g->role.orders.fence), 1, &g->rng);

@@ -12,6 +12,7 @@
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/state_file.h"
+#include "core/base/min_max.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,22 +22,23 @@ enum {
     /* Sentinels that become candidates within one fsync of each other would split the vote. */
     CANDIDACY_JITTER_MS = 200,
     RETRY_JITTER_MS = 1000,
+    EPOCH_STEP_BITS = 32,
 };
 
 void sentinel_election_observe_epoch(struct sentinel_group *group, int64_t epoch) {
     struct sentinel *s = group->sentinel;
     if (epoch <= s->current_epoch)
         return;
-    s->current_epoch = epoch;
+    s->current_epoch += MIN_OF(epoch - s->current_epoch, INT64_C(1) << EPOCH_STEP_BITS);
     s->is_dirty = true;
-    sentinel_event(s, group, "+new-epoch", "%" PRId64, epoch);
+    sentinel_event(s, group, "+new-epoch", "%" PRId64, s->current_epoch);
 }
 
 bool sentinel_election_vote(struct sentinel_group *group, const char *candidate, int64_t epoch) {
     struct sentinel *s = group->sentinel;
     struct sentinel_vote previous = group->vote;
     sentinel_election_observe_epoch(group, epoch);
-    if (epoch <= previous.epoch || epoch < s->current_epoch) /* I1 */
+    if (epoch <= previous.epoch || epoch != s->current_epoch) /* I1 */
         return false;
     group->vote.epoch = epoch;
     snprintf(group->vote.leader, sizeof group->vote.leader, "%s", candidate);

@@ -3,7 +3,8 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Raises the current epoch to `epoch`, if that is higher. */
+/* Raises the current epoch to `epoch`, if that is higher. One call raises it by at most 2^32, so that a false message
+ * cannot use up the epochs. The caller must not act on an epoch that is still beyond the current one. */
 void sentinel_election_observe_epoch(struct sentinel_group *group, int64_t epoch);
 
 /* Votes for the candidate, unless the epoch is stale, we have voted in it, or the vote cannot be saved. True if the

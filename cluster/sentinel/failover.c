@@ -153,7 +153,7 @@ static void select_replica(struct sentinel_group *group) {
     bool needs_proof = !group->failover.may_lose_writes && sentinel_fencing_is_needed(group);
     struct sentinel_node *best = sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL);
     if (best && needs_proof) {
-        group->failover.term = sentinel_fencing_next_term(group);
+        group->failover.term = sentinel_fencing_next_term(best);
         enter(group, FAILOVER_FENCE);
     } else if (best) {
         choose(group, best);

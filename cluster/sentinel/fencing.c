@@ -98,11 +98,13 @@ void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term,
         buf_printf(text, "; %s", replconf_remedy);
 }
 
-uint64_t sentinel_fencing_next_term(const struct sentinel_group *group) {
+uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate) {
+    const struct sentinel_group *group = candidate->group;
     uint64_t latest = 0;
     for (size_t i = 0; i <= group->replicas.count; i++) {
         uint64_t promised = sentinel_group_node(group, i)->report.witness.promised;
-        latest = MAX_OF(promised, latest);
+        if (witness_term_is_plausible(promised, candidate->report.witness.promised))
+            latest = MAX_OF(promised, latest);
     }
     return witness_term_after(latest, 1, &group->sentinel->rng);
 }

@@ -15,8 +15,8 @@ struct witness_proof sentinel_fencing_prove(const struct sentinel_node *candidat
 /* Appends why no eligible replica has a proof. */
 void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term, struct buf *text);
 
-/* A term that follows every promise of the replicas. */
-uint64_t sentinel_fencing_next_term(const struct sentinel_group *group);
+/* A term that follows every promise in the candidate's group, except one that is implausibly far beyond its own. */
+uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate);
 
 /* Asks the replicas that have not promised the failover's term to do so. Returns false if it has asked a reachable one,
  * whose answer is then worth waiting for. */

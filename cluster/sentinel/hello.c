@@ -77,6 +77,8 @@ static void adopt_config(const struct sentinel_node *peer, const struct sentinel
     if (!primary) /* the hello is repeated, and its hostname may be resolved by then */
         return;
     sentinel_election_observe_epoch(group, epoch);
+    if (epoch > group->sentinel->current_epoch)
+        return;
     group->config_epoch = epoch;
     group->sentinel->is_dirty = true;
     if (primary != group->primary) {

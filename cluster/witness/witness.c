@@ -14,6 +14,10 @@
  *       replica that copies the primary's data gives up its own term, and gets none in return.
  *   I8  the primary *confirms* a provisional term, by promising it, when `needed` settled members have promised it and
  *       follow it. If the primary is demoted or fenced first, it gives the term up.
+ *   I9  a caller's record is only a claim. No claim supersedes a primary that has its replicas, and only the claim of a
+ *       member that is away makes it bid. Ignoring a claim is safe, because safety rests on the replicas' own promises.
+ *   I10 no call or fence raises the promise by more than WITNESS_STEPS_MAX elections, and calls raise it by at most one
+ *       election per BID_STEP_MS on average. Using up all terms therefore takes more than a year.
  *
  * Three events begin a provisional term: a forced promotion such as REPLICAOF NO ONE, min-replicas-to-ack 0 on a
  * primary, and a group's first term. By I7, a replica that is promoted by mistake returns as one that has fallen
@@ -32,8 +36,11 @@ enum {
     FENCE_MS = 5000,
     SUPERSEDED_MS = 5000, /* outlasts the pause between a replica's calls */
     PRESENT_MS = 1000,
+    BID_STEP_MS = 10,
     FORCED_STEPS = 1024, /* beyond the promises of failed elections that this node has not seen */
 };
+
+static const char too_far_ahead[] = "its term is implausibly far ahead";
 
 static bool is_primary(const struct witness *w) {
     return w->facts.upstream == 0;
@@ -127,13 +134,16 @@ struct witness_record witness_publish(const struct witness *w) {
     return record;
 }
 
-void witness_fence(struct witness *w, uint64_t term) {
+const char *witness_fence(struct witness *w, uint64_t term) {
     if (w->self.promised == 0 || !witness_term_is_allowed(term, w->self.promised) || term == w->self.term)
-        return;
+        return NULL;
+    if (!witness_term_is_plausible(term, w->self.promised)) /* I10 */
+        return too_far_ahead;
     if (is_provisional(&w->self)) /* I8 */
         leave_term(w);
     w->self.promised = term;
     w->fenced_until_ms = w->facts.now_ms + FENCE_MS;
+    return NULL;
 }
 
 bool witness_can_lead(const struct witness *w, uint64_t term) {
@@ -169,7 +179,7 @@ void witness_obey(struct witness *w, const struct witness_orders *done, const st
     if (orders->group != done->group)
         leave_group(w);
     if (orders->fence != done->fence)
-        witness_fence(w, orders->fence);
+        (void)witness_fence(w, orders->fence);
     if (orders->lead != done->lead)
         witness_lead(w, orders->lead);
 }
@@ -208,6 +218,8 @@ static void start_bid(struct witness *w, uint64_t beyond) {
     if (w->facts.now_ms < w->fenced_until_ms || witness_is_superseded(w))
         return;
     uint64_t term = witness_term_after(MAX_OF(beyond, latest_term(&w->self)), 1, &w->rng);
+    w->fenced_until_ms =
+        w->facts.now_ms + (int64_t)witness_term_steps(latest_term(&w->self), term) * BID_STEP_MS; /* I10 */
     if (is_provisional(&w->self)) { /* it had no proof before either */
         w->self.term = term;
         change_roster(w);
@@ -245,6 +257,21 @@ static bool is_present(const struct witness *w, unsigned index) {
     return w->facts.now_ms - w->presence[index].seen_ms < PRESENT_MS;
 }
 
+static unsigned count_present(const struct witness *w) {
+    unsigned present = 0;
+    for (unsigned i = 0; i < w->self.settled; i++)
+        present += is_present(w, i);
+    return present;
+}
+
+/* True if the primary's own connections refute a claim that it has been replaced: a proof for a later term would have
+ * taken one of these replicas away. Before the first term there is no roster, so any replica will do. */
+static bool has_replicas(const struct witness *w) {
+    if (w->self.term == 0)
+        return w->facts.now_ms < w->followed_until_ms && !witness_is_superseded(w);
+    return !is_fenced(&w->self) && count_present(w) >= w->facts.needed;
+}
+
 /* True if the member has been away for long, or another one has its address. */
 static bool has_left(const struct witness *w, unsigned index) {
     const struct witness_presence *p = &w->presence[index];
@@ -268,14 +295,12 @@ static void swap_members(struct witness *w, unsigned a, unsigned b) {
 /* The first step of a change: nothing here lowers the quorum or lets another replica count. */
 static void announce_changes(struct witness *w) {
     struct witness_record *r = &w->self;
-    unsigned present = 0;
+    unsigned present = count_present(w);
     if (w->facts.needed < r->needed || w->is_raising != (w->facts.needed > r->needed))
         change_roster(w);
     w->is_raising = w->facts.needed > r->needed;
     if (!w->is_raising)
         r->needed = w->facts.needed;
-    for (unsigned i = 0; i < r->settled; i++)
-        present += is_present(w, i);
     for (unsigned i = r->settled; i-- > 0 && present >= w->facts.needed;) { /* I5 */
         if (has_left(w, i)) {
             swap_members(w, i, --r->settled);
@@ -322,30 +347,51 @@ static void update_primary(struct witness *w) {
         advance_bid(w);
         return;
     }
+    if (has_replicas(w)) /* I9 */
+        w->superseded_until_ms = 0;
     announce_changes(w);
     complete_changes(w);
     if (is_provisional(&w->self))
         confirm_term(w);
 }
 
-/* A replica with the data of another group has no say here. */
-static void note_call(struct witness *w, const struct witness_record *call) {
-    int index = witness_record_find(&w->self, call->id);
-    bool is_related = index >= 0 || call->term == 0 || witness_record_find(call, w->self.id) >= 0;
+/* I9. Returns NULL, or why the claim of a later term or promise is ignored. `index` is the caller's in the roster. */
+static const char *check_claim(const struct witness *w, const struct witness_record *call, int index,
+                               bool is_deposing) {
+    if (index >= 0 && is_present(w, (unsigned)index) && !is_fenced(&w->self))
+        return "it has the ID of a replica that is connected";
+    if (is_deposing && has_replicas(w))
+        return "it claims a later term, but this primary still has its replicas";
+    if (is_deposing)
+        return w->self.term == 0 || index >= 0 || witness_record_find(call, w->self.id) >= 0
+                   ? NULL
+                   : "it is of another group";
+    if (index < 0)
+        return "it claims a later promise, but is not in the roster";
+    return witness_term_is_plausible(call->promised, latest_term(&w->self)) ? NULL : too_far_ahead; /* I10 */
+}
+
+static const char *note_call(struct witness *w, const struct witness_record *call) {
+    int index = call->id == w->self.id ? -1 : witness_record_find(&w->self, call->id);
+    bool is_deposing =
+        w->self.term == 0 ? call->promised != 0 : witness_term_is_later(call->term, w->self.term);
+    bool is_ahead = is_deposing || !witness_term_is_allowed(latest_term(&w->self), call->promised);
+    const char *doubt = is_ahead ? check_claim(w, call, index, is_deposing) : NULL;
+    if (doubt != NULL)
+        return doubt;
     if (index >= 0)
         w->presence[index].call = *call;
-    if (w->self.term == 0 ? call->promised != 0
-                          : is_related && witness_term_is_later(call->term, w->self.term))
+    if (is_deposing)
         w->superseded_until_ms = w->facts.now_ms + SUPERSEDED_MS;
-    else if (is_related && !witness_term_is_allowed(latest_term(&w->self), call->promised))
+    else if (is_ahead)
         start_bid(w, call->promised);
     update_primary(w);
+    return NULL;
 }
 
 struct witness_record witness_answer(struct witness *w, const struct witness_record *call,
-                                     struct witness_ticket *ticket_out) {
-    if (is_primary(w))
-        note_call(w, call);
+                                     struct witness_ticket *ticket_out, const char **doubt_out) {
+    *doubt_out = is_primary(w) ? note_call(w, call) : NULL;
     struct witness_record answer = w->self;
     if (answer.term == 0)
         answer.needed = w->is_async ? 0 : w->facts.needed;
@@ -370,6 +416,8 @@ void witness_see(struct witness *w, const struct witness_follower *follower) {
     struct witness_record *r = &w->self;
     if (!is_primary(w) || w->facts.needed == 0)
         return;
+    if (follower->has_acked)
+        w->followed_until_ms = w->facts.now_ms + PRESENT_MS;
     if (latest_term(r) == 0 && w->facts.is_supervised && follower->has_acked && !witness_is_superseded(w))
         seize_term(w, 0);
     int index = witness_record_find(r, member_id(follower));
@@ -436,6 +484,15 @@ static bool rejoin_group(struct witness *w, const struct witness_record *answer)
     return false;
 }
 
+/* True if only a promise keeps this node from following a primary that does not list it. By I9, that primary will not
+ * bid for it. The node may take a new ID, like one that has lost its file: the old ID never acknowledges again, and
+ * the data has no acknowledged write of a later term than the primary's. */
+static bool needs_new_id(const struct witness *w, const struct witness_record *answer) {
+    return answer->term != 0 && witness_record_find(answer, w->self.id) < 0 &&
+           !witness_term_is_allowed(answer->term, w->self.promised) &&
+           witness_term_is_allowed(answer->term, evidence(w).term);
+}
+
 const char *witness_accept(struct witness *w, const struct witness_record *answer, bool is_from_primary) {
     bool is_bidding = is_from_primary && is_fenced(answer);
     uint64_t term = is_from_primary ? answer->term : answer->promised;
@@ -449,6 +506,10 @@ const char *witness_accept(struct witness *w, const struct witness_record *answe
         w->self.promised = answer->promised;
     if (is_bidding)
         return "the primary is renewing its term after a failed election";
+    if (is_from_primary && needs_new_id(w, answer)) {
+        leave_group(w);
+        return "this node has left its roster; reconnecting with a new ID";
+    }
     if (!witness_term_is_allowed(term, w->self.promised)) /* I1 */
         return "it may lack acknowledged writes; setting min-replicas-to-ack to 0 here overrides this";
     w->is_async = answer->needed == 0;

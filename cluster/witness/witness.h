@@ -56,7 +56,7 @@ struct witness {
     struct witness_facts facts;
     struct rng rng;
     uint64_t saved_id, saved_promised;
-    int64_t fenced_until_ms; /* it leaves the elector this long to finish */
+    int64_t fenced_until_ms; /* until then it neither calls nor bids, so that an election can finish */
 
     /* A replica. */
     uint64_t link_id, link_promised; /* under which the link was opened */
@@ -69,6 +69,7 @@ struct witness {
     uint64_t bid;    /* the term with which it tries to succeed itself */
     bool is_raising; /* a greater `needed` waits to be completed */
     int64_t superseded_until_ms;
+    int64_t followed_until_ms; /* shortly after it has last seen any replica that acknowledges */
     struct witness_presence presence[WITNESS_MEMBERS_MAX];
 };
 
@@ -90,8 +91,9 @@ bool witness_is_saved(const struct witness *w);
 /* The record that others may rely on; all zeros unless the witness is active. */
 struct witness_record witness_publish(const struct witness *w);
 
-/* Promises `term`, unless a promise rules that out. */
-void witness_fence(struct witness *w, uint64_t term);
+/* Promises `term`, unless a promise rules that out. Returns NULL, or a static text that says why no elector can have
+ * chosen that term. */
+const char *witness_fence(struct witness *w, uint64_t term);
 
 /* True if the promise and the data are still those that a proof for `term` has seen. */
 bool witness_can_lead(const struct witness *w, uint64_t term);
@@ -125,9 +127,9 @@ bool witness_may_ack(const struct witness *w);
 
 /* ---- on the node that it connects to ---- */
 
-/* Returns the answer to a handshake. */
+/* Returns the answer to a handshake. `doubt_out` is NULL, or a static text that says why the call was ignored. */
 struct witness_record witness_answer(struct witness *w, const struct witness_record *call,
-                                     struct witness_ticket *ticket_out);
+                                     struct witness_ticket *ticket_out, const char **doubt_out);
 
 /* Call for every connected replica after each witness_update. */
 void witness_see(struct witness *w, const struct witness_follower *follower);

@@ -78,6 +78,10 @@ bool witness_term_is_later(uint64_t term, uint64_t than) {
     return term >> TERM_RANDOM_BITS > than >> TERM_RANDOM_BITS;
 }
 
+uint64_t witness_term_steps(uint64_t from, uint64_t to) {
+    return witness_term_is_later(to, from) ? (to >> TERM_RANDOM_BITS) - (from >> TERM_RANDOM_BITS) : 0;
+}
+
 static bool has_more_data(const struct witness_record *a, const struct witness_record *b) {
     if (a->term != b->term)
         return a->term > b->term;

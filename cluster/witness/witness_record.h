@@ -9,7 +9,8 @@
 #include "core/base/rng.h"
 
 enum {
-    WITNESS_MEMBERS_MAX = 16, /* of a roster; further replicas are not counted */
+    WITNESS_MEMBERS_MAX = 16,    /* of a roster; further replicas are not counted */
+    WITNESS_STEPS_MAX = 1 << 16, /* elections that a node can plausibly have missed */
     WITNESS_ANONYMOUS = 1, /* the bit in the ID of a member that keeps no record, such as a stock replica */
 };
 
@@ -38,6 +39,15 @@ bool witness_record_is_settled(const struct witness_record *record, uint64_t id)
 /* A new term, `steps` elections after `term`. */
 uint64_t witness_term_after(uint64_t term, unsigned steps, struct rng *rng);
 bool witness_term_is_later(uint64_t term, uint64_t than);
+
+/* The number of elections from one term to a later one; 0 if it is not later. */
+uint64_t witness_term_steps(uint64_t from, uint64_t to);
+
+/* False if `term` is so far beyond a known one that it must be forged or damaged. Terms are finite, so a node that
+ * promised the last one could take part in no further election. */
+static inline bool witness_term_is_plausible(uint64_t term, uint64_t known) {
+    return witness_term_steps(known, term) <= WITNESS_STEPS_MAX;
+}
 
 /* True if a node that has made this promise may take part in `term`. */
 static inline bool witness_term_is_allowed(uint64_t term, uint64_t promised) {

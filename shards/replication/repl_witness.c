@@ -24,7 +24,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000 };
+enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000, DOUBT_LOG_MS = 10000 };
 
 struct repl_witness {
     struct witness state;
@@ -33,6 +33,7 @@ struct repl_witness {
     struct witness_orders orders;
     struct witness_record logged;
     int64_t regrouping_until_ms; /* 0: the roster has never changed */
+    int64_t doubt_log_at_ms;     /* the earliest time for the next line about an ignored order */
     struct buf call;             /* the text in the handshake */
     char path[sizeof "witness-65535.state"];
 
@@ -357,7 +358,9 @@ static const char *check_answer(void *ctx, struct bytes reply) {
     struct witness_record answer = {0};
     if (reply.len > prefix && reply.ptr[0] == '+')
         (void)witness_record_parse(bytes_of(reply.ptr + prefix, reply.len - prefix), &answer);
-    return witness_accept(update_witness(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
+    const char *refusal = witness_accept(update_witness(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
+    bool is_denied = reply.len >= strlen("-NOPERM") && memcmp(reply.ptr, "-NOPERM", strlen("-NOPERM")) == 0;
+    return refusal != NULL && is_denied ? "NOPERM: masteruser needs +psync +replconf +ping there" : refusal;
 }
 
 void repl_witness__call(struct shard *shard, struct repl_handshake_options *options) {
@@ -400,10 +403,13 @@ struct order {
     const struct order_kind *kind;
     uint64_t conn_id, term;
     struct witness_record call;
+    bool is_permitted;
+    char sender[CONN_ADDR_MAX];
 };
 
 struct outcome {
     const char *error; /* static */
+    const char *doubt; /* static: why the order was ignored, for the log */
     const char *role;  /* of the answer; NULL: there is none */
     struct witness_record answer;
     struct witness_ticket ticket;
@@ -412,6 +418,8 @@ struct outcome {
 struct order_kind {
     const char *name;
     enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD } argument;
+    bool (*is_permitted)(const struct exec *x);
+    const char *denial;
     void (*run)(struct shard *shard, struct witness *w, const struct order *order, struct outcome *outcome);
 };
 
@@ -421,7 +429,12 @@ static void run_witness(struct shard *shard, struct witness *w, const struct ord
         outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
         return;
     }
-    outcome->answer = witness_answer(w, &order->call, &outcome->ticket);
+    REPL_EACH_SESSION(session, shard->server->primary) { /* a stall must not make them look absent */
+        struct witness_follower follower = follower_of(session);
+        if (!session->replica.is_tool)
+            witness_see(w, &follower);
+    }
+    outcome->answer = witness_answer(w, &order->call, &outcome->ticket, &outcome->doubt);
     outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
 }
 
@@ -431,8 +444,10 @@ static void run_supervise(struct shard *shard, ATTR_UNUSED struct witness *w,
 }
 
 static void run_fence(ATTR_UNUSED struct shard *shard, struct witness *w, const struct order *order,
-                      ATTR_UNUSED struct outcome *outcome) {
-    witness_fence(w, order->term);
+                      struct outcome *outcome) {
+    outcome->doubt = witness_fence(w, order->term);
+    if (outcome->doubt != NULL)
+        outcome->error = "ERR That term is implausibly far ahead of this node's";
 }
 
 static void run_lead(struct shard *shard, struct witness *w, const struct order *order,
@@ -449,9 +464,30 @@ static void run_lead(struct shard *shard, struct witness *w, const struct order 
         replica_role__set(shard, "", 0);
 }
 
+static void log_doubt(struct shard *shard, const struct order *order, const char *doubt) {
+    struct repl_witness *host = shard->server->primary->witness;
+    if (repl_now_ms(shard) < host->doubt_log_at_ms)
+        return;
+    host->doubt_log_at_ms = repl_now_ms(shard) + DOUBT_LOG_MS;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
+               "it has used.%s",
+               order->kind->name, order->sender, doubt,
+               order->is_permitted && order->kind->run == run_witness
+                   ? " If it is a replica that does not sync, set min-replicas-to-ack to 0 on it, and back; "
+                     "this server's data then replaces its own."
+                   : "");
+}
+
 static void collect_order(struct shard *shard, const void *input, void *result) {
     const struct order *order = input;
-    order->kind->run(shard, update_witness(shard), order, result);
+    struct outcome *outcome = result;
+    if (order->is_permitted)
+        order->kind->run(shard, update_witness(shard), order, outcome);
+    else
+        outcome->error = outcome->doubt = order->kind->denial;
+    if (outcome->doubt != NULL)
+        log_doubt(shard, order, outcome->doubt);
     repl_wake(shard);
 }
 
@@ -494,12 +530,22 @@ static bool may_promote(const struct exec *x) {
     return false;
 }
 
+/* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
+static bool may_sync(const struct exec *x) {
+    struct bytes argv[] = {BYTES_LIT("psync"), BYTES_LIT("?"), BYTES_LIT("-1")};
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(COMMAND_PSYNC), COUNT_OF(argv), argv,
+                                  x->db};
+    return !acl_enforce_would_deny(x->host, x->conn, &request);
+}
+
+#define DENIAL(order, command) "NOPERM REPLCONF " order " also needs the permission to run " command
+
 bool repl_witness__command(struct exec *x) {
     static const struct order_kind kinds[] = {
-        {"witness", TAKES_RECORD, run_witness},
-        {"supervise", TAKES_WORD, run_supervise},
-        {"fence", TAKES_TERM, run_fence},
-        {"lead", TAKES_TERM, run_lead},
+        {"witness", TAKES_RECORD, may_sync, DENIAL("witness", "PSYNC"), run_witness},
+        {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
+        {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
+        {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},
     };
     static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct outcome),
                                                   .collect = collect_order,
@@ -512,12 +558,12 @@ bool repl_witness__command(struct exec *x) {
             order.kind = &kinds[i];
     if (order.kind == NULL)
         return false;
-    if (x->is_nested || !parse_order(x->argv[2], &order))
+    if (x->is_nested || !parse_order(x->argv[2], &order)) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
-    else if (order.kind->run != run_witness && !may_promote(x))
-        resp_errorf(x->out, "NOPERM REPLCONF %s also needs the permission to run REPLICAOF",
-                    order.kind->name);
-    else
-        scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
+        return true;
+    }
+    order.is_permitted = order.kind->is_permitted(x);
+    snprintf(order.sender, sizeof order.sender, "%s", x->conn->addr);
+    scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
     return true;
 }

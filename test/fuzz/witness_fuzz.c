@@ -8,7 +8,7 @@ static void run_step(struct witness *w, struct witness_facts *facts, char kind,
     struct witness_follower follower = {
         .address = record->version, .serial = record->term, .has_acked = true};
     switch (kind) {
-    case 'f': witness_fence(w, record->promised); break;
+    case 'f': (void)witness_fence(w, record->promised); break;
     case 'l':
         witness_lead(w, record->promised);
         facts->upstream = 0;
@@ -19,7 +19,7 @@ static void run_step(struct witness *w, struct witness_facts *facts, char kind,
             (void)witness_accept(w, record, true);
         break;
     case 'c':
-        (void)witness_answer(w, record, &follower.ticket);
+        (void)witness_answer(w, record, &follower.ticket, &(const char *){NULL});
         witness_see(w, &follower);
         (void)witness_counts(w, &follower);
         break;

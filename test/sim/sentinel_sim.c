@@ -206,7 +206,7 @@ static void serve_replconf(struct host *h, const struct bytes *argv) {
     uint64_t term = 0;
     n->is_supervised |= !num_parse_uint(argv[2], &term);
     if (bytes_is_word(argv[1], "fence"))
-        witness_fence(witness, term);
+        (void)witness_fence(witness, term);
     if (bytes_is_word(argv[1], "lead") && witness_can_lead(witness, term)) {
         witness_lead(witness, term);
         n->upstream = h->upstream = NONE;

@@ -209,7 +209,8 @@ static inline void sync_connect(struct sync_group *g, struct sync_node *n, struc
         .follower = {.address = (uint64_t)(n - g->nodes + 1) * 2, .serial = ++g->serial},
         .acked = SYNC_NONE,
         .in_flight = SYNC_NONE};
-    n->answer = witness_answer(sync_witness(g, primary), &call, &session->follower.ticket);
+    n->answer =
+        witness_answer(sync_witness(g, primary), &call, &session->follower.ticket, &(const char *){NULL});
     n->is_answer_from_primary = primary->upstream == SYNC_NONE;
     if (g->bug == SYNC_ADOPT_EARLY)
         n->answer.offset = 0;

@@ -227,6 +227,15 @@ def test_ioredis_follows_a_failover(site):
 
 
 @pytest.mark.smoke
+def test_one_message_cannot_use_up_the_epochs(site):
+    """Redis adopts the last epoch, and can then hold no further election."""
+    sentinel = site.add_sentinel()
+    assert vote(sentinel, 2**63 - 1, A) == [b"*", 0]
+    hello(sentinel, A, 2, primary=3, epoch=2**63 - 1)
+    assert (sentinel.master()["port"], sentinel.master()["config-epoch"]) == ("1", "0")
+    assert vote(sentinel, 4 << 32, A) == [A, 4 << 32]
+
+
 def test_one_vote_per_epoch_even_across_a_crash(site):
     sentinel = site.add_sentinel()
     assert vote(sentinel, 5, A) == vote(sentinel, 5, B) == vote(sentinel, 4, B) == [A, 5]

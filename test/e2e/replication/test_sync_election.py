@@ -1,6 +1,7 @@
 """Elections under min-replicas-to-ack promote only a node that has every acknowledged write. Redis and Valkey have no such setting."""
 
 import contextlib
+import itertools
 import signal
 
 import pytest
@@ -187,6 +188,54 @@ def test_the_user_of_a_replica_cannot_give_the_orders_of_a_sentinel(site):
         assert client("AUTH", "copy", "c") == "OK"
         for order in ("supervise", "yes"), ("fence", 9), ("lead", 9):
             assert "needs the permission to run REPLICAOF" in client("REPLCONF", *order)
+
+
+@pytest.mark.parametrize("permissions", ["+replconf", "+psync +replconf +ping"])
+def test_a_forged_record_changes_nothing(site, permissions):
+    primary, member, _, sentinel = deploy(site, [f"user copy on >c {permissions}"], [], [])
+    assert increment(primary) == 1
+    file = primary.data_dir / f"witness-{primary.port}.state"
+    saved, term = file.read_bytes(), term_of(primary)
+    own_id, member_id = (state(node)["witness"].split("-")[0] for node in (primary, member))
+    with primary.client() as client:
+        assert client("AUTH", "copy", "c") == "OK"
+        for caller, later in itertools.product((2, own_id, member_id), (term + (1 << 32), 2**64 - 1)):
+            for record in (f"{caller}-{later}-0-0-0-1-0", f"{caller}-{later}-{later}-1-0-1-1-{own_id}"):
+                reply = client("REPLCONF", "witness", record)
+                assert reply.startswith(f"primary {own_id}-{term}-{term}-" if "+psync" in permissions else "NOPERM")
+    assert increment(primary) == 2 and primary("PING") == "PONG"
+    assert file.read_bytes() == saved
+    wait_until(lambda: "Ignoring REPLCONF witness from 127.0.0.1:" in primary.log_since_start())
+    assert "change the password" in primary.log_since_start()
+    assert member("REPLCONF", "fence", 2**64 - 1) == "ERR That term is implausibly far ahead of this node's"
+    primary.kill()
+    site.detect_quickly()
+    wait_until(lambda: sentinel.master()["port"] != str(primary.port), seconds=90)
+    new = next(node for node in site.data if str(node.port) == sentinel.master()["port"])
+    site.wait_for_primary(new)
+    assert increment(new) == 3
+
+
+def test_a_member_whose_user_may_not_sync_names_the_permission(site):
+    primary, replica, _ = deploy(site, [], [])
+    assert primary("ACL", "SETUSER", "default", "-psync") == "OK" and primary("CLIENT", "KILL", "TYPE", "replica") == 1
+    wait_until(lambda: "masteruser needs +psync" in state(replica).get("master_link_error", ""))
+
+
+def test_a_replica_with_a_damaged_promise_does_not_use_up_the_terms(site, new_server):
+    """The sentinel reads the promise of every node that it takes for a replica."""
+    _, new, sentinel = deploy(site, [], [])
+    assert sentinel.terminate() == 0
+    site.sentinels.clear()
+    damaged = new_server(args={"replica-priority": 0})
+    (damaged.data_dir / f"witness-{damaged.port}.state").write_text(f"2-{2**64 - 1}-0-0-0-0-0\n")
+    assert damaged.client().pipeline("REPLICAOF 127.0.0.1 1", "CONFIG SET min-replicas-to-ack 1") == ["OK", "OK"]
+    assert state(damaged.client())["witness"].startswith(f"2-{2**64 - 1}-")
+    sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {damaged.port}", "sentinel failover-timeout m 600000", quorum=1)
+    wait_until(lambda: [bool(replica["runid"]) for replica in sentinel.members("REPLICAS")] == [True] * 2)
+    assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+    wait_until(lambda: state(new)["role"] == "master")
+    assert term_of(new) >> 32 == 1
 
 
 @pytest.mark.parametrize("order", [(1, 2, 0), (0, 1, 2)], ids=["replicas-first", "primary-first"])

@@ -39,7 +39,8 @@ static void step_link(struct group *g, struct node *n, struct node *primary) {
         struct witness_record call = witness_call(&n->w);
         n->follower =
             (struct witness_follower){.address = (uint64_t)(n - g->nodes + 1) * 2, .serial = ++g->serial};
-        struct witness_record answer = witness_answer(&primary->w, &call, &n->follower.ticket);
+        struct witness_record answer =
+            witness_answer(&primary->w, &call, &n->follower.ticket, &(const char *){NULL});
         n->facts.is_link_up = witness_accept(&n->w, &answer, primary->upstream == NONE) == NULL;
     }
     if (!n->facts.is_link_up)
@@ -216,7 +217,7 @@ Test(witness, a_fence_ends_a_provisional_term) {
     start(&g, 3, 1);
     uint64_t term = witness_term_after(record_of(&g, 0).term, 1, &g.nodes[0].w.rng);
     point(&g, 2, NONE);
-    witness_fence(&g.nodes[2].w, term);
+    cr_assert_null(witness_fence(&g.nodes[2].w, term));
     point(&g, 1, 2);
     run(&g, SETTLE_STEPS);
     cr_assert_eq(counted(&g, 2), 0);
@@ -247,4 +248,108 @@ Test(witness, a_first_term_needs_its_replicas_too) {
     point(&g, 2, 0);
     run(&g, SETTLE_STEPS);
     cr_assert(counted(&g, 0) == 2 && can_win(&g, 1));
+}
+
+/* ---- records that nobody has checked ---- */
+
+static uint64_t term_after(uint64_t term, uint64_t steps) {
+    return term + (steps << 32);
+}
+
+/* Calls node 0 with a record that lists it. Returns true if the claim was ignored. */
+static bool is_ignored(struct group *g, uint64_t id, uint64_t promised, uint64_t term) {
+    struct witness_record call = {
+        .id = id, .promised = promised, .term = term, .count = 1, .members = {record_of(g, 0).id}};
+    const char *doubt;
+    (void)witness_answer(&g->nodes[0].w, &call, &(struct witness_ticket){0}, &doubt);
+    return doubt != NULL;
+}
+
+Test(witness, no_record_disturbs_a_primary_whose_replicas_are_connected) {
+    struct group g;
+    start(&g, 3, 1);
+    uint64_t term = record_of(&g, 0).term;
+    const uint64_t ids[] = {2, record_of(&g, 0).id, record_of(&g, 1).id};
+    const uint64_t claims[] = {term + 1, term_after(term, 1), term_after(term, 1024), UINT64_MAX};
+    for (size_t i = 0; i < COUNT_OF(ids); i++) {
+        for (size_t c = 0; c < COUNT_OF(claims); c++) {
+            cr_assert(is_ignored(&g, ids[i], claims[c], 0));
+            cr_assert(is_ignored(&g, ids[i], claims[c], term));
+            cr_assert(is_ignored(&g, ids[i], claims[c], claims[c]));
+            expect_undisturbed(&g, term, 2);
+        }
+    }
+}
+
+Test(witness, no_record_deposes_a_primary_that_has_a_replica_but_no_term) {
+    struct group g;
+    start(&g, 1, 1);
+    g.nodes[0].facts.is_supervised = false;
+    point(&g, 1, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(is_ignored(&g, 2, 1, 0));
+    expect_undisturbed(&g, 0, 1);
+}
+
+Test(witness, a_later_term_deposes_a_primary_only_while_it_lacks_replicas) {
+    struct group g;
+    start(&g, 3, 1);
+    uint64_t term = record_of(&g, 0).term, later = term_after(term, 1), id = record_of(&g, 2).id;
+    g.nodes[2].is_down = true;
+    run(&g, SETTLE_STEPS);
+    cr_assert(is_ignored(&g, id, later, later));
+    expect_undisturbed(&g, term, 1);
+    g.nodes[1].is_down = true;
+    run(&g, SETTLE_STEPS);
+    cr_assert(!is_ignored(&g, id, later, later) && witness_is_superseded(&g.nodes[0].w));
+    point(&g, 1, 0);
+    run(&g, 2);
+    expect_undisturbed(&g, term, 1);
+}
+
+Test(witness, neither_calls_nor_fences_use_up_the_terms) {
+    struct group g;
+    start(&g, 3, 1);
+    uint64_t term = record_of(&g, 0).term, id = record_of(&g, 2).id;
+    g.nodes[2].is_down = true;
+    run(&g, SETTLE_STEPS);
+    cr_assert(is_ignored(&g, id, UINT64_MAX, 0));
+    cr_assert_not_null(witness_fence(&g.nodes[1].w, UINT64_MAX));
+    expect_undisturbed(&g, term, 1);
+    for (int i = 0; i < 100; i++) {
+        (void)is_ignored(&g, id, term_after(record_of(&g, 0).promised, WITNESS_STEPS_MAX), 0);
+        run(&g, SETTLE_STEPS);
+    }
+    cr_assert_eq(witness_term_steps(term, record_of(&g, 0).promised), WITNESS_STEPS_MAX + 1);
+    cr_assert_eq(counted(&g, 0), 1);
+}
+
+Test(witness, a_replica_returns_from_a_failed_election_whether_or_not_it_is_still_a_member) {
+    for (int is_member = 0; is_member <= 1; is_member++) {
+        struct group g;
+        start(&g, 3, 1);
+        uint64_t term = record_of(&g, 0).term;
+        cr_assert_null(witness_fence(&g.nodes[2].w, term_after(term, 1)));
+        g.nodes[2].is_down = true;
+        run(&g, is_member ? 100 : 700);
+        cr_assert_eq(record_of(&g, 0).count, is_member ? 3 : 2);
+        point(&g, 2, 0);
+        run(&g, SETTLE_STEPS);
+        cr_assert_eq(counted(&g, 0), 2);
+        cr_assert_eq(record_of(&g, 0).term != term, is_member);
+    }
+}
+
+Test(witness, a_replica_keeps_its_data_from_a_replaced_primary_that_has_never_listed_it) {
+    struct group g;
+    start(&g, 3, 1);
+    point(&g, 1, NONE);
+    point(&g, 2, 1);
+    point(&g, 3, 1);
+    run(&g, SETTLE_STEPS);
+    struct witness_record before = record_of(&g, 3);
+    point(&g, 3, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(!g.nodes[3].facts.is_link_up && witness_is_superseded(&g.nodes[0].w));
+    cr_assert(record_of(&g, 3).id == before.id && record_of(&g, 3).term == before.term);
 }
