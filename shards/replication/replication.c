@@ -34,9 +34,11 @@ void replication__wake(struct shard *shard, unsigned to) {
 
 static void report_health(struct server *server) {
     bool is_replica = atomic_load(&server->is_replica);
+    /* Data from the replica's own files, or from its time as a primary, may be of any age. */
+    bool has_synced = server->replica->state == REPLICA_LINK_UP || server->replica->down_since_ms != 0;
     health_set(server, HEALTH_DIVERGED, is_replica && server->replica->has_diverged);
     health_set(server, HEALTH_SYNCING,
-               is_replica && (server->replica->load != NULL || !server->primary->is_active));
+               is_replica && (!has_synced || server->replica->load != NULL || !server->primary->is_active));
     health_set(server, HEALTH_LINK_DOWN, is_replica && !atomic_load(&server->is_link_up));
 }
 

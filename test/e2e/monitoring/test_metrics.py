@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -13,13 +14,13 @@ from pathlib import Path
 import pytest
 
 from support import stall, tls
-from support.cluster import Node
+from support.cluster import Node, create_cluster
 from support.matrix import BACKENDS
 from support.metrics import get, metrics_text, scrape, start_with_metrics
 from support.monitored import exercise, families, start_all_kinds
 from support.resp import info_dict
 from support.server import ROOT, ServerDied, free_port
-from support.wait import let_time_pass, wait_until
+from support.wait import let_time_pass, suspend, wait_until
 
 
 def wait_for_readiness(server, status, text):
@@ -232,6 +233,39 @@ def test_a_replica_is_ready_once_it_has_synced(new_server):
     wait_for_readiness(replica, 200, "ready")
     replica.client()("CONFIG", "SET", "replica-serve-stale-data", "no")
     wait_for_readiness(replica, 503, "the link to the primary is down")
+
+
+@pytest.mark.parametrize("files, remedy", [({"appendonly": "yes"}, "CONFIG SET masterauth right"), ({"save": "3600 1"}, "REPLICAOF NO ONE")],
+                         ids=["aof-then-sync", "snapshot-then-promotion"])
+def test_a_replica_is_not_ready_with_only_its_own_files(new_server, files, remedy):
+    primary = new_server(shards=2, args={"repl-diskless-sync-delay": 0})
+    writer = primary.client()
+    replica = start_with_metrics(new_server, {"replicaof": ["127.0.0.1", primary.port]} | files, shards=2)
+    wait_for_readiness(replica, 200, "ready")
+    assert writer("SET", "a", 1) == "OK" and writer("WAIT", 1, 0) == 1
+    assert "appendonly" not in files or writer("WAITAOF", 0, 1, 0) == [0, 1]
+    assert replica.terminate() == 0 and writer("CONFIG", "SET", "requirepass", "right") == "OK"
+    client = replica.start(args={"masterauth": "wrong", "metrics-port": free_port()}).client()
+    wait_until(lambda: "WRONGPASS" in info_dict(client("INFO")).get("master_link_error", ""))
+    assert client("GET", "a") == b"1" and client("PING") == "PONG"
+    wait_for_readiness(replica, 503, "syncing")
+    assert client(*remedy.split()) == "OK"
+    wait_for_readiness(replica, 200, "ready")
+
+
+def test_a_restarted_cluster_replica_is_not_ready_before_its_link_is_up(new_server):
+    primary, replica = create_cluster(new_server, 1, 1, args={"save": "3600 1", "cluster-node-timeout": 600000})
+    assert primary("SET", "a", 1) == "OK" and primary("WAIT", 1, 0) == 1
+    assert replica.server.terminate() == 0
+    suspend(primary.server.process)
+    try:
+        replica.server.args["metrics-port"] = free_port()
+        replica.start()
+        assert replica("DBSIZE") == 1
+        wait_for_readiness(replica.server, 503, "syncing")
+    finally:
+        primary.server.process.send_signal(signal.SIGCONT)
+    wait_for_readiness(replica.server, 200, "ready")
 
 
 def test_cluster_slots(new_server):
