@@ -21,7 +21,8 @@
  *
  * Three events begin a provisional term: a forced promotion such as REPLICAOF NO ONE, min-replicas-to-ack 0 on a
  * primary, and a group's first term. By I7, a replica that is promoted by mistake returns as one that has fallen
- * behind: it neither deposes its primary nor outranks another replica.
+ * behind: it neither deposes its primary nor outranks another replica. A primary that has never promised anything
+ * counts every replica, also in its provisional first term: there is no earlier term whose writes it could lack.
  *
  * A write that is acknowledged in such a term survives like any other. By I8, the primary and `needed` members have
  * durably promised the term before then, and by I2 those that acknowledge the write publish the term. Every quorum of
