@@ -6,6 +6,7 @@ from pathlib import Path
 
 import areas
 import rules
+import rules_call_cycles
 import rules_commands
 import rules_docs
 import rules_gate
@@ -152,6 +153,27 @@ CASES += [
     (rules_structure.rule_module_cycles, "cycle of 10", chain(numbered(10), True), 0),
     (rules_structure.rule_module_cycles, "chain of 11", chain(numbered(11), False), 0),
 ]
+
+
+def call_ring(count, last_body, directory="shards/replication"):
+    """{path: text} of files without includes that each call the next one. The last one's function has `last_body`."""
+    bodies = [f"m{number + 1}_run();" for number in range(count - 1)] + [last_body]
+    return {f"{directory}/m{number}.c": f"void m{number}_run(void) {{\n    {body}\n}}\n" for number, body in enumerate(bodies)}
+
+
+# Cycles of calls
+RING = rules_call_cycles.CALL_CYCLE_MODULES_MAX + 1
+CASES += [(rules_call_cycles.rule_call_cycles, *case) for case in [
+    ("above the limit", call_ring(RING, "m0_run();"), 1),
+    ("at the limit", call_ring(RING - 1, "m0_run();"), 0),
+    ("another feature", call_ring(RING, "m0_run();", "net"), 0),
+    ("closed by an address", call_ring(RING, "message->run = m0_run;"), 1),
+    ("a field, a tag and a comment", call_ring(RING, "struct m0_run *a = b->m0_run(c.m0_run); /* m0_run() */"), 0),
+    ("closed by an inline function",
+     call_ring(RING - 1, "a_run();") | {"shards/replication/a.h": "static inline void a_run(void) {\n    m0_run();\n}\n"}, 1),
+    ("a prototype", call_ring(RING, "") | {f"shards/replication/m{RING - 1}.h": "void m0_run(void);\n"}, 0),
+    ("a static function", call_ring(RING, "step();") | {"shards/replication/m0.c": "static void step(void) {\n    m1_run();\n}\n"}, 0),
+]]
 
 # Commands
 AT_ID_LIMIT = "id == COMMAND_GET;\n" * rules_commands.ID_COMPARISONS_MAX
