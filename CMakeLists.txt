@@ -88,29 +88,35 @@ add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards
 add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl
                                    core/script)
 add_layer(shards/search       USES ${feature} shards/memory ${durability} shards/acl)
-add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${durability} shards/recovery
-                                   shards/blocking shards/txn shards/acl)
+# The layers of shards/replication. The primary's side and the replica's side cannot include each other.
+add_layer(shards/replication/history USES ${host} shards/runtime)
+set(side ${feature} ${script_store} shards/memory ${durability} shards/replication/history)
+add_layer(shards/replication/primary USES ${side} shards/blocking)
+add_layer(shards/replication/replica USES ${side} shards/recovery shards/txn)
+add_layer(shards/replication/role    USES ${side} shards/replication/primary shards/replication/replica shards/recovery
+                                          shards/blocking shards/acl)
+set(replication shards/replication/history shards/replication/role)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)
-add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication shards/txn
-                                   shards/acl)
+add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication/primary
+                                   shards/txn shards/acl)
 add_layer(shards/clients      USES ${feature} shards/memory shards/blocking shards/acl)
-add_layer(shards/gossip       USES ${feature} shards/pubsub shards/replication shards/migration)
+add_layer(shards/gossip       USES ${feature} shards/pubsub ${replication} shards/migration)
 list(APPEND feature shards/gossip)
 add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
-                                   shards/clients shards/replication core/script)
+                                   shards/clients ${replication} core/script)
 add_layer(shards/route        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/search
                                    shards/txn shards/scripting shards/clients shards/control shards/migration)
 add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
-                                   shards/replication shards/migration shards/sentinel)
-add_layer(shards/metrics      USES ${feature} shards/memory ${durability} shards/control shards/replication
+                                   ${replication} shards/migration shards/sentinel)
+add_layer(shards/metrics      USES ${feature} shards/memory ${durability} shards/control ${replication}
                                    shards/migration shards/admin shards/sentinel)
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
-                                   shards/route shards/sentinel shards/admin shards/replication persist/tools
+                                   shards/route shards/sentinel shards/admin ${replication} persist/tools
                                    shards/migration shards/metrics shards/search EXCEPT main.c)
 
 include(cmake/command_index.cmake)

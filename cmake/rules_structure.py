@@ -161,7 +161,7 @@ def rule_atomic_file(tree):
 FIELDS_MAX = {
     "conn": ("net/conn.h", 52),
     "shard_conn": ("shards/runtime/shard_conn.h", 21),
-    "server": ("shards/runtime/server.h", 81),
+    "server": ("shards/runtime/server.h", 79),
     "exec": ("core/exec/exec.h", 34),
     "hooks": ("shards/runtime/hooks.h", 25),
 }

@@ -10,7 +10,10 @@
 #include "core/io/io_sim.h"
 #include "shards/clients/listeners.h"
 #include "shards/recovery/recovery.h"
-#include "shards/replication/replica_internal.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/replica/replica_load.h"
+#include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/server/event_loop.h"
@@ -80,7 +83,7 @@ static void configure(struct config *config, const struct settings *s, bool is_r
 static void run_shard(void *ctx) {
     struct shard *shard = ctx;
     mem_use_heap(shard->engine.heap);
-    while (replica != NULL && shard == replica->shards[0] && !replica->replica->has_stream_start)
+    while (replica != NULL && shard == replica->shards[0] && !replica->repl.replica->has_stream_start)
         event_loop_run_once(shard, true);
     if (replica != NULL && shard == replica->shards[0]) {
         struct suspension suspension = machine_suspend();
@@ -125,9 +128,9 @@ static void open_replica(const struct settings *s) {
         fail(BYTES_LIT("--basalt-replica cannot be combined with --aof"));
     configure(&config, s, true);
     replica = open_server(&config, server->sim);
-    replica_role__adopt_history(server, id, 0, 0);
-    replica_role__adopt_history(replica, id, 0, 0);
-    server->primary->last_replica_ms = repl_now_ms(server->shards[0]);
+    replica_load_adopt_history(server, id, 0, 0);
+    replica_load_adopt_history(replica, id, 0, 0);
+    server->repl.primary->last_replica_ms = repl_now_ms(server->shards[0]);
 }
 
 /* ---- the report ---- */

@@ -14,7 +14,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"

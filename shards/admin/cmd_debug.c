@@ -15,6 +15,7 @@
 #include "shards/clients/conn_move.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/recovery/reload.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -373,7 +374,7 @@ static void debug_stringmatch(struct exec *x) {
 
 static void debug_change_repl_id(struct exec *x) {
     const struct shard *shard = x->host;
-    server_make_id(shard->server->repl_id);
+    replication_change_id(shard->server);
     resp_ok(x->out);
 }
 

@@ -2,7 +2,7 @@
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/admin/info.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
 

@@ -34,7 +34,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/pending_replies.h"
 #include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"

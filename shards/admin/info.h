@@ -6,7 +6,7 @@
 #include "core/exec/exec.h"
 #include "net/conn.h"
 #include "shards/migration/migration.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/counters.h"
 #include "shards/stats/stats.h"

@@ -31,7 +31,7 @@
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/replication/repl_commit.h"
+#include "shards/replication/role/replication.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/commandlog.h"
@@ -68,7 +68,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     eviction_configure(shard);
     tracking_enforce_limit(shard);
     commandlog_configure(shard);
-    repl_commit_configure(shard);
+    replication_configure(shard);
     if (shard->index == 0) {
         health_configure(shard->server, config);
         shutdown_publish(shard->server, config);

@@ -52,7 +52,7 @@
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/background_io.h"

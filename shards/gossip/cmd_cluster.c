@@ -9,7 +9,7 @@
 #include "core/handlers/cmd.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/migration/migration.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/slots/shard_ports.h"

@@ -14,8 +14,8 @@
 #include "shards/gossip/gossip_internal.h"
 #include "shards/health/health.h"
 #include "shards/migration/migration.h"
-#include "shards/replication/repl_witness.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/repl_witness.h"
+#include "shards/replication/role/replication.h"
 #include "shards/slots/slots.h"
 
 enum { NAME_KEEP_MS = 10000, STALL_MS_MIN = 1000 };

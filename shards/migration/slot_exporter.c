@@ -21,7 +21,7 @@
 #include "core/exec/hidden_slots.h"
 #include "core/search/catalog/search_definitions.h"
 #include "shards/migration/slot_internal.h"
-#include "shards/replication/repl_tap.h"
+#include "shards/replication/primary/repl_tap.h"
 #include "shards/request/scatter_gather.h"
 
 /* A script that was admitted before the pause may run as a global transaction, which takes several steps. Each pass of

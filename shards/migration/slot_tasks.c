@@ -5,7 +5,7 @@
 #include "core/base/mem.h"
 #include "core/config/sections/cluster.h"
 #include "shards/migration/slot_internal.h"
-#include "shards/replication/repl_tap.h"
+#include "shards/replication/primary/repl_tap.h"
 #include "shards/request/deferred.h"
 #include "shards/slots/slot_check.h"
 

@@ -39,6 +39,14 @@ struct server_unpropagated {
     _Atomic uint64_t slots[KEYHASH_SLOT_COUNT / 64]; /* one bit for the slot of each key that was written */
 };
 
+/* The state of each layer of shards/replication. It belongs to the holder of shard 0's baton. */
+struct server_replication {
+    struct repl_history *history;
+    struct repl_primary *primary;
+    struct replica *replica;
+    struct repl_role *role;
+};
+
 struct server {
     /* Constant after start-up. */
     struct shard **shards;
@@ -47,7 +55,6 @@ struct server {
     size_t write_buffer_bytes; /* per shard: the amount of unwritten AOF data at which writes wait */
     uint64_t hash_seed;
     char run_id[RUN_ID_CHARS + 1];
-    char repl_id[RUN_ID_CHARS + 1]; /* replication ID; shard 0 only */
     char *executable;
     int64_t start_ms;
     exec_handler *const *handlers;
@@ -95,8 +102,7 @@ struct server {
     _Atomic(struct linked_keys *) linked_keys; /* NULL until first needed (linked_keys.h) */
     struct protocol_abuse *abuse;
     struct shutdown *shutdown;
-    struct repl_primary *primary;
-    struct replica *replica;
+    struct server_replication repl;
     struct gossip_host *gossip; /* NULL unless cluster-enabled */
 
     /* The configuration that CONFIG SET changes. Only shard 0 uses it; the other shards read an immutable copy through

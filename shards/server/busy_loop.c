@@ -15,8 +15,7 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/gate/client_pause.h"
-#include "shards/replication/repl_commit.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
 #include "shards/route/route.h"
@@ -219,7 +218,7 @@ static void run_iteration(struct shard *shard) {
     conn_resume_due(shard);
     io_dispatch(shard->io);
     serve_aof(shard);
-    repl_commit_tick(shard);
+    replication_tick(shard);
     (void)replication_flush(shard, true);
     outbox_wake(shard);
     conn_flush_all(host, false);

@@ -33,8 +33,7 @@
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/notify_pace.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/replication/repl_commit.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/linked_keys.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
@@ -147,7 +146,7 @@ static void cron_sample_memory(struct shard *shard) {
 }
 
 static void cron_sample_server(struct shard *shard) {
-    struct replication_counters replication = replication_info(shard->server).counters;
+    struct repl_counters replication = replication_info(shard->server).counters;
     struct stats_server_sample now = {replication.input_bytes, replication.output_bytes,
                                       !eviction_fits(shard, 0)};
     stats_tick_server(shard, &now);
@@ -168,7 +167,7 @@ void cron_run(struct shard *shard) {
     }
     cron_stalled(shard);
     aof_fail_held_replies(shard);
-    repl_commit_tick(shard);
+    replication_tick(shard);
     txn_retry_tick(shard);
     if (!is_loading)
         linked_keys_tick(shard);

@@ -47,7 +47,7 @@
 #include "shards/migration/migration.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/route/route.h"
 #include "shards/runtime/cycles.h"

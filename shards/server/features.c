@@ -17,7 +17,7 @@
 #include "shards/migration/migration.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/pending_replies.h"
 #include "shards/route/prefetch.h"
 #include "shards/runtime/server.h"

@@ -20,7 +20,7 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/multi_batch.h"
 #include "shards/route/prefetch.h"
 #include "shards/route/route.h"

@@ -47,7 +47,7 @@
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery.h"
 #include "shards/recovery/reload.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/linked_keys.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/background_io.h"
@@ -226,7 +226,6 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->executable = mem_alloc(strlen(executable) + 1);
     memcpy(server->executable, executable, strlen(executable) + 1);
     server_make_id(server->run_id);
-    server_make_id(server->repl_id);
     atomic_init(&server->shutdown->on_sigint, config_process(config)->shutdown_on_sigint);
     atomic_init(&server->shutdown->on_sigterm, config_process(config)->shutdown_on_sigterm);
     link_init_head(&server->shutdown->stops);

@@ -15,7 +15,7 @@
 #include "shards/migration/migration.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/recovery/loading.h"
-#include "shards/replication/replication.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/linked_keys.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/inbox.h"

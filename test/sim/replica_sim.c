@@ -5,7 +5,10 @@
  * loses power. See seeds.h for usage. */
 #include "core/io/io_backend.h"
 #include "core/io/io_sim_internal.h"
-#include "shards/replication/replica_internal.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/replica/replica_load.h"
+#include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/injected_bugs.h"
 #include "test/sim/harness/seeds.h"
 #include "test/sim/harness/workload_ledger.h"
@@ -30,11 +33,11 @@ static bool one_in(struct run *run, unsigned n) {
 }
 
 static const struct replica *link_of(const struct node *node) {
-    return node->server->replica;
+    return node->server->repl.replica;
 }
 
 static int64_t offset_of(const struct node *node) {
-    return node->server->primary->backlog.end;
+    return node->server->repl.history->backlog.end;
 }
 
 /* Appends the reply to `out`, which may be NULL. */
@@ -61,7 +64,7 @@ static void add_other(struct run *run) {
     run->other_options.is_other = true;
     run->other_options.is_chained = one_in(run, 2);
     must(node_open(&run->other, h->sim, &h->sched, &run->other_options));
-    replica_role__adopt_history(run->other.server, h->node.server->repl_id, 0, 0);
+    replica_load_adopt_history(run->other.server, h->node.server->repl.history->id, 0, 0);
     STEP_UNTIL(run, link_of(&run->other)->state == REPLICA_LINK_UP);
 }
 
@@ -78,7 +81,7 @@ static void set_up(struct run *run, bool has_aof) {
     buf_printf(&push, "RPUSH tok%s a b c%c", h->keys[0], '\0');
     ask(run, &h->node, push.ptr, NULL);
     buf_deinit(&push);
-    STEP_UNTIL(run, h->node.server->primary->backlog.write_end > 0);
+    STEP_UNTIL(run, h->node.server->repl.history->backlog.write_end > 0);
     int64_t offset = offset_of(&h->node);
     STEP_UNTIL(run,
                offset_of(&h->replica) >= offset && (!run->other.is_up || offset_of(&run->other) >= offset));
@@ -150,7 +153,7 @@ static void crash_replica(struct run *run) {
 
 static bool has_full_socket(const struct server *server) {
     for (unsigned i = 0; i < server->shard_count; i++)
-        if (server->shards[i]->replication->has_unsent)
+        if (server->shards[i]->as_primary->has_unsent)
             return true;
     return false;
 }
@@ -159,7 +162,7 @@ static void promote(struct run *run, const struct node *node, enum ledger_promis
     bool is_down = link_of(node)->state == REPLICA_LINK_DOWN;
     int64_t offset = offset_of(node);
     ask(run, node, "REPLICAOF NO ONE", NULL);
-    if (is_down && node->server->primary->previous_id_end != offset + 1)
+    if (is_down && node->server->repl.history->previous_id_end != offset + 1)
         harness_fail(&run->h,
                      "the old replication ID covers writes that other replicas may have in another order");
     workload_ledger_check(&run->h, run->ledger, node->port, promise);
@@ -173,7 +176,7 @@ static void follow(struct run *run, const struct node *node, const struct node *
             NULL);
     ask(run, primary, "MSET a 1 b 2 c 3", NULL);
     ask(run, primary, "WAIT 1 0", NULL);
-    STEP_UNTIL(run, strcmp(node->server->repl_id, primary->server->repl_id) == 0 &&
+    STEP_UNTIL(run, strcmp(node->server->repl.history->id, primary->server->repl.history->id) == 0 &&
                         offset_of(node) == offset_of(primary) && node_is_quiet(node));
     ask(run, primary, "DEBUG DIGEST", &theirs);
     ask(run, node, "DEBUG DIGEST", &ours);

@@ -4,7 +4,11 @@
 #include "core/base/mem.h"
 #include "core/value/str.h"
 #include "shards/recovery/recovery_internal.h"
-#include "shards/replication/replica_internal.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_wait.h"
+#include "shards/replication/replica/replica_load.h"
 #include "test/unit/content_digest.h"
 
 #include <stdarg.h>
@@ -245,13 +249,14 @@ uint64_t harness_digest(const struct harness *h) {
 /* Both servers start with the same empty history, because loading a full sync needs real threads and files. */
 void harness_add_replica(struct harness *h, const struct node_options *options) {
     static const char id[] = "0123456789012345678901234567890123456789";
-    struct repl_primary *primary = h->node.server->primary;
+    struct repl_history *history = h->node.server->repl.history;
+    struct repl_primary *primary = h->node.server->repl.primary;
     must(options->is_replica && node_open(&h->replica, h->sim, &h->sched, options));
-    replica_role__adopt_history(h->node.server, id, 0, 0);
-    replica_role__adopt_history(h->replica.server, id, 0, 0);
+    replica_load_adopt_history(h->node.server, id, 0, 0);
+    replica_load_adopt_history(h->replica.server, id, 0, 0);
     primary->last_replica_ms = repl_now_ms(h->node.server->shards[0]);
     primary->urgent_round = 1; /* turns the logs on */
-    while (primary->merged_round == 0)
+    while (history->merged_round == 0)
         harness_step_server(h);
 }
 

@@ -5,7 +5,8 @@
 #include "shards/clients/listeners.h"
 #include "shards/control/live_config.h"
 #include "shards/gate/gate.h"
-#include "shards/replication/repl_internal.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/role/replication.h"
 #include "test/unit/shards/aof_fixture.h"
 
 /* The simulator sends 4 KiB of a long output per iteration, so a replica reads 400 MB/s. */
@@ -75,15 +76,15 @@ Test(repl_round, a_round_above_the_output_limit_reaches_a_replica_that_keeps_up)
 }
 
 Test(repl_round, the_next_round_waits_briefly_for_a_replica_that_stops_reading) {
-    const struct repl_primary *primary = fixture.server->primary;
+    const struct repl_history *history = fixture.server->repl.history;
     (void)attach_and_write();
     (void)run_for(5, -1);
-    int64_t offset = primary->backlog.end;
+    int64_t offset = history->backlog.end;
     RUN(&fixture, 0, "SET", "k", "v");
     (void)run_for(5, -1);
-    cr_assert_eq(primary->backlog.end, offset);
+    cr_assert_eq(history->backlog.end, offset);
     (void)run_for(REPL_CREDIT_MS, -1);
-    cr_assert_gt(primary->backlog.end, offset);
+    cr_assert_gt(history->backlog.end, offset);
     cr_assert_eq(replication_info(fixture.server).replica_count, 0);
 }
 

@@ -1,0 +1,69 @@
+/* repl_history.h: which data this server has, as a point in a replication stream. Both roles use it.
+ *
+ * A replica that reconnects wants only the writes that it has missed, so two servers must be able to tell whether the
+ * data of one is an earlier state of the other's. As in Redis, a *replication ID* names one gapless stream of writes,
+ * and an *offset* counts its bytes. Two servers with the same ID and offset have the same data. The *backlog* keeps the
+ * most recent bytes of the stream.
+ *
+ * A promoted replica continues the stream under a new ID, because the old primary may have continued it too. The server
+ * remembers the old ID. Example: a replica of ID A is promoted at offset 700, and then takes 200 bytes of writes.
+ *
+ *   offset   0 ........ 400 ............ 700 ............ 900
+ *   ID       A ------------------------>|B -------------->|        previous_id A, previous_id_end 701
+ *   backlog             [================================]
+ *
+ * Another replica may continue from A at 650, and is told the new ID. One at 750 has writes that this server lacks, and
+ * one at 300 is too far behind. Both need a full sync.
+ *
+ *   I1  The backlog has one source at a time: the shards' logs or, while `is_following`, the link to the primary.
+ *   I2  While `is_active`, the data is that of `backlog.end`, plus the writes that are on their way to the backlog.
+ *   I3  The ID changes whenever the logs are turned on, so no two servers ever write under one ID.
+ *
+ * Thread: the holder of shard 0's baton. */
+#pragma once
+
+#include "cluster/replication/repl_backlog.h"
+#include "cluster/replication/repl_version.h"
+#include "shards/replication/history/repl_counters.h"
+#include "shards/runtime/server.h"
+
+/* A snapshot for this server's replicas must start at a known offset. Until it has, a server that follows a primary
+ * applies no further commands. */
+enum repl_offset_hold {
+    REPL_OFFSET_FREE,
+    REPL_OFFSET_DRAINING, /* a full sync is due, and waits for the primary's commands that are in flight */
+    REPL_OFFSET_HELD,     /* the snapshot is starting */
+};
+
+/* server->repl.history */
+struct repl_history {
+    char id[RUN_ID_CHARS + 1];
+    char previous_id[RUN_ID_CHARS + 1];
+    int64_t previous_id_end; /* the last PSYNC offset for which previous_id is valid; -1: none */
+    bool is_active;          /* there is a backlog, and it describes the data */
+    bool is_following;       /* the backlog is filled by this server's own primary, and the logs are off */
+    bool is_stopped;         /* the server is shutting down, so it starts no more links or syncs */
+    enum repl_offset_hold offset_hold;
+    struct repl_backlog backlog; /* its `end` is this server's offset */
+    struct repl_versions versions;
+
+    /* The numbers of this server's own rounds (repl_round.c), which count from 1. */
+    uint64_t started_round, merged_round;
+    uint64_t first_round; /* the one that turned the logs on */
+
+    struct repl_counters counters;
+};
+
+/* Create and free server->repl.history. A new history has a random ID and is not active. */
+void repl_history_init(struct server *server);
+void repl_history_deinit(struct server *server);
+
+/* Declares that the data is that of this point in a stream, and starts an empty backlog there. */
+void repl_history_adopt(struct repl_history *history, const char *id, int64_t offset, int db);
+
+/* Makes the current ID the previous one. The caller sets the next ID, and disconnects the replicas so that they learn
+ * it. */
+void repl_history_retire_id(struct repl_history *history);
+
+/* True if a replica that asks to continue `id` at `first_byte`, counted from 1, has an earlier state of this data. */
+bool repl_history_is_known(const struct repl_history *history, const char *id, int64_t first_byte);

@@ -1,0 +1,15 @@
+/* repl_wake.c: wakes another shard with an empty message. */
+#include "shards/replication/history/repl_wake.h"
+
+#include "core/base/mem.h"
+
+static void on_wake(struct shard *shard, struct message *message) {
+    mem_free(message);
+    repl_wake(shard);
+}
+
+void repl_wake_shard(struct shard *shard, unsigned to) {
+    struct message *message = mem_zalloc(sizeof *message);
+    message->run = on_wake;
+    shard_send(shard, to, message);
+}

@@ -1,0 +1,409 @@
+/* repl_commit.c: translates the replicas' offsets into rounds, and rounds into each shard's LSNs.
+ *
+ * Each shard remembers its cut at each marker, and shard 0 the offset at which each round ends. A round holds whole
+ * transactions and all that precedes them, so it is acknowledged as a whole. Shard 0 publishes the last round that has
+ * reached each goal, and sends a message only to the shards that hold replies for it.
+ *
+ *   I1  A shard stores `awaited` and then loads `reached`; shard 0 stores `reached` and then loads `awaited`. All four
+ *       are sequentially consistent, so a shard cannot miss both the round and the message.
+ *   I2  `ends` holds only offsets of the history that this server is writing. It is emptied before another can begin.
+ *   I3  A full list replaces its last entry by a later one. That delays replies but releases none early.
+ *   I4  COMMIT_REPLICAS is lifted only by commit_abandon. After a demotion that follows the round with the last writes,
+ *       so none of them runs unchecked. */
+#include "shards/replication/primary/repl_commit.h"
+
+#include "core/base/dynarray.h"
+#include "core/base/mem.h"
+#include "core/config/sections/replication.h"
+#include "shards/durability/commit.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_feed.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_wait.h"
+#include "shards/runtime/delivery.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/yield.h"
+
+#include <limits.h>
+
+enum { MERGED_LAG_NS = 4 * NS_PER_MS, MARKS_MAX = 4096 };
+
+enum goal { GOAL_SENT, GOAL_ACKED, GOAL_COUNT };
+
+/* Where a round ends: at an LSN of one shard, or at an offset. */
+struct mark {
+    uint64_t round;
+    uint64_t end;
+    int64_t since_ns; /* of the shard's first record in it, or of its merge */
+};
+
+struct mark_array DYNARRAY(struct mark);
+
+/* Per shard. The arrays hold, oldest first, the rounds that have yet to reach a goal. */
+struct repl_commit {
+    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t awaited[GOAL_COUNT]; /* a round; 0: none (I1) */
+    _Alignas(CACHE_LINE_BYTES) struct mark_array cuts[GOAL_COUNT];
+    const struct repl_goals *goals; /* a copy of the pointer, away from what shard 0 writes */
+    uint64_t sealed_cut;
+    int64_t open_since_ns; /* of the first record after the last marker; 0: there is none */
+    bool is_leading;       /* the server follows no other */
+};
+
+/* Per server. Any thread reads `reached`; the rest belongs to shard 0. */
+struct repl_goals {
+    /* For GOAL_SENT, UINT64_MAX while no replica reads the merged stream. */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reached[GOAL_COUNT];
+    _Alignas(CACHE_LINE_BYTES) struct mark_array ends[GOAL_COUNT]; /* I2 */
+    bool is_leading;
+};
+
+static void add_mark(struct mark_array *list, struct mark mark) {
+    if (list->count == MARKS_MAX) { /* I3 */
+        mark.since_ns = list->items[MARKS_MAX - 1].since_ns;
+        list->count--;
+    }
+    DYNARRAY_PUSH(list, mark);
+}
+
+/* Removes the marks up to both bounds, and returns the last of them; all zero if there is none. */
+static struct mark take_marks(struct mark_array *list, uint64_t round, uint64_t end) {
+    const struct mark *marks = list->items;
+    size_t count = 0;
+    while (count < list->count && marks[count].round <= round && marks[count].end <= end)
+        count++;
+    if (count == 0)
+        return (struct mark){0};
+    struct mark last = marks[count - 1];
+    list->count -= count;
+    memmove(list->items, list->items + count, list->count * sizeof last);
+    return last;
+}
+
+void repl_commit__init(struct shard *shard) {
+    struct repl_commit *local = mem_zalloc_aligned(sizeof *local, CACHE_LINE_BYTES);
+    shard->as_primary->commit = local;
+    local->is_leading = !shard->engine.is_replica;
+    local->sealed_cut = 1;
+}
+
+struct repl_goals *repl_commit__new_goals(const struct shard *shard) {
+    struct repl_goals *goals = mem_zalloc_aligned(sizeof *goals, CACHE_LINE_BYTES);
+    atomic_init(&goals->reached[GOAL_SENT], UINT64_MAX);
+    goals->is_leading = !shard->engine.is_replica;
+    return goals;
+}
+
+void repl_commit__deinit(struct shard *shard) {
+    for (unsigned goal = 0; goal < GOAL_COUNT; goal++) {
+        DYNARRAY_DEINIT(&shard->as_primary->commit->cuts[goal]);
+        if (shard->index == 0)
+            DYNARRAY_DEINIT(&shard->server->repl.primary->goals->ends[goal]);
+    }
+    mem_free(shard->as_primary->commit);
+    if (shard->index == 0)
+        mem_free(shard->server->repl.primary->goals);
+}
+
+/* ---- every shard ---- */
+
+static bool is_holding(const struct shard *shard, enum commit_condition condition) {
+    return commit_get_limit(shard->commit, condition) != UINT64_MAX;
+}
+
+static bool is_stopping(const struct shard *shard) {
+    return atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
+}
+
+/* Forgets the rounds that have reached the goal, and raises the condition's limit to their end. If it applies, asks for
+ * a message about the next round. */
+static void catch_up(struct shard *shard, enum goal goal, enum commit_condition condition) {
+    struct repl_commit *local = shard->as_primary->commit;
+    const atomic_uint_fast64_t *reached = &local->goals->reached[goal];
+    struct mark_array *cuts = &local->cuts[goal];
+    uint64_t lsn = 0;
+    while (cuts->count != 0) {
+        uint64_t next = cuts->items[0].round;
+        if (is_holding(shard, condition) && atomic_load(&local->awaited[goal]) != next)
+            atomic_store(&local->awaited[goal], next); /* I1 */
+        YIELD_POINT();
+        uint64_t round = atomic_load(reached);
+        round += goal == GOAL_ACKED && INJECTED(ACK_LATER_ROUND);
+        if (round < next)
+            break;
+        lsn = take_marks(cuts, round, UINT64_MAX).end;
+    }
+    if (lsn > commit_get_limit(shard->commit, condition))
+        commit_set_limit(shard, condition, lsn);
+}
+
+/* The time from which writes must wait for the merged stream, or INT64_MAX. */
+static int64_t merged_deadline_ns(const struct shard *shard) {
+    const struct repl_commit *local = shard->as_primary->commit;
+    const struct mark_array *cuts = &local->cuts[GOAL_SENT];
+    int64_t since_ns = cuts->count != 0 ? cuts->items[0].since_ns : local->open_since_ns;
+    bool applies = since_ns != 0 && shard->repl_log->is_on && !is_stopping(shard) &&
+                   atomic_load(&local->goals->reached[GOAL_SENT]) != UINT64_MAX;
+    return applies ? since_ns + MERGED_LAG_NS : INT64_MAX;
+}
+
+/* `now_ns` may be too early, as long as COMMIT_MERGED does not apply. */
+static void update_merged(struct shard *shard, int64_t now_ns) {
+    catch_up(shard, GOAL_SENT, COMMIT_MERGED);
+    if (!is_holding(shard, COMMIT_MERGED) && now_ns >= merged_deadline_ns(shard)) {
+        commit_set_limit(shard, COMMIT_MERGED, commit_cut(shard));
+        catch_up(shard, GOAL_SENT, COMMIT_MERGED);
+    }
+    int64_t deadline_ns = merged_deadline_ns(shard);
+    if (now_ns < deadline_ns)
+        commit_set_limit(shard, COMMIT_MERGED, UINT64_MAX);
+    commit_set_alarm(shard->commit, now_ns < deadline_ns ? deadline_ns : INT64_MAX, update_merged);
+}
+
+static void update(struct shard *shard) {
+    catch_up(shard, GOAL_ACKED, COMMIT_REPLICAS);
+    update_merged(shard, is_holding(shard, COMMIT_MERGED) ? io_fresh_ns(shard->io) : 0);
+}
+
+static bool has_open_records(struct shard *shard) {
+    struct repl_commit *local = shard->as_primary->commit;
+    if (commit_cut(shard) == local->sealed_cut)
+        return false;
+    if (local->open_since_ns == 0)
+        local->open_since_ns = io_fresh_ns(shard->io);
+    return true;
+}
+
+void repl_commit__seal(struct shard *shard, uint64_t round) {
+    struct repl_commit *local = shard->as_primary->commit;
+    if (!has_open_records(shard))
+        return;
+    struct mark mark = {round, commit_cut(shard), local->open_since_ns};
+    local->sealed_cut = mark.end;
+    local->open_since_ns = 0;
+    if (shard->repl_log->is_on)
+        add_mark(&local->cuts[GOAL_SENT], mark);
+    if (is_holding(shard, COMMIT_REPLICAS))
+        add_mark(&local->cuts[GOAL_ACKED], mark);
+}
+
+static int64_t now_ms_above_zero(const struct shard *shard) {
+    return repl_now_ms(shard) + 1;
+}
+
+bool repl_commit__check(struct shard *shard) {
+    if (LIKELY(!shard->repl_log->is_on && !is_holding(shard, COMMIT_REPLICAS)))
+        return false;
+    bool needs_round = shard->repl_log->is_on && has_open_records(shard);
+    update(shard);
+    if (UNLIKELY(is_stopping(shard)) && is_holding(shard, COMMIT_REPLICAS))
+        pending_replies_expire(shard, now_ms_above_zero(shard), 0);
+    return needs_round;
+}
+
+void repl_commit_tick(struct shard *shard) {
+    if (is_holding(shard, COMMIT_REPLICAS))
+        pending_replies_expire(shard, now_ms_above_zero(shard),
+                               config_replication(shard->engine.config)->min_replicas_ack_timeout);
+}
+
+/* `is_inherited`: the data may hold writes that were never acknowledged, and that the next failover would lose. */
+static void switch_acks(struct shard *shard, bool is_inherited) {
+    struct repl_commit *local = shard->as_primary->commit;
+    bool is_wanted = local->is_leading && config_replication(shard->engine.config)->min_replicas_to_ack != 0;
+    if (is_wanted == is_holding(shard, COMMIT_REPLICAS))
+        return;
+    if (is_wanted) {
+        commit_set_limit(shard, COMMIT_REPLICAS, commit_cut(shard));
+        if (is_inherited && !INJECTED(ACK_INHERITED))
+            commit_note_unkeyed(shard, COMMIT_EFFECT_DATA);
+        return;
+    }
+    catch_up(shard, GOAL_ACKED, COMMIT_REPLICAS);
+    commit_abandon(shard); /* I4 */
+    DYNARRAY_DEINIT(&local->cuts[GOAL_ACKED]);
+}
+
+void repl_commit_configure(struct shard *shard) {
+    struct repl_commit *local = shard->as_primary->commit;
+    bool is_first = local->goals == NULL;
+    local->goals = shard->server->repl.primary->goals;
+    if (!shard->engine.config->is_sentinel)
+        switch_acks(shard, is_first);
+    if (!is_first && shard->index == 0)
+        repl_wake(shard);
+}
+
+/* ---- shard 0: the role ---- */
+
+struct role_message {
+    struct message message;
+    bool is_leading;
+};
+
+static void on_role(struct shard *shard, struct message *message) {
+    shard->as_primary->commit->is_leading = CONTAINER_OF(message, struct role_message, message)->is_leading;
+    mem_free(message);
+    switch_acks(shard, true);
+}
+
+static void set_acking_replicas(struct server *server, int count) {
+    if (count != atomic_load_explicit(&server->acking_replicas, memory_order_relaxed))
+        atomic_store_explicit(&server->acking_replicas, count, memory_order_relaxed);
+}
+
+static void set_leading(struct shard *shard, bool is_leading) {
+    struct server *server = shard->server;
+    struct message *messages[SHARDS_MAX];
+    if (is_leading == server->repl.primary->goals->is_leading)
+        return;
+    server->repl.primary->goals->is_leading = is_leading;
+    set_acking_replicas(server, 0);
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        struct role_message *role = mem_alloc(sizeof *role);
+        *role = (struct role_message){.message.run = on_role, .is_leading = is_leading};
+        messages[i] = &role->message;
+    }
+    delivery_broadcast(shard, messages);
+}
+
+/* The message precedes every command that a client sends after it has learned of the role. */
+void repl_commit_lead(struct shard *shard) {
+    set_leading(shard, true);
+}
+
+/* ---- shard 0: the replicas ---- */
+
+static void on_reached(struct shard *shard, struct message *message) {
+    mem_free(message);
+    update(shard);
+}
+
+static void publish(struct shard *shard, enum goal goal, uint64_t round) {
+    struct server *server = shard->server;
+    if (round == atomic_load_explicit(&server->repl.primary->goals->reached[goal], memory_order_relaxed))
+        return;
+    atomic_store(&server->repl.primary->goals->reached[goal], round);
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        atomic_uint_fast64_t *awaited = &server->shards[i]->as_primary->commit->awaited[goal];
+        YIELD_POINT();
+        uint_fast64_t wanted = atomic_load(awaited); /* I1 */
+        if (wanted == 0 || wanted > round || !atomic_compare_exchange_strong(awaited, &wanted, 0))
+            continue;
+        if (i == shard->index) {
+            update(shard);
+            continue;
+        }
+        struct message *message = mem_alloc(sizeof *message);
+        *message = (struct message){.run = on_reached, .run_while_busy = shard_run_while_busy};
+        shard_send(shard, i, message);
+    }
+}
+
+/* True if writes wait when the merged stream falls behind for this replica. */
+static bool reads_merged_stream(const struct repl_session *session) {
+    return repl_replica_is_streaming(&session->replica) && !repl_feed__have_taken_over(session);
+}
+
+static void advance_sent(struct shard *shard) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    struct mark_array *ends = &primary->goals->ends[GOAL_SENT];
+    int64_t offset = INT64_MAX;
+    bool is_needed = false;
+    REPL_EACH_SESSION(session, primary) {
+        const struct repl_replica *replica = &session->replica;
+        if (!reads_merged_stream(session) || history->is_following)
+            continue;
+        is_needed = true;
+        if (replica->is_current && replica->sent_offset < offset)
+            offset = replica->sent_offset;
+    }
+    (void)take_marks(ends, UINT64_MAX, (uint64_t)offset);
+    uint64_t round = ends->count != 0 ? ends->items[0].round - 1 : history->merged_round;
+    publish(shard, GOAL_SENT, is_needed ? round : UINT64_MAX);
+}
+
+/* True for a server that a failover could promote. A connection that its replica has replaced may still be open. */
+static bool counts(const struct server *server, const struct repl_session *session) {
+    const struct repl_replica *replica = &session->replica;
+    if (replica->state != REPL_STATE_ONLINE || !replica->is_psync || replica->is_tool ||
+        replica->peer.port == 0 || !session->may_count)
+        return false;
+    for (const struct repl_session *later = session;
+         (later = LINK_NEXT(const struct repl_session, later, &server->repl.primary->sessions, link)) !=
+         NULL;)
+        if (later->replica.peer.port == replica->peer.port && !later->replica.peer.is_rdb_only &&
+            strcmp(later->replica.peer.host, replica->peer.host) == 0)
+            return false;
+    return true;
+}
+
+static int count_acking_replicas(const struct server *server, int64_t offset) {
+    int count = 0;
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        count += session->replica.ack.applied >= offset && counts(server, session);
+    }
+    return count;
+}
+
+static void advance_acked(struct shard *shard) {
+    struct server *server = shard->server;
+    const struct config *config = shard->engine.config;
+    struct mark_array *ends = &server->repl.primary->goals->ends[GOAL_ACKED];
+    int needed = config_replication(config)->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
+    uint64_t round = 0;
+    while (ends->count != 0 && count_acking_replicas(server, (int64_t)ends->items[0].end) >= needed)
+        round = take_marks(ends, UINT64_MAX, ends->items[0].end).round;
+    if (round != 0)
+        publish(shard, GOAL_ACKED, round);
+    if (ends->count != 0)
+        repl_wait__need_acks(server);
+}
+
+/* Further writes would only add to those with an unknown outcome. */
+static bool is_overdue(const struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    const struct mark_array *ends = &shard->server->repl.primary->goals->ends[GOAL_ACKED];
+    return config_replication(config)->min_replicas_to_ack != 0 && ends->count != 0 &&
+           io_now_ns(shard->io) - ends->items[0].since_ns >
+               (int64_t)config_replication(config)->min_replicas_ack_timeout * NS_PER_MS;
+}
+
+void repl_commit__note_round(struct shard *shard) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    struct mark_array *ends = primary->goals->ends;
+    if (!history->is_active || history->is_following || history->merged_round < history->first_round)
+        return;
+    struct mark mark = {history->merged_round, (uint64_t)history->backlog.write_end, io_fresh_ns(shard->io)};
+    add_mark(&ends[GOAL_SENT], mark);
+    if (config_replication(shard->engine.config)->min_replicas_to_ack == 0)
+        ends[GOAL_ACKED].count = 0; /* another shard may have the setting already, and wait for this round */
+    else
+        repl_wait__need_acks(shard->server);
+    add_mark(&ends[GOAL_ACKED], mark);
+}
+
+void repl_commit_run(struct shard *shard, struct repl_commit_facts facts) {
+    struct server *server = shard->server;
+    struct repl_history *history = server->repl.history;
+    struct repl_primary *primary = server->repl.primary;
+    struct repl_goals *goals = primary->goals;
+    if (config_replication(shard->engine.config)->min_replicas_to_ack != 0)
+        advance_acked(shard);
+    else if (goals->ends[GOAL_ACKED].count != 0) /* not overdue when the setting is turned on */
+        goals->ends[GOAL_ACKED].items[0].since_ns = io_now_ns(shard->io);
+    if (history->is_following && !facts.is_role_changing && atomic_load(&server->is_replica))
+        set_leading(shard, false); /* I4 */
+    if (!goals->is_leading || !history->is_active)
+        goals->ends[GOAL_SENT].count = goals->ends[GOAL_ACKED].count = 0; /* I2 */
+    advance_sent(shard);
+    if (!goals->is_leading)
+        set_acking_replicas(server, INT_MAX); /* keeps a replica's reads on the fast path */
+    else if (is_overdue(shard))
+        set_acking_replicas(server, 0);
+    else if (!facts.is_regrouping || atomic_load(&server->acking_replicas) <
+                                         config_replication(shard->engine.config)->min_replicas_to_ack)
+        set_acking_replicas(server, count_acking_replicas(server, INT64_MIN));
+}

@@ -1,0 +1,49 @@
+/* repl_commit.h: the two conditions of the commit rule that follow the rounds (commit.h, ADR 150).
+ *
+ *   COMMIT_REPLICAS   min-replicas-to-ack replicas have acknowledged the round that holds the write
+ *   COMMIT_MERGED     the shard's oldest record that replicas of the merged stream lack is only a few milliseconds old
+ *
+ * The caller holds the shard's baton. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct shard;
+
+/* ---- every shard ---- */
+
+/* Applies the shard's configuration, before it runs another command. */
+void repl_commit_configure(struct shard *shard);
+
+/* Ends the wait of replies after min-replicas-ack-timeout. */
+void repl_commit_tick(struct shard *shard);
+
+/* On shard 0, deinit also frees primary->goals. */
+void repl_commit__init(struct shard *shard);
+void repl_commit__deinit(struct shard *shard);
+
+/* At the marker of a round. */
+void repl_commit__seal(struct shard *shard, uint64_t round);
+
+/* After each iteration and visit. Returns true if an LSN has been used since the last marker, which needs a round. */
+bool repl_commit__check(struct shard *shard);
+
+/* ---- shard 0 ---- */
+
+struct repl_goals *repl_commit__new_goals(const struct shard *shard);
+
+/* The writes of history->merged_round have just got their offsets. */
+void repl_commit__note_round(struct shard *shard);
+
+/* What the role knows, and the commit rule depends on. The role also keeps each session's `may_count` current. */
+struct repl_commit_facts {
+    bool is_role_changing; /* a promotion or demotion waits for the shards */
+    bool is_regrouping;    /* replicas are reconnecting on purpose, so writes should wait rather than fail */
+};
+
+/* Tells the shards how far the replicas are. On its own thread, before they are served. */
+void repl_commit_run(struct shard *shard, struct repl_commit_facts facts);
+
+/* The server is about to tell clients that it is a primary. Its data counts as unacknowledged. */
+void repl_commit_lead(struct shard *shard);

@@ -1,0 +1,115 @@
+/* repl_primary_state.h: the state of the primary's side of replication. A replica that has replicas uses it too.
+ *
+ * No structure here is accessed by two shards: each belongs to the holder of one baton, or travels in a message. */
+#pragma once
+
+#include "cluster/replication/repl_log.h"
+#include "cluster/replication/repl_replica.h"
+#include "core/base/dynarray.h"
+#include "shards/runtime/background_io.h"
+#include "shards/runtime/server.h"
+
+struct repl_ack_array DYNARRAY(struct repl_ack);
+
+/* shard->as_primary */
+struct repl_primary_shard {
+    struct repl_log log;
+    uint64_t sealed_round;      /* the last marker seen */
+    uint64_t taken_round;       /* the last one whose segment has gone to shard 0 */
+    uint64_t written_round;     /* no command that ran here has effects in a later round */
+    bool is_reported;           /* shard 0 knows that the log has records */
+    bool is_full;               /* the log is so long that writes are paused */
+    struct link links;          /* struct repl_link, after SYNC or PSYNC */
+    bool is_subscribed;         /* to acknowledgements, for WAIT */
+    struct repl_ack_array acks; /* one per online replica, while subscribed */
+    struct repl_commit *commit;
+
+    /* Shard streams. */
+    struct link feeds;
+    struct link blocks;              /* writes of the snapshot that wait for room in the feeds */
+    uint64_t block_offset;           /* of the write that must be next, to continue its block; 0: any */
+    const struct snapshot *snapshot; /* that they belong to */
+    bool has_unsent;                 /* a feed waits for room in its socket */
+};
+
+/* A replica on the shard of its connection: shard_conn.repl_link. */
+struct repl_link {
+    struct link link;
+    struct conn *conn;
+    struct repl_peer peer;
+    struct repl_feeds *feeds; /* until PSYNC; may be NULL */
+    struct repl_ack ack;
+    uint64_t reported_input_bytes;
+    bool has_new_ack;
+    bool is_sending; /* shard 0 waits until its last output has been handed to the socket */
+    bool is_blocked; /* as last reported: its socket is full */
+    bool must_close;
+};
+
+/* A replica on shard 0. */
+struct repl_session {
+    struct message message; /* brings it there */
+    struct link link;
+    struct repl_replica replica;
+    struct repl_feeds *feeds; /* NULL: it gets the standard stream */
+    unsigned home;            /* the shard of its connection */
+    uint64_t conn_id;
+    char wanted_id[RUN_ID_CHARS +
+                   2]; /* PSYNC's arguments; a longer ID is truncated and still differs from ours */
+    int64_t wanted_byte;
+    bool is_failover;
+    bool may_count;  /* towards min-replicas-to-ack, as far as elections are concerned; the role sets it */
+    struct buf out;  /* not yet sent to `home` */
+    bool is_sending; /* see struct repl_link */
+    bool
+        is_dropped; /* no longer listed; freed when its read completes and its feeds have returned their loan */
+    bool has_lent; /* the session's feeds may read replica.gap or the file of `sync` (repl_prelude.h) */
+    void (*on_returned)(struct shard *shard,
+                        struct repl_session *session); /* the last feed has stopped reading */
+    int64_t soft_limit_since_ms;
+
+    struct repl_sync *sync; /* the full sync that it takes part in, or NULL */
+    uint64_t file_offset;
+    bool is_reading; /* the background thread owns the next three */
+    struct background_io read;
+    struct buf read_data;
+    enum err read_result;
+};
+
+/* server->repl.primary; shard 0. */
+struct repl_primary {
+    struct link sessions;
+    struct link parked;  /* struct repl_session: replicas that are attached when a change of role has ended */
+    unsigned feed_count; /* sets of feeds that have been started and not closed */
+    int64_t last_replica_ms, last_ping_ms;
+
+    bool has_tap;       /* repl_tap.h */
+    int64_t tap_offset; /* of its next stream byte; INT64_MAX before its snapshot point */
+
+    /* Rounds. The history has the numbers of the last ones that were started and merged. */
+    struct link rounds;    /* started and not yet merged, oldest first */
+    uint64_t wanted_round; /* a shard has records for it */
+    uint64_t urgent_round; /* a client waits for it */
+    uint64_t drain_round;  /* holds the last writes before the pause; 0: not draining */
+    int64_t next_round_ns;
+
+    struct repl_sync *sync;                  /* whose snapshot is running, or NULL */
+    unsigned sync_count;                     /* including those that are being sent or closed */
+    int64_t sync_after_ms[REPL_LEVEL_COUNT]; /* back-off after a failed full sync */
+    bool prefers_file[REPL_LEVEL_COUNT];     /* a streamed sync has failed, so the next one uses a file */
+
+    /* Shutting down. */
+    struct repl_round *final_round; /* marks the final save; constant while the shards read it */
+    int64_t final_offset;           /* of that round, or INT64_MAX */
+    bool may_save_state;            /* the backlog and the logs describe the AOF */
+
+    struct shard_set subscribers; /* shards with clients in WAIT */
+    bool has_news;                /* `subscribers` need an update */
+    bool is_pacing;               /* writes wait for a replica's feeds */
+    struct repl_goals *goals;     /* repl_commit.c */
+    int64_t getack_end;           /* offset after the last GETACK */
+};
+
+/* Iterates over the sessions; the body may drop the current one. */
+#define REPL_EACH_SESSION(session, primary)                                                                  \
+    LINK_FOR_EACH_SAFE (struct repl_session, session, &(primary)->sessions, link)

@@ -1,0 +1,356 @@
+/* repl_round.c: collects one log segment from every shard, and adds them to the backlog.
+ *
+ *   I1  markers are broadcast in the order of their numbers, each at one point of the serial order.
+ *   I2  rounds are merged in that order, although a later one may be complete first.
+ *   I3  between the broadcast and its return a part belongs to its shard; the fields before `pending` are constant.
+ *   I4  the logs are turned on and off only at a marker, so all participants of a group log it, or none. */
+#include "shards/replication/primary/repl_round.h"
+
+#include "cluster/replication/repl_rewrite.h"
+#include "core/base/dynarray.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/replication.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/commit.h"
+#include "shards/gate/gate.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_commit.h"
+#include "shards/replication/primary/repl_feed.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/runtime/delivery.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/slots/slot_stats.h"
+#include "shards/stats/stats.h"
+
+/* The minimum time between rounds grows with their cost. For replicas of the standard stream it bounds what a crash
+ * loses: 1 ms at 64 shards. With shard streams it only delays what readers of the replica see. */
+static const struct interval {
+    int64_t base_ns, per_shard_ns;
+} merged_interval = {200000, 12500}, held_interval = {1000000, 50000};
+
+/* Writes wait when a shard's log exceeds its share. This bounds a round, during whose merge shard 0 serves nobody. */
+enum { LOG_PROCESS_BYTES = 64 << 20, LOG_BYTES_MIN = 2 << 20 };
+
+struct round_part {
+    struct message message;
+    struct repl_round *round;
+    struct shard *shard;
+    struct repl_segment *segment;
+};
+
+struct repl_round {
+    struct link link;
+    uint64_t number;
+    bool is_logging;               /* after the marker */
+    enum repl_level oldest_reader; /* this and the next are for struct repl_log */
+    bool has_only_basalt_replicas;
+    struct DYNARRAY(struct repl_feeds *) new_feeds; /* the feeds that start after the marker */
+    unsigned pending;
+    void (*on_merged)(struct shard *shard); /* may be NULL */
+    struct round_part parts[];
+};
+
+/* ---- shard 0: merging ---- */
+
+/* Otherwise shard 0 does not look at the records. */
+static bool needs_merge(const struct server *server) {
+    const struct repl_history *history = server->repl.history;
+    const struct repl_primary *primary = server->repl.primary;
+    REPL_EACH_SESSION(session, primary) {
+        if (repl_replica_needs_stream(&session->replica) && !repl_feed__carries(session, UINT64_MAX))
+            return true;
+    }
+    return primary->has_tap ||
+           repl_backlog_oldest_reader(&history->backlog, REPL_LEVEL_BASALT) != REPL_LEVEL_BASALT;
+}
+
+/* Takes the segments, one per shard. */
+static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_segment *const *segments) {
+    struct repl_history *history = shard->server->repl.history;
+    struct buf parts[SHARDS_MAX];
+    struct repl_summary sum = {0};
+    struct repl_reference reference;
+    reference.count = 0;
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        dcheck(segments[i] != NULL);
+        struct buf *records = &segments[i]->head.records;
+        if (records->len != 0 && history->is_active) {
+            reference.parts[reference.count] = (struct repl_reference_part){i, records->len};
+            parts[reference.count++] = *records;
+            buf_init(records);
+            repl_summary_add(&sum, &segments[i]->summary);
+        }
+        repl_log_free_segment(segments[i]);
+    }
+    if (reference.count == 0)
+        return;
+    struct repl_round_records round = {parts, reference.count, sum.levels};
+    int64_t start = history->backlog.end;
+    if (needs_merge(shard->server)) {
+        reference.extent = repl_backlog_merge(&history->backlog, round);
+    } else {
+        reference.extent = repl_merge_estimate(&sum, repl_backlog_db(&history->backlog));
+        repl_backlog_hold(&history->backlog, round, &reference);
+    }
+    repl_feed_refer(shard, number, start, &reference);
+}
+
+static void merge_round(struct shard *shard, struct repl_round *round) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    struct repl_segment *segments[SHARDS_MAX] = {0};
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        segments[i] = round->parts[i].segment;
+    int64_t offset = history->backlog.end;
+    add_to_backlog(shard, round->number, segments);
+    REPL_EACH_SESSION(session, primary) {
+        if (!repl_feed__carries(session, round->number))
+            repl_replica_note_round(&session->replica, history->backlog.end - offset, repl_now_ms(shard));
+    }
+    history->merged_round = round->number;
+    primary->has_news = true;
+    repl_commit__note_round(shard);
+    if (round->on_merged != NULL)
+        round->on_merged(shard);
+    repl_feed__announce(shard, round->number);
+    DYNARRAY_DEINIT(&round->new_feeds);
+    repl_wake(shard);
+}
+
+static void on_segment(struct shard *shard, struct message *message) {
+    struct link *rounds = &shard->server->repl.primary->rounds;
+    CONTAINER_OF(message, struct round_part, message)->round->pending--;
+    for (struct repl_round *oldest; (oldest = LINK_FIRST(struct repl_round, rounds, link)) != NULL;) {
+        if (oldest->pending != 0) /* I2 */
+            return;
+        link_remove(&oldest->link);
+        merge_round(shard, oldest);
+        mem_free(oldest);
+    }
+}
+
+bool repl_round_merge_rest(struct server *server) {
+    struct repl_segment *segments[SHARDS_MAX] = {0};
+    unsigned count = 0;
+    for (; count < server->shard_count; count++) {
+        struct repl_log *log = server->shards[count]->repl_log;
+        repl_log_seal(log, server);
+        (void)repl_log_take_records(log, false);
+        if ((segments[count] = repl_log_take_segment(log)) == NULL)
+            break;
+    }
+    server->repl.history->is_active = count == server->shard_count;
+    if (server->repl.history->is_active)
+        add_to_backlog(server->shards[0], 0, segments);
+    for (unsigned i = 0; i < count && !server->repl.history->is_active; i++)
+        repl_log_free_segment(segments[i]);
+    return server->repl.history->is_active;
+}
+
+/* ---- every shard ---- */
+
+static enum repl_record_kind kind_of(const struct effect *effect) {
+    if (LIKELY(effect->key.ptr != NULL))
+        return REPL_RECORD_KEYED;
+    const struct command *command = command_find(effect->argc, effect->argv);
+    return command != NULL && command->scope == SCOPE_SUBSCRIBERS ? REPL_RECORD_MESSAGE : REPL_RECORD_GLOBAL;
+}
+
+static void on_effect(void *ctx, const struct effect *effect) {
+    struct shard *shard = ctx;
+    shard->as_primary->written_round = shard->as_primary->sealed_round + 1;
+    commit_note_effect(shard, effect->is_incidental ? COMMIT_EFFECT_INCIDENTAL : COMMIT_EFFECT_DATA);
+    shard->repl_log->record.kind = kind_of(effect);
+    repl_rewrite(shard->repl_log, &shard->engine, effect);
+    if (slot_stats_is_on(shard) && effect->key.ptr != NULL) {
+        uint64_t copies = (uint64_t)atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed);
+        uint64_t bytes = copies * stats_command_bytes(effect->argc, effect->argv);
+        slot_stats_add(shard, keyhash_slot(effect->key), (struct slot_counters){.out_bytes = bytes});
+    }
+}
+
+/* Passes on the complete records of the oldest segment. Returns true if that was all of it. */
+static bool take_oldest(struct shard *shard, bool is_in_request) {
+    struct repl_primary_shard *local = shard->as_primary;
+    struct bytes records = repl_log_take_records(&local->log, is_in_request);
+    if (records.len != 0)
+        repl_feed_put(shard, local->taken_round + 1, records);
+    struct repl_segment *segment = repl_log_take_segment(&local->log);
+    if (segment == NULL)
+        return false;
+    struct round_part *part = segment->ctx;
+    local->has_unsent =
+        !repl_feed__send(shard); /* a long command may follow, and replicas would wait for it */
+    local->taken_round++;
+    part->segment = segment;
+    part->message.run = on_segment;
+    shard_send(shard, 0, &part->message);
+    return true;
+}
+
+void repl_round__take_sealed(void *ctx) {
+    struct shard *shard = ctx;
+    while (repl_log_has_sealed(shard->repl_log) && take_oldest(shard, false))
+        continue;
+}
+
+bool repl_round_flush(struct shard *shard, bool is_in_request) {
+    struct repl_primary_shard *local = shard->as_primary;
+    if (LIKELY(!local->log.is_on && link_is_empty(&local->feeds)))
+        return false;
+    while (take_oldest(shard, is_in_request))
+        continue;
+    local->has_unsent = !repl_feed__send(shard);
+    uint64_t limit = UINT64_MAX;
+    if (local->log.is_on && !link_is_empty(&local->feeds) &&
+        (limit = repl_log_taken_lsn(&local->log)) == UINT64_MAX)
+        limit = commit_cut(shard);
+    if (INJECTED(REPLY_BEFORE_STREAM))
+        limit = UINT64_MAX;
+    if (limit != commit_get_limit(shard->commit, COMMIT_STREAMS))
+        commit_set_limit(shard, COMMIT_STREAMS, limit);
+    return local->has_unsent;
+}
+
+void repl_round_seal(struct shard *shard, struct repl_round *round) {
+    struct repl_primary_shard *local = shard->as_primary;
+    must(round->number == local->sealed_round + 1); /* I1 */
+    local->sealed_round = round->number;
+    if (local->is_full)
+        gate_open(shard->server, GATE_STREAM_PAUSED);
+    local->is_full = local->is_reported = false;
+    local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
+    local->log.oldest_reader = round->oldest_reader;
+    local->log.has_only_basalt_replicas = round->has_only_basalt_replicas;
+    shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
+    commit_set_replicated(shard, round->is_logging);
+    repl_commit__seal(shard, round->number);
+    for (size_t i = 0; i < round->new_feeds.count; i++)
+        repl_feed__adopt(shard, round->new_feeds.items[i]);
+    if (round->is_logging && round->new_feeds.count != 0 &&
+        commit_get_limit(shard->commit, COMMIT_STREAMS) == UINT64_MAX)
+        commit_set_limit(shard, COMMIT_STREAMS, commit_cut(shard));
+    repl_log_seal(&local->log, &round->parts[shard->index]);
+    repl_round__take_sealed(shard);
+}
+
+static void on_marker(struct shard *shard, struct message *message) {
+    repl_round_seal(shard, CONTAINER_OF(message, struct round_part, message)->round);
+}
+
+struct log_report {
+    struct message message;
+    uint64_t round;
+};
+
+static void on_log_report(struct shard *shard, struct message *message) {
+    struct log_report *report = CONTAINER_OF(message, struct log_report, message);
+    struct repl_primary *primary = shard->server->repl.primary;
+    if (report->round > primary->wanted_round) {
+        primary->wanted_round = report->round;
+        if (config_replication(shard->engine.config)->min_replicas_to_ack != 0 &&
+            report->round > primary->urgent_round)
+            primary->urgent_round = report->round;
+        repl_wake(shard);
+    }
+    mem_free(report);
+}
+
+void repl_round_report_log(struct shard *shard) {
+    struct repl_primary_shard *local = shard->as_primary;
+    bool has_new_lsns = repl_commit__check(shard);
+    if (LIKELY(!has_new_lsns && local->log.segment == NULL && local->written_round <= local->sealed_round) ||
+        atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+        return;
+    if (local->log.bytes > LOG_BYTES_MIN && !local->is_full &&
+        local->log.bytes > server_budget_share(shard->server, LOG_PROCESS_BYTES, LOG_BYTES_MIN)) {
+        local->is_full = true;
+        gate_close(shard->server, GATE_STREAM_PAUSED);
+    }
+    if (local->is_reported)
+        return;
+    local->is_reported = true;
+    struct log_report *report = mem_alloc_uncounted(sizeof *report);
+    *report = (struct log_report){.message.run = on_log_report, .round = local->sealed_round + 1};
+    shard_send(shard, 0, &report->message);
+}
+
+/* ---- shard 0: starting ---- */
+
+struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+    struct server *server = shard->server;
+    struct repl_history *history = server->repl.history;
+    struct repl_primary *primary = server->repl.primary;
+    struct repl_round *round =
+        mem_zalloc_uncounted(sizeof *round + server->shard_count * sizeof round->parts[0]);
+    round->number = ++history->started_round;
+    primary->may_save_state = false;
+    round->is_logging = history->is_active && !history->is_following;
+    /* The reader of the tap may be Redis 8.8. */
+    enum repl_level tap_level = primary->has_tap ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_BASALT;
+    enum repl_level level =
+        repl_backlog_oldest_reader(&history->backlog, primary->has_tap ? tap_level : REPL_LEVEL_REDIS_7);
+    round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
+    round->oldest_reader = MIN_OF(level, tap_level);
+    round->pending = server->shard_count;
+    round->on_merged = on_merged;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        round->parts[i] =
+            (struct round_part){.message.run = on_marker, .round = round, .shard = server->shards[i]};
+    link_push_back(&primary->rounds, &round->link);
+    struct interval interval = needs_merge(shard->server) ? merged_interval : held_interval;
+    primary->next_round_ns =
+        io_fresh_ns(shard->io) + interval.base_ns + server->shard_count * interval.per_shard_ns;
+    REPL_EACH_SESSION(session, primary) {
+        if (session->replica.state == REPL_STATE_ONLINE)
+            repl_round__add_feeds(shard, round, session);
+    }
+    return round;
+}
+
+void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct repl_session *session) {
+    if (!repl_feed__is_waiting(session))
+        return;
+    repl_feed__start(shard, session, round->number);
+    DYNARRAY_PUSH(&round->new_feeds, session->feeds);
+}
+
+void repl_round_start(struct shard *shard) {
+    repl_round_start_then(shard, NULL);
+}
+
+void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+    struct repl_round *round = repl_round_new(shard, on_merged);
+    struct message *markers[SHARDS_MAX];
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        markers[i] = &round->parts[i].message;
+    delivery_broadcast(shard, markers);
+}
+
+void repl_round_collect(struct shard *shard) {
+    dcheck(shard->index == 0);
+    const struct repl_history *history = shard->server->repl.history;
+    const struct repl_primary *primary = shard->server->repl.primary;
+    if (history->is_active && primary->drain_round == 0) /* the rounds of a drain must not overlap */
+        repl_round_start(shard);
+}
+
+int64_t repl_round_next_ns(const struct shard *shard) {
+    const struct repl_history *history = shard->server->repl.history;
+    const struct repl_primary *primary = shard->server->repl.primary;
+    if (shard->index != 0 || !history->is_active || !link_is_empty(&primary->rounds))
+        return INT64_MAX;
+    bool is_urgent =
+        primary->urgent_round > history->started_round || primary->drain_round > history->started_round;
+    if (!is_urgent && primary->wanted_round <= history->started_round)
+        return INT64_MAX;
+    int64_t at_ns = is_urgent ? 0 : primary->next_round_ns;
+    REPL_EACH_SESSION(session, primary) {
+        int64_t paced_ns = repl_replica_next_round_ms(&session->replica) * NS_PER_MS;
+        at_ns = MAX_OF(paced_ns, at_ns);
+    }
+    return at_ns;
+}

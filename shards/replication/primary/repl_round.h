@@ -1,0 +1,43 @@
+/* repl_round.h: collects the shards' logs in rounds, and adds them to the backlog. repl_round.c explains how. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct repl_round;
+struct repl_session;
+struct server;
+struct shard;
+
+/* ---- shard 0 ---- */
+
+/* Broadcasts a marker, after which the logs are on if the history is active and not following. */
+void repl_round_start(struct shard *shard);
+void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *shard));
+
+/* Starts a round, unless the history is not active or writes are being drained. */
+void repl_round_collect(struct shard *shard);
+
+/* Gives a round whose marker the caller broadcasts at once. Each shard must pass it to repl_round_seal. */
+struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct shard *shard));
+
+/* Before that broadcast: makes the session's feeds, if they wait, start after the round. */
+void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct repl_session *session);
+
+/* When the next round is due, by io_now_ns; or INT64_MAX. */
+int64_t repl_round_next_ns(const struct shard *shard);
+
+/* Merges what is left in the logs, after all threads have ended. Returns false if that is not possible. */
+bool repl_round_merge_rest(struct server *server);
+
+/* ---- every shard; the caller holds the baton ---- */
+
+/* Ends the shard's part of the round, at its marker. */
+void repl_round_seal(struct shard *shard, struct repl_round *round);
+
+/* Passes the log's sealed segments to the feeds and to shard 0, as far as they are complete. */
+void repl_round__take_sealed(void *shard);
+
+/* See replication_flush and replication_report_log. */
+bool repl_round_flush(struct shard *shard, bool is_in_request);
+void repl_round_report_log(struct shard *shard);

@@ -1,0 +1,589 @@
+/* repl_sync.c: full syncs: stream a snapshot, or write it to a temporary file and send that.
+ *
+ * One snapshot serves all replicas of one kind that are waiting when it starts; a stream runs at the pace of the
+ * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
+ * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
+ * A tool gets a file, whose version can be the oldest that holds the data, and a stream only if the disk fails.
+ * To replicas that accept it, each shard sends its own blocks on its feeds (ADR 152).
+ *
+ *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
+ *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
+ *   I3  a sync is freed when it is no longer primary->sync and no session refers to it. */
+#include "shards/replication/primary/repl_sync.h"
+
+#include "cluster/replication/repl_types.h"
+#include "core/base/mem.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
+#include "core/io/io_sim.h"
+#include "core/search/schema/search_rdb.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/durability/snapshot_pipe.h"
+#include "shards/gate/gate.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_feed.h"
+#include "shards/replication/primary/repl_prelude.h"
+#include "shards/replication/primary/repl_primary.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_round.h"
+#include "shards/script_store/function_store.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+
+enum { READ_BYTES = 1 << 20, STREAM_BYTES = 256 << 10, SYNC_RETRY_MS = 5000 };
+
+struct repl_sync {
+    struct snapshot_pipe pipe; /* a file uses only its `snapshot` */
+    struct background_io io;
+    struct io_fs *fs;
+    struct repl_round *round; /* NULL once merged */
+    enum repl_level level;
+    enum err result;
+    bool is_for_tools;
+    bool may_stream, is_streaming;
+    bool uses_feeds;                 /* for the blocks; the link then gets only the `rest` */
+    struct buf rest;                 /* the header and the trailer */
+    struct repl_prelude_file blocks; /* the range of the blocks; its other fields only for a file */
+    int db_count;
+    char mark[RUN_ID_CHARS + 1]; /* ends the stream */
+    bool has_offset;             /* the round at which the sync begins has been merged */
+    unsigned session_count;
+};
+
+/* ---- on the background thread ---- */
+
+static void open_sync_file(struct background_io *io) {
+    struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
+    char path[sizeof "temp-sync-.rdb" + RUN_ID_CHARS];
+    int fd;
+    snprintf(path, sizeof path, "temp-sync-%s.rdb", sync->pipe.snapshot.server->run_id);
+    sync->result = io_fs_open(sync->fs, path, O_RDWR | O_CREAT | O_EXCL, 0600, &fd);
+    if (sync->result == ERR_OK) {
+        sync->pipe.snapshot.fd = fd;
+        sync->result = io_fs_unlink(sync->fs, path);
+    }
+}
+
+static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
+    const struct repl_sync *sync = ctx;
+    return io_fs_read(sync->fs, sync->pipe.snapshot.fd, to, len, offset, read_out);
+}
+
+static void read_rest(struct repl_sync *sync, uint64_t from, uint64_t end) {
+    size_t bytes = 0;
+    if (sync->result == ERR_OK)
+        sync->result = read_source(sync, buf_room(&sync->rest, end - from), end - from, from, &bytes);
+    if (sync->result == ERR_OK && bytes != end - from)
+        sync->result = ERR_IO;
+    sync->rest.len += bytes;
+}
+
+static void finish_file(struct background_io *io) {
+    struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
+    struct snapshot_frame *frame = &sync->pipe.snapshot.frame;
+    if (sync->result == ERR_OK)
+        sync->result = snapshot_frame_write(frame, sync->fs, sync->pipe.snapshot.fd);
+    if (sync->result != ERR_OK || !sync->uses_feeds)
+        return;
+    sync->blocks.fd = sync->pipe.snapshot.fd;
+    sync->blocks.end = frame->end;
+    read_rest(sync, 0, sync->blocks.offset);
+    read_rest(sync, frame->end, frame->bytes);
+    rdb_index_read((struct rdb_source){read_source, sync}, frame->bytes, sync->db_count, &sync->blocks.index);
+}
+
+static void read_sync_file(struct background_io *io) {
+    struct repl_session *session = CONTAINER_OF(io, struct repl_session, read);
+    const struct repl_sync *sync = session->sync;
+    session->read_result = io_fs_read(sync->fs, sync->pipe.snapshot.fd, session->read_data.ptr, READ_BYTES,
+                                      session->file_offset, &session->read_data.len);
+}
+
+static void close_sync_file(struct background_io *io) {
+    struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
+    if (sync->pipe.snapshot.fd >= 0)
+        (void)io_fs_close(sync->fs, sync->pipe.snapshot.fd);
+}
+
+/* ---- releasing ---- */
+
+static void on_sync_file_closed(struct shard *shard, struct background_io *io) {
+    struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
+    snapshot_frame_deinit(&sync->pipe.snapshot.frame);
+    buf_deinit(&sync->rest);
+    rdb_index_deinit(&sync->blocks.index);
+    mem_free(sync);
+    shard->server->repl.primary->sync_count--;
+}
+
+static void close_if_unused(struct shard *shard, struct repl_sync *sync) {
+    if (sync->session_count != 0)
+        return;
+    if (sync == shard->server->repl.primary->sync) { /* I3 */
+        snapshot_fail(&sync->pipe.snapshot, ERR_CANCELED);
+        return;
+    }
+    sync->io = (struct background_io){.work = close_sync_file, .done = on_sync_file_closed};
+    background_io_submit(shard, &sync->io);
+}
+
+static void leave_sync(struct shard *shard, struct repl_session *session) {
+    struct repl_sync *sync = session->sync;
+    session->sync = NULL;
+    buf_deinit(&session->read_data);
+    sync->session_count--;
+    close_if_unused(shard, sync);
+}
+
+void repl_sync__free_session(struct shard *shard, struct repl_session *session) {
+    if (session->is_reading || session->has_lent)
+        return;
+    if (session->sync != NULL)
+        leave_sync(shard, session);
+    repl_primary_free_session(session);
+}
+
+/* ---- sending ---- */
+
+static void end_transfer(struct shard *shard, struct repl_session *session) {
+    leave_sync(shard, session);
+    shard->server->repl.primary->getack_end = -1;
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Synchronization with replica %s:%d succeeded",
+               session->replica.peer.host, session->replica.peer.port);
+}
+
+static void end_block_transfer(struct shard *shard, struct repl_session *session) {
+    const struct repl_sync *sync = session->sync;
+    uint64_t bytes = sync->pipe.snapshot.frame.end - sync->blocks.offset;
+    shard->server->repl.history->counters.output_bytes += bytes;
+    repl_replica_end_block_transfer(&session->replica, sync->blocks.offset, bytes, buf_bytes(&sync->rest),
+                                    &session->out);
+    end_transfer(shard, session);
+}
+
+void repl_sync__note_returned(struct shard *shard, struct repl_session *session) {
+    session->has_lent = false;
+    if (session->is_dropped)
+        repl_sync__free_session(shard, session);
+    else if (session->sync != NULL && repl_feed__find_fault(session) == NULL)
+        end_block_transfer(shard, session);
+    repl_wake(shard);
+}
+
+static void on_sync_file_read(struct shard *shard, struct background_io *io) {
+    struct repl_session *session = CONTAINER_OF(io, struct repl_session, read);
+    session->is_reading = false;
+    if (session->is_dropped) {
+        repl_sync__free_session(shard, session);
+        return;
+    }
+    if (session->read_result != ERR_OK || session->read_data.len == 0) {
+        repl_primary_drop(shard, session, "its snapshot could not be read from disk");
+        return;
+    }
+    must(session->out.ptr == NULL);
+    session->out = session->read_data;
+    buf_init(&session->read_data);
+    session->file_offset += session->out.len;
+    session->replica.alive_ms = repl_now_ms(shard);
+    if (session->file_offset == session->sync->pipe.snapshot.frame.bytes) {
+        repl_replica_end_transfer(&session->replica);
+        end_transfer(shard, session);
+    }
+    repl_wake(shard);
+}
+
+void repl_sync__read(struct shard *shard, struct repl_session *session) {
+    if (session->sync->is_streaming || session->sync->uses_feeds)
+        return;
+    session->is_reading = true;
+    buf_reserve(&session->read_data, READ_BYTES);
+    session->read = (struct background_io){.work = read_sync_file, .done = on_sync_file_read};
+    background_io_submit(shard, &session->read);
+}
+
+/* ---- writing ---- */
+
+/* A module type that has failed the snapshot; else its name is NULL. No newer version is sure to have it. */
+static struct data_type lacked_type(const struct repl_sync *sync) {
+    if (sync->pipe.snapshot.has_refused_indexes)
+        return (struct data_type){.name = SEARCH_RDB_MODULE_NAME,
+                                  .module = &data_type_modules()[MODULE_SEARCH]};
+    unsigned types = atomic_load(&sync->pipe.snapshot.refused_types_found);
+    return types != 0 ? *data_type_get((enum value_type)__builtin_ctz(types)) : (struct data_type){0};
+}
+
+static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_session *session) {
+    struct repl_replica *replica = &session->replica;
+    char text[REPL_ERROR_SIZE];
+    const char *reason = text;
+    struct data_type lacked = lacked_type(sync);
+    if (lacked.name != NULL && sync->level < REPL_LEVEL_REDIS_8_0)
+        snprintf(text, sizeof text,
+                 "only Redis 8 can have the type '%s'; if this replica is that, with the module '%s', set "
+                 "repl-unidentified-version and repl-redis-modules",
+                 lacked.name, lacked.module->name);
+    else if (lacked.name != NULL)
+        snprintf(text, sizeof text,
+                 "this replica may lack the type '%s'; if it has the module '%s', add that to "
+                 "repl-redis-modules",
+                 lacked.name, lacked.module->name);
+    else if (sync->result == ERR_UNSUPPORTED)
+        reason = repl_peer_limitation(sync->level);
+    else if (sync->result == ERR_CANCELED)
+        reason = "the snapshot was canceled";
+    else if (sync->is_streaming)
+        reason = "keys change faster than the snapshot is read, and memory for them has run out "
+                 "(snapshot-buffer-limit); the next attempt uses a file";
+    else
+        snprintf(text, sizeof text, "the snapshot could not be written to the primary's directory: %s",
+                 err_explain(sync->result));
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Full sync of replica %s:%d refused: %s",
+               replica->peer.host, replica->peer.port, reason);
+    if (sync->is_streaming) {
+        repl_primary_drop(shard, session, NULL);
+        return;
+    }
+    repl_replica_refuse(replica, reason, &session->out);
+    leave_sync(shard, session);
+    shard->server->repl.primary->sync_after_ms[sync->level] = repl_now_ms(shard) + SYNC_RETRY_MS;
+}
+
+/* A stock replica that rejects the file's version asks again at once, so without a delay snapshots would never stop. */
+void repl_sync__note_closed(struct shard *shard, const struct repl_session *session) {
+    const struct repl_replica *replica = &session->replica;
+    bool may_reject =
+        replica->peer.level == REPL_LEVEL_REDIS_7_4 || replica->peer.level == REPL_LEVEL_REDIS_8;
+    if (!may_reject || replica->is_tool || replica->state < REPL_STATE_SENDING || replica->ack.applied >= 0)
+        return;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "It had acknowledged nothing. If it cannot load RDB version %u, set repl-redis8-version or "
+               "repl-unidentified-version.",
+               repl_peer_rdb_version(replica->peer.level));
+    repl_version_note_rejected(&shard->server->repl.history->versions);
+    shard->server->repl.primary->sync_after_ms[replica->peer.level] = repl_now_ms(shard) + SYNC_RETRY_MS;
+}
+
+/* A backup must work when the disk is full. */
+static bool can_stream_instead(const struct repl_sync *sync) {
+    return sync->is_for_tools && sync->may_stream && !sync->is_streaming && sync->result != ERR_OK &&
+           sync->result != ERR_UNSUPPORTED && sync->result != ERR_CANCELED;
+}
+
+static void on_finished(struct shard *shard, struct background_io *io) {
+    struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
+    struct server *server = shard->server;
+    struct repl_history *history = server->repl.history;
+    struct repl_primary *primary = server->repl.primary;
+    must(sync->round == NULL); /* every shard returns its segment before it starts to save */
+    REPL_EACH_SESSION(session, primary) {
+        if (session->sync != sync)
+            continue;
+        if (sync->result == ERR_OK)
+            repl_version_note_fits(&history->versions, sync->level);
+        if (sync->result == ERR_UNSUPPORTED && session->replica.is_level_assumed &&
+            session->replica.may_raise_level && lacked_type(sync).name == NULL) {
+            repl_primary__raise_level(shard, session, session->replica.offset);
+        } else if (can_stream_instead(sync)) {
+            repl_replica_fail_file(&session->replica);
+            leave_sync(shard, session);
+        } else if (sync->result != ERR_OK) {
+            refuse(shard, sync, session);
+        } else if (sync->uses_feeds && sync->is_streaming) {
+            end_block_transfer(shard, session);
+        } else if (sync->uses_feeds) {
+            repl_replica_begin_block_transfer(&session->replica, history->id, repl_now_ms(shard),
+                                              &session->out);
+            repl_prelude__lend_file(shard, session, &sync->blocks);
+        } else if (sync->is_streaming) {
+            repl_replica_end_eof_transfer(&session->replica, sync->mark, &session->out);
+            end_transfer(shard, session);
+        } else {
+            repl_replica_begin_transfer(&session->replica, history->id, sync->pipe.snapshot.frame.bytes,
+                                        repl_now_ms(shard), &session->out);
+        }
+    }
+    primary->prefers_file[sync->level] = sync->result == ERR_UNSUPPORTED || sync->result == ERR_LIMIT;
+    primary->sync = NULL;
+    history->offset_hold = REPL_OFFSET_FREE; /* the file may have failed before the snapshot began */
+    server->save->sync_snapshot = NULL;
+    close_if_unused(shard, sync);
+    rdb_save_start_pending(shard);
+    repl_wake(shard);
+}
+
+/* True if every session has room for more. One that has room is not late, so it must not time out. */
+static bool has_room(struct shard *shard, const struct repl_sync *sync) {
+    bool is_any_full = false;
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
+        if (session->sync == sync && session->out.len >= STREAM_BYTES)
+            is_any_full = true;
+        else if (session->sync == sync)
+            session->replica.alive_ms = repl_now_ms(shard);
+    }
+    return !is_any_full;
+}
+
+static void read_pipe(struct shard *shard, struct repl_sync *sync) {
+    struct buf piece = {0};
+    while ((has_room(shard, sync) || sync->pipe.snapshot.left == 0 ||
+            atomic_load(&sync->pipe.snapshot.fault) != ERR_OK) &&
+           snapshot_pipe_read(shard, &sync->pipe, &piece)) {
+        REPL_EACH_SESSION(session, shard->server->repl.primary) {
+            if (session->sync == sync)
+                buf_put_bytes(&session->out, buf_bytes(&piece));
+        }
+        piece.len = 0;
+    }
+    buf_deinit(&piece);
+}
+
+static void put_rest(struct repl_sync *sync) {
+    snapshot_frame_put_header(&sync->pipe.snapshot.frame, &sync->rest);
+    snapshot_frame_put_trailer(&sync->pipe.snapshot.frame, &sync->rest);
+}
+
+void repl_sync_stream(struct shard *shard) {
+    struct repl_sync *sync = shard->server->repl.primary->sync;
+    if (LIKELY(sync == NULL) || !sync->is_streaming || !sync->has_offset)
+        return;
+    if (!sync->uses_feeds)
+        read_pipe(shard, sync);
+    else if (sync->pipe.snapshot.left == 0 && atomic_load(&sync->pipe.snapshot.fault) == ERR_OK)
+        put_rest(sync);
+    sync->result = (enum err)atomic_load(&sync->pipe.snapshot.fault);
+    if (sync->pipe.snapshot.left == 0)
+        on_finished(shard, &sync->io);
+}
+
+/* A replica gets the newest version of its level, so that an older server which was mistaken for it rejects the file
+ * instead of skipping commands later. A tool gets the oldest version that can hold the data. */
+static void on_snapshot_end(struct shard *shard, struct snapshot *snapshot) {
+    struct repl_sync *sync = CONTAINER_OF(snapshot, struct repl_sync, pipe.snapshot);
+    if (sync->is_streaming) {
+        repl_wake(shard);
+        return;
+    }
+    sync->result = (enum err)atomic_load(&snapshot->fault);
+    if (!sync->is_for_tools)
+        snapshot->frame.version = repl_peer_rdb_version(sync->level);
+    sync->io = (struct background_io){.work = finish_file, .done = on_finished};
+    background_io_submit(shard, &sync->io);
+}
+
+static void on_merged(struct shard *shard) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    primary->sync->round = NULL;
+    primary->sync->has_offset = true;
+    history->offset_hold = REPL_OFFSET_FREE;
+    REPL_EACH_SESSION(session, primary) {
+        if (session->sync != primary->sync)
+            continue;
+        repl_replica_begin_snapshot(&session->replica, &history->backlog); /* I1 */
+        if (session->sync->is_streaming && session->sync->uses_feeds)
+            repl_replica_begin_block_transfer(&session->replica, history->id, repl_now_ms(shard),
+                                              &session->out);
+        else if (session->sync->is_streaming)
+            repl_replica_begin_eof_transfer(&session->replica, history->id, session->sync->mark,
+                                            repl_now_ms(shard), &session->out);
+    }
+}
+
+static void on_snapshot_start(struct shard *shard, struct snapshot *snapshot) {
+    repl_round_seal(shard, CONTAINER_OF(snapshot, struct repl_sync, pipe.snapshot)->round);
+}
+
+static void begin_round(struct shard *shard, struct repl_sync *sync) {
+    sync->round = repl_round_new(shard, on_merged);
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
+        if (session->sync == sync && sync->uses_feeds)
+            repl_prelude__expect_blocks(session->feeds, sync->is_streaming);
+        if (session->sync == sync)
+            repl_round__add_feeds(shard, sync->round, session);
+    }
+}
+
+static void begin_snapshot(struct shard *shard, struct repl_sync *sync) {
+    if (sync->uses_feeds)
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
+    snapshot_begin(shard, &sync->pipe.snapshot);
+    sync->blocks.offset = sync->pipe.snapshot.frame.end;
+}
+
+static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
+    struct snapshot *snapshot = &sync->pipe.snapshot;
+    sync->is_streaming = true;
+    begin_round(shard, sync);
+    if (sync->uses_feeds) {
+        snapshot->send_block = repl_prelude__add_block;
+        snapshot->on_part_end = repl_prelude__end_blocks;
+        begin_snapshot(shard, sync);
+        snapshot->frame.version = repl_peer_rdb_version(sync->level);
+    } else {
+        server_make_id(sync->mark);
+        snapshot_pipe_begin(shard, &sync->pipe, repl_peer_rdb_version(sync->level));
+    }
+}
+
+static void on_opened(struct shard *shard, struct background_io *io) {
+    struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
+    if (sync->result == ERR_OK) {
+        begin_round(shard, sync);
+        begin_snapshot(shard, sync);
+    } else if (sync->may_stream) {
+        begin_streaming(shard, sync);
+    } else {
+        on_finished(shard, io);
+    }
+}
+
+/* ---- starting ---- */
+
+static bool accepts_blocks(const struct repl_session *session) {
+    return repl_feed__is_waiting(session) && repl_feed__use(session) >= REPL_STREAMS_STORE_BLOCKS;
+}
+
+static bool can_join(const struct repl_session *session, const struct repl_session *first) {
+    const struct repl_replica *a = &session->replica, *b = &first->replica;
+    return a->state == REPL_STATE_WAITING && a->peer.level == b->peer.level &&
+           a->peer.has_eof == b->peer.has_eof && a->is_tool == b->is_tool &&
+           accepts_blocks(session) == accepts_blocks(first);
+}
+
+static bool should_stream(const struct server *server, const struct repl_replica *replica) {
+    bool prefers_file = replica->is_tool || server->repl.primary->prefers_file[replica->peer.level];
+    return config_replication(server->config)->repl_diskless_sync && replica->peer.has_eof &&
+           (!prefers_file || replica->has_file_failed);
+}
+
+static bool is_due(struct shard *shard, const struct repl_session *leader) {
+    const struct repl_replica *first = &leader->replica;
+    const struct server *server = shard->server;
+    int count = 0, enough = config_replication(server->config)->repl_diskless_sync_max_replicas;
+    if (first->state != REPL_STATE_WAITING ||
+        repl_now_ms(shard) < server->repl.primary->sync_after_ms[first->peer.level])
+        return false;
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        count += can_join(session, leader);
+    }
+    return !should_stream(server, first) || (enough != 0 && count >= enough) ||
+           (repl_now_ms(shard) - first->attached_ms) / MS_PER_S >=
+               config_replication(server->config)->repl_diskless_sync_delay;
+}
+
+/* A file without keys, as for redis-cli --functions-rdb and --replica, needs no snapshot. */
+static void send_filtered(struct shard *shard, struct repl_session *session) {
+    struct server *server = shard->server;
+    struct rdb_file_info info = {.redis_version = config_basalt(server->config)->redis_version,
+                                 .created_s = shard->engine.now_ms / MS_PER_S};
+    struct snapshot_frame frame;
+    struct rdb_writer w;
+    struct buf file = {0};
+    snapshot_frame_init(&frame, &info, true);
+    rdb_writer_init(&w, &frame.late_info, false);
+    if (session->replica.peer.filter == REPL_FILTER_FUNCTIONS)
+        function_store_save(server->functions, &w);
+    snapshot_frame_put_header(&frame, &file);
+    snapshot_frame_put_trailer(&frame, &file);
+    repl_replica_begin_snapshot(&session->replica, &server->repl.history->backlog);
+    repl_replica_begin_transfer(&session->replica, server->repl.history->id, file.len, repl_now_ms(shard),
+                                &session->out);
+    buf_put_bytes(&session->out, buf_bytes(&file));
+    repl_replica_end_transfer(&session->replica);
+    snapshot_frame_deinit(&frame);
+    buf_deinit(&file);
+    repl_wake(shard);
+}
+
+/* Two replicas that decode a streamed snapshot could each wait for a shard that the other holds up. */
+static void add_sessions(struct server *server, struct repl_sync *sync, const struct repl_session *leader) {
+    bool has_decoder = false;
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        bool is_decoder = sync->may_stream && repl_feed__use(session) == REPL_STREAMS_DECODE_BLOCKS;
+        if (!can_join(session, leader) || (is_decoder && has_decoder))
+            continue;
+        has_decoder |= is_decoder;
+        sync->pipe.snapshot.is_uncompressed &= session->replica.peer.is_uncompressed;
+        session->sync = sync;
+        sync->session_count++;
+    }
+}
+
+static void begin_sync(struct shard *shard, const struct repl_session *leader) {
+    const struct repl_replica *first = &leader->replica;
+    struct server *server = shard->server;
+    struct repl_sync *sync = mem_zalloc(sizeof *sync);
+    enum repl_level level = sync->level = first->peer.level;
+    sync->is_for_tools = first->is_tool;
+    sync->uses_feeds = accepts_blocks(leader);
+    sync->db_count = config_process(server->config)->databases;
+    sync->may_stream = config_replication(server->config)->repl_diskless_sync && first->peer.has_eof;
+    sync->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
+    sync->pipe.snapshot.server = server;
+    sync->pipe.snapshot.fd = -1;
+    sync->pipe.snapshot.stream_db = server->repl.history->backlog.db;
+    /* A replica keeps the file. When that is loaded, an ID ahead of the keys keeps the expired ones. */
+    sync->pipe.snapshot.repl_id = sync->is_for_tools ? NULL : server->repl.history->id;
+    sync->pipe.snapshot.target = level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA;
+    sync->pipe.snapshot.version_max =
+        level == REPL_LEVEL_VALKEY_9 ? RDB_VERSION_COMMON : repl_peer_rdb_version(level);
+    sync->pipe.snapshot.refused_types = repl_types_lacked_modules(server->config, level);
+    sync->pipe.snapshot.indexes = level == REPL_LEVEL_BASALT ? SNAPSHOT_INDEXES_ANYWHERE
+                                  : level >= repl_types_level_of_search(server->config)
+                                      ? SNAPSHOT_INDEXES_IN_HEADER
+                                      : SNAPSHOT_INDEXES_REFUSED;
+    sync->pipe.snapshot.is_uncompressed = should_stream(server, first);
+    sync->pipe.snapshot.has_checksum = config_snapshots(server->config)->rdbchecksum;
+    sync->pipe.snapshot.on_snapshot_point = on_snapshot_start;
+    sync->pipe.snapshot.on_end = on_snapshot_end;
+    add_sessions(server, sync, leader);
+    server->repl.primary->sync = sync;
+    server->repl.primary->sync_count++;
+    server->save->sync_snapshot = &sync->pipe.snapshot;
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Starting a snapshot for the full sync of %u replica(s)",
+               sync->session_count);
+    if (should_stream(server, first)) {
+        begin_streaming(shard, sync);
+        return;
+    }
+    sync->io = (struct background_io){.work = open_sync_file, .done = on_opened};
+    background_io_submit(shard, &sync->io);
+}
+
+bool repl_sync__can_start(const struct server *server) {
+    const struct repl_history *history = server->repl.history;
+    const struct repl_primary *primary = server->repl.primary;
+    return history->merged_round >= history->first_round /* I2 */ && primary->drain_round == 0 &&
+           rdb_save_is_idle(server) && server->rewrite->run == NULL && !gate_is_loading(server);
+}
+
+void repl_sync__start(struct shard *shard, bool is_applying) {
+    struct server *server = shard->server;
+    struct repl_history *history = server->repl.history;
+    struct repl_primary *primary = server->repl.primary;
+    if (history->offset_hold == REPL_OFFSET_DRAINING)
+        history->offset_hold = REPL_OFFSET_FREE;
+    if (history->merged_round < history->first_round) /* I2 */
+        return;
+    REPL_EACH_SESSION(session, primary) {
+        if (session->replica.state == REPL_STATE_WAITING && session->replica.peer.filter != REPL_FILTER_NONE)
+            send_filtered(shard, session);
+    }
+    if (!repl_sync__can_start(server))
+        return;
+    REPL_EACH_SESSION(session, primary) {
+        if (is_due(shard, session)) {
+            history->offset_hold = is_applying ? REPL_OFFSET_DRAINING : REPL_OFFSET_HELD;
+            if (!is_applying)
+                begin_sync(shard, session);
+            return;
+        }
+    }
+}

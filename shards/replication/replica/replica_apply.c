@@ -1,0 +1,210 @@
+/* replica_apply.c: runs the primary's commands as the pipeline of one client on shard 0.
+ *
+ * The router spreads them over the shards, and gives them the order and atomicity of any pipeline. The client has its
+ * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
+#include "shards/replication/replica/replica_apply.h"
+
+#include "cluster/replication/repl_names.h"
+#include "core/command/command_id.h"
+#include "core/config/sections/replication.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
+#include "shards/memory/eviction.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/replica/replica_policy.h"
+#include "shards/replication/replica/replica_rounds.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/replica/replica_streams.h"
+#include "shards/request/reply.h"
+#include "shards/suspend/writer_hold.h"
+#include "shards/txn/multi.h"
+
+#include <stdio.h>
+
+enum { REPLIES_KEEP_BYTES = 64 << 10 };
+
+static bool may_skip_failure(void *ctx, const char *failure) {
+    struct shard *shard = ctx;
+    bool may_skip = replica_policy__may_skip(shard, failure);
+    shard->server->repl.history->counters.apply_errors += may_skip;
+    return may_skip;
+}
+
+void replica_apply__begin(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    struct conn *conn =
+        shard_new_primary_conn(shard, &replica->conn_host, atomic_fetch_add(&server->next_conn_id, 1) + 1);
+    conn->db = server->repl.history->backlog.db;
+    snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica->host, replica->port);
+    replica->conn = shard->primary_conn = conn;
+    replica->is_halted = false;
+    replica->stream.may_skip = may_skip_failure;
+    replica->stream.ctx = shard;
+    replica->stream.engine = &shard->engine;
+}
+
+void replica_apply__end(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    shard->host.on_reset(replica->conn); /* discards an incomplete transaction */
+    conn_free(replica->conn);
+    replica->conn = NULL;
+}
+
+bool replica_apply_is_idle(const struct replica *replica) {
+    const struct conn *conn = replica->conn;
+    return conn == NULL || (conn->in_flight == 0 && conn_is_drained(conn) && replica->rounds == NULL);
+}
+
+bool replica_apply_has_replies(const struct shard *shard) {
+    const struct conn *conn = shard->index == 0 ? shard->server->repl.replica->conn : NULL;
+    const struct conn *streamed = shard->as_replica->task != NULL ? shard->as_replica->router.conn : NULL;
+    return (conn != NULL && link_is_linked(&conn->output_link)) ||
+           (streamed != NULL && link_is_linked(&streamed->output_link));
+}
+
+/* A partial resync brings the tail's writes again, among others. The primary may die before it has brought them all. */
+static void shorten_tail(struct replica *replica, struct repl_backlog *backlog) {
+    struct buf applied = {0};
+    (void)repl_backlog_read(backlog, replica->tail_offset, SIZE_MAX, &applied);
+    repl_stream_subtract(&replica->tail, &replica->tail_start, buf_bytes(&applied));
+    replica->tail_offset = backlog->end;
+    buf_deinit(&applied);
+}
+
+void replica_apply__collect(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    struct repl_backlog *backlog = &shard->server->repl.history->backlog;
+    struct conn *conn = replica->conn;
+    replica_rounds__collect(shard);
+    while (conn->waiting.count != 0) {
+        struct buf block = out_queue_pop(&conn->waiting);
+        repl_stream_confirm(&replica->stream, buf_bytes(&block), backlog);
+        buf_deinit(&block);
+    }
+    repl_stream_confirm(&replica->stream, buf_bytes(&conn->out), backlog);
+    buf_clear(&conn->out, REPLIES_KEEP_BYTES);
+    link_remove(&conn->output_link);
+    backlog->db = conn->db; /* read only while idle */
+    replica->conn_host.now_ms = shard->host.now_ms;
+    if (UNLIKELY(replica->tail.len != 0) && replica->tail_offset != backlog->end)
+        shorten_tail(replica, backlog);
+}
+
+bool replica_apply__can_route(struct shard *shard) {
+    const struct server *server = shard->server;
+    const struct replica *replica = server->repl.replica;
+    if (replica->conn == NULL || replica->stream.is_starved || replica->stream.is_corrupt ||
+        replica->is_halted || replica->has_lost_round || replica_rounds__are_started(replica->rounds) ||
+        !reply_has_capacity(replica->conn) || turn_awaits_owner(shard, replica->conn))
+        return false;
+    return replica->state == REPLICA_LINK_TAIL ||
+           (replica->state == REPLICA_LINK_UP && !replica->is_obsolete &&
+            !writer_hold_has(shard, WRITER_HOLD_PRIMARY) &&
+            server->repl.history->offset_hold == REPL_OFFSET_FREE && rdb_save_can_stop(server) &&
+            gate_check(shard, GATE_FOR_PRIMARY, CMD_WRITE, NULL) == GATE_RUN);
+}
+
+/* Checked before routing: the commands after a failed SELECT would change another database. */
+static bool selects_missing_db(const struct shard *shard, const struct conn_request *request) {
+    int64_t db;
+    return request->command->id == COMMAND_SELECT &&
+           (!num_parse_int(request->argv[1], &db) || db < 0 || db >= shard->engine.db_count);
+}
+
+static void answer(struct conn *conn, struct bytes reply) {
+    (void)reply_order_fill(&conn->order, reply_order_open(&conn->order, false), buf_span_plain(reply), 0,
+                           &conn->out);
+}
+
+/* The rounds must follow the commands before them, and a reference without parts says that the streams have all
+ * later writes.
+ * Returns false if the command must wait. */
+static bool take_reference(struct shard *shard, const struct conn_request *request) {
+    struct replica *replica = shard->server->repl.replica;
+    struct conn *conn = replica->conn;
+    struct repl_reference reference;
+    if (!reply_order_is_idle(&conn->order)) {
+        conn->wait_position = conn->order.next;
+        return false;
+    }
+    replica_apply__collect(shard);
+    if (replica->stream.error[0] != '\0')
+        return false;
+    replica->stream.is_corrupt = replica->streams == NULL || shard_conn_of(conn)->is_queueing ||
+                                 shard->server->repl.history->backlog.end < replica->merged_end ||
+                                 !repl_reference_parse(request->argc, request->argv,
+                                                       replica_streams_count(replica->streams), &reference) ||
+                                 (reference.count == 0 && reference.extent.bytes != 0);
+    if (replica->stream.is_corrupt ||
+        (reference.count != 0 ? !replica_rounds__add(shard, &reference) : replica->rounds != NULL))
+        return false;
+    if (reference.count == 0) {
+        replica->has_stream_start = shard->server->save->awaits_tail = true;
+        buf_deinit(&replica->tail);
+    }
+    (void)repl_stream_drop(&replica->stream, request);
+    return true;
+}
+
+/* Returns false if the command must wait. */
+static bool route_one(struct shard *shard, struct conn_request *request) {
+    struct replica *replica = shard->server->repl.replica;
+    struct conn *conn = replica->conn;
+    enum repl_command_kind kind = REPL_COMMAND_PLAIN;
+    if (UNLIKELY(shard->engine.names != NULL || request->command == NULL))
+        repl_names_resolve(&shard->engine,
+                           !replica->handshake.is_basalt && replica->state != REPLICA_LINK_TAIL, request);
+    if (UNLIKELY(!request->is_simple) && repl_reference_matches(request->argc, request->argv))
+        return take_reference(shard, request);
+    if (UNLIKELY(replica->rounds != NULL))
+        return false;
+    if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
+        kind = REPL_COMMAND_GETACK;
+        answer(conn, BYTES_LIT("+OK\r\n"));
+    } else if (request->command != NULL && request->command->id == COMMAND_CLUSTER_SETSLOT) {
+        answer(conn, BYTES_LIT("+OK\r\n")); /* from Valkey; as in Redis, a replica tracks no open slots */
+    } else if (!replica_policy__is_supported(request->command, request->argc)) {
+        replica->is_halted =
+            config_replication(shard->engine.config)->propagation_error_behavior != PROPAGATION_ERROR_IGNORE;
+        multi_mark_aborted(conn);
+        answer(conn, BYTES_LIT("-ERR unknown command, or not supported in a replication stream\r\n"));
+    } else if (selects_missing_db(shard, request)) {
+        replica->is_halted = true;
+        answer(conn, BYTES_LIT("-ERR DB index is out of range\r\n"));
+    } else if (!shard->server->hooks->route_replicated(conn, request)) {
+        return false;
+    } else if (request->command->id == COMMAND_EXEC) {
+        kind = REPL_COMMAND_EXEC;
+    }
+    if (shard_conn_of(conn)->is_queueing)
+        kind = REPL_COMMAND_QUEUED;
+    repl_stream_note_routed(&replica->stream, request, replica->is_halted ? REPL_COMMAND_FATAL : kind);
+    return true;
+}
+
+static void route_input(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    struct conn_window *window = &replica->conn_host.window;
+    if (!replica_apply__can_route(shard))
+        return;
+    turn_begin_stream(shard, replica->conn);
+    do {
+        if (replica_policy__can_evict(shard->engine.config))
+            eviction_enforce(shard);
+        repl_stream_parse(&replica->stream, window);
+        shard->host.on_prefetch(replica->conn, window);
+        replica->conn->activity.last_ms = shard->host.now_ms;
+        for (int i = 0; i < window->count; i++)
+            if (replica->is_halted || !route_one(shard, &window->requests[i]) ||
+                (turn_is_timed(replica->conn, &window->requests[i]) &&
+                 !turn_may_continue(shard, replica->conn)))
+                return;
+    } while (replica_apply__can_route(shard) && turn_may_continue(shard, replica->conn));
+}
+
+void replica_apply_run(struct shard *shard) {
+    route_input(shard);
+    replica_rounds__start(shard);
+}

@@ -1,0 +1,656 @@
+/* replica_link.c: the connection to the primary: connecting, the handshake, acknowledgements and timeouts.
+ *
+ *   I1  socket callbacks only buffer, because they also run inside a busy script.
+ *   I2  a link is DOWN only when all its work has finished, so the next PSYNC names exactly the data that is here.
+ *   I3  after a failed command the data matches no offset, since later commands may have run. The history is
+ *       dropped.
+ *   I4  failures that can repeat delay the next link, so that the primary does not take snapshots in a loop. */
+#include "shards/replication/replica/replica_link.h"
+
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/tls.h"
+#include "shards/durability/aof_epoch.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/gate/gate.h"
+#include "shards/health/health.h"
+#include "shards/memory/eviction.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/replica/replica_apply.h"
+#include "shards/replication/replica/replica_load.h"
+#include "shards/replication/replica/replica_route.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/replica/replica_streams.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum {
+    RETRY_MS = 1000,
+    BACKOFF_MS_MAX = 60 * MS_PER_S,
+    BACKOFF_SYNCS = 10, /* the delay may also grow to this multiple of a full sync's duration */
+    ACK_MS = 1000,
+    READ_AHEAD_BYTES = 4 << 20,
+    /* While a shard of the primary is busy, the others write up to 64 MiB that no round refers to yet. */
+    STREAMS_READ_AHEAD_BYTES = 128 << 20,
+    STREAMS_CONNECT_MS = 3 * MS_PER_S,
+    TRANSFER_READ_AHEAD_BYTES = 1 << 20, /* the old data still takes its memory */
+    TRANSFER_RECEIVE_BYTES =
+        512 << 10, /* or a fast primary fills all receive buffers before a pause applies */
+    BUFFER_DATA_DIVISOR = 16,
+    BUFFER_TRIAL_MS =
+        10 * MS_PER_S, /* a link that lasts this long was not dropped for lagging during its load */
+};
+
+/* True from the last byte of the RDB file until it is loaded. */
+static bool is_buffering(const struct replica *replica) {
+    return replica->state == REPLICA_LINK_SYNC && replica->handshake.state == REPL_HANDSHAKE_DONE;
+}
+
+size_t replica_link_buffered_bytes(const struct replica *replica) {
+    size_t bytes = is_buffering(replica) ? repl_stream_unread(&replica->stream).len : 0;
+    bool has_streams = replica->state == REPLICA_LINK_SYNC && replica->streams != NULL;
+    return bytes + (has_streams ? replica_streams_buffered_bytes(replica->streams) : 0);
+}
+
+/* The primary holds the rest of the stream. The default is small, unless that has cost the last link. */
+static uint64_t buffer_limit(const struct server *server) {
+    const struct replica *replica = server->repl.replica;
+    if (config_replication(server->config)->replica_full_sync_buffer_limit != 0)
+        return config_replication(server->config)->replica_full_sync_buffer_limit;
+    uint64_t hard =
+        config_clients(server->config)->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
+    uint64_t large = hard != 0 ? hard : UINT64_MAX, file_bytes = (uint64_t)replica->handshake.read_bytes;
+    uint64_t small = MAX_OF(file_bytes, replica->old_data_bytes) / BUFFER_DATA_DIVISOR;
+    small = MAX_OF(small, TRANSFER_READ_AHEAD_BYTES);
+    return replica->needs_large_buffer || large < small ? large : small;
+}
+
+static bool is_input_full(const struct server *server) {
+    const struct replica *replica = server->repl.replica;
+    size_t bytes = repl_stream_unread(&replica->stream).len;
+    if (replica->state != REPLICA_LINK_SYNC)
+        return bytes >= READ_AHEAD_BYTES;
+    return bytes >= (is_buffering(replica) ? buffer_limit(server) : TRANSFER_READ_AHEAD_BYTES);
+}
+
+static void note_buffered(struct replica *replica) {
+    size_t bytes = replica_link_buffered_bytes(replica);
+    replica->buffered_peak_bytes = MAX_OF(replica->buffered_peak_bytes, bytes);
+}
+
+static void on_data(void *ctx, struct bytes data) {
+    struct shard *shard = ctx;
+    struct replica *replica = shard->server->repl.replica;
+    repl_stream_feed(&replica->stream, data); /* I1 */
+    replica->last_input_ms = repl_now_ms(shard);
+    shard->server->repl.history->counters.input_bytes += data.len;
+    note_buffered(replica);
+    if (is_input_full(shard->server)) {
+        outbound_set_paused(replica->socket, true);
+        replica->has_filled_buffer |= is_buffering(replica);
+    }
+    if (replica->state != REPLICA_LINK_UP)
+        outbound_limit_receive(replica->socket, TRANSFER_RECEIVE_BYTES);
+}
+
+static void on_end(void *ctx) {
+    const struct shard *shard = ctx;
+    shard->server->repl.replica->is_input_ended = true;
+}
+
+void replica_link_init(struct shard *shard, const struct replica_events *events) {
+    static const struct outbound_ops ops = {.on_data = on_data, .on_end = on_end};
+    struct replica_shard *local = shard->as_replica = mem_zalloc_aligned(sizeof *local, CACHE_LINE_BYTES);
+    local->events = events;
+    link_init_head(&local->streams);
+    resp_parser_init(&local->router.parser);
+    if (shard->index != 0)
+        return;
+    struct replica *replica = mem_zalloc_aligned(sizeof *replica, CACHE_LINE_BYTES);
+    replica->sockets.ops = &ops;
+    link_init_head(&replica->sockets.all);
+    resolver_init(&replica->resolver, shard);
+    repl_stream_init(&replica->stream);
+    shard->server->repl.replica = replica;
+}
+
+void replica_link_deinit(struct shard *shard) {
+    replica_route__deinit(&shard->as_replica->router);
+    mem_free(shard->as_replica);
+    if (shard->index != 0)
+        return;
+    struct replica *replica = shard->server->repl.replica;
+    resolver_deinit(&replica->resolver);
+    repl_stream_deinit(&replica->stream);
+    buf_deinit(&replica->tail);
+    mem_free(replica);
+}
+
+bool replica_link_has_failed(const struct replica *replica) {
+    return replica->is_stopped || replica->stream.error[0] != '\0' ||
+           (replica->state == REPLICA_LINK_DOWN && replica->failures != 0);
+}
+
+void replica_link__report(struct shard *shard, const char *reason) {
+    struct replica *replica = shard->server->repl.replica;
+    char text[sizeof replica->error] = "";
+    for (size_t i = 0; reason[i] != '\0' && i + 1 < sizeof text; i++)
+        text[i] = isprint((unsigned char)reason[i]) ? reason[i] : '?';
+    if (strcmp(text, replica->error) != 0)
+        logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, text, "The link to primary %s:%d is down",
+                          replica->host, replica->port);
+    memcpy(replica->error, text, sizeof text);
+    shard->as_replica->events->on_link_error(shard, text);
+}
+
+/* Takes `data`. */
+static void send_data(struct replica *replica, struct buf *data) {
+    if (replica->socket != NULL)
+        outbound_write(replica->socket, buf_bytes(data));
+    buf_deinit(data);
+}
+
+/* ---- opening and closing ---- */
+
+static struct repl_handshake_options credentials(const struct config *config) {
+    return (struct repl_handshake_options){.user = config_replication(config)->masteruser,
+                                           .password = bytes_of(config_replication(config)->masterauth.ptr,
+                                                                config_replication(config)->masterauth.len)};
+}
+
+static enum repl_streams_use choose_streams(const struct server *server) {
+    if (!config_replication(server->config)->repl_shard_streams)
+        return REPL_STREAMS_UNUSED;
+    if (server->sim != NULL) /* simulated file operations cannot reach the received file, a real one */
+        return REPL_STREAMS_RECORDS;
+    return config_replication(server->config)->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED
+               ? REPL_STREAMS_STORE_BLOCKS
+               : REPL_STREAMS_DECODE_BLOCKS;
+}
+
+static bool is_attempt_due(const struct shard *shard) {
+    const struct replica *replica = shard->server->repl.replica;
+    return replica->state == REPLICA_LINK_DOWN && rdb_save_can_stop(shard->server) &&
+           replica->host[0] != '\0' && !replica->is_stopped && repl_now_ms(shard) >= replica->connect_at_ms &&
+           !gate_is_loading(shard->server);
+}
+
+bool replica_link_connect(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    const struct config *config = server->config;
+    char ip[INET6_ADDRSTRLEN] = "";
+    if (!is_attempt_due(shard))
+        return false;
+    replica->sockets.io = shard->io;
+    replica->sockets.tls = config_tls(config)->tls_replication ? server->tls : NULL;
+    replica->sockets.sim = server->sim;
+    replica->sockets.source_ip = config_network(config)->bind_source_addr;
+    replica->socket = outbound_open(&replica->sockets, replica->host, replica->port, shard);
+    if (replica->socket == NULL) {
+        resolver_find_cached(&replica->resolver, replica->host, ip);
+        if (replica->resolver.pending != 0)
+            return false;
+        replica->socket = outbound_open(&replica->sockets, ip, replica->port, shard);
+    }
+    if (replica->socket == NULL) {
+        replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
+        replica_link__report(shard, ip[0] ? "cannot connect" : "cannot resolve the hostname");
+        return false;
+    }
+    snprintf(replica->ip, sizeof replica->ip, "%.*s", (int)sizeof replica->ip - 1,
+             ip[0] ? ip : replica->host);
+    return true;
+}
+
+void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_options *options) {
+    const struct repl_history *history = shard->server->repl.history;
+    struct replica *replica = shard->server->repl.replica;
+    const struct config *config = shard->server->config;
+    int announced_port = config_replication(config)->replica_announce_port;
+    struct buf out = {0};
+    options->user = credentials(config).user;
+    options->password = credentials(config).password;
+    options->streams = choose_streams(shard->server);
+    options->announced_ip = config_replication(config)->replica_announce_ip;
+    options->announced_port = announced_port != 0 ? announced_port : config_replication_port(config);
+    options->id = history->is_active ? history->id : NULL;
+    options->offset = history->backlog.end;
+    options->is_uncompressed = config_replication(config)->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
+                               config_flushes_before_sync(config);
+    repl_handshake_init(&replica->handshake, options, &out);
+    send_data(replica, &out);
+    replica->state = REPLICA_LINK_HANDSHAKE;
+    replica->is_input_ended = replica->has_filled_buffer = replica->has_failed_sync = false;
+    replica->last_input_ms = replica->last_ack_ms = repl_now_ms(shard);
+}
+
+static int64_t backoff_ms_max(const struct replica *replica) {
+    return MAX_OF(replica->sync_ms * BACKOFF_SYNCS, BACKOFF_MS_MAX);
+}
+
+/* Notes how long the state has lasted. */
+static void set_state(struct shard *shard, enum replica_link_state state) {
+    struct replica *replica = shard->server->repl.replica;
+    int64_t now_ms = repl_now_ms(shard), lasted_ms = now_ms - replica->state_since_ms;
+    if (replica->state == REPLICA_LINK_SYNC)
+        replica->sync_ms = lasted_ms;
+    if (replica->state == REPLICA_LINK_UP && lasted_ms >= backoff_ms_max(replica))
+        replica->failures = 0;
+    if (replica->state == REPLICA_LINK_UP)
+        replica->needs_large_buffer = replica->has_filled_buffer && lasted_ms < BUFFER_TRIAL_MS;
+    replica->state = state;
+    replica->state_since_ms = now_ms;
+}
+
+/* `reason` may be NULL. */
+static void close_link(struct shard *shard, const char *reason) {
+    struct replica *replica = shard->server->repl.replica;
+    if (replica->socket == NULL)
+        return;
+    if (replica->state == REPLICA_LINK_UP)
+        replica->down_since_ms = repl_now_ms(shard);
+    else
+        replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
+    outbound_close(replica->socket);
+    replica->socket = NULL;
+    if (replica->streams != NULL)
+        replica_streams__stop(shard, replica->streams, replica->has_stream_start);
+    set_state(shard, REPLICA_LINK_CLOSING);
+    shard->primary_conn = NULL;
+    atomic_store(&shard->server->is_link_up, false);
+    if (reason != NULL)
+        replica_link__report(shard, reason);
+}
+
+static void exit_if_configured(struct server *server) {
+    if (config_replication(server->config)->propagation_error_behavior != PROPAGATION_ERROR_PANIC &&
+        config_replication(server->config)->propagation_error_behavior != PROPAGATION_ERROR_PANIC_ON_REPLICAS)
+        return;
+    logger_log(&server->logger, LOGLEVEL_WARNING, "Exiting, as propagation-error-behavior requires.");
+    _exit(1);
+}
+
+/* I4 */
+static void back_off(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    int64_t delay_ms = RETRY_MS;
+    for (unsigned i = 0; i < replica->failures && delay_ms < backoff_ms_max(replica); i++)
+        delay_ms *= 2;
+    delay_ms = MIN_OF(delay_ms, backoff_ms_max(replica));
+    replica->failures++;
+    replica->connect_at_ms = repl_now_ms(shard) + delay_ms;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Replication failure %u in a row: the next attempt to synchronize is in %" PRId64 " s",
+               replica->failures, delay_ms / MS_PER_S);
+}
+
+static void free_streams(struct replica *replica) {
+    replica_streams__free(replica->streams);
+    replica->streams = NULL;
+}
+
+static void keep_tail(struct replica *replica, int64_t offset) {
+    struct bytes unapplied = repl_stream_unapplied(&replica->stream);
+    if (offset < replica->merged_end)
+        buf_put(&replica->tail, unapplied.ptr, (size_t)(replica->merged_end - offset));
+    replica_streams__merge_rest(replica->streams, &replica->tail);
+    replica->tail_offset = offset;
+    replica->tail_start = 0;
+}
+
+/* I2 */
+static void finish_closing(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    bool has_failed = replica->stream.error[0] != '\0';
+    replica->is_stopped = has_failed && config_replication(server->config)->propagation_error_behavior ==
+                                            PROPAGATION_ERROR_STOP;
+    if (has_failed) {
+        replica->has_diverged = true;
+        server->repl.history->counters.apply_errors++;
+        replica_link__report(shard, replica->stream.error);
+        exit_if_configured(server);
+    }
+    if (replica->is_stopped)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Replication has stopped. Remove the cause, then repeat %s to start a full sync.",
+                   server->gossip ? "CLUSTER REPLICATE" : "REPLICAOF");
+    else if (!replica->is_obsolete && (has_failed || replica->stream.is_corrupt || replica->has_failed_sync))
+        back_off(shard);
+    if (has_failed || replica->stream.is_corrupt) { /* I3 */
+        shard->as_replica->events->on_history_lost(shard, "this server needs a full sync itself");
+        server_make_id(server->repl.history->id);
+        buf_deinit(&replica->tail);
+    }
+    if (replica->has_stream_start && server->repl.history->is_active)
+        keep_tail(replica, server->repl.history->backlog.end);
+    if (replica->streams != NULL)
+        free_streams(replica);
+    replica->has_stream_start = replica->has_lost_round = false;
+    replica->merged_end = 0;
+    if (replica->conn != NULL)
+        replica_apply__end(shard);
+    repl_handshake_deinit(&replica->handshake);
+    repl_stream_deinit(&replica->stream);
+    repl_stream_init(&replica->stream);
+    replica->state = REPLICA_LINK_DOWN;
+    server->save->awaits_tail = false;
+    rdb_save_start_pending(shard);
+}
+
+/* ---- the tail ---- */
+
+struct bytes replica_link_tail(const struct replica *replica) {
+    const struct buf *tail = &replica->tail;
+    return tail->len != 0 ? bytes_of(tail->ptr + replica->tail_start, tail->len - replica->tail_start)
+                          : BYTES_NONE;
+}
+
+void replica_link_apply_tail(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+               "Applying %zu bytes of writes that the last primary had sent beyond offset %" PRId64,
+               replica_link_tail(replica).len, shard->server->repl.history->backlog.end);
+    repl_stream_feed(&replica->stream, replica_link_tail(replica));
+    buf_deinit(&replica->tail);
+    replica->state = REPLICA_LINK_TAIL;
+    replica->has_failed_sync = false;
+    replica_apply__begin(shard);
+    repl_wake(shard);
+}
+
+/* A promotion must not bring back what a client of a writable replica has flushed. */
+void replica_link_note_flush(struct shard *shard, int db) {
+    struct replica *replica = shard->server->repl.replica;
+    if (shard->index != 0 || replica->tail.len == 0)
+        return;
+    buf_consume(&replica->tail, replica->tail_start);
+    replica->tail_start = 0;
+    repl_stream_remove_db(&replica->tail, db);
+}
+
+static void maintain_tail(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    if (replica->stream.is_starved || replica->stream.is_corrupt || replica->stream.error[0] != '\0') {
+        replica->state = REPLICA_LINK_CLOSING;
+        shard->primary_conn = NULL;
+    } else if (replica_apply__can_route(shard)) {
+        repl_wake(shard);
+    }
+}
+
+/* ---- synchronizing ---- */
+
+static void open_streams(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    struct repl_handshake_options options = credentials(shard->server->config);
+    replica->sockets.source_ip = config_network(shard->server->config)->bind_source_addr;
+    replica->streams = replica_streams__open(shard, &replica->handshake, &options, &replica->sockets,
+                                             replica->ip, replica->port);
+    replica->state_since_ms = repl_now_ms(shard);
+}
+
+/* A proxy may send the streams' connections to another server, or a limit refuse them. The link works without them. */
+static void await_streams(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    char reason[REPL_ERROR_SIZE] = "they were not accepted in time";
+    struct buf out = {0};
+    bool has_failed = repl_now_ms(shard) - replica->state_since_ms >= STREAMS_CONNECT_MS ||
+                      replica_streams__find_error(replica->streams, reason);
+    if (has_failed)
+        replica_streams__stop(shard, replica->streams, false);
+    if (has_failed ? !replica_streams__are_stopped(replica->streams)
+                   : !replica_streams__are_ready(replica->streams))
+        return;
+    if (has_failed) {
+        logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, reason,
+                          "Replicating on one connection, because the shard streams have failed");
+        free_streams(replica);
+    }
+    repl_handshake_end_streams(&replica->handshake, !has_failed, &out);
+    send_data(replica, &out);
+}
+
+static void begin_stream(struct shard *shard, const char *how) {
+    struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    replica->loaded_offset = replica->state == REPLICA_LINK_SYNC ? server->repl.history->backlog.end : -1;
+    set_state(shard, REPLICA_LINK_UP);
+    replica->error[0] = '\0';
+    replica->stream.is_ack_due = true;
+    replica->fsynced_offset = replica->acked_offset = -1;
+    replica->fsyncing_epoch = 0;
+    replica_apply__begin(shard);
+    atomic_store(&server->is_link_up, true);
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "%s with primary %s:%d succeeded at offset %" PRId64, how,
+               replica->host, replica->port, server->repl.history->backlog.end);
+}
+
+static void handle_event(struct shard *shard, enum repl_event event) {
+    struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    const struct replica_events *events = shard->as_replica->events;
+    const struct repl_handshake *h = &replica->handshake;
+    switch (event) {
+    case REPL_EVENT_STREAMS: open_streams(shard); break;
+    case REPL_EVENT_CONTINUE:
+        events->on_psync_accepted(shard, false);
+        if (strcmp(h->id, server->repl.history->id) != 0) {
+            buf_deinit(&replica->tail);
+            repl_history_retire_id(server->repl.history);
+            events->on_history_changed(shard, "the replication ID has changed");
+        }
+        memcpy(server->repl.history->id, h->id, sizeof h->id);
+        begin_stream(shard, "Partial resynchronization");
+        break;
+    case REPL_EVENT_FULL_SYNC:
+        events->on_psync_accepted(shard, true);
+        set_state(shard, REPLICA_LINK_SYNC);
+        replica->needs_large_buffer &=
+            strcmp(h->id, server->repl.history->id) == 0; /* or lagging is not the cause */
+        replica->old_data_bytes = eviction_published_bytes(server);
+        replica_load__begin(shard);
+        break;
+    case REPL_EVENT_PAYLOAD: replica_load__append(replica->load, h->payload); break;
+    case REPL_EVENT_ERROR: close_link(shard, h->error); break;
+    case REPL_EVENT_MORE: replica->stream.is_starved = true; break;
+    case REPL_EVENT_PAYLOAD_END: replica->stream.is_ack_due = true; break;
+    }
+}
+
+static void read_handshake(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    if (replica->socket != NULL && replica->handshake.state == REPL_HANDSHAKE_STREAMS)
+        await_streams(shard);
+    while (replica->socket != NULL && replica->handshake.state != REPL_HANDSHAKE_DONE &&
+           replica->handshake.state != REPL_HANDSHAKE_STREAMS && !replica->stream.is_starved &&
+           !(replica->load != NULL && replica_load__is_full(replica->load))) {
+        struct bytes input = repl_stream_unread(&replica->stream), rest = input;
+        struct buf out = {0};
+        handle_event(shard, repl_handshake_read(&replica->handshake, &rest, &out));
+        repl_stream_skip(&replica->stream, input.len - rest.len);
+        send_data(replica, &out);
+    }
+}
+
+/* ---- an open link ---- */
+
+/* Returns true if fsynced_offset has advanced. */
+static bool track_fsync(struct server *server, bool may_request) {
+    struct replica *replica = server->repl.replica;
+    if (!config_aof(server->config)->appendonly || !aof_rewrite_is_aof_loadable(server)) {
+        replica->fsyncing_epoch = 0;
+        return false;
+    }
+    int64_t before = replica->fsynced_offset;
+    if (before < replica->loaded_offset)
+        replica->fsynced_offset = replica->loaded_offset;
+    bool is_durable = replica->fsyncing_epoch != 0 && aof_epoch_is_durable(server, replica->fsyncing_epoch);
+    if (is_durable) {
+        replica->fsynced_offset = replica->fsyncing_offset;
+        replica->fsyncing_epoch = 0;
+    }
+    if (may_request && replica->fsyncing_epoch == 0 &&
+        replica->fsynced_offset < server->repl.history->backlog.end) {
+        replica->fsyncing_offset = server->repl.history->backlog.end;
+        replica->fsyncing_epoch = aof_epoch_request(server);
+    }
+    return replica->fsynced_offset != before;
+}
+
+/* A replica that has stopped applying is silent, so that its primary shows the lag and does not count it as good. */
+static bool is_stuck(const struct server *server) {
+    return server->repl.replica->acked_offset == server->repl.history->backlog.end &&
+           (health_check(server).effects & HEALTH_STOPS_STREAM);
+}
+
+static bool is_relaying(const struct server *server) {
+    return server->repl.replica->handshake.is_basalt &&
+           repl_backlog_oldest_reader(&server->repl.history->backlog, REPL_LEVEL_BASALT) != REPL_LEVEL_BASALT;
+}
+
+void replica_link_acknowledge(struct shard *shard, int64_t offset) {
+    struct replica *replica = shard->server->repl.replica;
+    struct buf out = {0};
+    repl_handshake_put_ack(&out, offset, replica->fsynced_offset, is_relaying(shard->server));
+    send_data(replica, &out);
+}
+
+/* Returns true if the offset is to be acknowledged now. During a full sync, sends a sign of life instead. */
+static bool prepare_ack(struct shard *shard, int64_t now_ms) {
+    struct replica *replica = shard->server->repl.replica;
+    struct buf out = {0};
+    bool is_due = replica->stream.is_ack_due || now_ms - replica->last_ack_ms >= ACK_MS;
+    bool is_up = replica->state == REPLICA_LINK_UP;
+    if (outbound_has_queued(replica->socket) || (is_due && is_up && is_stuck(shard->server)))
+        return false;
+    is_due |= is_up && track_fsync(shard->server, is_due);
+    if (!is_due || (!is_up && replica->state != REPLICA_LINK_SYNC))
+        return false;
+    replica->stream.is_ack_due = false;
+    replica->last_ack_ms = now_ms;
+    replica->acked_offset = shard->server->repl.history->backlog.end;
+    if (is_up)
+        return true;
+    if (is_buffering(replica) && replica->handshake.total_bytes < 0)
+        repl_handshake_put_ack(&out, -1, -1, false); /* confirms nothing, but starts the stream */
+    else
+        buf_put_char(&out, '\n');
+    send_data(replica, &out);
+    return false;
+}
+
+/* `text` has room for REPL_ERROR_SIZE bytes. */
+static const char *find_fault(const struct server *server, const char *objection, int64_t now_ms,
+                              char *text) {
+    const struct replica *replica = server->repl.replica;
+    if (replica->stream.error[0] != '\0')
+        return replica->stream.error;
+    if (replica->stream.is_corrupt)
+        return "protocol error in the replication stream";
+    if (replica->conn != NULL && replica->conn->close_reason != CONN_OPEN)
+        return "closed by CLIENT KILL";
+    if (objection != NULL)
+        return objection;
+    if (replica->has_lost_round)
+        return replica_streams__find_error(replica->streams, text) ? text
+                                                                   : "a round does not match its reference";
+    if (replica->load != NULL && replica_load__awaits_blocks(replica->load) &&
+        replica_streams__find_error(replica->streams, text))
+        return text;
+    /* What has arrived is used first. */
+    if (replica->handshake.state != REPL_HANDSHAKE_STREAMS &&
+        (!replica->stream.is_starved || replica->rounds != NULL))
+        return NULL;
+    /* A primary that loses a stream closes the link, so the stream's error may be the cause. */
+    if ((replica->state == REPLICA_LINK_UP || replica->is_input_ended) && replica->streams != NULL &&
+        replica_streams__find_error(replica->streams, text))
+        return text;
+    if (replica->is_input_ended)
+        return replica->handshake.state != REPL_HANDSHAKE_PING ? "connection lost"
+               : outbound_was_connected(replica->socket)
+                   ? "closed without a reply; check the port and tls-replication"
+                   : "cannot connect";
+    return (now_ms - replica->last_input_ms) / MS_PER_S > config_replication(server->config)->repl_timeout
+               ? "no data within repl-timeout"
+               : NULL;
+}
+
+/* A replica that is behind leaves the rest with its primary, as on the link. */
+static void limit_streams(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    bool is_up = replica->state == REPLICA_LINK_UP;
+    bool is_current = replica->has_stream_start && replica->stream.is_starved && replica->rounds == NULL;
+    uint64_t bytes = !is_up       ? buffer_limit(shard->server)
+                     : is_current ? STREAMS_READ_AHEAD_BYTES
+                                  : 2 * READ_AHEAD_BYTES;
+    replica->has_filled_buffer |= replica_streams__limit(shard, replica->streams, bytes) && !is_up;
+    note_buffered(replica);
+}
+
+bool replica_link_maintain(struct shard *shard, const char *objection) {
+    struct replica *replica = shard->server->repl.replica;
+    if (replica->socket == NULL)
+        return false;
+    int64_t now_ms = repl_now_ms(shard);
+    char text[REPL_ERROR_SIZE];
+    const char *fault = find_fault(shard->server, objection, now_ms, text);
+    if (fault != NULL) {
+        close_link(shard, fault);
+        return false;
+    }
+    if (!replica->stream.is_starved)
+        replica->last_input_ms = now_ms; /* the primary is not the one that is late */
+    if (replica->stream.is_starved || !is_input_full(shard->server))
+        outbound_set_paused(replica->socket, false);
+    if (replica->streams != NULL)
+        limit_streams(shard);
+    bool is_ack_due = prepare_ack(shard, now_ms);
+    if (replica_apply__can_route(shard))
+        repl_wake(shard);
+    return is_ack_due;
+}
+
+void replica_link_receive(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    bool is_saving = !rdb_save_can_stop(shard->server); /* a final save needs the tail */
+    if (replica->is_obsolete || (is_saving && replica->has_stream_start))
+        close_link(shard, NULL);
+    read_handshake(shard);
+    enum replica_load_result result = replica->load ? replica_load__run(shard) : REPLICA_LOAD_PENDING;
+    if (result == REPLICA_LOAD_FAILED)
+        close_link(shard, NULL);
+    else if (result == REPLICA_LOAD_DONE && replica->socket != NULL)
+        begin_stream(shard, "Full sync");
+    if (replica->conn != NULL)
+        replica_apply__collect(shard);
+}
+
+void replica_link_settle(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    if (replica->state == REPLICA_LINK_TAIL)
+        maintain_tail(shard);
+    if (replica->state == REPLICA_LINK_CLOSING && replica->load == NULL && replica_apply_is_idle(replica) &&
+        (replica->streams == NULL || replica_streams__are_stopped(replica->streams)))
+        finish_closing(shard);
+    if (replica->state == REPLICA_LINK_DOWN && replica->is_obsolete) {
+        replica->is_obsolete = replica->is_stopped = false;
+        replica->connect_at_ms = replica->failures = 0;
+        replica->error[0] = '\0';
+    }
+}
+
+void replica_link_flush(struct shard *shard) {
+    outbound_flush(&shard->server->repl.replica->sockets);
+}

@@ -1,0 +1,29 @@
+/* replica_policy.c: the decisions that the commands on the link and those on the shard streams share. */
+#include "shards/replication/replica/replica_policy.h"
+
+#include "core/config/sections/memory.h"
+#include "core/config/sections/replication.h"
+#include "shards/runtime/server.h"
+
+/* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block
+ * the link, or reconfigure this server. */
+bool replica_policy__is_supported(const struct command *command, int argc) {
+    if (command == NULL || !command_arity_ok(command, argc) || (command->flags & CMD_BLOCKING))
+        return false;
+    return (command->flags & CMD_WRITE) || command_has(command, TRAIT_FROM_PRIMARY);
+}
+
+bool replica_policy__can_evict(const struct config *config) {
+    return !config_replication(config)->replica_ignore_maxmemory && config_memory(config)->maxmemory != 0;
+}
+
+/* A replica that evicts or is writable is meant to hold other data than its primary, so failures are expected. */
+bool replica_policy__may_skip(struct shard *shard, const char *failure) {
+    const struct config *config = shard->engine.config;
+    if (config_replication(config)->propagation_error_behavior != PROPAGATION_ERROR_IGNORE &&
+        config_replication(config)->replica_read_only && !replica_policy__can_evict(config))
+        return false;
+    logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, failure,
+                      "Skipping a command from the primary");
+    return true;
+}

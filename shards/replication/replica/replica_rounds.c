@@ -1,0 +1,516 @@
+/* replica_rounds.c: the steps that apply rounds.
+ *
+ *   I1  the rounds belong to shard 0, then to the coordinator, and then to shard 0 again. During a step each host owns
+ *       its task and its parts, and may read what was set before the step.
+ *   I2  no record is taken from a stream until all have been checked, and then all are applied.
+ *   I3  every shard runs its batches in the order of their places, so transactions lock keys in one order.
+ *   I4  a host ends the last step only when all its batches have returned, so the rounds outlive the multicast.
+ *   I5  the parts of a primary's transaction are separate commands here. So the multicast is one AOF transaction,
+ *       and one commit group. */
+#include "shards/replication/replica/replica_rounds.h"
+
+#include "core/base/dynarray.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/commit.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/replica/replica_route.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/replica/replica_streams.h"
+#include "shards/runtime/batch.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/delivery.h"
+#include "shards/runtime/injected_bugs.h"
+
+#include <stdlib.h>
+
+/* Readers wait while their shard applies. A replica that is behind therefore takes only as many rounds at once as fit
+ * into a few slices (turn.h), judging by the previous ones. With fewer, the messages of the steps would cost more than
+ * the commands. A single round is never divided. */
+enum { APPLY_SLICES = 4, SHARD_BYTES_MAX = 256 << 10, ROUNDS_MAX = 256 };
+
+enum rounds_step {
+    ROUNDS_STEP_NEW,
+    ROUNDS_STEP_CHECK,
+    ROUNDS_STEP_ROUTE,
+    ROUNDS_STEP_APPLY,
+    ROUNDS_STEP_DONE
+};
+
+struct round {
+    struct repl_extent extent;
+    unsigned first_part, part_count;
+    unsigned levels;
+};
+
+/* The records of one stream in one round. */
+struct part {
+    struct replica_stream *stream;
+    unsigned round;
+    unsigned host;
+    size_t bytes;
+    size_t end; /* in the records of its stream */
+    struct repl_summary summary;
+    struct buf records;
+};
+
+/* One shard's share. */
+struct replica_task {
+    _Alignas(CACHE_LINE_BYTES) struct message message;
+    struct replica_rounds *rounds;
+    struct DYNARRAY(unsigned) parts; /* indexes into rounds->parts, ascending; empty: the shard is no host */
+    size_t checked;                  /* how many of `parts` have been checked */
+    enum replica_check check;
+    struct replica_batch_array batches; /* sorted by destination */
+    struct shard_set destinations;
+    struct replica_outcome outcome;
+    uint64_t busy_ticks;                 /* on a host: the longer of routing and applying (cycles.h) */
+    struct commit_member *commit_member; /* NULL: there is no AOF, or the shard has no batches */
+};
+
+struct replica_rounds {
+    struct message message;
+    enum rounds_step step;
+    bool is_started, has_returned; /* shard 0 only */
+    const struct conn *like;       /* the primary's connection; its ID and address are constant */
+    int64_t offset, bytes;
+    uint64_t number;      /* for the feeds of this server's own replicas */
+    bool may_run_at_once; /* there is one shard and one stream */
+    struct DYNARRAY(struct round) rounds;
+    struct DYNARRAY(struct part) parts;
+    size_t stream_bytes[SHARDS_MAX];
+    struct shard_set hosts;
+    struct shard_set destinations; /* of all batches */
+    uint64_t txn_id;
+    unsigned coordinator;
+    unsigned pending;
+    enum replica_check check;
+    struct buf merged; /* with REPLICA_CHECK_SERIAL */
+    struct replica_task tasks[];
+};
+
+static struct part *part_of(const struct replica_task *task, size_t at) {
+    return &task->rounds->parts.items[task->parts.items[at]];
+}
+
+/* ---- the hosts ---- */
+
+static void on_task_returned(struct shard *shard, struct message *message) {
+    if (--CONTAINER_OF(message, struct replica_task, message)->rounds->pending == 0)
+        repl_wake(shard);
+}
+
+static void return_task(struct shard *shard, struct replica_task *task) {
+    shard->as_replica->task = NULL;
+    task->message.run = on_task_returned;
+    if (task->rounds->coordinator == shard->index)
+        task->rounds->pending--;
+    else
+        shard_send(shard, task->rounds->coordinator, &task->message);
+}
+
+/* Returns false while it waits for records. */
+static bool check_parts(struct shard *shard, struct replica_task *task) {
+    for (; task->checked < task->parts.count; task->checked++) {
+        struct part *part = part_of(task, task->checked);
+        struct bytes records = repl_frames_records(&part->stream->frames);
+        part->stream->wanted_bytes = part->end;
+        if (records.len < part->end && !part->stream->has_ended)
+            return false;
+        enum replica_check check =
+            records.len < part->end
+                ? REPLICA_CHECK_INCOMPLETE
+                : replica_route__check(shard, bytes_of(records.ptr + part->end - part->bytes, part->bytes),
+                                       &part->summary);
+        task->check = MAX_OF(check, task->check);
+        if (check == REPLICA_CHECK_MALFORMED)
+            replica_streams__fail(part->stream, "a record is malformed");
+        if (check > REPLICA_CHECK_SERIAL)
+            break;
+    }
+    return true;
+}
+
+static int compare_destinations(const void *a, const void *b) {
+    unsigned x = ((const struct replica_batch *)a)->to, y = ((const struct replica_batch *)b)->to;
+    return (x > y) - (x < y);
+}
+
+static void route_parts(struct shard *shard, struct replica_task *task) {
+    const struct replica_rounds *rounds = task->rounds;
+    uint64_t begun = cycles_now();
+    for (unsigned at = 0; at < task->parts.count; at++) {
+        struct part *part = part_of(task, at);
+        struct replica_place place = {.round = part->round, .part = task->parts.items[at]};
+        part->records = replica_streams__take(part->stream, part->bytes); /* I2 */
+        if (rounds->check == REPLICA_CHECK_PARALLEL)
+            replica_route__run(shard, rounds->like, buf_bytes(&part->records), place,
+                               rounds->may_run_at_once ? NULL : &task->batches, &task->outcome);
+    }
+    struct replica_batch *batches = task->batches.items;
+    unsigned count = (unsigned)task->batches.count;
+    if (count > 1)
+        qsort(batches, count, sizeof *batches, compare_destinations);
+    for (unsigned i = 0; i < count; i++)
+        shard_set_add(&task->destinations, batches[i].to);
+    task->busy_ticks = cycles_now() - begun;
+}
+
+/* Appends the batches that `from` has for shard `to`. Those for others may be in use or freed. */
+static void add_batches(struct replica_batch_array *out, const struct replica_task *from, unsigned to) {
+    const struct replica_batch *batches = from->batches.items;
+    unsigned low = 0, count = (unsigned)from->batches.count;
+    for (unsigned high = count; low < high;) {
+        unsigned middle = low + (high - low) / 2;
+        if (batches[middle].to < to)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    for (; low < count && batches[low].to == to; low++)
+        DYNARRAY_PUSH(out, batches[low]);
+}
+
+static void on_task(struct shard *shard, struct message *message) {
+    shard->as_replica->task = CONTAINER_OF(message, struct replica_task, message);
+    repl_wake(shard);
+}
+
+/* I5. The rounds may be gone after the last batch (I4). */
+static void run_batches(struct shard *shard, const struct replica_task *task,
+                        const struct replica_batch *batches, unsigned count) {
+    struct commit_member *member = task->commit_member;
+    struct shard_set participants = task->rounds->destinations;
+    uint64_t txn_id = task->rounds->txn_id;
+    bool is_logged = count != 0 && shard->aof != NULL && !INJECTED(NO_ROUND_TXN);
+    if (member != NULL)
+        commit_begin_group(shard, member);
+    if (is_logged)
+        aof_append_bracket(shard, SEGMENT_BEGIN, txn_id, &participants);
+    for (unsigned i = 0; i < count; i++)
+        batches[i].batch->message.run(shard, &batches[i].batch->message);
+    if (is_logged)
+        aof_append_bracket(shard, SEGMENT_PART, txn_id, &participants);
+    if (member != NULL)
+        commit_end_group(shard);
+}
+
+static void on_apply(struct shard *shard, struct message *message) {
+    struct replica_task *task = CONTAINER_OF(message, struct replica_task, message);
+    const struct replica_rounds *rounds = task->rounds;
+    struct replica_batch_array list = {0};
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        if (shard_set_has(&rounds->tasks[host].destinations, shard->index))
+            add_batches(&list, &rounds->tasks[host], shard->index);
+    }
+    for (unsigned at = 0; at < task->parts.count; at++)
+        shard->as_replica->events->on_records(shard, rounds->number, buf_bytes(&part_of(task, at)->records));
+    bool is_host = task->parts.count != 0;
+    if (is_host)
+        on_task(shard, message);
+    struct replica_batch *batches = list.items;
+    unsigned count = (unsigned)list.count;
+    if (count > 1 && !INJECTED(UNSORTED_BATCHES))
+        qsort(batches, count, sizeof *batches, replica_route__compare); /* I3 */
+    uint64_t begun = cycles_now();
+    run_batches(shard, task, batches, count);
+    uint64_t ticks = cycles_now() - begun;
+    if (is_host && ticks > task->busy_ticks) /* only a host may still use its task (I4) */
+        task->busy_ticks = ticks;
+    DYNARRAY_DEINIT(&list);
+}
+
+/* Returns true if the task has ended its step. */
+static bool run_task(struct shard *shard, struct replica_task *task, bool may_route) {
+    enum rounds_step step = task->rounds->step;
+    if (step == ROUNDS_STEP_ROUTE && may_route)
+        route_parts(shard, task);
+    else if (step == ROUNDS_STEP_ROUTE)
+        repl_wake(shard);
+    bool has_ended = step == ROUNDS_STEP_CHECK ? check_parts(shard, task)
+                     : step == ROUNDS_STEP_ROUTE
+                         ? may_route
+                         : replica_route__finish(shard, task->rounds->offset, &task->outcome);
+    if (has_ended)
+        return_task(shard, task);
+    return has_ended;
+}
+
+/* ---- the coordinator ---- */
+
+static void begin_step(struct shard *shard, struct replica_rounds *rounds, enum rounds_step step) {
+    rounds->step = step;
+    rounds->pending = shard_set_count(&rounds->hosts);
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        rounds->tasks[host].message.run = on_task;
+        if (host == shard->index)
+            shard->as_replica->task = &rounds->tasks[host];
+        else
+            shard_send(shard, host, &rounds->tasks[host].message);
+    }
+}
+
+/* I5 */
+static void prepare_txn(struct shard *shard, struct replica_rounds *rounds) {
+    rounds->txn_id = shard_next_txn_id(shard);
+    if (!shard->has_lsns || shard_set_is_empty(&rounds->destinations) || INJECTED(NO_ROUND_GROUP))
+        return;
+    struct commit_group *group = commit_group_new(&rounds->destinations);
+    unsigned rank = 0;
+    SHARD_SET_FOR_EACH (to, &rounds->destinations) {
+        rounds->tasks[to].commit_member = commit_group_member(group, rank++);
+    }
+}
+
+/* The destinations are woken, because a visit would make this thread do the work of all. */
+static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
+    struct message *messages[SHARDS_MAX];
+    struct shard_set all = rounds->hosts;
+    rounds->step = ROUNDS_STEP_APPLY;
+    rounds->pending = shard_set_count(&rounds->hosts);
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        shard_set_add_all(&rounds->destinations, &rounds->tasks[host].destinations);
+    }
+    shard_set_add_all(&all, &rounds->destinations);
+    prepare_txn(shard, rounds);
+    SHARD_SET_FOR_EACH (to, &all) {
+        rounds->tasks[to].rounds = rounds;
+        messages[to] = &rounds->tasks[to].message;
+        messages[to]->run = on_apply;
+    }
+    if (rounds->may_run_at_once) {
+        /* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage): `all` is shard 0 */
+        on_apply(shard, messages[0]);
+        return;
+    }
+    delivery_multicast(shard, &all, messages);
+    shard_set_add_all(&shard->outbox.to_wake, &all);
+}
+
+/* The announced size must be one that a merge can have. Records for a missing database make the rounds serial, and
+ * its SELECT then fails. So a round can begin in a missing database only after a round that ends there, or its writes
+ * would have no SELECT. Parallel rounds adopt the announced databases, which therefore must exist. */
+static bool check_round(const struct replica_rounds *rounds, struct round *round, int db_count) {
+    struct repl_summary sum = {0};
+    int last_db = round == rounds->rounds.items ? REPL_DB_UNKNOWN : round[-1].extent.db_after;
+    if ((round->extent.db_before >= db_count && round->extent.db_before != last_db) ||
+        (round->extent.db_after >= db_count && rounds->check == REPLICA_CHECK_PARALLEL))
+        return false;
+    for (unsigned i = 0; i < round->part_count; i++)
+        repl_summary_add(&sum, &rounds->parts.items[round->first_part + i].summary);
+    round->levels = sum.levels;
+    return round->extent.bytes >= (int64_t)sum.command_bytes &&
+           round->extent.bytes <= repl_merge_estimate(&sum, round->extent.db_before).bytes;
+}
+
+static void combine_checks(struct replica_rounds *rounds, int db_count) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        rounds->check = MAX_OF(rounds->tasks[host].check, rounds->check);
+    }
+    for (unsigned i = 0; i < rounds->rounds.count; i++)
+        if (rounds->check <= REPLICA_CHECK_SERIAL && !check_round(rounds, &rounds->rounds.items[i], db_count))
+            rounds->check = REPLICA_CHECK_MALFORMED;
+}
+
+static void merge_rounds(struct replica_rounds *rounds) {
+    struct bytes records[SHARDS_MAX];
+    for (unsigned r = 0; r < rounds->rounds.count; r++) {
+        const struct round *round = &rounds->rounds.items[r];
+        for (unsigned i = 0; i < round->part_count; i++)
+            records[i] = buf_bytes(&rounds->parts.items[round->first_part + i].records);
+        if (!repl_merge_into(repl_sink_of_buf(&rounds->merged), records, round->part_count, &round->extent))
+            rounds->check = REPLICA_CHECK_MALFORMED;
+    }
+}
+
+static void on_returned(struct shard *shard, struct message *message) {
+    CONTAINER_OF(message, struct replica_rounds, message)->has_returned = true;
+    repl_wake(shard);
+}
+
+static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
+    if (rounds->step == ROUNDS_STEP_CHECK)
+        combine_checks(rounds, shard->engine.db_count);
+    if (rounds->step == ROUNDS_STEP_NEW ||
+        (rounds->step == ROUNDS_STEP_CHECK && rounds->check <= REPLICA_CHECK_SERIAL)) {
+        begin_step(shard, rounds, rounds->step + 1);
+        return;
+    }
+    if (rounds->step == ROUNDS_STEP_ROUTE && rounds->check == REPLICA_CHECK_PARALLEL) {
+        begin_applying(shard, rounds);
+        return;
+    }
+    if (rounds->step == ROUNDS_STEP_ROUTE)
+        merge_rounds(rounds);
+    rounds->step = ROUNDS_STEP_DONE;
+    shard->as_replica->coordinated = NULL;
+    rounds->message.run = on_returned;
+    if (shard->index == 0)
+        rounds->has_returned = true;
+    else
+        shard_send(shard, 0, &rounds->message);
+}
+
+void replica_rounds_run(struct shard *shard, bool may_route) {
+    const struct replica_shard *local = shard->as_replica;
+    for (;;) {
+        if (local->coordinated != NULL && local->coordinated->pending == 0)
+            coordinate(shard, local->coordinated);
+        else if (local->task == NULL || !run_task(shard, local->task, may_route))
+            return;
+    }
+}
+
+/* ---- shard 0 ---- */
+
+bool replica_rounds__add(struct shard *shard, const struct repl_reference *reference) {
+    struct replica *replica = shard->server->repl.replica;
+    unsigned shard_count = shard->server->shard_count;
+    struct replica_rounds *rounds = replica->rounds;
+    if (rounds == NULL)
+        rounds = replica->rounds =
+            mem_zalloc_aligned(sizeof *rounds + shard_count * sizeof rounds->tasks[0], CACHE_LINE_BYTES);
+    unsigned number = (unsigned)rounds->rounds.count, first = (unsigned)rounds->parts.count;
+    if (number == ROUNDS_MAX || rounds->bytes >= (int64_t)shard_count * SHARD_BYTES_MAX ||
+        (number != 0 && rounds->bytes + reference->extent.bytes > replica->rounds_bytes_max))
+        return false;
+    DYNARRAY_PUSH(&rounds->rounds, (struct round){reference->extent, first, reference->count, 0});
+    rounds->bytes += reference->extent.bytes;
+    for (unsigned i = 0; i < reference->count; i++) {
+        const struct repl_reference_part *from = &reference->parts[i];
+        struct part part = {.stream = replica_streams__get(replica->streams, from->stream),
+                            .round = number,
+                            .host = from->stream % shard_count,
+                            .bytes = from->bytes,
+                            .end = rounds->stream_bytes[from->stream] += from->bytes};
+        DYNARRAY_PUSH(&rounds->parts, part);
+        DYNARRAY_PUSH(&rounds->tasks[part.host].parts, first + i);
+        rounds->tasks[part.host].rounds = rounds;
+        shard_set_add(&rounds->hosts, part.host);
+    }
+    return true;
+}
+
+static void on_started(struct shard *shard, struct message *message) {
+    shard->as_replica->coordinated = CONTAINER_OF(message, struct replica_rounds, message);
+    repl_wake(shard);
+}
+
+bool replica_rounds__are_started(const struct replica_rounds *rounds) {
+    return rounds != NULL && rounds->is_started;
+}
+
+int64_t replica_rounds_bytes(const struct replica_rounds *rounds) {
+    return rounds != NULL ? rounds->bytes : 0;
+}
+
+void replica_rounds__start(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    struct replica_rounds *rounds = replica->rounds;
+    if (rounds == NULL || rounds->is_started)
+        return;
+    rounds->is_started = true;
+    rounds->like = replica->conn;
+    rounds->offset = server->repl.history->backlog.end;
+    rounds->number = server->repl.history->started_round + 1;
+    rounds->may_run_at_once = server->shard_count == 1 && replica_streams_count(replica->streams) == 1 &&
+                              rounds->parts.count == rounds->rounds.count;
+    rounds->coordinator = shard_set_next(&rounds->hosts, replica->last_coordinator + 1);
+    if (rounds->coordinator >= SHARDS_MAX)
+        rounds->coordinator = shard_set_next(&rounds->hosts, 0);
+    replica->last_coordinator = rounds->coordinator;
+    rounds->message.run = on_started;
+    if (rounds->coordinator == 0)
+        shard->as_replica->coordinated = rounds;
+    else
+        shard_send(shard, rounds->coordinator, &rounds->message);
+}
+
+/* Moves a round to the backlog. A replica of this server finds each part in the feed of the shard that was its host. */
+static void keep_round(struct shard *shard, const struct replica_rounds *rounds, const struct round *round) {
+    struct repl_backlog *backlog = &shard->server->repl.history->backlog;
+    struct buf records[SHARDS_MAX];
+    struct repl_reference reference;
+    reference.extent = round->extent;
+    reference.count = round->part_count;
+    for (unsigned i = 0; i < round->part_count; i++) {
+        struct part *part = &rounds->parts.items[round->first_part + i];
+        reference.parts[i] = (struct repl_reference_part){part->host, part->bytes};
+        records[i] = part->records;
+        buf_init(&part->records);
+    }
+    shard->as_replica->events->on_round(shard, rounds->number, backlog->end, &reference);
+    repl_backlog_hold(backlog, (struct repl_round_records){records, round->part_count, round->levels},
+                      &reference);
+}
+
+static void keep_applied(struct shard *shard, const struct replica_rounds *rounds) {
+    struct replica *replica = shard->server->repl.replica;
+    struct repl_history *history = shard->server->repl.history;
+    struct replica_outcome all = {0};
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        const struct replica_outcome *outcome = &rounds->tasks[host].outcome;
+        history->counters.apply_errors += outcome->skipped;
+        all.needs_basalt |= outcome->needs_basalt;
+        all.has_store |= outcome->has_store;
+        if (outcome->error[0] != '\0')
+            memcpy(replica->stream.error, outcome->error, sizeof outcome->error);
+    }
+    if (replica->stream.error[0] != '\0')
+        return;
+    for (unsigned i = 0; i < rounds->rounds.count; i++)
+        keep_round(shard, rounds, &rounds->rounds.items[i]);
+    if (all.needs_basalt)
+        history->backlog.level_end[REPL_LEVEL_BASALT] = history->backlog.end;
+    if (all.has_store)
+        history->backlog.store_end = history->backlog.end;
+    replica->conn->db = history->backlog.db;
+}
+
+static void free_rounds(struct replica_rounds *rounds) {
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        DYNARRAY_DEINIT(&rounds->tasks[host].parts);
+        DYNARRAY_DEINIT(&rounds->tasks[host].batches);
+    }
+    for (unsigned i = 0; i < rounds->parts.count; i++)
+        buf_deinit(&rounds->parts.items[i].records);
+    DYNARRAY_DEINIT(&rounds->parts);
+    DYNARRAY_DEINIT(&rounds->rounds);
+    buf_deinit(&rounds->merged);
+    mem_free(rounds);
+}
+
+/* Sizes the next rounds by the time that these have taken. */
+static void note_duration(struct shard *shard, const struct replica_rounds *rounds) {
+    uint64_t ticks = 0;
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        ticks = MAX_OF(rounds->tasks[host].busy_ticks, ticks);
+    }
+    shard->server->repl.replica->rounds_bytes_max =
+        APPLY_SLICES * turn_fit_into_slice(shard, rounds->bytes, ticks);
+}
+
+void replica_rounds__collect(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    struct replica_rounds *rounds = replica->rounds;
+    if (rounds == NULL || !rounds->has_returned)
+        return;
+    replica->rounds = NULL;
+    if (rounds->check == REPLICA_CHECK_PARALLEL) {
+        note_duration(shard, rounds);
+        keep_applied(shard, rounds);
+    } else if (rounds->check == REPLICA_CHECK_SERIAL) {
+        repl_stream_insert(&replica->stream, buf_bytes(&rounds->merged));
+        replica->merged_end = rounds->offset + rounds->bytes;
+    } else {
+        replica->has_lost_round = true;
+        replica->has_failed_sync |= rounds->check == REPLICA_CHECK_MALFORMED;
+        replica->has_stream_start &= rounds->check == REPLICA_CHECK_INCOMPLETE;
+    }
+    for (unsigned i = 0; i < rounds->parts.count; i++)
+        shard->server->repl.history->counters.input_bytes += rounds->parts.items[i].bytes;
+    free_rounds(rounds);
+}

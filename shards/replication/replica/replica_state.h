@@ -1,0 +1,101 @@
+/* replica_state.h: the state of the replica's side of replication (ADR 51), and the events that it reports. */
+#pragma once
+
+#include "cluster/replication/repl_stream.h"
+#include "net/outbound.h"
+#include "shards/replication/replica/replica_route.h"
+#include "shards/runtime/resolver.h"
+#include "shards/runtime/server.h"
+
+/* What the link reports to the role. A replica may have replicas of its own, and a FAILOVER may be waiting for the
+ * link; this layer knows neither. All calls but on_records are made on shard 0. */
+struct replica_events {
+    /* The link has failed, for this reason. */
+    void (*on_link_error)(struct shard *shard, const char *reason);
+    /* The primary has accepted PSYNC. */
+    void (*on_psync_accepted)(struct shard *shard, bool is_full_sync);
+    /* The data now belongs to another replication ID, or is about to. */
+    void (*on_history_changed)(struct shard *shard, const char *reason);
+    /* The data matches no offset any more. The history is inactive when the call returns. */
+    void (*on_history_lost)(struct shard *shard, const char *reason);
+    /* The shard is applying these records, which count as part of this server's round `number`. */
+    void (*on_records)(struct shard *shard, uint64_t number, struct bytes records);
+    /* One of the primary's rounds has been applied, and enters the backlog at offset `start`. */
+    void (*on_round)(struct shard *shard, uint64_t number, int64_t start,
+                     const struct repl_reference *reference);
+};
+
+/* shard->as_replica. It belongs to the holder of the shard's baton. */
+struct replica_shard {
+    const struct replica_events *events;
+    struct replica_load_part *load_part; /* waits for replica_load_run_part; may be NULL */
+    struct link streams;                 /* struct replica_stream */
+    unsigned stopping_streams;           /* how many of `streams` are stopping */
+    struct replica_router router;
+    struct replica_task *task; /* this shard's share of the rounds being applied, while it has to act */
+    struct replica_rounds *coordinated; /* the rounds that this shard coordinates, or NULL */
+};
+
+enum replica_link_state {
+    REPLICA_LINK_DOWN,
+    REPLICA_LINK_HANDSHAKE,
+    REPLICA_LINK_SYNC, /* receiving or loading an RDB file */
+    REPLICA_LINK_UP,
+    REPLICA_LINK_CLOSING, /* the socket is closed; routed commands or a load have not finished */
+    REPLICA_LINK_TAIL,    /* no socket: a promotion applies `tail` */
+};
+
+/* server->repl.replica: the link to this server's primary. It belongs to the holder of shard 0's baton. Times are those
+ * of repl_now_ms. */
+struct replica {
+    /* The role sets these three. */
+    char host[RESOLVER_HOST_SIZE]; /* of the wanted primary or FAILOVER target; empty: none */
+    int port;
+    bool is_obsolete; /* the wanted primary has changed, so the link must close; cleared once it is down */
+
+    enum replica_link_state state;
+    struct outbound_set sockets;
+    struct outbound *socket; /* NULL in states DOWN and CLOSING */
+    struct resolver resolver;
+    char ip[INET6_ADDRSTRLEN]; /* of the primary on this link */
+    struct repl_handshake handshake;
+    struct repl_stream stream;
+    bool is_input_ended;
+    bool is_stopped;             /* propagation-error-behavior stop: only REPLICAOF reconnects */
+    bool has_diverged;           /* from a failed command until a full sync or a promotion */
+    bool is_emptied;             /* the data was freed for a full sync; until one succeeds, or a promotion */
+    bool has_failed_sync;        /* on this link, for a reason that may well persist */
+    unsigned failures;           /* consecutive links that ended so, or with a failed command (ADR 143) */
+    char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
+    int64_t connect_at_ms, last_input_ms, last_ack_ms;
+    int64_t down_since_ms;  /* 0: it has never been up */
+    int64_t state_since_ms; /* of state SYNC or UP */
+    int64_t sync_ms;        /* duration of the last full sync, or attempt at one */
+    int64_t acked_offset, fsynced_offset, fsyncing_offset;
+    int64_t loaded_offset;     /* of this link's full sync, which the AOF rewrite after it fsyncs; -1: none */
+    uint64_t fsyncing_epoch;   /* the AOF marker that covers fsyncing_offset; 0: none */
+    struct replica_load *load; /* the full sync in progress, or NULL */
+    size_t buffered_peak_bytes; /* of replica_link_buffered_bytes */
+    uint64_t old_data_bytes;    /* used memory when the full sync began */
+    bool has_filled_buffer;     /* on this link */
+    bool needs_large_buffer;    /* the last link ended soon after that, too far behind to resume */
+
+    /* Shard streams (ADR 149). */
+    struct replica_streams *streams; /* of this link, or NULL */
+    struct replica_rounds *rounds;   /* whose references have been read, until they are applied; or NULL */
+    unsigned last_coordinator;
+    int64_t rounds_bytes_max; /* of the rounds that are applied together, unless there is only one */
+    bool has_lost_round;      /* one cannot be applied, so the link must close */
+    bool has_stream_start;    /* whatever the streams hold follows the offset, or `merged_end` */
+    int64_t merged_end;       /* of the last rounds that were merged into `stream` */
+    /* Writes that the last link's streams had received beyond the offset, as a standard stream. A primary may have
+     * acknowledged them, but they are no prefix of its order, so only a promotion applies them. */
+    struct buf tail;
+    size_t tail_start;   /* the bytes before it have been removed */
+    int64_t tail_offset; /* the stream up to here has been subtracted from it */
+
+    /* The primary as a client without a socket. */
+    struct conn *conn;
+    struct conn_host conn_host;
+    bool is_halted; /* an unsupported command was reached */
+};

@@ -1,0 +1,304 @@
+/* replica_streams.c: the sockets of shard streams on a replica.
+ *
+ *   I1  socket callbacks only buffer, because they also run inside a busy script.
+ *   I2  from its `open` message until its `stop` message returns, a stream belongs to its host, which may also read the
+ *       constant fields of the set and use its atomics.
+ *   I3  the `line` of the stream in `failed` no longer changes. */
+#include "shards/replication/replica/replica_streams.h"
+
+#include "cluster/replication/repl_cut.h"
+#include "cluster/replication/repl_merge.h"
+#include "core/base/mem.h"
+#include "core/config/sections/replication.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/replica/replica_blocks.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/runtime/injected_bugs.h"
+
+#include <stdio.h>
+
+enum {
+    BLOCK_BYTES = 64 << 10, /* the shared count is in whole blocks, and a stream with less is never paused */
+    /* A primary that has died has closed its streams, and a live one does when the link closes. One that hangs or is
+     * cut off has nothing on its way for long. */
+    DRAIN_QUIET_MS = 20,
+    DRAIN_MS_MAX = 1000,
+    LOW_WATER_BYTES = 32 << 10,
+    LOW_WATER_MS = 20,
+};
+
+struct replica_streams {
+    char ip[INET6_ADDRSTRLEN], source_ip[INET6_ADDRSTRLEN];
+    int port;
+    unsigned count;
+    /* Shard 0 only, except that `must_drain` is constant once the stop messages are sent. */
+    unsigned open_count;
+    bool is_stopping, must_drain;
+    atomic_uint ready_count;
+    _Atomic(struct replica_stream *) failed; /* the first that has ended */
+    atomic_uint_fast64_t blocks_max;
+    atomic_bool has_filled;
+    struct replica_blocks snapshot;
+    _Alignas(CACHE_LINE_BYTES) atomic_size_t blocks; /* that all streams have buffered */
+    struct replica_stream streams[];
+};
+
+/* ---- the host ---- */
+
+void replica_streams__fail(struct replica_stream *stream, const char *reason) {
+    struct replica_stream *none = NULL;
+    if (stream->has_ended)
+        return;
+    stream->has_ended = true;
+    if (reason != stream->line)
+        snprintf(stream->line, sizeof stream->line, "%s", reason);
+    if (atomic_compare_exchange_strong(&stream->set->failed, &none, stream)) /* I3 */
+        repl_wake_shard(stream->host, 0);
+}
+
+static void read_replies(struct replica_stream *stream, struct bytes *data) {
+    while (data->len != 0 && stream->replies_left != 0 && !stream->has_ended) {
+        char c = data->ptr[0];
+        *data = bytes_of(data->ptr + 1, data->len - 1);
+        if (c != '\n' && c != '\r' && stream->line_bytes + 1 < sizeof stream->line)
+            stream->line[stream->line_bytes++] = c;
+        if (c != '\n')
+            continue;
+        stream->line[stream->line_bytes] = '\0';
+        stream->line_bytes = 0;
+        if (stream->line[0] != '+')
+            replica_streams__fail(stream, stream->line);
+        else if (--stream->replies_left == 0 &&
+                 atomic_fetch_add(&stream->set->ready_count, 1) + 1 == stream->set->count)
+            repl_wake_shard(stream->host, 0);
+    }
+}
+
+static void update_pause(struct replica_stream *stream) {
+    struct replica_streams *set = stream->set;
+    size_t bytes = repl_frames_buffered_bytes(&stream->frames);
+    size_t blocks = bytes / BLOCK_BYTES;
+    size_t counted = atomic_load_explicit(&stream->buffered_bytes, memory_order_relaxed) / BLOCK_BYTES;
+    if (blocks != counted)
+        atomic_fetch_add_explicit(&set->blocks, blocks - counted, memory_order_relaxed);
+    bool is_full = blocks != 0 && stream->stop_ms == 0 &&
+                   repl_frames_records(&stream->frames).len >= stream->wanted_bytes &&
+                   atomic_load_explicit(&set->blocks, memory_order_relaxed) >=
+                       atomic_load_explicit(&set->blocks_max, memory_order_relaxed);
+    if (is_full && !atomic_load_explicit(&set->has_filled, memory_order_relaxed))
+        atomic_store_explicit(&set->has_filled, true, memory_order_relaxed);
+    atomic_store_explicit(&stream->buffered_bytes, bytes, memory_order_relaxed);
+    outbound_set_paused(stream->socket, is_full || replica_blocks__is_full(&stream->snapshot));
+}
+
+static void on_stream_data(void *ctx, struct bytes data) {
+    struct replica_stream *stream = ctx;
+    read_replies(stream, &data);
+    if (stream->has_ended)
+        return;
+    repl_frames_feed(&stream->frames, data); /* I1 */
+    if (stream->frames.error != NULL)
+        replica_streams__fail(stream, stream->frames.error);
+    stream->last_input_ms = io_now_ns(stream->host->io) / NS_PER_MS;
+    update_pause(stream);
+    if (stream->frames.seq == 0) /* or a fast primary fills all receive buffers before a pause applies */
+        outbound_limit_receive(stream->socket, 2 * REPL_BLOCK_BYTES_MAX);
+}
+
+static void on_stream_end(void *ctx) {
+    struct replica_stream *stream = ctx;
+    replica_streams__fail(stream, stream->replies_left != 0 ? "cannot connect" : "connection lost");
+}
+
+static void connect_stream(struct replica_stream *stream) {
+    stream->socket = outbound_open(&stream->sockets, stream->set->ip, stream->set->port, stream);
+    if (stream->socket == NULL)
+        replica_streams__fail(stream, "cannot connect");
+    else
+        outbound_write(stream->socket, buf_bytes(&stream->request));
+    buf_deinit(&stream->request);
+}
+
+static void check_time(struct replica_stream *stream, int64_t now_ms) {
+    bool is_awaited = repl_frames_records(&stream->frames).len < stream->wanted_bytes;
+    if (!is_awaited && stream->stop_ms == 0)
+        stream->last_input_ms = now_ms;
+    int64_t quiet_ms = now_ms - stream->last_input_ms;
+    if (quiet_ms / MS_PER_S > config_replication(stream->host->engine.config)->repl_timeout)
+        replica_streams__fail(stream, "no data within repl-timeout");
+    if (quiet_ms >= DRAIN_MS_MAX &&
+        atomic_load(&stream->set->failed) != NULL) /* the link waits for the round */
+        replica_streams__fail(stream, "closed");
+    if (stream->stop_ms != 0 &&
+        (!stream->set->must_drain || quiet_ms >= DRAIN_QUIET_MS || now_ms - stream->stop_ms >= DRAIN_MS_MAX))
+        replica_streams__fail(stream, "closed");
+}
+
+/* While rounds keep coming, records are of no use before their reference, so each frame need not wake the shard. */
+static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
+    bool may_wait = stream->taken_ms != 0 && now_ms - stream->taken_ms < LOW_WATER_MS &&
+                    stream->stop_ms == 0 && repl_frames_records(&stream->frames).len >= stream->wanted_bytes;
+    outbound_set_low_water(stream->socket, may_wait ? LOW_WATER_BYTES : 1);
+}
+
+struct buf replica_streams__take(struct replica_stream *stream, size_t bytes) {
+    stream->wanted_bytes = 0;
+    stream->taken_ms = io_now_ns(stream->host->io) / NS_PER_MS;
+    return repl_frames_take(&stream->frames, bytes);
+}
+
+static void on_stopped(struct shard *shard, struct message *message) {
+    CONTAINER_OF(message, struct replica_stream, stop)->set->open_count--;
+    repl_wake(shard);
+}
+
+static void run_stream(struct shard *shard, struct replica_stream *stream) {
+    if (stream->request.len != 0)
+        connect_stream(stream);
+    if (!replica_blocks__write(&stream->snapshot))
+        replica_streams__fail(stream, "a block arrived after the end of the snapshot");
+    check_time(stream, io_now_ns(shard->io) / NS_PER_MS);
+    if (stream->socket != NULL && stream->has_ended) {
+        outbound_close(stream->socket);
+        stream->socket = NULL;
+        repl_wake(shard); /* a round may wait for it */
+    }
+    if (stream->socket != NULL) {
+        update_pause(stream);
+        update_low_water(stream, io_now_ns(shard->io) / NS_PER_MS);
+    }
+    outbound_flush(&stream->sockets);
+    if (stream->stop_ms != 0 && link_is_empty(&stream->sockets.all) && stream->snapshot.writing_count == 0) {
+        link_remove(&stream->link);
+        shard->as_replica->stopping_streams--;
+        stream->stop.run = on_stopped;
+        shard_send(shard, 0, &stream->stop);
+    }
+}
+
+void replica_streams_run(struct shard *shard) {
+    struct link *streams = &shard->as_replica->streams;
+    LINK_FOR_EACH_SAFE (struct replica_stream, stream, streams, link)
+        run_stream(shard, stream);
+}
+
+static void on_open(struct shard *shard, struct message *message) {
+    link_push_back(&shard->as_replica->streams, &CONTAINER_OF(message, struct replica_stream, open)->link);
+    repl_wake(shard);
+}
+
+static void on_stop(struct shard *shard, struct message *message) {
+    struct replica_stream *stream = CONTAINER_OF(message, struct replica_stream, stop);
+    stream->last_input_ms = repl_now_ms(shard);
+    stream->stop_ms = stream->last_input_ms + 1; /* not 0 */
+    shard->as_replica->stopping_streams++;
+    repl_wake(shard);
+}
+
+struct replica_stream *replica_streams__get(struct replica_streams *set, unsigned index) {
+    return &set->streams[index];
+}
+
+/* ---- shard 0 ---- */
+
+struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
+                                              const struct repl_handshake_options *options,
+                                              const struct outbound_set *like, const char *ip, int port) {
+    static const struct outbound_ops ops = {.on_data = on_stream_data, .on_end = on_stream_end};
+    struct replica_streams *set =
+        mem_zalloc_aligned(sizeof *set + handshake->stream_count * sizeof set->streams[0], CACHE_LINE_BYTES);
+    snprintf(set->ip, sizeof set->ip, "%s", ip);
+    snprintf(set->source_ip, sizeof set->source_ip, "%s", like->source_ip ? like->source_ip : "");
+    set->port = port;
+    set->count = set->open_count = handshake->stream_count;
+    for (unsigned i = 0; i < set->count; i++) {
+        struct replica_stream *stream = &set->streams[i];
+        stream->set = set;
+        stream->host = shard->server->shards[i % shard->server->shard_count];
+        stream->frames.id = repl_frames_id(bytes_cstr(handshake->token), i);
+        stream->frames.on_block =
+            handshake->streams >= REPL_STREAMS_STORE_BLOCKS ? replica_blocks__add : NULL;
+        stream->frames.ctx = &stream->snapshot;
+        replica_blocks__init_queue(&stream->snapshot, &set->snapshot, stream->host);
+        stream->sockets = (struct outbound_set){.io = stream->host->io,
+                                                .sim = like->sim,
+                                                .ops = &ops,
+                                                .source_ip = like->source_ip ? set->source_ip : NULL,
+                                                .tls = like->tls};
+        link_init_head(&stream->sockets.all);
+        stream->replies_left = repl_handshake_put_stream(handshake, options, i, &stream->request);
+        stream->open.run = on_open;
+        shard_send(shard, stream->host->index, &stream->open);
+    }
+    return set;
+}
+
+unsigned replica_streams_count(const struct replica_streams *set) {
+    return set->count;
+}
+
+bool replica_streams__are_ready(const struct replica_streams *set) {
+    return atomic_load(&set->ready_count) == set->count;
+}
+
+bool replica_streams__find_error(const struct replica_streams *set, char *text_out) {
+    const struct replica_stream *failed = atomic_load(&set->failed);
+    if (failed != NULL)
+        snprintf(text_out, REPL_ERROR_SIZE, "shard stream %td: %s", failed - set->streams, failed->line);
+    return failed != NULL;
+}
+
+bool replica_streams__limit(struct shard *shard, struct replica_streams *set, uint64_t bytes) {
+    uint64_t before = atomic_load_explicit(&set->blocks_max, memory_order_relaxed);
+    if (bytes / BLOCK_BYTES != before)
+        atomic_store(&set->blocks_max, bytes / BLOCK_BYTES);
+    bool may_resume = bytes / BLOCK_BYTES > before && atomic_load(&set->blocks) >= before;
+    for (unsigned i = 0; may_resume && i < set->count && i < shard->server->shard_count; i++)
+        repl_wake_shard(shard, i);
+    return atomic_load_explicit(&set->has_filled, memory_order_relaxed) &&
+           atomic_exchange(&set->has_filled, false);
+}
+
+size_t replica_streams_buffered_bytes(const struct replica_streams *set) {
+    size_t bytes = 0;
+    for (unsigned i = 0; i < set->count; i++)
+        bytes += atomic_load_explicit(&set->streams[i].buffered_bytes, memory_order_relaxed);
+    return bytes;
+}
+
+struct replica_blocks *replica_streams__snapshot(struct replica_streams *set) {
+    return &set->snapshot;
+}
+
+void replica_streams__stop(struct shard *shard, struct replica_streams *set, bool must_drain) {
+    if (set->is_stopping)
+        return;
+    set->is_stopping = true;
+    set->must_drain = must_drain;
+    for (struct replica_stream *stream = set->streams; stream < set->streams + set->count; stream++) {
+        stream->stop.run = on_stop;
+        shard_send(shard, stream->host->index, &stream->stop);
+    }
+}
+
+bool replica_streams__are_stopped(const struct replica_streams *set) {
+    return set->open_count == 0;
+}
+
+void replica_streams__merge_rest(const struct replica_streams *set, struct buf *out) {
+    struct bytes records[SHARDS_MAX];
+    for (unsigned i = 0; i < set->count; i++)
+        records[i] = repl_frames_records(&set->streams[i].frames);
+    if (!INJECTED(NO_CUT))
+        repl_cut(records, set->count);
+    (void)repl_merge(repl_sink_of_buf(out), records, set->count, REPL_DB_UNKNOWN);
+}
+
+void replica_streams__free(struct replica_streams *set) {
+    must(replica_streams__are_stopped(set));
+    for (unsigned i = 0; i < set->count; i++) {
+        repl_frames_deinit(&set->streams[i].frames);
+        replica_blocks__deinit_queue(&set->streams[i].snapshot);
+    }
+    mem_free(set);
+}

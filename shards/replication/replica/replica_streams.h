@@ -1,0 +1,86 @@
+/* replica_streams.h: the replica's connections for the shard streams of one link (ADR 149).
+ *
+ * Shard 0 creates the set and lends stream i to shard i modulo the shard count, its *host*. The host connects, receives
+ * and verifies frames. The records stay in the stream until replica_rounds.h takes them. */
+#pragma once
+
+#include "cluster/replication/repl_frames.h"
+#include "cluster/replication/repl_handshake.h"
+#include "net/outbound.h"
+#include "shards/replication/replica/replica_blocks.h"
+#include "shards/runtime/message.h"
+
+#include <stdatomic.h>
+
+struct replica_streams;
+struct shard;
+
+/* Belongs to the holder of its host's baton. */
+struct replica_stream {
+    _Alignas(CACHE_LINE_BYTES) struct repl_frame_reader frames;
+    struct replica_block_queue snapshot;
+    size_t wanted_bytes; /* of records; it is not paused while it has fewer. Set by the user. */
+    bool has_ended;      /* nothing more will arrive */
+
+    /* Private. */
+    struct message open, stop;
+    struct link link;
+    struct replica_streams *set;
+    struct shard *host;
+    struct outbound_set sockets;
+    struct outbound *socket;
+    struct buf request;
+    unsigned replies_left;
+    char line[REPL_ERROR_SIZE / 2]; /* the reply so far; then why the stream has ended */
+    size_t line_bytes;
+    int64_t last_input_ms, taken_ms, stop_ms;
+    atomic_size_t buffered_bytes; /* also read by shard 0 */
+};
+
+/* ---- shard 0 ---- */
+
+/* Starts connecting the streams that `handshake` has been offered. `like` has the settings for their sockets. */
+struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
+                                              const struct repl_handshake_options *options,
+                                              const struct outbound_set *like, const char *ip, int port);
+
+unsigned replica_streams_count(const struct replica_streams *set);
+
+/* True once the primary has accepted all of them. */
+bool replica_streams__are_ready(const struct replica_streams *set);
+
+/* If a stream has ended, writes why, in at most REPL_ERROR_SIZE bytes, and returns true. Any thread. */
+bool replica_streams__find_error(const struct replica_streams *set, char *text_out);
+
+/* Sets how much all streams together may receive ahead. Returns true if that has paused one since the last call. */
+bool replica_streams__limit(struct shard *shard, struct replica_streams *set, uint64_t bytes);
+
+size_t replica_streams_buffered_bytes(const struct replica_streams *set);
+
+/* Where the hosts write the blocks of a snapshot. Valid as long as the set. */
+struct replica_blocks *replica_streams__snapshot(struct replica_streams *set);
+
+/* Starts closing; only the first call counts. With `must_drain` the hosts first receive what is on its way. */
+void replica_streams__stop(struct shard *shard, struct replica_streams *set, bool must_drain);
+
+/* True once all hosts have closed their streams. Shard 0 then owns those that replica_rounds.h does not use. */
+bool replica_streams__are_stopped(const struct replica_streams *set);
+
+/* Appends the standard stream for the records that were not taken, as far as repl_cut.h keeps them. */
+void replica_streams__merge_rest(const struct replica_streams *set, struct buf *out);
+
+/* Requires replica_streams__are_stopped. */
+void replica_streams__free(struct replica_streams *set);
+
+/* ---- any shard ---- */
+
+struct replica_stream *replica_streams__get(struct replica_streams *set, unsigned index);
+
+/* Gives the first records of one of the shard's streams, and resets wanted_bytes. On its own thread. */
+struct buf replica_streams__take(struct replica_stream *stream, size_t bytes);
+
+/* Ends one of the shard's streams because of its contents. */
+void replica_streams__fail(struct replica_stream *stream, const char *reason);
+
+/* Connects, resumes and closes the shard's streams. On its own thread. */
+void replica_streams_run(struct shard *shard);

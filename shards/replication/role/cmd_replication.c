@@ -1,0 +1,183 @@
+/* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/command/command_id.h"
+#include "core/config/sections/replication.h"
+#include "core/handlers/cmd.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_feed.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/repl_witness.h"
+#include "shards/replication/role/replication.h"
+#include "shards/request/scatter_gather.h"
+
+#include <stdio.h>
+
+static struct repl_link *get_link(struct conn *conn) {
+    if (shard_conn_of(conn)->repl_link == NULL) {
+        shard_conn_of(conn)->repl_link = mem_alloc(sizeof *shard_conn_of(conn)->repl_link);
+        *shard_conn_of(conn)->repl_link =
+            (struct repl_link){.conn = conn, .ack = {.applied = -1, .fsynced = -1}};
+    }
+    return shard_conn_of(conn)->repl_link;
+}
+
+static void raise_offset(int64_t *offset, struct bytes text) {
+    int64_t value;
+    if (num_parse_int(text, &value) && value > *offset)
+        *offset = value;
+}
+
+/* REPLCONF ACK offset [FACK offset] [RELAY stock] */
+static void note_ack(const struct exec *x, struct repl_link *link) {
+    raise_offset(&link->ack.applied, x->argv[2]);
+    if (x->argc >= 5 && bytes_is_word(x->argv[3], "fack"))
+        raise_offset(&link->ack.fsynced, x->argv[4]);
+    link->ack.is_relaying = bytes_is_word(x->argv[x->argc - 2], "relay");
+    link->has_new_ack = true;
+}
+
+/* REPLCONF [option value ...] */
+void cmd_replconf(struct exec *x) {
+    if (x->argc % 2 == 0 || x->conn == NULL) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    struct repl_link *link = get_link(x->conn);
+    if (x->argc > 1 && bytes_is_word(x->argv[1], "ack") && link_is_linked(&link->link)) {
+        note_ack(x, link);
+        resp_ok(x->out); /* discarded, like every reply to a replica */
+        return;
+    }
+    if (repl_witness__command(x) || repl_feed_command(x, link))
+        return;
+    struct buf error = {0};
+    for (int i = 1; i < x->argc; i += 2) {
+        if (!repl_peer_configure(&link->peer, x->argv[i], x->argv[i + 1], &error)) {
+            resp_error(x->out, buf_bytes(&error));
+            buf_deinit(&error);
+            return;
+        }
+    }
+    if (x->argc == 3 && bytes_is_word(x->argv[1], "capa") && bytes_is_word(x->argv[2], "basalt"))
+        RESP_SIMPLE_LIT(x->out, "OK basalt"); /* other servers accept any capability */
+    else
+        resp_ok(x->out);
+}
+
+/* Takes the host from "host:port" or "[host]:port". */
+static void set_default_host(struct repl_peer *peer, const char *address) {
+    int bracket = address[0] == '[';
+    int length = (int)(strrchr(address, ':') - address) - 2 * bracket;
+    if (peer->host[0] == '\0')
+        snprintf(peer->host, sizeof peer->host, "%.*s", length, address + bracket);
+}
+
+/* Turns the connection into a replica's. From here on it gets no replies, only what its session sends. */
+static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) {
+    struct shard *shard = x->host;
+    struct conn *conn = x->conn;
+    if (x->is_nested || conn->is_monitor || shard_conn_of(conn)->can_receive_pushes) {
+        resp_errorf(x->out,
+                    "ERR SYNC and PSYNC need a connection without MONITOR, subscriptions or tracking");
+        return;
+    }
+    if (!reply_order_is_idle(&conn->order)) {
+        resp_errorf(x->out, "ERR SYNC and PSYNC are invalid with pending output");
+        return;
+    }
+    struct repl_link *link = get_link(conn);
+    conn->reply_mode = CONN_REPLY_OFF;
+    resp_ok(x->out); /* discarded */
+    if (link_is_linked(&link->link))
+        return;
+    link_push_back(&shard->as_primary->links, &link->link);
+    set_default_host(&link->peer, conn->addr);
+    conn->client_class = CONFIG_CLASS_REPLICA;
+    shard_conn_of(conn)->is_exempt_from_pause = true;
+    if (config_replication(x->engine->config)->repl_disable_tcp_nodelay)
+        io_stream_enable_nagle(shard->io, &conn->stream);
+
+    struct repl_session *session = mem_alloc(sizeof *session);
+    *session = (struct repl_session){.message.run = repl_role__admit,
+                                     .feeds = repl_feed_take(link),
+                                     .home = shard->index,
+                                     .conn_id = conn->id,
+                                     .is_failover = x->argc > 3 && bytes_is_word(x->argv[3], "failover"),
+                                     .wanted_byte = wanted_byte};
+    memcpy(session->wanted_id, wanted_id.ptr,
+           wanted_id.len <= RUN_ID_CHARS ? wanted_id.len : RUN_ID_CHARS + 1);
+    repl_replica_init(&session->replica, &link->peer, x->command->id == COMMAND_PSYNC, repl_now_ms(shard));
+    shard_send(shard, 0, &session->message);
+}
+
+/* SYNC */
+void cmd_sync(struct exec *x) {
+    attach(x, BYTES_LIT("?"), -1);
+}
+
+/* PSYNC replicationid offset [FAILOVER] */
+void cmd_psync(struct exec *x) {
+    int64_t first_byte;
+    if (x->argc > 3 && bytes_is_word(x->argv[3], "failover") && !x->engine->is_replica)
+        resp_errorf(x->out, "ERR PSYNC FAILOVER can't be sent to a master.");
+    else if (cmd_arg_int(x, 2, &first_byte))
+        attach(x, x->argv[1], first_byte);
+}
+
+static void reply_replica_role(const struct server *server, struct resp_out *out) {
+    static const char *const states[] = {
+        [REPLICA_LINK_DOWN] = "connect",    [REPLICA_LINK_HANDSHAKE] = "handshake",
+        [REPLICA_LINK_SYNC] = "sync",       [REPLICA_LINK_UP] = "connected",
+        [REPLICA_LINK_CLOSING] = "connect", [REPLICA_LINK_TAIL] = "connect",
+    };
+    const struct replica *replica = server->repl.replica;
+    resp_array(out, 5);
+    resp_bulk_cstr(out, "slave");
+    resp_bulk_cstr(out, replica->host);
+    resp_int(out, replica->port);
+    resp_bulk_cstr(out, states[replica->is_obsolete ? REPLICA_LINK_DOWN : replica->state]);
+    resp_int(out, atomic_load(&server->is_link_up) ? server->repl.history->backlog.end : -1);
+}
+
+/* ROLE */
+static void role_finish(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                        struct resp_out *out) {
+    const struct repl_history *history = shard->server->repl.history;
+    const struct repl_primary *primary = shard->server->repl.primary;
+    if (atomic_load(&shard->server->is_replica)) {
+        reply_replica_role(shard->server, out);
+        return;
+    }
+    resp_array(out, 3);
+    resp_bulk_cstr(out, "master");
+    resp_int(out, history->backlog.end);
+    size_t list = resp_defer(out), count = 0;
+    REPL_EACH_SESSION(session, primary) {
+        const struct repl_replica *replica = &session->replica;
+        if (replica->state != REPL_STATE_ONLINE)
+            continue;
+        resp_array(out, 3);
+        resp_bulk_cstr(out, replica->peer.host);
+        resp_bulk_int(out, replica->peer.port);
+        resp_bulk_int(out, MAX_OF(replica->ack.applied, 0));
+        count++;
+    }
+    resp_defer_array(out, list, count);
+}
+
+/* The offset is current once the round that replication_collect starts has passed all shards. */
+void cmd_role(struct exec *x) {
+    static const struct scatter_gather_ops ops = {
+        .finish = role_finish, .is_barrier = true, .only_counts = true};
+    struct shard *shard = x->host;
+    if (x->is_nested || !shard->server->repl.history->is_active || atomic_load(&shard->server->is_replica)) {
+        role_finish(shard, NULL, x->out);
+        return;
+    }
+    replication_collect(shard);
+    scatter_gather_start(x, &ops, NULL);
+}

@@ -1,0 +1,426 @@
+/* repl_role.c: promotion, demotion and FAILOVER.
+ *
+ *   demotion    the shards stop expiring and evicting -> a round collects the last writes -> a round turns the logs off
+ *   promotion   the link drains -> new ID -> the tail is applied -> a round turns the logs on
+ *               -> the shards resume expiring and evicting
+ *   FAILOVER    the target gets the writes so far -> demotion -> it gets the rest, such as expiry -> PSYNC FAILOVER
+ *
+ * A FAILOVER that is aborted in its first step, the one that can take long, leaves no trace. Later that is a promotion.
+ *
+ *   I1  the backlog has one source at a time: the shards' logs or, while history->is_following, the link.
+ *   I2  client writes wait from the command until the role is reached, so none falls between the two sources.
+ *   I3  reads wait too if there may be a tail, so a server that reports the primary role shows all that it has.
+ *   I4  a failover drains before the demotion. Clients still see a primary then, so no write may get READONLY. */
+#include "shards/replication/role/repl_role.h"
+
+#include "core/base/mem.h"
+#include "core/config/sections/replication.h"
+#include "shards/blocking/blocking.h"
+#include "shards/durability/aof_state.h"
+#include "shards/gate/gate.h"
+#include "shards/health/health.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_commit.h"
+#include "shards/replication/primary/repl_feed.h"
+#include "shards/replication/primary/repl_primary.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_round.h"
+#include "shards/replication/primary/repl_wait.h"
+#include "shards/replication/replica/replica_link.h"
+#include "shards/replication/replica/replica_load.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_witness.h"
+#include "shards/request/deferred.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/injected_bugs.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+void repl_role__init(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    server->repl.role = mem_zalloc_aligned(sizeof *server->repl.role, CACHE_LINE_BYTES);
+    link_init_head(&server->repl.role->callers);
+    if (shard->engine.is_replica) {
+        snprintf(replica->host, sizeof replica->host, "%s",
+                 config_replication(server->config)->replicaof.items[0]);
+        replica->port = (int)strtol(config_replication(server->config)->replicaof.items[1], NULL, 10);
+        server->repl.history->is_following = true;
+        server_set_primary(server, replica->host, replica->port);
+    }
+    repl_witness__init(server);
+}
+
+void repl_role__deinit(struct server *server) {
+    repl_witness__deinit(server);
+    mem_free(server->repl.role);
+}
+
+static void hold_writes(struct shard *shard) {
+    struct repl_role *role = shard->server->repl.role;
+    if (!role->is_holding_writes)
+        gate_close(shard->server, GATE_STREAM_PAUSED); /* I2 */
+    role->is_holding_writes = true;
+    repl_wake(shard);
+}
+
+static void release_writes(struct shard *shard) {
+    struct repl_role *role = shard->server->repl.role;
+    role->is_holding_writes = false;
+    gate_open(shard->server, GATE_PROMOTION);
+    gate_open(shard->server, GATE_STREAM_PAUSED);
+    LINK_POP_EACH (struct deferred, caller, &role->callers, link) {
+        BUF_PUT_LIT(&caller->reply, "+OK\r\n");
+        deferred_reply(shard, caller);
+    }
+    LINK_POP_EACH (struct repl_session, session, &shard->server->repl.primary->parked, link)
+        repl_role__admit(shard, &session->message);
+    repl_wake(shard);
+}
+
+static void publish_role(struct server *server) {
+    const struct replica *replica = server->repl.replica;
+    struct buf value = {0}, error = {0};
+    if (replica->host[0] != '\0')
+        buf_printf(&value, "%s %d", replica->host, replica->port);
+    else
+        BUF_PUT_LIT(&value, "no one");
+    bool is_valid = config_put(server->config, config_id_of("replicaof"), buf_bytes(&value), &error);
+    must(is_valid);
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Role changed: replica of %.*s", (int)value.len, value.ptr);
+    buf_deinit(&value);
+    server_set_primary(server, replica->host, replica->port);
+}
+
+void repl_role__set(struct shard *shard, const char *host, int port) {
+    struct replica *replica = shard->server->repl.replica;
+    hold_writes(shard);
+    snprintf(replica->host, sizeof replica->host, "%s", host);
+    replica->port = port;
+    replica->is_obsolete = true;
+    atomic_store(&shard->server->is_link_up, false);
+    if (host[0] == '\0' && (replica->streams != NULL || replica->tail.len != 0))
+        gate_close(shard->server, GATE_PROMOTION); /* I3 */
+    if (host[0] == '\0')
+        repl_commit_lead(shard);
+    publish_role(shard->server);
+}
+
+void repl_role__renew_id(struct shard *shard) {
+    struct repl_history *history = shard->server->repl.history;
+    repl_history_retire_id(history);
+    repl_primary_drop_all(shard, "the replication ID has changed");
+    server_make_id(history->id);
+}
+
+static void end_change(struct shard *shard) {
+    shard->server->repl.role->is_changing = false;
+    repl_wake(shard);
+}
+
+/* ---- demotion ---- */
+
+static bool redirect_blocked(struct shard *shard, struct conn *conn) {
+    struct buf error = {0};
+    bool is_redirected =
+        conn->options.follows_redirects && !shard->slots && server_put_redirect(shard->server, &error);
+    if (is_redirected)
+        blocking_refuse(shard, conn->blocked_client, buf_bytes(&error), false);
+    buf_deinit(&error);
+    return is_redirected;
+}
+
+static void demote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    shard->engine.is_replica = true;
+    LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
+        if (conn->blocked_client == NULL || redirect_blocked(shard, conn))
+            continue;
+        conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
+        blocking_refuse(shard, conn->blocked_client,
+                        BYTES_LIT("UNBLOCKED force unblock from blocking operation, instance state changed "
+                                  "(master -> replica?)"),
+                        false);
+    }
+}
+
+static void on_last_writes_merged(struct shard *shard) {
+    struct server *server = shard->server;
+    if (server->repl.role->failover != REPL_FAILOVER_NONE && server->repl.history->is_active) {
+        repl_wait_request_acks(server);
+        repl_wake(shard);
+    }
+    server->repl.history->is_following = true; /* I1 */
+    repl_round_start_then(shard, end_change);
+}
+
+static void on_demoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                       ATTR_UNUSED struct resp_out *out) {
+    repl_round_start_then(shard, on_last_writes_merged);
+}
+
+static void demote(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {
+        .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
+    shard->server->repl.role->is_changing = true;
+    shard->server->repl.replica->down_since_ms = 0;
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+static void on_role_drained(struct shard *shard, ATTR_UNUSED struct drain *drain) {
+    demote(shard);
+}
+
+static void on_writes_held(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                           ATTR_UNUSED struct resp_out *out) {
+    shard->server->repl.role->drain.on_done = on_role_drained;
+    drain_start(shard, &shard->server->repl.role->drain);
+}
+
+/* I4. A shard that has answered the gather admits no more writes. */
+static void drain_then_demote(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {.finish = on_writes_held};
+    shard->server->repl.role->is_changing = true;
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+/* ---- promotion ---- */
+
+static void promote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    shard->engine.is_replica = false;
+}
+
+static void on_promoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                        ATTR_UNUSED struct resp_out *out) {
+    end_change(shard);
+}
+
+static void on_logs_on(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {.collect = promote_shard, .finish = on_promoted};
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+/* Other replicas may have another tail, so it belongs to the new history. */
+static void promote(struct shard *shard) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    struct repl_role *role = shard->server->repl.role;
+    struct replica *replica = shard->server->repl.replica;
+    if (INJECTED(NO_TAIL))
+        buf_deinit(&replica->tail);
+    if (INJECTED(TAIL_UNDER_OLD_ID) ? replica->tail.len == 0 : !role->has_own_id)
+        repl_role__renew_id(shard);
+    if (!history->is_active) /* the data that it follows is gone */
+        buf_deinit(&replica->tail);
+    role->has_own_id = replica->tail.len != 0;
+    if (role->has_own_id) {
+        replica_link_apply_tail(shard);
+        return;
+    }
+    role->is_changing = true;
+    replica->has_diverged = false;
+    if (replica->is_emptied) {
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                   "Becoming a primary without the data that was freed for a full sync");
+        replica->is_emptied = false;
+        replica_load_resume_persistence(shard);
+    }
+    history->is_following = history->backlog.has_db = false;
+    primary->last_replica_ms = repl_now_ms(shard);
+    repl_round_start_then(shard, on_logs_on);
+    history->first_round = history->started_round;
+}
+
+/* The tail must see keys as a replica does, whatever their TTL. No primary is wanted, so the promotion follows. */
+void repl_role__promote_restored(struct shard *shard) {
+    hold_writes(shard);
+    demote(shard);
+    SHARD_WAIT_UNTIL(shard, !shard->server->repl.role->is_holding_writes);
+}
+
+/* ---- FAILOVER ---- */
+
+void repl_role__begin_failover(struct shard *shard) {
+    shard->server->repl.role->failover = REPL_FAILOVER_WAITING;
+    shard->server->repl.role->failover_offset = -1;
+    hold_writes(shard);
+}
+
+void repl_role__end_failover(struct shard *shard, const char *failure) {
+    struct server *server = shard->server;
+    if (server->repl.role->failover == REPL_FAILOVER_NONE)
+        return;
+    server->repl.role->failover = REPL_FAILOVER_NONE;
+    if (failure == NULL)
+        return;
+    logger_log_detail(&server->logger, LOGLEVEL_WARNING, failure, "FAILOVER aborted");
+    repl_role__set(shard, "", 0);
+}
+
+static const struct repl_peer *find_failover_target(const struct server *server, int64_t offset) {
+    const struct replica *replica = server->repl.replica;
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        const struct repl_peer *peer = &session->replica.peer;
+        bool is_wanted = replica->host[0] == '\0' ||
+                         (strcasecmp(peer->host, replica->host) == 0 && peer->port == replica->port);
+        if (is_wanted && session->replica.ack.applied >= offset && config_is_host(bytes_cstr(peer->host)))
+            return peer;
+    }
+    return NULL;
+}
+
+static void on_failover_writes_merged(struct shard *shard) {
+    struct server *server = shard->server;
+    server->repl.role->failover_offset = server->repl.history->backlog.end;
+    if (server->repl.history->is_active)
+        repl_wait_request_acks(server);
+    end_change(shard);
+}
+
+/* Returns false while the FAILOVER waits for its target. */
+static bool advance_failover(struct shard *shard) {
+    struct repl_role *role = shard->server->repl.role;
+    struct replica *replica = shard->server->repl.replica;
+    const struct repl_history *history = shard->server->repl.history;
+    if (role->failover_offset < 0) {
+        role->is_changing = true;
+        repl_round_start_then(shard, on_failover_writes_merged);
+        return false;
+    }
+    const struct repl_peer *target = find_failover_target(
+        shard->server, history->is_following ? history->backlog.end : role->failover_offset);
+    if (target == NULL &&
+        (role->failover_deadline_ms == 0 || repl_now_ms(shard) < role->failover_deadline_ms))
+        return false;
+    if (target == NULL && !role->is_failover_forced) {
+        repl_role__end_failover(shard, "no replica caught up before the timeout");
+    } else if (history->is_following) {
+        if (target != NULL) {
+            snprintf(replica->host, sizeof replica->host, "%s", target->host);
+            replica->port = target->port;
+        } else {
+            logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                       "FAILOVER forced: the target has not caught up");
+        }
+        role->failover = REPL_FAILOVER_IN_PROGRESS;
+        publish_role(shard->server);
+    }
+    return true;
+}
+
+/* ---- new replicas ---- */
+
+bool repl_role__is_stale(const struct server *server) {
+    return server->repl.history->is_following && server->repl.replica->host[0] != '\0' &&
+           (health_check(server).effects & HEALTH_STOPS_STREAM);
+}
+
+static const char *find_refusal(const struct server *server, const struct repl_session *session) {
+    const struct repl_role *role = server->repl.role;
+    const struct replica *replica = server->repl.replica;
+    if (role->failover != REPL_FAILOVER_NONE)
+        return "NOMASTERLINK Can't SYNC while failing over";
+    if (session->is_failover && replica->host[0] == '\0')
+        return "ERR PSYNC FAILOVER can't be sent to a master.";
+    if (session->is_failover)
+        return strcasecmp(session->wanted_id, server->repl.history->id)
+                   ? "ERR PSYNC FAILOVER replid must match my replid."
+                   : NULL;
+    if (replica->host[0] != '\0' &&
+        (!atomic_load(&server->is_link_up) || (!session->replica.is_tool && repl_role__is_stale(server))))
+        return "NOMASTERLINK Can't SYNC while not connected with my master";
+    return NULL;
+}
+
+void repl_role__admit(struct shard *shard, struct message *message) {
+    struct repl_session *session = CONTAINER_OF(message, struct repl_session, message);
+    struct server *server = shard->server;
+    if (server->repl.history->is_stopped) {
+        repl_primary_free_session(session);
+        return;
+    }
+    const char *refusal = find_refusal(server, session);
+    if (refusal != NULL) {
+        repl_primary_refuse(shard, session, refusal);
+        return;
+    }
+    if (session->is_failover)
+        repl_role__set(shard, "", 0);
+    session->is_failover = false;
+    if (server->repl.role->is_holding_writes)
+        link_push_back(&server->repl.primary->parked, &session->link);
+    else
+        repl_primary_attach(shard, session);
+}
+
+/* ---- the link to the primary ---- */
+
+/* In a full sync, this server's online replicas stay until the data is replaced. */
+static void on_psync_accepted(struct shard *shard, bool is_full_sync) {
+    repl_role__end_failover(shard, NULL);
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
+        if (is_full_sync && session->replica.state != REPL_STATE_ONLINE)
+            repl_primary_drop(shard, session, "this server needs a full sync itself");
+    }
+}
+
+const struct replica_events *repl_role__link_events(void) {
+    static const struct replica_events events = {
+        .on_link_error = repl_role__end_failover,
+        .on_psync_accepted = on_psync_accepted,
+        .on_history_changed = repl_primary_drop_all,
+        .on_history_lost = repl_primary_deactivate,
+        .on_records = repl_feed_put,
+        .on_round = repl_feed_refer,
+    };
+    return &events;
+}
+
+static void begin_handshake(struct shard *shard) {
+    struct repl_role *role = shard->server->repl.role;
+    struct repl_handshake_options options = {.is_failover = role->failover == REPL_FAILOVER_IN_PROGRESS};
+    repl_witness__call(shard, &options);
+    replica_link_begin_handshake(shard, &options);
+    role->has_own_id = false;
+}
+
+static void run_link(struct shard *shard, bool may_connect) {
+    const struct witness *witness = repl_witness__state(shard->server);
+    replica_link_receive(shard);
+    const char *objection =
+        witness_may_keep_link(witness) ? NULL : "an election has begun or min-replicas-to-ack has changed";
+    if (replica_link_maintain(shard, objection))
+        replica_link_acknowledge(shard, repl_witness__ack_offset(shard));
+    replica_link_settle(shard);
+    if (may_connect && witness_may_connect(witness) && replica_link_connect(shard))
+        begin_handshake(shard);
+    replica_link_flush(shard);
+}
+
+/* ---- each event loop iteration ---- */
+
+void repl_role__run(struct shard *shard) {
+    struct repl_role *role = shard->server->repl.role;
+    struct replica *replica = shard->server->repl.replica;
+    const struct repl_history *history = shard->server->repl.history;
+    if (LIKELY(!history->is_following && !role->is_holding_writes) || role->is_changing)
+        return;
+    if (role->failover == REPL_FAILOVER_WAITING && !advance_failover(shard))
+        return;
+    run_link(shard, history->is_following && !history->is_stopped && role->failover != REPL_FAILOVER_WAITING);
+    if (!role->is_holding_writes || replica->is_obsolete ||
+        (role->has_own_id && replica->state != REPLICA_LINK_DOWN))
+        return;
+    bool is_failover = role->is_paused || role->failover != REPL_FAILOVER_NONE;
+    bool must_follow = replica->host[0] != '\0' || is_failover;
+    if (is_failover && !history->is_following)
+        drain_then_demote(shard);
+    else if (must_follow && !history->is_following)
+        demote(shard);
+    else if (!must_follow && history->is_following)
+        promote(shard);
+    else if (!is_failover)
+        release_writes(shard);
+}

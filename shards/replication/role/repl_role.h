@@ -1,0 +1,59 @@
+/* repl_role.h: the server's role, and how it changes (ADR 51). Thread: the holder of shard 0's baton.
+ *
+ * Commands only record the wanted role. repl_role__run, on shard 0's own thread, then moves towards it. */
+#pragma once
+
+#include "shards/request/drain.h"
+#include "shards/runtime/server.h"
+
+struct replica_events;
+
+enum repl_failover { REPL_FAILOVER_NONE, REPL_FAILOVER_WAITING, REPL_FAILOVER_IN_PROGRESS };
+
+/* server->repl.role. The address of the wanted primary is in struct replica. Times are those of repl_now_ms. */
+struct repl_role {
+    bool is_changing;       /* a promotion or demotion waits for the shards */
+    bool is_holding_writes; /* until the wanted role is reached */
+    bool is_paused;         /* see replication_set_role */
+    bool has_own_id;        /* a promotion has begun, and no link has been opened since */
+    struct drain drain;     /* before the demotion of a failover */
+    struct link callers; /* struct deferred: REPLICAOF commands to answer when the wanted role is reached */
+
+    enum repl_failover failover;
+    int64_t failover_deadline_ms; /* 0: none */
+    int64_t failover_offset;      /* that the target must reach before the demotion; -1: not known yet */
+    bool is_failover_forced;
+
+    struct repl_witness *witness;
+};
+
+/* Create and free server->repl.role. The first also starts following the primary that the configuration names. */
+void repl_role__init(struct shard *shard);
+void repl_role__deinit(struct server *server);
+
+/* The handlers for the link's events. Any thread. */
+const struct replica_events *repl_role__link_events(void);
+
+/* Records the wanted primary, also in the configuration. An empty host means none. */
+void repl_role__set(struct shard *shard, const char *host, int port);
+
+/* Holds writes and starts a FAILOVER to replica->host, or to any replica if that is empty. */
+void repl_role__begin_failover(struct shard *shard);
+
+/* Ends the FAILOVER, if any: as a replica if `failure` is NULL, and otherwise as a primary. */
+void repl_role__end_failover(struct shard *shard, const char *failure);
+
+/* The handler of repl_session.message: attaches a new replica, refuses it, or parks it until the role is reached. */
+void repl_role__admit(struct shard *shard, struct message *message);
+
+/* True if this server is a replica that has stopped applying, so that its replicas would take old data for current. */
+bool repl_role__is_stale(const struct server *server);
+
+/* Continues the history under a new replication ID, and disconnects the replicas so that they learn it. */
+void repl_role__renew_id(struct shard *shard);
+
+/* For a former replica that starts as a primary, with a tail. Runs the event loop until the promotion is complete. */
+void repl_role__promote_restored(struct shard *shard);
+
+/* Drives the link to the primary, and takes the next step towards the wanted role. */
+void repl_role__run(struct shard *shard);

@@ -1,0 +1,576 @@
+/* repl_witness.c: the facts, the commands and the file of cluster/witness.
+ *
+ * The file has the record and, on a second line, the replication ID and the role that its term is valid for.
+ *
+ *   I1  the file has a term only from a clean stop until the next start. After a crash the data may be older than what
+ *       this node has acknowledged. */
+#include "shards/replication/role/repl_witness.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/command/command_id.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/replication.h"
+#include "core/handlers/cmd.h"
+#include "core/os/whole_file.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/gate/gate.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_primary.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_role.h"
+#include "shards/request/scatter_gather.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000, DOUBT_LOG_MS = 10000 };
+
+struct repl_witness {
+    struct witness state;
+    bool is_started, is_supervised;
+    bool owes_ack; /* the last one was withheld */
+    struct witness_orders orders;
+    struct witness_record logged;
+    int64_t regrouping_until_ms; /* 0: the roster has never changed */
+    int64_t doubt_log_at_ms;     /* the earliest time for the next line about an ignored order */
+    struct buf call;             /* the text in the handshake */
+    char path[sizeof "witness-65535.state"];
+
+    /* While replicas reconnect to learn the roster, the backlog keeps what they need for a partial resync. */
+    struct {
+        int64_t offset, until_ms;
+        unsigned replica_count; /* before they were dropped; 0: nothing is kept */
+    } kept;
+
+    bool is_saving; /* the background thread owns the next three */
+    struct background_io save;
+    struct witness_record saving;
+    int save_error;
+    int64_t save_at_ms; /* after a failure; otherwise 0 */
+};
+
+/* A server that runs without the setting leaves its group's elections, and must not find old promises later. */
+void repl_witness__init(struct server *server) {
+    struct repl_witness *host = server->repl.role->witness = mem_zalloc(sizeof *host);
+    snprintf(host->path, sizeof host->path, "witness-%u.state",
+             (uint16_t)config_replication_port(server->config));
+    if (config_replication(server->config)->min_replicas_to_ack == 0 && server->sim == NULL)
+        (void)unlink(host->path);
+}
+
+void repl_witness__deinit(struct server *server) {
+    buf_deinit(&server->repl.role->witness->call);
+    mem_free(server->repl.role->witness);
+}
+
+const struct witness *repl_witness__state(const struct server *server) {
+    return &server->repl.role->witness->state;
+}
+
+/* ---- facts ---- */
+
+static uint64_t hash_address(const char *host, int port) {
+    return keyhash_hash(bytes_cstr(host), (uint64_t)port) | 1;
+}
+
+static enum witness_data classify_data(const struct server *server) {
+    const struct replica *replica = server->repl.replica;
+    if (!atomic_load(&server->is_replica))
+        return WITNESS_DATA_INTACT;
+    if (!server->repl.history->is_active || replica->has_diverged || replica->is_emptied ||
+        replica->stream.error[0] != '\0')
+        return WITNESS_DATA_LOST;
+    return replica->load != NULL ? WITNESS_DATA_SYNCING : WITNESS_DATA_INTACT;
+}
+
+static struct witness_facts gather_facts(const struct shard *shard) {
+    const struct server *server = shard->server;
+    const struct replica *replica = server->repl.replica;
+    return (struct witness_facts){
+        .now_ms = repl_now_ms(shard),
+        .needed = (unsigned)config_replication(shard->engine.config)->min_replicas_to_ack,
+        .absence_ms = (int64_t)config_replication(shard->engine.config)->repl_timeout * MS_PER_S,
+        .is_supervised = server->gossip != NULL || server->repl.role->witness->is_supervised,
+        .upstream = atomic_load(&server->is_replica) ? hash_address(replica->host, replica->port) : 0,
+        .is_link_up = replica->state == REPLICA_LINK_UP,
+        .data = classify_data(server),
+        .offset = server->repl.history->backlog.end,
+    };
+}
+
+static struct witness_follower follower_of(const struct repl_session *session) {
+    const struct repl_replica *replica = &session->replica;
+    return (struct witness_follower){
+        .ticket = replica->peer.ticket,
+        .address = hash_address(replica->peer.host, replica->peer.port),
+        .serial = session->conn_id,
+        .has_acked = replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0,
+    };
+}
+
+/* ---- the file ---- */
+
+static void format_position(const char *id, bool is_replica, struct buf *text) {
+    buf_printf(text, "%s %s\n", id, is_replica ? "replica" : "primary");
+}
+
+/* Takes `position`. Returns 0 or an errno value. */
+static int write_witness_file(const char *path, const struct witness_record *record, struct buf *position) {
+    struct buf text = {0};
+    witness_record_put(record, &text);
+    buf_put_char(&text, '\n');
+    buf_put_bytes(&text, buf_bytes(position));
+    int error = whole_file_save_state(path, buf_bytes(&text)) ? 0 : errno;
+    buf_deinit(&text);
+    buf_deinit(position);
+    return error;
+}
+
+static int write_promise(const char *path, const struct witness_record *record) { /* I1 */
+    return write_witness_file(path, &(struct witness_record){.id = record->id, .promised = record->promised},
+                              &(struct buf){0});
+}
+
+static void save_work(struct background_io *op) {
+    struct repl_witness *host = CONTAINER_OF(op, struct repl_witness, save);
+    host->save_error = write_promise(host->path, &host->saving);
+}
+
+static void on_saved(struct shard *shard, struct background_io *op) {
+    struct repl_witness *host = CONTAINER_OF(op, struct repl_witness, save);
+    if (host->save_error == 0)
+        witness_note_saved(&host->state, &host->saving);
+    else if (host->save_at_ms == 0)
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                   "Cannot save %s: %s. Until it can, this node neither acknowledges writes nor votes.",
+                   host->path, err_explain_errno(host->save_error));
+    host->save_at_ms = host->save_error ? repl_now_ms(shard) + SAVE_RETRY_MS : 0;
+    host->is_saving = false;
+    repl_wake(shard);
+}
+
+static void save_if_due(struct shard *shard, struct repl_witness *host) {
+    if (witness_is_saved(&host->state) || host->is_saving || repl_now_ms(shard) < host->save_at_ms ||
+        shard->server->repl.history->is_stopped)
+        return;
+    host->is_saving = true;
+    host->saving = witness_export(&host->state);
+    host->save = (struct background_io){.work = save_work, .done = on_saved};
+    background_io_submit(shard, &host->save);
+}
+
+/* A restarted primary continues under a new replication ID. */
+static bool is_restored(const struct server *server, const struct witness_record *saved,
+                        struct bytes position) {
+    const struct repl_history *history = server->repl.history;
+    bool is_replica = atomic_load(&server->is_replica);
+    struct buf ours = {0};
+    format_position(is_replica ? history->id : history->previous_id, is_replica, &ours);
+    bool is_same = history->is_active && bytes_equal(buf_bytes(&ours), position) &&
+                   saved->offset == (is_replica ? history->backlog.end : history->previous_id_end - 1);
+    buf_deinit(&ours);
+    return is_same;
+}
+
+/* A node whose file is lost takes a new ID, so no roster mistakes it for the member that it was.
+ * `is_stale_out`: the file still has a term. */
+static struct witness_record load_file(struct server *server, const char *path, bool *is_stale_out) {
+    struct witness_record saved = {0};
+    struct buf text = {0};
+    bool is_read = whole_file_read(path, &text), is_missing = !is_read && errno == ENOENT;
+    const char *end = is_read && text.len ? memchr(text.ptr, '\n', text.len) : NULL;
+    size_t len = end ? (size_t)(end - text.ptr) : 0;
+    if (!is_missing && !(end && witness_record_parse(bytes_of(text.ptr, len), &saved)))
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s is unreadable or damaged; joining as a new node",
+                   path);
+    *is_stale_out = saved.term != 0 && write_promise(path, &saved) != 0; /* I1 */
+    if (saved.term != 0 &&
+        (*is_stale_out || !is_restored(server, &saved, bytes_of(end + 1, text.len - len - 1))))
+        saved = (struct witness_record){.id = saved.id, .promised = saved.promised};
+    buf_deinit(&text);
+    return saved;
+}
+
+/* Returns the state machine with the current facts. It starts once the data is loaded and the setting is on. */
+static struct witness *update_witness(struct shard *shard) {
+    struct server *server = shard->server;
+    struct repl_witness *host = server->repl.role->witness;
+    struct witness_facts facts = gather_facts(shard);
+    if (!host->is_started && (facts.needed == 0 || gate_is_loading(server)))
+        return &host->state;
+    if (!host->is_started) {
+        bool is_stale;
+        struct witness_record saved = load_file(server, host->path, &is_stale);
+        witness_init(&host->state, server_random(), &saved, &facts);
+        if (is_stale) /* it acknowledges nothing until the file has been replaced */
+            witness_note_saved(&host->state, &(struct witness_record){0});
+        host->is_started = true;
+    }
+    host->is_supervised &= facts.upstream == 0;
+    witness_update(&host->state, &facts);
+    return &host->state;
+}
+
+void repl_witness__stop(struct shard *shard) {
+    struct server *server = shard->server;
+    struct repl_witness *host = server->repl.role->witness;
+    SHARD_WAIT_UNTIL(shard, !host->is_saving);
+    struct witness *w = update_witness(shard);
+    struct witness_record record = witness_export(w);
+    struct buf position = {0};
+    if (record.term == 0 || classify_data(server) != WITNESS_DATA_INTACT)
+        return;
+    record.offset = MIN_OF(record.offset, server->repl.primary->final_offset);
+    format_position(server->repl.history->id, atomic_load(&server->is_replica), &position);
+    int error = write_witness_file(host->path, &record, &position);
+    if (error != 0)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Cannot save %s: %s. The next start counts as after a crash.", host->path,
+                   err_explain_errno(error));
+}
+
+/* ---- each event loop iteration ---- */
+
+static void log_changes(struct server *server, struct repl_witness *host) {
+    struct witness_record now = witness_export(&host->state);
+    if (now.promised != host->logged.promised && now.promised > now.term && now.term != 0)
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Acknowledging no writes of terms before %" PRIu64,
+                   now.promised);
+    if ((now.term != host->logged.term || now.version != host->logged.version) && now.term != 0)
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
+                   "Term %" PRIu64
+                   "%s: replicas that count for min-replicas-to-ack: %u; waiting for admission: %u",
+                   now.term, now.term > now.promised ? " (provisional until enough replicas follow it)" : "",
+                   now.settled - 1, now.count - now.settled);
+    host->logged = now;
+}
+
+static void report_superseded(struct server *server, bool is_superseded) {
+    if (gate_is_closed(server, GATE_SUPERSEDED) == is_superseded)
+        return;
+    gate_set(server, GATE_SUPERSEDED, is_superseded);
+    if (is_superseded)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "This primary may lack acknowledged writes, because it has crashed or been replaced. It "
+                   "serves no data "
+                   "and waits for a failover. To keep it anyway, set min-replicas-to-ack to 0 on all nodes "
+                   "of its group.");
+}
+
+/* One that is far behind goes on until it could resume from the backlog. */
+static bool can_reconnect(const struct server *server, const struct repl_replica *replica) {
+    return replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0 &&
+           server->repl.history->backlog.end - replica->ack.applied <=
+               (int64_t)config_replication(server->config)->repl_backlog_size / 2;
+}
+
+static unsigned count_replicas(const struct server *server) {
+    unsigned count = 0;
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        count += !session->replica.is_tool;
+    }
+    return count;
+}
+
+static void make_reconnect(struct shard *shard, struct repl_witness *host, struct repl_session *session) {
+    if (host->kept.replica_count == 0) {
+        host->kept.replica_count = count_replicas(shard->server);
+        host->kept.offset = INT64_MAX;
+    }
+    host->kept.offset = MIN_OF(host->kept.offset, session->replica.ack.applied);
+    host->kept.until_ms =
+        repl_now_ms(shard) + (int64_t)config_replication(shard->engine.config)->repl_timeout * MS_PER_S;
+    repl_primary_drop(shard, session, NULL);
+}
+
+/* The limits are those for a replica that is connected but stalls. */
+static bool must_keep(const struct shard *shard, const struct repl_witness *host) {
+    const struct server *server = shard->server;
+    uint64_t bytes_max =
+        config_clients(shard->engine.config)->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
+    return count_replicas(server) < host->kept.replica_count && repl_now_ms(shard) < host->kept.until_ms &&
+           (bytes_max == 0 || (uint64_t)(server->repl.history->backlog.end - host->kept.offset) <= bytes_max);
+}
+
+int64_t repl_witness__kept_offset(const struct repl_witness *host) {
+    return host->kept.replica_count != 0 ? host->kept.offset : INT64_MAX;
+}
+
+void repl_witness__run(struct shard *shard) {
+    struct server *server = shard->server;
+    struct repl_witness *host = server->repl.role->witness;
+    if (LIKELY(!host->is_started && config_replication(shard->engine.config)->min_replicas_to_ack == 0))
+        return;
+    struct witness *w = update_witness(shard);
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        struct witness_follower follower = follower_of(session);
+        if (session->replica.is_tool)
+            continue;
+        witness_see(w, &follower);
+        if (witness_is_outdated(w, &follower) && can_reconnect(server, &session->replica))
+            make_reconnect(shard, host, session);
+    }
+    if (host->kept.replica_count != 0 && !must_keep(shard, host))
+        host->kept.replica_count = 0;
+    struct witness_record now = witness_export(w);
+    if (now.version != host->logged.version || now.term != host->logged.term) {
+        host->regrouping_until_ms = repl_now_ms(shard) + REGROUP_MS;
+        repl_wake(shard);
+    }
+    if (host->owes_ack && witness_may_ack(w)) {
+        host->owes_ack = false;
+        server->repl.replica->stream.is_ack_due = true;
+        repl_wake(shard);
+    }
+    report_superseded(server, witness_is_superseded(w));
+    log_changes(server, host);
+    save_if_due(shard, host);
+}
+
+bool repl_witness__counts(const struct server *server, const struct repl_session *session) {
+    if (!server->repl.role->witness->is_started)
+        return true;
+    struct witness_follower follower = follower_of(session);
+    return witness_counts(repl_witness__state(server), &follower);
+}
+
+bool repl_witness__is_regrouping(const struct shard *shard) {
+    int64_t until_ms = shard->server->repl.role->witness->regrouping_until_ms;
+    return until_ms != 0 && repl_now_ms(shard) < until_ms;
+}
+
+void repl_witness__describe(const struct server *server, struct buf *text) {
+    if (!server->repl.role->witness->is_started &&
+        config_replication(server->config)->min_replicas_to_ack == 0)
+        return;
+    struct witness_record record = repl_witness_record(server->shards[0]);
+    if (record.id == 0)
+        return;
+    BUF_PUT_LIT(text, "witness:");
+    witness_record_put(&record, text);
+    buf_printf(text, "\r\nwitness_replicas:%u\r\n", record.settled ? record.settled - 1 : 0);
+}
+
+/* ---- a replica's link ---- */
+
+static const char *check_answer(void *ctx, struct bytes reply) {
+    const size_t prefix = strlen("+primary ");
+    struct witness_record answer = {0};
+    if (reply.len > prefix && reply.ptr[0] == '+')
+        (void)witness_record_parse(bytes_of(reply.ptr + prefix, reply.len - prefix), &answer);
+    const char *refusal = witness_accept(update_witness(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
+    bool is_denied = reply.len >= strlen("-NOPERM") && memcmp(reply.ptr, "-NOPERM", strlen("-NOPERM")) == 0;
+    return refusal != NULL && is_denied ? "NOPERM: masteruser needs +psync +replconf +ping there" : refusal;
+}
+
+void repl_witness__call(struct shard *shard, struct repl_handshake_options *options) {
+    struct buf *text = &shard->server->repl.role->witness->call;
+    struct witness_record record = witness_call(update_witness(shard));
+    if (record.id == 0)
+        return;
+    text->len = 0;
+    witness_record_put(&record, text);
+    buf_put_char(text, '\0');
+    options->witness = text->ptr;
+    options->check = check_answer;
+    options->ctx = shard;
+}
+
+int64_t repl_witness__ack_offset(struct shard *shard) {
+    const struct repl_history *history = shard->server->repl.history;
+    const struct repl_role *role = shard->server->repl.role;
+    role->witness->owes_ack = role->witness->is_started && !witness_may_ack(update_witness(shard));
+    return role->witness->owes_ack ? -1 : history->backlog.end;
+}
+
+/* ---- electors ---- */
+
+struct witness_record repl_witness_record(struct shard *shard) {
+    return witness_publish(update_witness(shard));
+}
+
+void repl_witness_obey(struct shard *shard, const struct witness_orders *orders) {
+    struct repl_witness *host = shard->server->repl.role->witness;
+    if (memcmp(orders, &host->orders, sizeof *orders) == 0)
+        return;
+    struct witness *w = update_witness(shard);
+    if (host->is_started)
+        witness_obey(w, &host->orders, orders);
+    host->orders = *orders;
+    repl_wake(shard);
+}
+
+struct order {
+    const struct order_kind *kind;
+    uint64_t conn_id, term;
+    struct witness_record call;
+    bool is_permitted;
+    char sender[CONN_ADDR_MAX];
+};
+
+struct outcome {
+    const char *error; /* static */
+    const char *doubt; /* static: why the order was ignored, for the log */
+    const char *role;  /* of the answer; NULL: there is none */
+    struct witness_record answer;
+    struct witness_ticket ticket;
+};
+
+struct order_kind {
+    const char *name;
+    enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD } argument;
+    bool (*is_permitted)(const struct exec *x);
+    const char *denial;
+    void (*run)(struct shard *shard, struct witness *w, const struct order *order, struct outcome *outcome);
+};
+
+static void run_witness(struct shard *shard, struct witness *w, const struct order *order,
+                        struct outcome *outcome) {
+    if (!shard->server->repl.role->witness->is_started) {
+        outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
+        return;
+    }
+    REPL_EACH_SESSION(session, shard->server->repl.primary) { /* a stall must not make them look absent */
+        struct witness_follower follower = follower_of(session);
+        if (!session->replica.is_tool)
+            witness_see(w, &follower);
+    }
+    outcome->answer = witness_answer(w, &order->call, &outcome->ticket, &outcome->doubt);
+    outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
+}
+
+static void run_supervise(struct shard *shard, ATTR_UNUSED struct witness *w,
+                          ATTR_UNUSED const struct order *order, ATTR_UNUSED struct outcome *outcome) {
+    shard->server->repl.role->witness->is_supervised = true;
+}
+
+static void run_fence(ATTR_UNUSED struct shard *shard, struct witness *w, const struct order *order,
+                      struct outcome *outcome) {
+    outcome->doubt = witness_fence(w, order->term);
+    if (outcome->doubt != NULL)
+        outcome->error = "ERR That term is implausibly far ahead of this node's";
+}
+
+static void run_lead(struct shard *shard, struct witness *w, const struct order *order,
+                     struct outcome *outcome) {
+    const struct server *server = shard->server;
+    if (server->gossip != NULL || server->repl.history->is_stopped ||
+        server->repl.role->failover != REPL_FAILOVER_NONE || !witness_can_lead(w, order->term)) {
+        outcome->error =
+            "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
+        return;
+    }
+    witness_lead(w, order->term);
+    if (atomic_load(&server->is_replica))
+        repl_role__set(shard, "", 0);
+}
+
+static void log_doubt(struct shard *shard, const struct order *order, const char *doubt) {
+    struct repl_witness *host = shard->server->repl.role->witness;
+    if (repl_now_ms(shard) < host->doubt_log_at_ms)
+        return;
+    host->doubt_log_at_ms = repl_now_ms(shard) + DOUBT_LOG_MS;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
+               "it has used.%s",
+               order->kind->name, order->sender, doubt,
+               order->is_permitted && order->kind->run == run_witness
+                   ? " If it is a replica that does not sync, set min-replicas-to-ack to 0 on it, and back; "
+                     "this server's data then replaces its own."
+                   : "");
+}
+
+static void collect_order(struct shard *shard, const void *input, void *result) {
+    const struct order *order = input;
+    struct outcome *outcome = result;
+    if (order->is_permitted)
+        order->kind->run(shard, update_witness(shard), order, outcome);
+    else
+        outcome->error = outcome->doubt = order->kind->denial;
+    if (outcome->doubt != NULL)
+        log_doubt(shard, order, outcome->doubt);
+    repl_wake(shard);
+}
+
+static void finish_order(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    const struct order *order = scatter_gather_input(gather);
+    const struct outcome *outcome = scatter_gather_result(gather, 0);
+    const struct conn *conn = shard_find_conn(shard, order->conn_id);
+    if (outcome->ticket.id != 0 && conn != NULL && shard_conn_of(conn)->repl_link != NULL)
+        shard_conn_of(conn)->repl_link->peer.ticket = outcome->ticket;
+    if (outcome->error != NULL) {
+        resp_errorf(out, "%s", outcome->error);
+    } else if (outcome->role != NULL) {
+        buf_printf(out->buf, "+%s ", outcome->role);
+        witness_record_put(&outcome->answer, out->buf);
+        BUF_PUT_LIT(out->buf, "\r\n");
+    } else {
+        resp_ok(out);
+    }
+}
+
+static bool parse_order(struct bytes text, struct order *order) {
+    switch (order->kind->argument) {
+    case TAKES_WORD: return bytes_is_word(text, "yes");
+    case TAKES_TERM: return num_parse_uint(text, &order->term) && order->term != 0;
+    case TAKES_RECORD: return witness_record_parse(text, &order->call);
+    }
+    return false;
+}
+
+/* Every replica may use REPLCONF, but an elector's orders are as strong as a promotion. */
+static bool may_promote(const struct exec *x) {
+    static const enum command_id ids[] = {COMMAND_REPLICAOF, COMMAND_SLAVEOF};
+    for (size_t i = 0; i < COUNT_OF(ids); i++) {
+        const struct command *command = command_get(ids[i]);
+        struct bytes argv[] = {bytes_cstr(command->fullname), BYTES_LIT("NO"), BYTES_LIT("ONE")};
+        struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command, COUNT_OF(argv), argv, x->db};
+        if (!acl_enforce_would_deny(x->host, x->conn, &request))
+            return true;
+    }
+    return false;
+}
+
+/* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
+static bool may_sync(const struct exec *x) {
+    struct bytes argv[] = {BYTES_LIT("psync"), BYTES_LIT("?"), BYTES_LIT("-1")};
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(COMMAND_PSYNC), COUNT_OF(argv), argv,
+                                  x->db};
+    return !acl_enforce_would_deny(x->host, x->conn, &request);
+}
+
+#define DENIAL(order, command) "NOPERM REPLCONF " order " also needs the permission to run " command
+
+bool repl_witness__command(struct exec *x) {
+    static const struct order_kind kinds[] = {
+        {"witness", TAKES_RECORD, may_sync, DENIAL("witness", "PSYNC"), run_witness},
+        {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
+        {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
+        {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},
+    };
+    static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct outcome),
+                                                  .collect = collect_order,
+                                                  .finish = finish_order,
+                                                  .is_first_only = true,
+                                                  .free_input = mem_free};
+    struct order order = {.conn_id = x->conn->id};
+    for (size_t i = 0; x->argc == 3 && i < COUNT_OF(kinds); i++)
+        if (bytes_is_word(x->argv[1], kinds[i].name))
+            order.kind = &kinds[i];
+    if (order.kind == NULL)
+        return false;
+    if (x->is_nested || !parse_order(x->argv[2], &order)) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return true;
+    }
+    order.is_permitted = order.kind->is_permitted(x);
+    snprintf(order.sender, sizeof order.sender, "%s", x->conn->addr);
+    scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
+    return true;
+}

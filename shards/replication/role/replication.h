@@ -1,0 +1,138 @@
+/* replication.h: the server as a primary (ADR 50) and as a replica (ADR 51); the interface for the layers above.
+ *
+ *   every shard   effects -> repl_log --(repl_round.c)--> shard 0: backlog, replicas (repl_primary.c, repl_sync.c)
+ *   every shard   effects -> repl_log --(repl_feed.c)--> one connection per replica with shard streams (ADR 149)
+ *   every shard   replica connections (repl_link.c) <-- output, --> acknowledgements
+ *   every shard   clients in WAIT (repl_wait.c) <-- acknowledged offsets */
+#pragma once
+
+#include "core/base/buf.h"
+#include "shards/replication/history/repl_counters.h"
+
+#include <stdint.h>
+
+struct conn;
+struct rdb_file_info;
+struct server;
+struct shard;
+struct snapshot;
+
+/* ---- every shard ---- */
+
+/* Create and free the shard's replication state, and for shard 0 the server's. No thread is running. */
+void replication_init(struct shard *shard);
+void replication_deinit(struct shard *shard);
+
+/* Applies the shard's configuration, before it runs another command. */
+void replication_configure(struct shard *shard);
+
+/* At each cron tick: ends the wait of replies after min-replicas-ack-timeout. */
+void replication_tick(struct shard *shard);
+
+/* Does all pending work. On the shard's own thread, after the connections have been flushed. */
+void replication_run(struct shard *shard);
+
+/* When replication_run is next due, by io_now_ns; INT64_MAX: the next cron tick is soon enough. */
+int64_t replication_next_ns(const struct shard *shard);
+
+/* Hands the log's complete records to the kernel for the replicas with shard streams, and releases the replies that
+ * waited for that. The caller holds the baton. Call between messages, or with `is_in_request` from inside a long
+ * command. Returns true if a socket is full, so that the shard's own thread must try again. */
+bool replication_flush(struct shard *shard, bool is_in_request);
+
+/* Routes commands received from the primary. On the shard's own thread, directly before the outbox is pushed. */
+void replication_apply(struct shard *shard);
+
+/* Tells shard 0 if the log has new records. The caller holds the baton. */
+void replication_report_log(struct shard *shard);
+
+/* The number of replicas among the shard's connections. The caller holds the baton. */
+unsigned replication_count_links(const struct shard *shard);
+
+/* The connection is about to be freed. The caller holds the baton. */
+void replication_conn_gone(struct conn *conn);
+
+/* Loads the shard's part of a full sync, if one is due. On its own thread, between event loop iterations. */
+void replication_load(struct shard *shard);
+
+/* True if a visitor has delivered replies to the primary's commands, so that the shard's own thread must run. */
+bool replication_has_replies(const struct shard *shard);
+
+/* A database was emptied: engine_ops.on_db_replaced. The caller holds the baton. */
+void replication_note_flush(struct shard *shard, int db);
+
+/* ---- shard 0 ---- */
+
+/* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
+void replication_collect(struct shard *shard);
+
+/* Pauses writes so that the replicas can catch up. Returns false, and does nothing, if none is online and this server
+ * is not applying writes of its own primary. */
+bool replication_begin_drain(struct shard *shard);
+
+/* True when every online replica has acknowledged every write, and the data matches the offset. */
+bool replication_is_drained(const struct server *server);
+
+/* Makes the final snapshot, which starts now, record its position in the stream. Writes must be paused. */
+void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
+
+/* Saves the position and the backlog beside the AOF. On the main thread, after all others have ended. */
+void replication_save_state(struct server *server);
+
+/* Continues from that `state`, which may be empty, or from the position in the loaded RDB file. On shard 0's own
+ * thread at start-up, while the server is still loading; runs the event loop. */
+void replication_restore(struct shard *shard, struct bytes state);
+
+/* Resumes writes. */
+void replication_end_drain(struct server *server);
+
+/* Disconnects the replicas and runs the event loop until no work is outstanding. On shard 0's own thread. */
+void replication_stop(struct shard *shard);
+
+/* Cluster mode: starts following a primary, or none if `host` is empty and `port` is 0. With `is_paused` a primary
+ * holds writes and stops its stream until the next call. */
+void replication_set_role(struct shard *shard, const char *host, int port, bool is_paused);
+
+struct resp_out;
+
+/* Returns false after an error reply if a client must not promote this replica. On shard 0, or with all batons. */
+bool replication_admit_promotion(const struct server *server, struct resp_out *out);
+
+struct replication_progress {
+    bool has_role;    /* the one that was last set */
+    bool is_complete; /* a replica's data is that of `offset` */
+    int64_t offset;
+    int64_t link_idle_ms; /* -1: the link to the primary is not up */
+};
+
+struct replication_progress replication_progress(const struct shard *shard);
+
+/* DEBUG CHANGE-REPL-ID: takes a new replication ID, and tells nobody. */
+void replication_change_id(struct server *server);
+
+struct replication_info {
+    struct repl_counters counters;
+    unsigned replica_count;
+    int acking_count; /* the replicas that count for min-replicas-to-ack */
+    bool has_backlog;
+    bool is_syncing; /* a full sync from the primary is being received or loaded */
+    bool is_async_loading;
+    const char *failover_state;
+    const char *id;          /* master_replid; borrowed */
+    const char *previous_id; /* master_replid2; borrowed */
+    int64_t previous_id_end; /* second_repl_offset */
+    int64_t offset;
+    int64_t first_byte;    /* of the backlog, counted from 1; 0 without one */
+    int64_t backlog_bytes; /* includes lagging_bytes */
+    int64_t lagging_bytes; /* kept beyond repl-backlog-size for replicas that are behind */
+    int64_t unsent_bytes;  /* of shard streams whose sockets are full; not part of backlog_bytes */
+};
+
+struct replication_info replication_info(const struct server *server);
+void replication_reset_counters(struct server *server);
+
+/* Appends INFO's lines min_slaves_good_slaves, slaveN and repl_linkN. */
+void replication_describe(const struct server *server, struct buf *text);
+
+/* On a replica, appends INFO's lines from master_host to replica_announced. */
+void replication_describe_link(const struct server *server, struct buf *text);

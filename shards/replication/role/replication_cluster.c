@@ -1,0 +1,32 @@
+/* replication_cluster.c: lets the cluster choose the role. A pause is a demotion without a primary: unlike a pause of
+ * client writes, it also stops expiry, eviction and pings, so the offset is final. */
+#include "shards/gate/gate.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/replica/replica_link.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/replication.h"
+
+void replication_set_role(struct shard *shard, const char *host, int port, bool is_paused) {
+    struct repl_role *role = shard->server->repl.role;
+    struct replica *replica = shard->server->repl.replica;
+    if (strcmp(host, replica->host) == 0 && port == replica->port && is_paused == role->is_paused &&
+        !replica_link_has_failed(replica))
+        return;
+    role->is_paused = is_paused;
+    repl_role__set(shard, host, port);
+}
+
+struct replication_progress replication_progress(const struct shard *shard) {
+    const struct repl_role *role = shard->server->repl.role;
+    const struct replica *replica = shard->server->repl.replica;
+    const struct repl_history *history = shard->server->repl.history;
+    return (struct replication_progress){
+        .has_role = role->is_paused ? history->is_following && !role->is_changing && !replica->is_obsolete
+                                    : !role->is_holding_writes,
+        .is_complete = history->is_active && !replica->has_diverged && !gate_is_loading(shard->server),
+        .offset = history->backlog.end,
+        .link_idle_ms = replica->state == REPLICA_LINK_UP ? repl_now_ms(shard) - replica->last_input_ms : -1,
+    };
+}

@@ -1,0 +1,177 @@
+/* replication_restart.c: carries the position in the stream across a clean restart.
+ *
+ * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
+ * A replica's tail goes with it.
+ *
+ *   I1  a position is saved only if it describes the saved data exactly.
+ *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
+ *   I3  its logs are on before any key can change or expire. */
+#include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
+#include "persist/aof/aof_repl_state.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/durability/rdb_save_run.h"
+#include "shards/recovery/loading.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_round.h"
+#include "shards/replication/replica/replica_apply.h"
+#include "shards/replication/replica/replica_link.h"
+#include "shards/replication/replica/replica_load.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/replication.h"
+
+#include <inttypes.h>
+
+/* Saved with the AOF, and followed by the bytes of the tail and of the backlog. */
+struct saved_state {
+    int64_t format; /* sizeof(struct saved_state) */
+    char id[RUN_ID_CHARS];
+    int64_t start;
+    int64_t db;
+    uint64_t tail_bytes;
+    int64_t level_end[REPL_LEVEL_COUNT], excluded_end[REPL_LEVEL_COUNT];
+};
+
+/* ---- the final RDB file ---- */
+
+static void put_field(struct snapshot_frame *frame, const char *name, struct bytes value) {
+    struct rdb_writer w;
+    rdb_writer_init(&w, &frame->late_info, false);
+    rdb_file_put_aux(&w, name, value);
+}
+
+static void put_number(struct snapshot_frame *frame, const char *name, int64_t value) {
+    char text[NUM_INT_TEXT_MAX];
+    put_field(frame, name, bytes_of(text, num_from_int(text, value)));
+}
+
+static void put_tail(struct shard *shard, struct snapshot *snapshot) {
+    if (shard->index == 0 && shard->server->repl.replica->tail.len != 0)
+        put_field(&snapshot->frame, "basalt-repl-tail", replica_link_tail(shard->server->repl.replica));
+}
+
+static void on_final_marker(struct shard *shard, struct snapshot *snapshot) {
+    repl_round_seal(shard, snapshot->server->repl.primary->final_round);
+}
+
+/* Every shard returns its segment before it starts to save, so the save is still running. */
+static void on_final_round_merged(struct shard *shard) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    if (!history->is_active)
+        return;
+    primary->final_offset = history->backlog.end;
+    struct snapshot_frame *frame = &shard->server->save->run->snapshot.frame;
+    put_number(frame, "repl-offset", history->backlog.end);
+    put_number(frame, "repl-stream-db", history->backlog.db);
+}
+
+void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info) {
+    const struct server *server = shard->server;
+    const struct repl_role *role = server->repl.role;
+    const struct replica *replica = server->repl.replica;
+    struct repl_history *history = server->repl.history;
+    struct repl_primary *primary = server->repl.primary;
+    if (!history->is_active || role->is_holding_writes || replica->load != NULL ||
+        replica->stream.error[0] != '\0' || !replica_apply_is_idle(replica)) /* I1 */
+        return;
+    info->repl_id = history->id;
+    info->stream_db = history->backlog.db;
+    info->repl_offset = history->is_following ? history->backlog.end : -1; /* -1: the trailer has it */
+    snapshot->on_snapshot_point = history->is_following ? put_tail : on_final_marker;
+    if (!history->is_following)
+        primary->final_round = repl_round_new(shard, on_final_round_merged);
+}
+
+/* ---- the AOF ---- */
+
+void replication_save_state(struct server *server) {
+    struct repl_history *history = server->repl.history;
+    struct repl_primary *primary = server->repl.primary;
+    struct repl_backlog *backlog = &history->backlog;
+    const struct config *config = server->config;
+    if (!primary->may_save_state || atomic_load(&server->aof->is_lost) ||
+        atomic_load(&server->unpropagated.has_writes) || !repl_round_merge_rest(server)) /* I1 */
+        return;
+    repl_backlog_trim(backlog, backlog->end - (int64_t)config_replication(config)->repl_backlog_size);
+    struct bytes tail = replica_link_tail(server->repl.replica);
+    struct saved_state state = {
+        .format = sizeof state, .start = backlog->start, .db = backlog->db, .tail_bytes = tail.len};
+    memcpy(state.id, history->id, sizeof state.id);
+    memcpy(state.level_end, backlog->level_end, sizeof state.level_end);
+    memcpy(state.excluded_end, backlog->excluded_end, sizeof state.excluded_end);
+    struct buf data = {0};
+    buf_put(&data, &state, sizeof state);
+    buf_put_bytes(&data, tail);
+    (void)repl_backlog_read(backlog, backlog->start, SIZE_MAX, &data);
+    struct manifest_location location = {io_fs_real(), config_aof(config)->appenddirname,
+                                         config_aof(config)->appendfilename};
+    enum err e = aof_repl_state_write(&location, buf_bytes(&data));
+    if (e != ERR_OK)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Cannot save the replication offset (%s): a full sync will follow the restart%s",
+                   err_explain(e), tail.len != 0 ? ", and a promotion would lack the last writes" : "");
+    buf_deinit(&data);
+}
+
+/* ---- starting ---- */
+
+static bool adopt(struct server *server, const char *id, int64_t offset, int64_t db) {
+    if (id[0] == '\0' || offset < 0 || offset > INT64_MAX / 2 || db < 0 ||
+        db >= config_process(server->config)->databases)
+        return false;
+    replica_load_adopt_history(server, id, offset, (int)db);
+    return true;
+}
+
+static bool adopt_state(struct server *server, struct bytes data) {
+    struct repl_backlog *backlog = &server->repl.history->backlog;
+    struct saved_state state;
+    if (data.len < sizeof state)
+        return false;
+    memcpy(&state, data.ptr, sizeof state);
+    data = bytes_of(data.ptr + sizeof state, data.len - sizeof state);
+    if (state.format != sizeof state || state.tail_bytes > data.len ||
+        !adopt(server, state.id, state.start, state.db))
+        return false;
+    buf_put(&server->repl.replica->tail, data.ptr, state.tail_bytes);
+    repl_backlog_append(backlog, bytes_of(data.ptr + state.tail_bytes, data.len - state.tail_bytes));
+    backlog->write_end = backlog->end;
+    memcpy(backlog->level_end, state.level_end, sizeof state.level_end);
+    memcpy(backlog->excluded_end, state.excluded_end, sizeof state.excluded_end);
+    return true;
+}
+
+static bool adopt_fields(struct server *server, const struct loading *saved) {
+    if (!saved->has_repl_offset || !adopt(server, saved->repl_id, saved->repl_offset, saved->repl_db))
+        return false;
+    buf_put_bytes(&server->repl.replica->tail, buf_bytes(&saved->repl_tail));
+    return true;
+}
+
+void replication_restore(struct shard *shard, struct bytes state) {
+    struct server *server = shard->server;
+    struct repl_history *history = server->repl.history;
+    struct repl_primary *primary = server->repl.primary;
+    if (!adopt_state(server, state) && !adopt_fields(server, server->loading))
+        return;
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,
+               history->backlog.end);
+    server->repl.replica->tail_offset = history->backlog.end;
+    primary->last_replica_ms = repl_now_ms(shard);
+    if (history->is_following)
+        return;
+    if (server->repl.replica->tail.len != 0) {
+        repl_role__promote_restored(shard);
+        return;
+    }
+    repl_role__renew_id(shard); /* I2 */
+    repl_round_start(shard);
+    history->first_round = history->started_round;
+    SHARD_WAIT_UNTIL(shard, history->merged_round >= history->first_round); /* I3 */
+}
