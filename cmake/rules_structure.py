@@ -157,6 +157,17 @@ def rule_atomic_file(tree):
                 yield source.path, source.line_of(match.start()), f"{match[1]}: replace the file with core/io/atomic_file.h"
 
 
+REPL_LOG_USERS = ("shards/replication/", "shards/runtime/effect_log.h", "shards/runtime/features.def")
+
+
+def rule_effect_log(tree):
+    """Outside replication, shards/ uses the replication log only through effect_log.h."""
+    for source in tree:
+        if source.is_c and source.path.startswith("shards/") and not source.path.startswith(REPL_LOG_USERS):
+            for match in re.finditer(r"\brepl_log\w*", source.text):
+                yield source.path, source.line_of(match.start()), f"{match[0]}: use shards/runtime/effect_log.h"
+
+
 # The number of fields of each central struct, and its header. A count may only fall.
 FIELDS_MAX = {
     "conn": ("net/conn.h", 52),
@@ -189,5 +200,5 @@ def rule_struct_fields(tree):
             yield path, sources[path].line_of(match.start()), f"struct {name} has {count} fields; the limit is {limit}: {advice}"
 
 
-RULES = [rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles,
+RULES = [rule_effect_log, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles,
          rule_table_reach]

@@ -108,11 +108,6 @@ static inline void repl_log_leave(struct repl_log *log, struct repl_target previ
     log->target = previous;
 }
 
-/* True if commands go to a position before requests that have already run. */
-static inline bool repl_log_is_in_reservation(const struct repl_log *log) {
-    return log->target.reservation != NULL;
-}
-
 /* Takes the reservation, which may be NULL. */
 void repl_log_close(struct repl_log *log, struct repl_chunk *reservation);
 

@@ -17,7 +17,7 @@ static uint64_t reserve_lsn(struct shard *shard, bool may_write, bool is_part) {
 
 /* Reserves the place in the replication log. Call it before reserve_lsn: the chunk records the last LSN before it. */
 static struct repl_chunk *reserve_chunk(struct shard *shard, bool is_fence) {
-    return shard->repl_log->is_on ? repl_log_reserve(shard->repl_log, is_fence, commit_cut(shard)) : NULL;
+    return effect_log_is_on(shard) ? effect_log_reserve(shard, is_fence, commit_cut(shard)) : NULL;
 }
 
 void effect_reservation_reserve(struct shard *shard, struct effect_reservation *reservation,
@@ -41,7 +41,8 @@ static void enter(struct shard *shard, struct effect_reservation *reservation, s
     shard->reservation = reservation;
     if (reservation->aof != NULL)
         aof_end_frame(shard);
-    reservation->outer_target = repl_log_enter(shard->repl_log, chunk, phase);
+    reservation->outer_target = effect_log_target(shard);
+    effect_log_enter(shard, chunk, phase);
 }
 
 void effect_reservation_enter(struct shard *shard, struct effect_reservation *reservation,
@@ -60,7 +61,7 @@ void effect_reservation_leave(struct shard *shard) {
     struct effect_reservation *reservation = shard->reservation;
     if (reservation->aof != NULL)
         aof_leave(shard, reservation->aof);
-    repl_log_leave(shard->repl_log, reservation->outer_target);
+    effect_log_leave(shard, reservation->outer_target);
     shard->reservation = reservation->outer;
 }
 
@@ -71,7 +72,7 @@ void effect_reservation_append(struct effect_reservation *reservation, struct by
 
 uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation) {
     dcheck(shard->reservation != reservation);
-    repl_log_close(shard->repl_log, reservation->repl);
+    effect_log_close(shard, reservation->repl);
     bool is_in_aof = reservation->aof != NULL && aof_fill(shard, reservation->aof);
     uint64_t lsn = reservation->lsn;
     if (lsn == 0 && reservation->effects != 0)
@@ -80,5 +81,5 @@ uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservatio
 }
 
 bool effect_reservation_is_entered(const struct shard *shard) {
-    return shard_aof_reservation(shard) != NULL || repl_log_is_in_reservation(shard->repl_log);
+    return shard_aof_reservation(shard) != NULL || effect_log_target(shard).chunk != NULL;
 }

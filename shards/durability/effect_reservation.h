@@ -1,6 +1,6 @@
 /* effect_reservation.h: keeps a request's place in the AOF and in the replication log until it runs.
  *
- * Both logs are in arrival order (aof.c, repl_log.h). A request that runs later than it arrived, because it waits for
+ * Both logs are in arrival order (aof.c, effect_log.h). A request that runs later than it arrived, because it waits for
  * key locks or is part of a transaction, therefore reserves its place on arrival:
  *
  *   reserve   once, on arrival
@@ -12,7 +12,7 @@
  * the baton of `shard`, which is the one that made the reservation unless stated otherwise. */
 #pragma once
 
-#include "cluster/replication/repl_log.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/shard.h"
 
 /* Reserves the place of a request that has to wait for key locks on this shard. */

@@ -1,7 +1,6 @@
 /* health.c: collects the reasons from atomics, so that the answer does not depend on a shard that may be stuck. */
 #include "shards/health/health.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/buf.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
@@ -10,6 +9,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 
 static const struct health rows[HEALTH_REASON_COUNT] = {
@@ -116,8 +116,8 @@ void health_note_script(struct shard *shard, int64_t elapsed_ms) {
         return;
     atomic_store(&shared->script_since_ms[shard->index], disk_stall_now_ms() - elapsed_ms);
     atomic_fetch_add(&shared->script_count, 1);
-    shared->is_pausing_writes[shard->index] = shard->repl_log->is_on;
-    if (shard->repl_log->is_on)
+    shared->is_pausing_writes[shard->index] = effect_log_is_on(shard);
+    if (effect_log_is_on(shard))
         gate_close(shard->server, GATE_BACKPRESSURE);
 }
 

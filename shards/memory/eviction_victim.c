@@ -8,7 +8,6 @@
  * choice is random and weighted by their numbers of keys, so that each key has the same chance. */
 #include "shards/memory/eviction_victim.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/memory.h"
 #include "core/exec/hidden_slots.h"
@@ -16,6 +15,7 @@
 #include "core/value/hash_names.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_model.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 
 #define VICTIM_LAZY_FREE_SCORE UINT64_MAX
@@ -169,11 +169,11 @@ unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t
     evict_pool_pop(&shard->eviction->pool, source.rules);
     /* Later requests may have written the key already, unless they wait behind a shard lock (key_locks.h). The DEL must
      * follow their writes, so it goes to the end of the replication log. */
-    struct repl_target outer = shard->repl_log->target;
+    struct effect_target outer = effect_log_target(shard);
     if (shard->holder == NULL || !shard->holder->is_shard_lock)
-        (void)repl_log_enter_tail(shard->repl_log);
+        effect_log_enter_end(shard);
     victim_remove(shard, &victim);
-    repl_log_leave(shard->repl_log, outer);
+    effect_log_leave(shard, outer);
     return 1;
 }
 

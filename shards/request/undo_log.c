@@ -7,11 +7,11 @@
  * WATCH entries stay dirty after a rollback, which at worst aborts an EXEC unnecessarily. */
 #include "shards/request/undo_log.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 #include "core/value/entry_undo.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"
@@ -62,7 +62,7 @@ void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     shard->undo = undo;
     shard->stats->journal = &undo->stats_journal;
     undo->before = x->engine->stats;
-    undo->repl_savepoint = repl_log_savepoint(shard->repl_log);
+    undo->repl_savepoint = effect_log_savepoint(shard);
     unsigned count = x->lent ? x->lent->owner_count : shard_set_count(&undo->owners);
     struct undo_position *position = undo->positions = mem_alloc(count * sizeof *undo->positions);
     SHARD_SET_FOR_EACH (i, &undo->owners) {
@@ -221,7 +221,7 @@ void undo_rollback(struct undo *undo) {
     if (!INJECTED(NO_ROLLBACK))
         undo_restore_keys(undo);
     undo->messages.len = 0; /* including events caused by the rollback */
-    repl_log_rollback(((struct shard *)x->host)->repl_log, undo->repl_savepoint);
+    effect_log_rollback(x->host, undo->repl_savepoint);
     const struct undo_position *position = undo->positions;
     SHARD_SET_FOR_EACH (i, &undo->owners) { /* I2 */
         struct engine *engine = &undo_shard(x, i)->engine;

@@ -33,7 +33,6 @@
 #include "core/config/sections/memory.h"
 #include "shards/acl/acl_enforce.h"
 
-#include "cluster/replication/repl_log.h"
 #include "net/conn_user.h"
 #include "shards/clients/conn_move.h"
 #include "shards/clients/protocol_abuse.h"
@@ -54,6 +53,7 @@
 #include "shards/route/admission.h"
 #include "shards/route/route_installments.h"
 #include "shards/route/route_scan.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
@@ -274,7 +274,7 @@ static void route_publish(struct shard *shard, struct conn *conn, struct request
         fanout_multicast(shard, r, &subscribed);
     } else if (count == 1) {
         route_to(shard, conn, shard_set_next(&subscribed, 0), r);
-    } else if (shard->repl_log->is_on) { /* replicas must get it after earlier writes of the pipeline */
+    } else if (effect_log_is_on(shard)) { /* replicas must get it after earlier writes of the pipeline */
         route_to(shard, conn, shard->index, r);
     } else {
         route_run_local(shard, conn, r);

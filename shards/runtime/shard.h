@@ -10,7 +10,6 @@
  * A visitor that needs the last group sets wants_owner, to have the shard's own thread woken. */
 #pragma once
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/buf.h"
 #include "core/base/shard_set.h"
 #include "core/exec/exec.h"
@@ -35,6 +34,12 @@ struct aof;
 struct nested_memory;
 struct undo;
 
+/* The place in the replication log that effects go to (effect_log.h). All zero: its end. */
+struct effect_target {
+    bool is_reserved;
+    struct repl_chunk *chunk; /* NULL with is_reserved: nowhere */
+};
+
 /* A request's place in the AOF and the replication log; see effect_reservation.h. */
 struct effect_reservation {
     struct aof_reservation *aof; /* NULL: there is no AOF, or the request does not write */
@@ -45,7 +50,7 @@ struct effect_reservation {
     struct effect_reservation *noted_in;
     /* While entered: the reservation and the replication target that were in use before. */
     struct effect_reservation *outer;
-    struct repl_target outer_target;
+    struct effect_target outer_target;
 };
 
 /* The shards that a global transaction stops (txn_global.h). Constant. */

@@ -23,7 +23,6 @@
  *       never killed after it has written, and a kill never hits the next script. */
 #include "shards/scripting/script_busy.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -35,6 +34,7 @@
 #include "shards/request/key_list.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/busy_log.h"
 #include "shards/scripting/scripting.h"
@@ -466,7 +466,7 @@ static uint64_t busy_word_for_request(struct shard *shard, const struct request 
  * rejected instead of waiting. A primary with replicas then rejects reads too, because it may have been replaced
  * without knowing. */
 static bool busy_stops_all_shards(const struct shard *shard, const struct request *r) {
-    return gate_check(shard, GATE_FOR_BUSY, shard->repl_log->is_on ? CMD_WRITE : r->command->flags, NULL) !=
+    return gate_check(shard, GATE_FOR_BUSY, effect_log_is_on(shard) ? CMD_WRITE : r->command->flags, NULL) !=
            GATE_RUN;
 }
 

@@ -23,7 +23,6 @@
  *       script-memory-limit, or by maxmemory (nested_memory.h). */
 #include "shards/scripting/scripting.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/basalt.h"
@@ -35,6 +34,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
 #include "shards/request/linked_keys.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
 #include "shards/scripting/functions.h"
@@ -67,7 +67,7 @@ size_t scripting_memory_limit(const struct config *config) {
 
 /* Returns the size of the effects that wait for the end of the running request, for the AOF and the replicas. */
 static size_t scripting_effect_bytes(const struct shard *shard, const struct exec *x) {
-    size_t bytes = repl_log_savepoint(shard->repl_log);
+    size_t bytes = effect_log_savepoint(shard);
     if (x->engines != NULL) {
         SHARD_SET_FOR_EACH (i, &shard->stop->shards)
             bytes += x->engines[i]->effects.len;

@@ -25,7 +25,6 @@
  * sleeps until the next timer. */
 #include "shards/server/event_loop.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -51,6 +50,7 @@
 #include "shards/request/scatter_gather.h"
 #include "shards/route/route.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/spin.h"
 #include "shards/runtime/visit.h"
@@ -211,11 +211,11 @@ static void event_loop_resume_conns(struct shard *shard) {
 
 /* Step 2: processes the inbox, and continues the work that waited for this thread. */
 static void event_loop_run_inbox(struct shard *shard) {
-    int64_t received_ns = shard->repl_log->is_on ? io_fresh_ns(shard->io) : 0;
+    int64_t received_ns = effect_log_is_on(shard) ? io_fresh_ns(shard->io) : 0;
     commit_check_alarm(shard, received_ns);
-    uint64_t number = shard->repl_log->is_on ? stamp_clock_read(&shard->server->stamp_clock) : 0;
+    uint64_t number = effect_log_is_on(shard) ? stamp_clock_read(&shard->server->stamp_clock) : 0;
     shard_run_inbox(shard);
-    repl_log_observe(shard->repl_log, number, received_ns); /* the position of the local fast path (ADR 50) */
+    effect_log_advance(shard, number, received_ns); /* the position of the local fast path (ADR 50) */
     client_pause_check(shard);
     blocking_tick(shard);
     accept_open_pending(shard);

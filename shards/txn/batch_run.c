@@ -10,7 +10,6 @@
  * trip: batch_run delivers its replies directly. */
 #include "shards/txn/batch_run.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "shards/durability/commit.h"
 #include "shards/memory/eviction.h"
@@ -21,6 +20,7 @@
 #include "shards/runtime/batch.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/delivery.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/commandlog.h"
 #include "shards/txn/batch_prefetch.h"
@@ -138,8 +138,7 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
     const struct batch_item *item = &batch->items[at];
     struct batch_result *result = &batch->results[at];
     result->reply_bytes = BATCH_DEFERRED;
-    if (UNLIKELY(shard->repl_log->record.position.is_group))
-        shard->repl_log->record.sequence = item->to.sequence;
+    effect_log_set_request(shard, item->to.sequence);
     if (UNLIKELY(item->kind == BATCH_CALLBACK)) {
         item->callback->run(shard, item->callback);
         return;
@@ -226,9 +225,9 @@ void batch_run(struct shard *shard, struct message *message) {
     shard->host.arg_blobs = &batch->blobs;
     if (UNLIKELY(shard->has_lsns))
         commit_check_alarm(shard, batch->sent_ns);
-    repl_log_observe(shard->repl_log, message->number, batch->sent_ns);
-    if (batch->is_multicast && UNLIKELY(shard->repl_log->is_on))
-        repl_log_begin_group(shard->repl_log, batch->writers, batch->writers ? commit_cut(shard) : 0);
+    effect_log_advance(shard, message->number, batch->sent_ns);
+    if (batch->is_multicast && UNLIKELY(effect_log_is_on(shard)))
+        effect_log_begin_group(shard, batch->writers, batch->writers ? commit_cut(shard) : 0);
     if (batch->commit_member)
         commit_begin_group(shard, batch->commit_member);
     uint32_t timed_at =
@@ -257,7 +256,7 @@ void batch_run(struct shard *shard, struct message *message) {
     shard->host.arg_blobs = outer_blobs;
     if (batch->commit_member)
         commit_end_group(shard);
-    repl_log_end_group(shard->repl_log);
+    effect_log_end_group(shard);
     if (is_local)
         batch_deliver(shard, batch, delivered, batch->count);
     batch_finish(shard, batch);

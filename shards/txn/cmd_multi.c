@@ -2,7 +2,6 @@
  *
  * MULTI, DISCARD and UNWATCH run on the connection's shard, and WATCH on the owners of its keys. EXEC runs its
  * commands atomically wherever all their keys are accessible (route_plan.c). */
-#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/exec/key_view.h"
@@ -11,6 +10,7 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/multi_batch.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/multi.h"
@@ -155,7 +155,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
                                    .db = &db,
                                    .proto = x->conn ? x->conn->proto : x->out->proto};
         size_t before = x->out->buf->len;
-        shard->repl_log->record.step = (uint16_t)MIN_OF(item->position, UINT16_MAX);
+        effect_log_set_step(shard, (uint16_t)MIN_OF(item->position, UINT16_MAX));
         uint32_t user_before = x->conn ? x->conn->acl_user_id : 0;
         x->engine->work.may_stop_later = i + 1 < stoppable_end;
         is_last_denied = exec_skips(x, call.command, i < stoppable_end) ||
@@ -177,7 +177,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
             request.user = x->conn->acl_user_id;
     }
     nested_memory_end(&memory, x);
-    shard->repl_log->record.step = 0;
+    effect_log_set_step(shard, 0);
     shard->host.arg_blobs = outer_blobs;
     shard->current = outer;
     if (UNLIKELY(x->out->errors != 0))

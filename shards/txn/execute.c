@@ -36,7 +36,6 @@
  *   I3  The blocked clients that a request wakes are served before any other request, under the same LSN. */
 #include "shards/txn/execute.h"
 
-#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/memory.h"
@@ -46,6 +45,7 @@
 #include "shards/durability/commit.h"
 #include "shards/memory/eviction.h"
 #include "shards/request/request_keys.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 #include "shards/slots/slot_check.h"
@@ -86,9 +86,9 @@ ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, 
     int64_t begun_us = shard->engine.now_us;
     if (UNLIKELY(shard->has_lsns))
         commit_begin(shard, r);
-    repl_log_next_request(shard->repl_log);
+    effect_log_next_request(shard);
     enum call_result result = call_run(shard, call);
-    repl_log_next_request(shard->repl_log);
+    effect_log_next_request(shard);
     if (UNLIKELY(result == CALL_RETRY))
         txn_retry(shard, r);
     bool has_woken = wait_queue_is_due(shard->wait_queue);

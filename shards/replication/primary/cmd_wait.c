@@ -11,6 +11,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/replication/primary/repl_wait.h"
+#include "shards/runtime/effect_log.h"
 #include "shards/runtime/server.h"
 
 /* Returns an already validated integer argument of the blocked command. */
@@ -27,7 +28,7 @@ static int64_t known_count(int64_t count) {
 /* True if a request for so many replicas can be answered with 0 at once. */
 static bool needs_no_replicas(const struct exec *x, int64_t replicas) {
     const struct shard *shard = x->host;
-    return replicas <= 0 && !shard->repl_log->is_on;
+    return replicas <= 0 && !effect_log_is_on(shard);
 }
 
 static int64_t count_without_blocking(const struct exec *x, bool needs_fsync) {
