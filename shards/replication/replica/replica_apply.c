@@ -64,15 +64,6 @@ bool replica_apply_has_replies(const struct shard *shard) {
            (streamed != NULL && link_is_linked(&streamed->output_link));
 }
 
-/* A partial resync brings the tail's writes again, among others. The primary may die before it has brought them all. */
-static void shorten_tail(struct replica *replica, struct repl_backlog *backlog) {
-    struct buf applied = {0};
-    (void)repl_backlog_read(backlog, replica->tail_offset, SIZE_MAX, &applied);
-    repl_stream_subtract(&replica->tail, &replica->tail_start, buf_bytes(&applied));
-    replica->tail_offset = backlog->end;
-    buf_deinit(&applied);
-}
-
 void replica_apply__collect(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     struct repl_backlog *backlog = &shard->server->repl.history->backlog;
@@ -88,8 +79,7 @@ void replica_apply__collect(struct shard *shard) {
     link_remove(&conn->output_link);
     backlog->db = conn->db; /* read only while idle */
     replica->conn_host.now_ms = shard->host.now_ms;
-    if (UNLIKELY(replica->tail.len != 0) && replica->tail_offset != backlog->end)
-        shorten_tail(replica, backlog);
+    replica_unapplied__subtract(&replica->unapplied, backlog);
 }
 
 bool replica_apply__can_route(struct shard *shard) {
@@ -142,7 +132,7 @@ static bool take_reference(struct shard *shard, const struct conn_request *reque
         return false;
     if (reference.count == 0) {
         replica->has_stream_start = shard->server->save->awaits_tail = true;
-        buf_deinit(&replica->tail);
+        replica_unapplied_clear(&replica->unapplied);
     }
     (void)repl_stream_drop(&replica->stream, request);
     return true;

@@ -1,10 +1,22 @@
 /* replica_link.c: the connection to the primary: connecting, the handshake, acknowledgements and timeouts.
  *
- *   I1  socket callbacks only buffer, because they also run inside a busy script.
- *   I2  a link is DOWN only when all its work has finished, so the next PSYNC names exactly the data that is here.
- *   I3  after a failed command the data matches no offset, since later commands may have run. The history is
- *       dropped.
- *   I4  failures that can repeat delay the next link, so that the primary does not take snapshots in a loop. */
+ * A link can break at any moment, while its commands are still running on other shards or its snapshot is being loaded.
+ * The next PSYNC must nevertheless name exactly the data that is here. So a link is not down when its socket closes,
+ * but only when all its work has ended. `enter_state` asserts these transitions:
+ *
+ *   DOWN -> HANDSHAKE -> SYNC -> UP          full sync
+ *           HANDSHAKE ---------> UP          partial resync
+ *   DOWN -> TAIL                             no socket: a promotion applies the unapplied writes
+ *   any other state -> CLOSING -> DOWN
+ *
+ * Example: the link breaks at offset 1,000, while commands of 300 bytes are on their way to other shards. It stays
+ * CLOSING until they have been answered and the offset is 1,300. The next link then asks for byte 1,301.
+ *
+ *   I1  Socket callbacks only buffer, because they also run inside a busy script.
+ *   I2  A link is DOWN only when all its work has finished.
+ *   I3  After a failed command the data matches no offset, since later commands may have run. The history is dropped.
+ *   I4  Failures that can repeat delay the next link, so that the primary does not take snapshots in a loop.
+ *   I5  There is a socket exactly in the states HANDSHAKE, SYNC and UP. */
 #include "shards/replication/replica/replica_link.h"
 
 #include "core/base/mem.h"
@@ -50,6 +62,23 @@ enum {
     BUFFER_TRIAL_MS =
         10 * MS_PER_S, /* a link that lasts this long was not dropped for lagging during its load */
 };
+
+static void enter_state(struct replica *replica, enum replica_link_state state) {
+    static const unsigned next_states[] = {
+        [REPLICA_LINK_DOWN] = 1u << REPLICA_LINK_HANDSHAKE | 1u << REPLICA_LINK_TAIL,
+        [REPLICA_LINK_HANDSHAKE] =
+            1u << REPLICA_LINK_SYNC | 1u << REPLICA_LINK_UP | 1u << REPLICA_LINK_CLOSING,
+        [REPLICA_LINK_SYNC] = 1u << REPLICA_LINK_UP | 1u << REPLICA_LINK_CLOSING,
+        [REPLICA_LINK_UP] = 1u << REPLICA_LINK_CLOSING,
+        [REPLICA_LINK_TAIL] = 1u << REPLICA_LINK_CLOSING,
+        [REPLICA_LINK_CLOSING] = 1u << REPLICA_LINK_DOWN,
+    };
+    bool needs_socket =
+        state == REPLICA_LINK_HANDSHAKE || state == REPLICA_LINK_SYNC || state == REPLICA_LINK_UP;
+    must(next_states[replica->state] & 1u << state);
+    must((replica->socket != NULL) == needs_socket); /* I5 */
+    replica->state = state;
+}
 
 /* True from the last byte of the RDB file until it is loaded. */
 static bool is_buffering(const struct replica *replica) {
@@ -132,7 +161,7 @@ void replica_link_deinit(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     resolver_deinit(&replica->resolver);
     repl_stream_deinit(&replica->stream);
-    buf_deinit(&replica->tail);
+    replica_unapplied_clear(&replica->unapplied);
     mem_free(replica);
 }
 
@@ -230,7 +259,7 @@ void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_opt
                                config_flushes_before_sync(config);
     repl_handshake_init(&replica->handshake, options, &out);
     send_data(replica, &out);
-    replica->state = REPLICA_LINK_HANDSHAKE;
+    enter_state(replica, REPLICA_LINK_HANDSHAKE);
     replica->is_input_ended = replica->has_filled_buffer = replica->has_failed_sync = false;
     replica->last_input_ms = replica->last_ack_ms = repl_now_ms(shard);
 }
@@ -239,8 +268,8 @@ static int64_t backoff_ms_max(const struct replica *replica) {
     return MAX_OF(replica->sync_ms * BACKOFF_SYNCS, BACKOFF_MS_MAX);
 }
 
-/* Notes how long the state has lasted. */
-static void set_state(struct shard *shard, enum replica_link_state state) {
+/* Like enter_state, and notes how long the last state has lasted. */
+static void enter_timed_state(struct shard *shard, enum replica_link_state state) {
     struct replica *replica = shard->server->repl.replica;
     int64_t now_ms = repl_now_ms(shard), lasted_ms = now_ms - replica->state_since_ms;
     if (replica->state == REPLICA_LINK_SYNC)
@@ -249,7 +278,7 @@ static void set_state(struct shard *shard, enum replica_link_state state) {
         replica->failures = 0;
     if (replica->state == REPLICA_LINK_UP)
         replica->needs_large_buffer = replica->has_filled_buffer && lasted_ms < BUFFER_TRIAL_MS;
-    replica->state = state;
+    enter_state(replica, state);
     replica->state_since_ms = now_ms;
 }
 
@@ -266,7 +295,7 @@ static void close_link(struct shard *shard, const char *reason) {
     replica->socket = NULL;
     if (replica->streams != NULL)
         replica_streams__stop(shard, replica->streams, replica->has_stream_start);
-    set_state(shard, REPLICA_LINK_CLOSING);
+    enter_timed_state(shard, REPLICA_LINK_CLOSING);
     shard->primary_conn = NULL;
     atomic_store(&shard->server->is_link_up, false);
     if (reason != NULL)
@@ -300,13 +329,14 @@ static void free_streams(struct replica *replica) {
     replica->streams = NULL;
 }
 
-static void keep_tail(struct replica *replica, int64_t offset) {
-    struct bytes unapplied = repl_stream_unapplied(&replica->stream);
+/* Rounds that were merged into the link's input come first, as far as they have not been applied. */
+static void keep_unapplied(struct replica *replica, int64_t offset) {
+    struct buf commands = {0};
     if (offset < replica->merged_end)
-        buf_put(&replica->tail, unapplied.ptr, (size_t)(replica->merged_end - offset));
-    replica_streams__merge_rest(replica->streams, &replica->tail);
-    replica->tail_offset = offset;
-    replica->tail_start = 0;
+        buf_put(&commands, repl_stream_unapplied(&replica->stream).ptr,
+                (size_t)(replica->merged_end - offset));
+    replica_streams__merge_rest(replica->streams, &commands);
+    replica_unapplied_take(&replica->unapplied, &commands, offset);
 }
 
 /* I2 */
@@ -331,10 +361,10 @@ static void finish_closing(struct shard *shard) {
     if (has_failed || replica->stream.is_corrupt) { /* I3 */
         shard->as_replica->events->on_history_lost(shard, "this server needs a full sync itself");
         server_make_id(server->repl.history->id);
-        buf_deinit(&replica->tail);
+        replica_unapplied_clear(&replica->unapplied);
     }
     if (replica->has_stream_start && server->repl.history->is_active)
-        keep_tail(replica, server->repl.history->backlog.end);
+        keep_unapplied(replica, server->repl.history->backlog.end);
     if (replica->streams != NULL)
         free_streams(replica);
     replica->has_stream_start = replica->has_lost_round = false;
@@ -344,46 +374,30 @@ static void finish_closing(struct shard *shard) {
     repl_handshake_deinit(&replica->handshake);
     repl_stream_deinit(&replica->stream);
     repl_stream_init(&replica->stream);
-    replica->state = REPLICA_LINK_DOWN;
+    enter_state(replica, REPLICA_LINK_DOWN);
     server->save->awaits_tail = false;
     rdb_save_start_pending(shard);
 }
 
 /* ---- the tail ---- */
 
-struct bytes replica_link_tail(const struct replica *replica) {
-    const struct buf *tail = &replica->tail;
-    return tail->len != 0 ? bytes_of(tail->ptr + replica->tail_start, tail->len - replica->tail_start)
-                          : BYTES_NONE;
-}
-
 void replica_link_apply_tail(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                "Applying %zu bytes of writes that the last primary had sent beyond offset %" PRId64,
-               replica_link_tail(replica).len, shard->server->repl.history->backlog.end);
-    repl_stream_feed(&replica->stream, replica_link_tail(replica));
-    buf_deinit(&replica->tail);
-    replica->state = REPLICA_LINK_TAIL;
+               replica_unapplied_view(&replica->unapplied).len, shard->server->repl.history->backlog.end);
+    repl_stream_feed(&replica->stream, replica_unapplied_view(&replica->unapplied));
+    replica_unapplied_clear(&replica->unapplied);
+    enter_state(replica, REPLICA_LINK_TAIL);
     replica->has_failed_sync = false;
     replica_apply__begin(shard);
     repl_wake(shard);
 }
 
-/* A promotion must not bring back what a client of a writable replica has flushed. */
-void replica_link_note_flush(struct shard *shard, int db) {
-    struct replica *replica = shard->server->repl.replica;
-    if (shard->index != 0 || replica->tail.len == 0)
-        return;
-    buf_consume(&replica->tail, replica->tail_start);
-    replica->tail_start = 0;
-    repl_stream_remove_db(&replica->tail, db);
-}
-
 static void maintain_tail(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     if (replica->stream.is_starved || replica->stream.is_corrupt || replica->stream.error[0] != '\0') {
-        replica->state = REPLICA_LINK_CLOSING;
+        enter_state(replica, REPLICA_LINK_CLOSING);
         shard->primary_conn = NULL;
     } else if (replica_apply__can_route(shard)) {
         repl_wake(shard);
@@ -426,7 +440,7 @@ static void begin_stream(struct shard *shard, const char *how) {
     struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
     replica->loaded_offset = replica->state == REPLICA_LINK_SYNC ? server->repl.history->backlog.end : -1;
-    set_state(shard, REPLICA_LINK_UP);
+    enter_timed_state(shard, REPLICA_LINK_UP);
     replica->error[0] = '\0';
     replica->stream.is_ack_due = true;
     replica->fsynced_offset = replica->acked_offset = -1;
@@ -447,7 +461,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
     case REPL_EVENT_CONTINUE:
         events->on_psync_accepted(shard, false);
         if (strcmp(h->id, server->repl.history->id) != 0) {
-            buf_deinit(&replica->tail);
+            replica_unapplied_clear(&replica->unapplied);
             repl_history_retire_id(server->repl.history);
             events->on_history_changed(shard, "the replication ID has changed");
         }
@@ -456,7 +470,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
         break;
     case REPL_EVENT_FULL_SYNC:
         events->on_psync_accepted(shard, true);
-        set_state(shard, REPLICA_LINK_SYNC);
+        enter_timed_state(shard, REPLICA_LINK_SYNC);
         replica->needs_large_buffer &=
             strcmp(h->id, server->repl.history->id) == 0; /* or lagging is not the cause */
         replica->old_data_bytes = eviction_published_bytes(server);

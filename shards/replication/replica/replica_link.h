@@ -42,16 +42,10 @@ void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_opt
 /* Hands the link's output to the socket. */
 void replica_link_flush(struct shard *shard);
 
-/* ---- the tail ---- */
+/* ---- a promotion ---- */
 
-/* A view of what is left of replica->tail. */
-struct bytes replica_link_tail(const struct replica *replica);
-
-/* Starts applying replica->tail. The link is DOWN again when that has ended. */
+/* Starts applying replica->unapplied. The link must be DOWN, and is DOWN again when that has ended. */
 void replica_link_apply_tail(struct shard *shard);
-
-/* See replication_note_flush. On any shard. */
-void replica_link_note_flush(struct shard *shard, int db);
 
 /* ---- reports ---- */
 

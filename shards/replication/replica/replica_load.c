@@ -611,7 +611,7 @@ void replica_load_adopt_history(struct server *server, const char *id, int64_t o
     struct replica *replica = server->repl.replica;
     repl_history_adopt(server->repl.history, id, offset, db);
     replica->has_diverged = replica->is_emptied = false;
-    buf_deinit(&replica->tail);
+    replica_unapplied_clear(&replica->unapplied);
 }
 
 static void adopt_history(struct server *server, const struct replica_load *load) {

@@ -4,6 +4,7 @@
 #include "cluster/replication/repl_stream.h"
 #include "net/outbound.h"
 #include "shards/replication/replica/replica_route.h"
+#include "shards/replication/replica/replica_unapplied.h"
 #include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
 
@@ -36,13 +37,14 @@ struct replica_shard {
     struct replica_rounds *coordinated; /* the rounds that this shard coordinates, or NULL */
 };
 
+/* replica_link.c has the transitions. */
 enum replica_link_state {
     REPLICA_LINK_DOWN,
     REPLICA_LINK_HANDSHAKE,
     REPLICA_LINK_SYNC, /* receiving or loading an RDB file */
     REPLICA_LINK_UP,
     REPLICA_LINK_CLOSING, /* the socket is closed; routed commands or a load have not finished */
-    REPLICA_LINK_TAIL,    /* no socket: a promotion applies `tail` */
+    REPLICA_LINK_TAIL,    /* no socket: a promotion applies the unapplied writes */
 };
 
 /* server->repl.replica: the link to this server's primary. It belongs to the holder of shard 0's baton. Times are those
@@ -55,7 +57,7 @@ struct replica {
 
     enum replica_link_state state;
     struct outbound_set sockets;
-    struct outbound *socket; /* NULL in states DOWN and CLOSING */
+    struct outbound *socket; /* NULL unless the state is HANDSHAKE, SYNC or UP */
     struct resolver resolver;
     char ip[INET6_ADDRSTRLEN]; /* of the primary on this link */
     struct repl_handshake handshake;
@@ -88,11 +90,7 @@ struct replica {
     bool has_lost_round;      /* one cannot be applied, so the link must close */
     bool has_stream_start;    /* whatever the streams hold follows the offset, or `merged_end` */
     int64_t merged_end;       /* of the last rounds that were merged into `stream` */
-    /* Writes that the last link's streams had received beyond the offset, as a standard stream. A primary may have
-     * acknowledged them, but they are no prefix of its order, so only a promotion applies them. */
-    struct buf tail;
-    size_t tail_start;   /* the bytes before it have been removed */
-    int64_t tail_offset; /* the stream up to here has been subtracted from it */
+    struct replica_unapplied unapplied; /* what the last link's streams had received beyond the offset */
 
     /* The primary as a client without a socket. */
     struct conn *conn;

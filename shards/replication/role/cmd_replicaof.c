@@ -98,7 +98,7 @@ static bool parse_failover(struct exec *x, struct failover_args *args) {
 static const char *find_failover_error(const struct server *server, const struct failover_args *args) {
     if (server->repl.role->failover != REPL_FAILOVER_NONE)
         return "already in progress.";
-    if (server->repl.replica->host[0] != '\0' || server->repl.role->is_holding_writes)
+    if (server->repl.replica->host[0] != '\0' || server->repl.role->state != REPL_ROLE_STEADY)
         return "is not valid when server is a replica.";
     if (link_is_empty(&server->repl.primary->sessions) || server->repl.history->is_stopped)
         return "requires connected replicas.";

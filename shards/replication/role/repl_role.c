@@ -1,16 +1,26 @@
 /* repl_role.c: promotion, demotion and FAILOVER.
  *
+ * In Redis a change of role is one assignment. Here every shard has commands in flight, and expires keys by itself. A
+ * write that ran between the two roles would reach no replica, or would have an offset that another server also uses.
+ * So a command only records the wanted role and holds writes. The change then takes several steps:
+ *
  *   demotion    the shards stop expiring and evicting -> a round collects the last writes -> a round turns the logs off
- *   promotion   the link drains -> new ID -> the tail is applied -> a round turns the logs on
+ *   promotion   the link drains -> new ID -> the unapplied writes are applied -> a round turns the logs on
  *               -> the shards resume expiring and evicting
  *   FAILOVER    the target gets the writes so far -> demotion -> it gets the rest, such as expiry -> PSYNC FAILOVER
  *
+ *   STEADY -- a command --> PENDING -- a step begins --> CHANGING
+ *      ^--- role reached ----' ^-------- it ends ----------'
+ *
+ * A step always runs to its end, and the next one is chosen by the role that is wanted then. Example: REPLICAOF NO ONE
+ * arrives during a demotion. The demotion finishes, a promotion follows, and only then do both commands get their OK.
  * A FAILOVER that is aborted in its first step, the one that can take long, leaves no trace. Later that is a promotion.
  *
- *   I1  the backlog has one source at a time: the shards' logs or, while history->is_following, the link.
- *   I2  client writes wait from the command until the role is reached, so none falls between the two sources.
- *   I3  reads wait too if there may be a tail, so a server that reports the primary role shows all that it has.
- *   I4  a failover drains before the demotion. Clients still see a primary then, so no write may get READONLY. */
+ *   I1  The backlog has one source at a time: the shards' logs or, while history->is_following, the link.
+ *   I2  Client writes wait from the command until the role is reached, so none falls between the two sources.
+ *   I3  Reads wait too if there may be unapplied writes, so a server that reports the primary role shows all it has.
+ *   I4  A failover drains before the demotion. Clients still see a primary then, so no write may get READONLY.
+ *   I5  The state is not STEADY during a FAILOVER. */
 #include "shards/replication/role/repl_role.h"
 
 #include "core/base/mem.h"
@@ -59,17 +69,23 @@ void repl_role__deinit(struct server *server) {
     mem_free(server->repl.role);
 }
 
+static void change_state(struct shard *shard, enum repl_role_state from, enum repl_role_state to) {
+    must(shard->server->repl.role->state == from);
+    shard->server->repl.role->state = to;
+}
+
 static void hold_writes(struct shard *shard) {
-    struct repl_role *role = shard->server->repl.role;
-    if (!role->is_holding_writes)
+    if (shard->server->repl.role->state == REPL_ROLE_STEADY) {
+        change_state(shard, REPL_ROLE_STEADY, REPL_ROLE_PENDING);
         gate_close(shard->server, GATE_STREAM_PAUSED); /* I2 */
-    role->is_holding_writes = true;
+    }
     repl_wake(shard);
 }
 
 static void release_writes(struct shard *shard) {
     struct repl_role *role = shard->server->repl.role;
-    role->is_holding_writes = false;
+    must(role->failover == REPL_FAILOVER_NONE); /* I5 */
+    change_state(shard, REPL_ROLE_PENDING, REPL_ROLE_STEADY);
     gate_open(shard->server, GATE_PROMOTION);
     gate_open(shard->server, GATE_STREAM_PAUSED);
     LINK_POP_EACH (struct deferred, caller, &role->callers, link) {
@@ -102,7 +118,7 @@ void repl_role__set(struct shard *shard, const char *host, int port) {
     replica->port = port;
     replica->is_obsolete = true;
     atomic_store(&shard->server->is_link_up, false);
-    if (host[0] == '\0' && (replica->streams != NULL || replica->tail.len != 0))
+    if (host[0] == '\0' && (replica->streams != NULL || !replica_unapplied_is_empty(&replica->unapplied)))
         gate_close(shard->server, GATE_PROMOTION); /* I3 */
     if (host[0] == '\0')
         repl_commit_lead(shard);
@@ -116,8 +132,12 @@ void repl_role__renew_id(struct shard *shard) {
     server_make_id(history->id);
 }
 
+static void begin_change(struct shard *shard) {
+    change_state(shard, REPL_ROLE_PENDING, REPL_ROLE_CHANGING);
+}
+
 static void end_change(struct shard *shard) {
-    shard->server->repl.role->is_changing = false;
+    change_state(shard, REPL_ROLE_CHANGING, REPL_ROLE_PENDING);
     repl_wake(shard);
 }
 
@@ -161,16 +181,20 @@ static void on_demoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *g
     repl_round_start_then(shard, on_last_writes_merged);
 }
 
-static void demote(struct shard *shard) {
+static void demote_shards(struct shard *shard) {
     static const struct scatter_gather_ops ops = {
         .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
-    shard->server->repl.role->is_changing = true;
     shard->server->repl.replica->down_since_ms = 0;
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
+static void demote(struct shard *shard) {
+    begin_change(shard);
+    demote_shards(shard);
+}
+
 static void on_role_drained(struct shard *shard, ATTR_UNUSED struct drain *drain) {
-    demote(shard);
+    demote_shards(shard);
 }
 
 static void on_writes_held(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
@@ -182,7 +206,7 @@ static void on_writes_held(struct shard *shard, ATTR_UNUSED struct scatter_gathe
 /* I4. A shard that has answered the gather admits no more writes. */
 static void drain_then_demote(struct shard *shard) {
     static const struct scatter_gather_ops ops = {.finish = on_writes_held};
-    shard->server->repl.role->is_changing = true;
+    begin_change(shard);
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
@@ -209,17 +233,17 @@ static void promote(struct shard *shard) {
     struct repl_role *role = shard->server->repl.role;
     struct replica *replica = shard->server->repl.replica;
     if (INJECTED(NO_TAIL))
-        buf_deinit(&replica->tail);
-    if (INJECTED(TAIL_UNDER_OLD_ID) ? replica->tail.len == 0 : !role->has_own_id)
+        replica_unapplied_clear(&replica->unapplied);
+    if (INJECTED(TAIL_UNDER_OLD_ID) ? replica_unapplied_is_empty(&replica->unapplied) : !role->has_own_id)
         repl_role__renew_id(shard);
     if (!history->is_active) /* the data that it follows is gone */
-        buf_deinit(&replica->tail);
-    role->has_own_id = replica->tail.len != 0;
+        replica_unapplied_clear(&replica->unapplied);
+    role->has_own_id = !replica_unapplied_is_empty(&replica->unapplied);
     if (role->has_own_id) {
         replica_link_apply_tail(shard);
         return;
     }
-    role->is_changing = true;
+    begin_change(shard);
     replica->has_diverged = false;
     if (replica->is_emptied) {
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
@@ -236,13 +260,15 @@ static void promote(struct shard *shard) {
 /* The tail must see keys as a replica does, whatever their TTL. No primary is wanted, so the promotion follows. */
 void repl_role__promote_restored(struct shard *shard) {
     hold_writes(shard);
-    demote(shard);
-    SHARD_WAIT_UNTIL(shard, !shard->server->repl.role->is_holding_writes);
+    if (shard->server->repl.role->state == REPL_ROLE_PENDING) /* or the cluster has begun a demotion */
+        demote(shard);
+    SHARD_WAIT_UNTIL(shard, shard->server->repl.role->state == REPL_ROLE_STEADY);
 }
 
 /* ---- FAILOVER ---- */
 
 void repl_role__begin_failover(struct shard *shard) {
+    must(shard->server->repl.role->failover == REPL_FAILOVER_NONE);
     shard->server->repl.role->failover = REPL_FAILOVER_WAITING;
     shard->server->repl.role->failover_offset = -1;
     hold_writes(shard);
@@ -285,7 +311,7 @@ static bool advance_failover(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     const struct repl_history *history = shard->server->repl.history;
     if (role->failover_offset < 0) {
-        role->is_changing = true;
+        begin_change(shard);
         repl_round_start_then(shard, on_failover_writes_merged);
         return false;
     }
@@ -349,7 +375,7 @@ void repl_role__admit(struct shard *shard, struct message *message) {
     if (session->is_failover)
         repl_role__set(shard, "", 0);
     session->is_failover = false;
-    if (server->repl.role->is_holding_writes)
+    if (server->repl.role->state != REPL_ROLE_STEADY)
         link_push_back(&server->repl.primary->parked, &session->link);
     else
         repl_primary_attach(shard, session);
@@ -405,12 +431,13 @@ void repl_role__run(struct shard *shard) {
     struct repl_role *role = shard->server->repl.role;
     struct replica *replica = shard->server->repl.replica;
     const struct repl_history *history = shard->server->repl.history;
-    if (LIKELY(!history->is_following && !role->is_holding_writes) || role->is_changing)
+    if (LIKELY(!history->is_following && role->state == REPL_ROLE_STEADY) ||
+        role->state == REPL_ROLE_CHANGING)
         return;
     if (role->failover == REPL_FAILOVER_WAITING && !advance_failover(shard))
         return;
     run_link(shard, history->is_following && !history->is_stopped && role->failover != REPL_FAILOVER_WAITING);
-    if (!role->is_holding_writes || replica->is_obsolete ||
+    if (role->state == REPL_ROLE_STEADY || replica->is_obsolete ||
         (role->has_own_id && replica->state != REPLICA_LINK_DOWN))
         return;
     bool is_failover = role->is_paused || role->failover != REPL_FAILOVER_NONE;

@@ -8,15 +8,25 @@
 
 struct replica_events;
 
-enum repl_failover { REPL_FAILOVER_NONE, REPL_FAILOVER_WAITING, REPL_FAILOVER_IN_PROGRESS };
+/* Client writes wait unless the state is STEADY. repl_role.c has the transitions. */
+enum repl_role_state {
+    REPL_ROLE_STEADY,   /* the server has the wanted role */
+    REPL_ROLE_PENDING,  /* it has not; repl_role__run chooses the next step */
+    REPL_ROLE_CHANGING, /* a step waits for the shards */
+};
+
+enum repl_failover {
+    REPL_FAILOVER_NONE,
+    REPL_FAILOVER_WAITING,     /* for the target to catch up */
+    REPL_FAILOVER_IN_PROGRESS, /* this server is a replica, and asks the target to become the primary */
+};
 
 /* server->repl.role. The address of the wanted primary is in struct replica. Times are those of repl_now_ms. */
 struct repl_role {
-    bool is_changing;       /* a promotion or demotion waits for the shards */
-    bool is_holding_writes; /* until the wanted role is reached */
-    bool is_paused;         /* see replication_set_role */
-    bool has_own_id;        /* a promotion has begun, and no link has been opened since */
-    struct drain drain;     /* before the demotion of a failover */
+    enum repl_role_state state;
+    bool is_paused;      /* see replication_set_role */
+    bool has_own_id;     /* a promotion has begun, and no link has been opened since */
+    struct drain drain;  /* before the demotion of a failover */
     struct link callers; /* struct deferred: REPLICAOF commands to answer when the wanted role is reached */
 
     enum repl_failover failover;

@@ -105,8 +105,10 @@ bool replication_has_replies(const struct shard *shard) {
     return replica_apply_has_replies(shard);
 }
 
+/* A promotion must not bring back what a client of a writable replica has flushed. */
 void replication_note_flush(struct shard *shard, int db) {
-    replica_link_note_flush(shard, db);
+    if (shard->index == 0)
+        replica_unapplied_remove_db(&shard->server->repl.replica->unapplied, db);
 }
 
 /* ---- each event loop iteration ---- */
@@ -134,7 +136,7 @@ static void serve_replicas(struct shard *shard) {
     REPL_EACH_SESSION(session, server->repl.primary) {
         session->may_count = repl_witness__counts(server, session);
     }
-    repl_commit_run(shard, (struct repl_commit_facts){.is_role_changing = role->is_changing,
+    repl_commit_run(shard, (struct repl_commit_facts){.is_role_changing = role->state == REPL_ROLE_CHANGING,
                                                       .is_regrouping = repl_witness__is_regrouping(shard)});
     if (server->repl.history->is_active) {
         struct repl_primary_facts facts = {
@@ -192,7 +194,7 @@ void replication_stop(struct shard *shard) {
     repl_role__end_failover(shard, "the server is shutting down");
     replica->is_obsolete = true;
     repl_wake(shard);
-    SHARD_WAIT_UNTIL(shard, replica->state == REPLICA_LINK_DOWN && !role->is_holding_writes &&
+    SHARD_WAIT_UNTIL(shard, replica->state == REPLICA_LINK_DOWN && role->state == REPL_ROLE_STEADY &&
                                 replica->resolver.pending == 0 && link_is_empty(&replica->sockets.all));
     repl_primary_drop_all(shard, NULL);
     SHARD_WAIT_UNTIL(shard,
@@ -335,7 +337,7 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     buf_printf(text, "master_streams:%u\r\nmaster_streams_buffered_bytes:%zu\r\n",
                is_connected && replica->streams ? replica_streams_count(replica->streams) : 0,
                replica->streams ? replica_streams_buffered_bytes(replica->streams) : 0);
-    buf_printf(text, "repl_tail_bytes:%zu\r\n", replica_link_tail(replica).len);
+    buf_printf(text, "repl_tail_bytes:%zu\r\n", replica_unapplied_view(&replica->unapplied).len);
     buf_printf(text, "replica_full_sync_buffer_size:%zu\r\nreplica_full_sync_buffer_peak:%zu\r\n",
                replica_link_buffered_bytes(replica), replica->buffered_peak_bytes);
     if (replica->state == REPLICA_LINK_SYNC)

@@ -19,7 +19,6 @@
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/replica/replica_apply.h"
-#include "shards/replication/replica/replica_link.h"
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_role.h"
@@ -51,8 +50,9 @@ static void put_number(struct snapshot_frame *frame, const char *name, int64_t v
 }
 
 static void put_tail(struct shard *shard, struct snapshot *snapshot) {
-    if (shard->index == 0 && shard->server->repl.replica->tail.len != 0)
-        put_field(&snapshot->frame, "basalt-repl-tail", replica_link_tail(shard->server->repl.replica));
+    if (shard->index == 0 && !replica_unapplied_is_empty(&shard->server->repl.replica->unapplied))
+        put_field(&snapshot->frame, "basalt-repl-tail",
+                  replica_unapplied_view(&shard->server->repl.replica->unapplied));
 }
 
 static void on_final_marker(struct shard *shard, struct snapshot *snapshot) {
@@ -77,7 +77,7 @@ void replication_put_position(struct shard *shard, struct snapshot *snapshot, st
     const struct replica *replica = server->repl.replica;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
-    if (!history->is_active || role->is_holding_writes || replica->load != NULL ||
+    if (!history->is_active || role->state != REPL_ROLE_STEADY || replica->load != NULL ||
         replica->stream.error[0] != '\0' || !replica_apply_is_idle(replica)) /* I1 */
         return;
     info->repl_id = history->id;
@@ -99,7 +99,7 @@ void replication_save_state(struct server *server) {
         atomic_load(&server->unpropagated.has_writes) || !repl_round_merge_rest(server)) /* I1 */
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config_replication(config)->repl_backlog_size);
-    struct bytes tail = replica_link_tail(server->repl.replica);
+    struct bytes tail = replica_unapplied_view(&server->repl.replica->unapplied);
     struct saved_state state = {
         .format = sizeof state, .start = backlog->start, .db = backlog->db, .tail_bytes = tail.len};
     memcpy(state.id, history->id, sizeof state.id);
@@ -129,6 +129,12 @@ static bool adopt(struct server *server, const char *id, int64_t offset, int64_t
     return true;
 }
 
+static void adopt_unapplied(struct server *server, struct bytes saved) {
+    struct buf commands = {0};
+    buf_put_bytes(&commands, saved);
+    replica_unapplied_take(&server->repl.replica->unapplied, &commands, server->repl.history->backlog.end);
+}
+
 static bool adopt_state(struct server *server, struct bytes data) {
     struct repl_backlog *backlog = &server->repl.history->backlog;
     struct saved_state state;
@@ -139,8 +145,8 @@ static bool adopt_state(struct server *server, struct bytes data) {
     if (state.format != sizeof state || state.tail_bytes > data.len ||
         !adopt(server, state.id, state.start, state.db))
         return false;
-    buf_put(&server->repl.replica->tail, data.ptr, state.tail_bytes);
     repl_backlog_append(backlog, bytes_of(data.ptr + state.tail_bytes, data.len - state.tail_bytes));
+    adopt_unapplied(server, bytes_of(data.ptr, state.tail_bytes));
     backlog->write_end = backlog->end;
     memcpy(backlog->level_end, state.level_end, sizeof state.level_end);
     memcpy(backlog->excluded_end, state.excluded_end, sizeof state.excluded_end);
@@ -150,7 +156,7 @@ static bool adopt_state(struct server *server, struct bytes data) {
 static bool adopt_fields(struct server *server, const struct loading *saved) {
     if (!saved->has_repl_offset || !adopt(server, saved->repl_id, saved->repl_offset, saved->repl_db))
         return false;
-    buf_put_bytes(&server->repl.replica->tail, buf_bytes(&saved->repl_tail));
+    adopt_unapplied(server, buf_bytes(&saved->repl_tail));
     return true;
 }
 
@@ -162,11 +168,10 @@ void replication_restore(struct shard *shard, struct bytes state) {
         return;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,
                history->backlog.end);
-    server->repl.replica->tail_offset = history->backlog.end;
     primary->last_replica_ms = repl_now_ms(shard);
     if (history->is_following)
         return;
-    if (server->repl.replica->tail.len != 0) {
+    if (!replica_unapplied_is_empty(&server->repl.replica->unapplied)) {
         repl_role__promote_restored(shard);
         return;
     }

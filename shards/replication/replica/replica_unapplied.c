@@ -1,0 +1,41 @@
+/* replica_unapplied.c: keeps and shortens a replica's unapplied writes. replica_unapplied.h explains them. */
+#include "shards/replication/replica/replica_unapplied.h"
+
+#include "cluster/replication/repl_stream.h"
+
+struct bytes replica_unapplied_view(const struct replica_unapplied *unapplied) {
+    if (replica_unapplied_is_empty(unapplied))
+        return BYTES_NONE;
+    return bytes_of(unapplied->commands.ptr + unapplied->start, unapplied->commands.len - unapplied->start);
+}
+
+void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *commands, int64_t offset) {
+    must(replica_unapplied_is_empty(unapplied));
+    replica_unapplied_clear(unapplied);
+    *unapplied = (struct replica_unapplied){.commands = *commands, .offset = offset};
+    buf_init(commands);
+}
+
+void replica_unapplied_clear(struct replica_unapplied *unapplied) {
+    buf_deinit(&unapplied->commands);
+    unapplied->start = 0;
+}
+
+/* A partial resync brings the writes again, among others. The primary may die before it has brought them all. */
+void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog) {
+    if (LIKELY(replica_unapplied_is_empty(unapplied)) || unapplied->offset == backlog->end)
+        return;
+    struct buf applied = {0};
+    (void)repl_backlog_read(backlog, unapplied->offset, SIZE_MAX, &applied);
+    repl_stream_subtract(&unapplied->commands, &unapplied->start, buf_bytes(&applied));
+    unapplied->offset = backlog->end;
+    buf_deinit(&applied);
+}
+
+void replica_unapplied_remove_db(struct replica_unapplied *unapplied, int db) {
+    if (replica_unapplied_is_empty(unapplied))
+        return;
+    buf_consume(&unapplied->commands, unapplied->start);
+    unapplied->start = 0;
+    repl_stream_remove_db(&unapplied->commands, db);
+}

@@ -1,0 +1,48 @@
+/* replica_unapplied.h: the writes that a replica has received but may not apply, until it is promoted (ADR 149).
+ *
+ * A primary replies to a write as soon as the write is on its shard stream. The descriptor of its round follows later.
+ * If the primary dies in between, the replica has writes that clients were told about, and that lie beyond its offset:
+ *
+ *   stream 0   a1 a2 | a3 a4
+ *   stream 1   b1    | b2
+ *                    ^ the end of the last round that was described: the offset
+ *
+ * The primary's next round might have had b3 as well, in any order with the others. So a3, a4 and b2 are not the next
+ * bytes of the stream, and applying them would leave the data at no offset. The replica keeps them instead. If it is
+ * promoted, it applies them under its new replication ID. If it resumes, they arrive again.
+ *
+ *   I1  The commands are a standard stream of whole transactions.
+ *   I2  They hold no write of the history up to `offset`, so none is applied twice.
+ *
+ * Thread: the holder of shard 0's baton. */
+#pragma once
+
+#include "core/base/buf.h"
+
+struct repl_backlog;
+
+/* Fields are private. All zero: there are none. */
+struct replica_unapplied {
+    struct buf commands;
+    size_t start;   /* the bytes before it have been removed */
+    int64_t offset; /* the stream up to here has been subtracted */
+};
+
+static inline bool replica_unapplied_is_empty(const struct replica_unapplied *unapplied) {
+    return unapplied->commands.len == 0;
+}
+
+/* A view of the commands. */
+struct bytes replica_unapplied_view(const struct replica_unapplied *unapplied);
+
+/* Takes `commands`, which follow the data at `offset`. There must be none yet. */
+void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *commands, int64_t offset);
+
+/* Forgets all commands, and frees their memory. */
+void replica_unapplied_clear(struct replica_unapplied *unapplied);
+
+/* Removes the writes that the backlog has gained since the last call (I2). */
+void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog);
+
+/* Removes the writes to one database. */
+void replica_unapplied_remove_db(struct replica_unapplied *unapplied, int db);
