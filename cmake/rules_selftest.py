@@ -80,6 +80,8 @@ CASES = [
     (rules_structure.rule_atomic_file, "cluster/gossip/a.c", "void a(void) { gossip_node_rename(g, node, id); }\n", 0),
     (rules_structure.rule_effect_log, "shards/txn/a.c", '#include "cluster/replication/repl_log.h"\nn = shard->repl_log->bytes;', 2),
     (rules_structure.rule_effect_log, "shards/replication/primary/a.c", "n = shard->repl_log->bytes;", 0),
+    (rules_structure.rule_server_fs, "shards/recovery/a.c", "fs = sim ? io_sim_fs(sim, 0) : io_fs_real();", 2),
+    (rules_structure.rule_server_fs, "persist/tools/a.c", "fs = io_fs_real();", 0),
     (rules.rule_atomics, "core/ds/a.c", "static _Atomic int x;\n", 1),
     (rules.rule_atomics, "net/a.c", "int a(int *x) { return __atomic_load_n(x, 0); }\n", 1),
     (rules.rule_atomics, "shards/a.c", "static _Atomic int x;\n", 0),

@@ -157,6 +157,18 @@ def rule_atomic_file(tree):
                 yield source.path, source.line_of(match.start()), f"{match[1]}: replace the file with core/io/atomic_file.h"
 
 
+# The first sets server->fs. The others write the output of an offline tool.
+REAL_FS_USERS = ("shards/server/server_lifecycle.c", "shards/server/export.c", "shards/server/tool_export.c")
+
+
+def rule_server_fs(tree):
+    """The server reaches its data files through server->fs, so that a simulated server stays on its simulated disk."""
+    for source in tree:
+        if source.is_c and source.path.startswith("shards/") and source.path not in REAL_FS_USERS:
+            for match in re.finditer(r"\b(?:io_fs_real|io_sim_fs)\b", source.code):
+                yield source.path, source.line_of(match.start()), f"{match[0]}: use server->fs"
+
+
 REPL_LOG_USERS = ("shards/replication/", "shards/runtime/effect_log.h", "shards/runtime/features.def")
 
 
@@ -172,7 +184,7 @@ def rule_effect_log(tree):
 FIELDS_MAX = {
     "conn": ("net/conn.h", 52),
     "shard_conn": ("shards/runtime/shard_conn.h", 21),
-    "server": ("shards/runtime/server.h", 79),
+    "server": ("shards/runtime/server.h", 80),
     "exec": ("core/exec/exec.h", 34),
     "hooks": ("shards/runtime/hooks.h", 25),
 }
@@ -200,5 +212,5 @@ def rule_struct_fields(tree):
             yield path, sources[path].line_of(match.start()), f"struct {name} has {count} fields; the limit is {limit}: {advice}"
 
 
-RULES = [rule_effect_log, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory, rule_directory_size, rule_directory_cycles, rule_module_cycles,
-         rule_table_reach]
+RULES = [rule_server_fs, rule_effect_log, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
+         rule_directory_size, rule_directory_cycles, rule_module_cycles, rule_table_reach]

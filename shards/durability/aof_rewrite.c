@@ -44,7 +44,6 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
 #include "core/io/io_fs_at.h"
-#include "core/io/io_sim.h"
 #include "core/os/workdir.h"
 #include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
@@ -458,10 +457,6 @@ static void run_drop_base(struct aof_rewrite_run *run) {
     (void)e; /* the next rewrite that succeeds tries again */
 }
 
-static struct io_fs *server_fs(const struct server *server) {
-    return server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
-}
-
 /* appenddirname and appendfilename never change, so any thread may read them. */
 enum err aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out,
                              struct manifest_location *location_out) {
@@ -474,7 +469,7 @@ enum err aof_rewrite_resolve(const struct server *server, const char *dir, char 
     snprintf(path_out + len, MANIFEST_PATH_MAX - len, "%s%s", len ? "/" : "",
              config_aof(server->config)->appenddirname);
     *location_out =
-        (struct manifest_location){server_fs(server), path_out, config_aof(server->config)->appendfilename};
+        (struct manifest_location){server->fs, path_out, config_aof(server->config)->appendfilename};
     return e;
 }
 
@@ -580,7 +575,7 @@ static void run_begin_snapshot(struct shard *shard, struct aof_rewrite_run *run)
 static void run_on_fence(struct shard *shard, void *ctx) {
     (void)ctx;
     if (shard->aof == NULL)
-        aof_open_detached(shard, server_fs(shard->server));
+        aof_open_detached(shard, shard->server->fs);
 }
 
 static void run_on_fenced(struct shard *shard, void *ctx);

@@ -10,7 +10,6 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/snapshots.h"
-#include "core/io/io_sim.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
@@ -24,7 +23,7 @@
 static void run_open(struct background_io *bg_io) {
     struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
     if (run->fault == ERR_OK)
-        run->fault = snapshot_path_open(&run->names, run->fs, run->snapshot.server->run_id, &run->file);
+        run->fault = snapshot_path_open(&run->names, run->snapshot.server->run_id, &run->file);
     run->snapshot.fd = run->file.fd;
 }
 
@@ -173,10 +172,10 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     link_init_head(&run->flushall_waiters);
     link_move_all(&run->flushall_waiters, &server->save->flushall_waiters);
     run->begun_s = shard->engine.now_ms / MS_PER_S;
-    run->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
+    run->fs = server->fs;
     run->snapshot.server = server;
     run->fault = server->save->hold == RDB_SAVE_HOLD_EMPTIED ? ERR_CANCELED : ERR_OK;
-    snapshot_path_init(&run->names, run->fs, server, server->config);
+    snapshot_path_init(&run->names, server, server->config);
     if (request->kind == RDB_SAVE_FINAL)
         gate_close(server, GATE_BACKPRESSURE);
     run->bg_io.work = run_open;

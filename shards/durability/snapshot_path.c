@@ -21,21 +21,22 @@
 
 enum { KEPT_SNAPSHOTS_MAX = 16 }; /* two servers that share dbfilename must not fill the disk */
 
-void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct server *server,
-                        const struct config *config) {
+void snapshot_path_init(struct snapshot_path *p, const struct server *server, const struct config *config) {
     p->server = server;
     p->is_in_new_dir = false;
-    snprintf(p->dir, sizeof p->dir, "%s", fs == io_fs_real() ? config_process(config)->dir : ".");
+    snprintf(p->dir, sizeof p->dir, "%s", server->sim == NULL ? config_process(config)->dir : ".");
     snprintf(p->name, sizeof p->name, "%s", config_snapshots(config)->dbfilename);
 }
 
-enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id,
-                            struct atomic_file *file_out) {
+enum err snapshot_path_open(struct snapshot_path *p, const char *id, struct atomic_file *file_out) {
     char dir[PATH_MAX];
     enum err e = ERR_OK;
-    *file_out = (struct atomic_file){
-        .fs = fs, .path = p->path, .temporary = p->temporary, .kind = ATOMIC_FILE_LOCKED, .fd = -1};
-    if (fs == io_fs_real()) {
+    *file_out = (struct atomic_file){.fs = p->server->fs,
+                                     .path = p->path,
+                                     .temporary = p->temporary,
+                                     .kind = ATOMIC_FILE_LOCKED,
+                                     .fd = -1};
+    if (p->server->sim == NULL) {
         e = workdir_resolve(p->dir, dir);
         memcpy(p->dir, dir, sizeof dir);
         p->is_in_new_dir =

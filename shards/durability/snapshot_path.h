@@ -23,12 +23,11 @@ struct snapshot_path {
 };
 
 /* Copies the directives. A simulated disk has only the directory ".". */
-void snapshot_path_init(struct snapshot_path *p, struct io_fs *fs, const struct server *server,
-                        const struct config *config);
+void snapshot_path_init(struct snapshot_path *p, const struct server *server, const struct config *config);
 
 /* Opens the temporary file as an ATOMIC_FILE_LOCKED that borrows the names in `p`. Blocks. `id` is a random hexadecimal
  * ID, such as the run ID, that no other open snapshot has. After a failure file_out->fd is -1. */
-enum err snapshot_path_open(struct snapshot_path *p, struct io_fs *fs, const char *id,
+enum err snapshot_path_open(struct snapshot_path *p, const char *id,
                             struct atomic_file *file_out) ATTR_MUST_USE;
 
 /* Records which file the server finds as dbfilename. Call in its directory, before its threads start. */

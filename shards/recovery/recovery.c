@@ -36,7 +36,6 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/snapshots.h"
-#include "core/io/io_sim.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
@@ -63,10 +62,6 @@
 
 static const int64_t RECOVERY_REPORT_NS = 2000000000;
 
-static struct io_fs *recovery_fs(const struct server *server) {
-    return server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
-}
-
 struct recovery *recovery_new(struct server *server) {
     struct recovery *r = mem_zalloc(sizeof *r);
     r->server = server;
@@ -74,7 +69,7 @@ struct recovery *recovery_new(struct server *server) {
     r->config = config_clone(server->config);
     r->is_aof = config_aof(server->config)->appendonly;
     r->what = r->is_aof ? "The AOF" : "The snapshot";
-    r->location = (struct manifest_location){recovery_fs(server), config_aof(server->config)->appenddirname,
+    r->location = (struct manifest_location){server->fs, config_aof(server->config)->appenddirname,
                                              config_aof(server->config)->appendfilename};
     pthread_barrier_init(&r->barrier, NULL, r->threads);
     return r;
@@ -95,7 +90,7 @@ void recovery_free(struct recovery *r) {
 }
 
 bool recovery_is_needed(const struct server *server) {
-    struct io_fs *fs = recovery_fs(server);
+    struct io_fs *fs = server->fs;
     int fd;
     if (config_aof(server->config)->appendonly)
         return true;
@@ -136,11 +131,10 @@ static void recovery_on_single_file(void *ctx, const char *file) {
 void recovery_report_unused_aof(struct server *server) {
     const struct config *config = server->config;
     struct aof_search parts = {.own_name = config_aof(config)->appendfilename}, single = parts;
-    enum err e =
-        io_fs_list(recovery_fs(server), config_aof(config)->appenddirname, recovery_on_manifest, &parts);
+    enum err e = io_fs_list(server->fs, config_aof(config)->appenddirname, recovery_on_manifest, &parts);
     if (e != ERR_OK && e != ERR_NOTFOUND)
         return;
-    if (!parts.has_own && io_fs_list(recovery_fs(server), ".", recovery_on_single_file, &single) != ERR_OK)
+    if (!parts.has_own && io_fs_list(server->fs, ".", recovery_on_single_file, &single) != ERR_OK)
         return;
     bool has_own = parts.has_own || single.has_own;
     const char *other = parts.other[0] != '\0' ? parts.other : single.other;

@@ -64,6 +64,7 @@ struct server {
     enum supervised_mode supervisor;   /* as detected at startup; never SUPERVISED_AUTO */
     enum io_backend backend;
     struct io_sim *sim; /* the simulated environment, with IO_SIM */
+    struct io_fs *fs;   /* for all data files: the real file system, or a disk of `sim` */
     struct cpu_plan cpus;
     double ticks_per_us; /* the rate of the clock of cycles.h */
     uint64_t base_bytes; /* used_bytes without any keys or clients */

@@ -16,6 +16,7 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/process.h"
+#include "core/io/io_sim.h"
 #include "core/io/io_worker.h"
 #include "core/log/logger.h"
 #include "core/os/address_space.h"
@@ -220,6 +221,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->handlers = config->is_sentinel ? dispatch_sentinel_handlers() : dispatch_handlers();
     server->hooks = server_hooks();
     server->backend = server_backend(config);
+    server->fs = io_fs_real();
     server->start_ms = (int64_t)time(NULL) * MS_PER_S;
     rdb_save_init(server->save, server->start_ms / MS_PER_S);
     aof_rewrite_init(server->rewrite);
@@ -546,4 +548,10 @@ int server_run(struct server *server, int parent_fd) {
     background_io_stop(server);
     replication_save_state(server);
     return server_progress_of(server)->failed || server->has_failed ? 1 : 0;
+}
+
+void server_use_simulator(struct server *server, struct io_sim *sim) {
+    server->backend = IO_SIM;
+    server->sim = sim;
+    server->fs = io_sim_fs(sim, 0);
 }

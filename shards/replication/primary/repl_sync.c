@@ -18,7 +18,6 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
-#include "core/io/io_sim.h"
 #include "core/search/schema/search_rdb.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
@@ -525,7 +524,7 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     sync->uses_feeds = accepts_blocks(leader);
     sync->db_count = config_process(server->config)->databases;
     sync->may_stream = config_replication(server->config)->repl_diskless_sync && first->peer.has_eof;
-    sync->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
+    sync->fs = server->fs;
     sync->pipe.snapshot.server = server;
     sync->pipe.snapshot.fd = -1;
     sync->pipe.snapshot.stream_db = server->repl.history->backlog.db;

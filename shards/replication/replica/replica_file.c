@@ -27,20 +27,21 @@ void replica_file__check_write(struct replica_file *file, enum err e) {
 
 void replica_file__init(struct replica_file *file, const struct server *server, const struct config *config) {
     *file = (struct replica_file){
+        .fs = server->fs,
         .fd = -1,
         .is_kept = !config_snapshots(config)->rdb_del_sync_files || config_aof(config)->appendonly ||
                    config_snapshots(config)->save.count != 0,
     };
-    snapshot_path_init(&file->names, io_fs_real(), server, config);
+    snapshot_path_init(&file->names, server, config);
 }
 
 void replica_file__open(struct replica_file *file) {
     char id[RUN_ID_CHARS + 1] = ""; /* not the run ID: a save may be running */
     server_make_id(id);
-    enum err e = snapshot_path_open(&file->names, io_fs_real(), id, &file->output);
+    enum err e = snapshot_path_open(&file->names, id, &file->output);
     file->fd = file->output.fd;
     if (e == ERR_OK && !file->is_kept)
-        e = io_fs_unlink(io_fs_real(), file->names.temporary);
+        e = io_fs_unlink(file->fs, file->names.temporary);
     replica_file__check_write(file, e);
 }
 
@@ -48,17 +49,17 @@ void replica_file__append(struct replica_file *file, struct bytes data) {
     enum err e = ERR_OK;
     if (file->gap_bytes != 0 && file->bytes + data.len > file->gap_offset) {
         size_t before = file->gap_offset - file->bytes;
-        e = io_fs_write(io_fs_real(), file->fd, bytes_of(data.ptr, before), file->bytes);
+        e = io_fs_write(file->fs, file->fd, bytes_of(data.ptr, before), file->bytes);
         data = bytes_of(data.ptr + before, data.len - before);
         file->synced_bytes = file->bytes = file->gap_offset + file->gap_bytes;
         file->gap_bytes = 0;
     }
     if (e == ERR_OK)
-        e = io_fs_write(io_fs_real(), file->fd, data, file->bytes);
+        e = io_fs_write(file->fs, file->fd, data, file->bytes);
     file->bytes += data.len;
     if (e == ERR_OK && file->is_kept && file->bytes - file->synced_bytes >= REPLICA_FILE_SYNC_BYTES) {
         file->synced_bytes = file->bytes;
-        e = io_fs_fsync(io_fs_real(), file->fd);
+        e = io_fs_fsync(file->fs, file->fd);
     }
     replica_file__check_write(file, e);
 }
@@ -76,7 +77,7 @@ static enum err put_position(struct replica_file *file, const struct rdb_load_re
     rdb_file_put_end(&w, crc64_feed(crc, tail.ptr + 1, tail.len - 1));
     uint64_t at = file->bytes - RDB_FILE_END_BYTES;
     file->bytes = at + tail.len;
-    enum err e = io_fs_write(io_fs_real(), file->fd, buf_bytes(&tail), at);
+    enum err e = io_fs_write(file->fs, file->fd, buf_bytes(&tail), at);
     buf_deinit(&tail);
     return e;
 }
@@ -92,7 +93,7 @@ void replica_file__seal(struct replica_file *file, const struct rdb_load_result 
 }
 
 void replica_file__close(struct replica_file *file, bool is_loaded) {
-    struct io_fs *fs = io_fs_real();
+    struct io_fs *fs = file->fs;
     enum err e = ERR_OK;
     file->what = NULL;
     file->is_kept &= file->fd >= 0;

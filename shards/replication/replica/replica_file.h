@@ -15,6 +15,7 @@
 enum { REPLICA_FILE_SYNC_BYTES = 32 << 20 }; /* a file that is kept is flushed at this interval */
 
 struct replica_file {
+    struct io_fs *fs;               /* the server's */
     int fd;                         /* -1: not open */
     uint64_t bytes;                 /* the size of the file */
     bool is_kept;                   /* it is to become dbfilename; after close: it has */

@@ -200,8 +200,6 @@ static struct repl_handshake_options credentials(const struct config *config) {
 static enum repl_streams_use choose_streams(const struct server *server) {
     if (!config_replication(server->config)->repl_shard_streams)
         return REPL_STREAMS_UNUSED;
-    if (server->sim != NULL) /* simulated file operations cannot reach the received file, a real one */
-        return REPL_STREAMS_RECORDS;
     return config_replication(server->config)->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED
                ? REPL_STREAMS_STORE_BLOCKS
                : REPL_STREAMS_DECODE_BLOCKS;

@@ -193,7 +193,7 @@ static void swap_buffers(struct replica_load *load) {
 static enum err read_input(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     struct replica_load *load = ctx;
     if (!load->is_diskless)
-        return io_fs_read(io_fs_real(), load->file.fd, to, len, offset, read_out);
+        return io_fs_read(load->file.fs, load->file.fd, to, len, offset, read_out);
     for (*read_out = 0; *read_out < len;) {
         size_t left = load->writing.len - load->taken_bytes;
         size_t count = MIN_OF(left, len - *read_out);

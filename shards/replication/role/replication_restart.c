@@ -109,7 +109,7 @@ void replication_save_state(struct server *server) {
     buf_put(&data, &state, sizeof state);
     buf_put_bytes(&data, tail);
     (void)repl_backlog_read(backlog, backlog->start, SIZE_MAX, &data);
-    struct manifest_location location = {io_fs_real(), config_aof(config)->appenddirname,
+    struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};
     enum err e = aof_repl_state_write(&location, buf_bytes(&data));
     if (e != ERR_OK)

@@ -124,8 +124,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     sched_use(sched);
     node->server = server_new(&node->config, "sim", why, sizeof why);
     must(node->server != NULL);
-    node->server->backend = IO_SIM;
-    node->server->sim = sim;
+    server_use_simulator(node->server, sim);
     node->server->ticks_per_us = 1e9; /* real durations must not influence a run */
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
     node_open_shards(node, options->tick_us);
