@@ -147,8 +147,8 @@ struct repl_extent repl_backlog_merge(struct repl_backlog *backlog, struct repl_
 }
 
 void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records round,
-                       const struct repl_reference *reference) {
-    const struct repl_extent *extent = &reference->extent;
+                       const struct repl_descriptor *descriptor) {
+    const struct repl_extent *extent = &descriptor->extent;
     int64_t start = backlog->end;
     end_round(backlog, extent, round.levels);
     if (round.count == 0 || extent->bytes < (int64_t)round.count * HELD_PART_BYTES_MIN) {
@@ -161,29 +161,29 @@ void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records r
     struct repl_held_round *held = mem_alloc_uncounted(sizeof *held + round.count * sizeof held->parts[0]);
     *held = (struct repl_held_round){.start = start, .extent = *extent, .use_count = 1, .count = round.count};
     for (unsigned i = 0; i < round.count; i++)
-        held->parts[i] = (struct repl_held_part){reference->parts[i].stream, round.parts[i]};
+        held->parts[i] = (struct repl_held_part){descriptor->parts[i].stream, round.parts[i]};
     DYNARRAY_PUSH(&backlog->held, (struct repl_held_range){start, backlog->end, held});
 }
 
-struct repl_loan repl_backlog_lend(struct repl_backlog *backlog, int64_t offset) {
-    struct repl_loan loan = {0};
+struct repl_round_refs repl_backlog_retain(struct repl_backlog *backlog, int64_t offset) {
+    struct repl_round_refs refs = {0};
     for (size_t i = count_held_before(backlog, offset); i < held_count(backlog); i++) {
         struct repl_held_round *round = held_of(backlog)[i].round;
         if (round == NULL || round->start < offset)
             continue;
-        if (loan.rounds == NULL)
-            loan.rounds = mem_alloc_uncounted((held_count(backlog) - i) * sizeof(struct repl_held_round *));
+        if (refs.rounds == NULL)
+            refs.rounds = mem_alloc_uncounted((held_count(backlog) - i) * sizeof(struct repl_held_round *));
         round->use_count++;
-        loan.rounds[loan.count++] = round;
+        refs.rounds[refs.count++] = round;
     }
-    return loan;
+    return refs;
 }
 
-void repl_backlog_return(struct repl_loan *loan) {
-    for (size_t i = 0; i < loan->count; i++)
-        release_round(loan->rounds[i]);
-    mem_free(loan->rounds);
-    *loan = (struct repl_loan){0};
+void repl_backlog_release(struct repl_round_refs *refs) {
+    for (size_t i = 0; i < refs->count; i++)
+        release_round(refs->rounds[i]);
+    mem_free(refs->rounds);
+    *refs = (struct repl_round_refs){0};
 }
 
 /* ---- reading and trimming ---- */

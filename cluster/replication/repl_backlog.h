@@ -4,8 +4,8 @@
  * standard form yet is *held*: it has its offsets, and is merged when one does. Owner: one thread at a time. */
 #pragma once
 
+#include "cluster/replication/repl_descriptor.h"
 #include "cluster/replication/repl_peer.h"
-#include "cluster/replication/repl_reference.h"
 #include "core/base/dynarray.h"
 
 /* The range of the stream that a held round covers. */
@@ -52,31 +52,31 @@ static inline int repl_backlog_db(const struct repl_backlog *backlog) {
  * pay. If a held round turns out not to fit its extent, no replica is compatible with it. */
 struct repl_extent repl_backlog_merge(struct repl_backlog *backlog, struct repl_round_records round);
 void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records round,
-                       const struct repl_reference *reference);
+                       const struct repl_descriptor *descriptor);
 
-/* Constant, so any thread may read one that has been lent. */
+/* Constant, so any thread may read one that has been retained. */
 struct repl_held_round {
     int64_t start; /* offset */
     struct repl_extent extent;
     unsigned use_count; /* private */
     unsigned count;
     struct repl_held_part {
-        unsigned stream; /* as in its reference */
+        unsigned stream; /* as in its descriptor */
         struct buf records;
     } parts[];
 };
 
-/* Held rounds in the order of their offsets. Initially all zero. */
-struct repl_loan {
+/* Counted references to held rounds, in the order of their offsets. Initially all zero. */
+struct repl_round_refs {
     struct repl_held_round **rounds;
     size_t count;
 };
 
 /* Gives the rounds from `offset` on that are still held. They outlive any change of the backlog. */
-struct repl_loan repl_backlog_lend(struct repl_backlog *backlog, int64_t offset);
+struct repl_round_refs repl_backlog_retain(struct repl_backlog *backlog, int64_t offset);
 
-/* Empties the loan. Only the backlog's owner may call it. */
-void repl_backlog_return(struct repl_loan *loan);
+/* Drops the references. Only the backlog's owner may call it. */
+void repl_backlog_release(struct repl_round_refs *refs);
 
 /* Appends to `out` up to bytes_max bytes from `offset`, which must be in [start, end]. Returns their number. */
 size_t repl_backlog_read(struct repl_backlog *backlog, int64_t offset, size_t bytes_max, struct buf *out);

@@ -1,39 +1,39 @@
-/* repl_log.c: chunks, reservations and segments.
+/* repl_log.c: chunks, reservations and log batches.
  *
- *   I1  `tail` is NULL, the last chunk of `segment`, or its head if it has no chunks. It is never a reservation.
+ *   I1  `tail` is NULL, the last chunk of `batch`, or its head if it has no chunks. It is never a reservation.
  *   I2  a chunk moves to the head only together with those that continue its group, and when none of them is open.
  *   I3  a shard that has entered another shard's reservation touches neither its `link` nor its flags.
- *   I4  every chunk begins with a position record, so a reader can start at any segment. */
+ *   I4  every chunk begins with a position record, so a reader can start at any log batch. */
 #include "cluster/replication/repl_log.h"
 
 #include "core/base/mem.h"
 
 enum { RESERVE_BYTES_MAX = 64 << 20, SLACK_BYTES_MIN = 4096 };
 
-static struct repl_segment *get_segment(struct repl_log *log) {
-    if (log->segment == NULL) {
-        log->segment = mem_zalloc_uncounted(sizeof *log->segment);
-        link_init_head(&log->segment->chunks);
-        link_push_back(&log->segments, &log->segment->link);
-        log->tail = &log->segment->head;
+static struct repl_log_batch *get_batch(struct repl_log *log) {
+    if (log->batch == NULL) {
+        log->batch = mem_zalloc_uncounted(sizeof *log->batch);
+        link_init_head(&log->batch->chunks);
+        link_push_back(&log->batches, &log->batch->link);
+        log->tail = &log->batch->head;
     }
-    return log->segment;
+    return log->batch;
 }
 
 static struct repl_chunk *add_chunk(struct repl_log *log, uint64_t lsn_before) {
     struct repl_chunk *chunk = mem_zalloc_uncounted(sizeof *chunk);
     chunk->continues_group = log->record.position.writers != 0;
     chunk->lsn_before = lsn_before;
-    link_push_back(&get_segment(log)->chunks, &chunk->link);
+    link_push_back(&get_batch(log)->chunks, &chunk->link);
     return chunk;
 }
 
-/* A chunk that follows a reservation is taken as soon as that is, so it needs no LSN. Growing a segment
+/* A chunk that follows a reservation is taken as soon as that is, so it needs no LSN. Growing a log batch
  * step by step would copy it, and the last one is a good estimate. */
 ATTR_COLD static struct repl_chunk *begin_tail(struct repl_log *log) {
-    struct repl_segment *segment = get_segment(log);
-    log->tail = link_is_empty(&segment->chunks) ? &segment->head : add_chunk(log, 0);
-    if (log->tail == &segment->head && log->last_bytes <= RESERVE_BYTES_MAX)
+    struct repl_log_batch *batch = get_batch(log);
+    log->tail = link_is_empty(&batch->chunks) ? &batch->head : add_chunk(log, 0);
+    if (log->tail == &batch->head && log->last_bytes <= RESERVE_BYTES_MAX)
         buf_reserve(&log->tail->records, log->last_bytes + log->last_bytes / 8);
     return log->tail;
 }
@@ -51,12 +51,12 @@ static void put_position(struct repl_chunk *chunk, const struct repl_position *p
 
 void repl_log_init(struct repl_log *log) {
     *log = (struct repl_log){.record = {.kind = REPL_RECORD_KEYED, .phase = REPL_PHASE_COMMAND}};
-    link_init_head(&log->segments);
+    link_init_head(&log->batches);
 }
 
 void repl_log_deinit(struct repl_log *log) {
-    LINK_POP_EACH (struct repl_segment, segment, &log->segments, link)
-        repl_log_free_segment(segment);
+    LINK_POP_EACH (struct repl_log_batch, batch, &log->batches, link)
+        repl_log_free_batch(batch);
 }
 
 void repl_log_begin_group(struct repl_log *log, unsigned writers, uint64_t lsn_before) {
@@ -101,9 +101,9 @@ void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc,
 static struct repl_chunk *find_target(const struct repl_log *log) {
     if (log->target.is_reserved)
         return log->target.reservation;
-    if (log->tail != NULL || log->segment == NULL || !link_is_empty(&log->segment->chunks))
+    if (log->tail != NULL || log->batch == NULL || !link_is_empty(&log->batch->chunks))
         return log->tail;
-    return &log->segment->head;
+    return &log->batch->head;
 }
 
 size_t repl_log_savepoint(const struct repl_log *log) {
@@ -166,53 +166,53 @@ void repl_log_close(struct repl_log *log, struct repl_chunk *reservation) {
 
 void repl_log_seal(struct repl_log *log, void *ctx) {
     must(!log->record.position.is_group);
-    get_segment(log)->ctx = ctx;
-    log->segment = NULL;
+    get_batch(log)->ctx = ctx;
+    log->batch = NULL;
     log->tail = NULL;
     log->last_bytes = log->bytes;
     log->bytes = 0;
 }
 
-static struct repl_segment *oldest_segment(const struct repl_log *log) {
-    return link_is_empty(&log->segments) ? NULL : CONTAINER_OF(log->segments.next, struct repl_segment, link);
+static struct repl_log_batch *oldest_batch(const struct repl_log *log) {
+    return link_is_empty(&log->batches) ? NULL : CONTAINER_OF(log->batches.next, struct repl_log_batch, link);
 }
 
-static struct repl_chunk *chunk_at(const struct repl_segment *segment, struct link *node) {
-    return node == &segment->chunks ? NULL : CONTAINER_OF(node, struct repl_chunk, link);
+static struct repl_chunk *chunk_at(const struct repl_log_batch *batch, struct link *node) {
+    return node == &batch->chunks ? NULL : CONTAINER_OF(node, struct repl_chunk, link);
 }
 
 /* I2. The chunk that a running request appends to must stay where it is, because of its savepoint. */
-static bool can_move_first(const struct repl_log *log, const struct repl_segment *segment,
+static bool can_move_first(const struct repl_log *log, const struct repl_log_batch *batch,
                            bool is_in_request) {
-    const struct repl_chunk *chunk = chunk_at(segment, segment->chunks.next), *next;
+    const struct repl_chunk *chunk = chunk_at(batch, batch->chunks.next), *next;
     for (; chunk != NULL && !chunk->is_open; chunk = next) {
-        next = chunk_at(segment, chunk->link.next);
+        next = chunk_at(batch, chunk->link.next);
         if (next == NULL)
-            return !is_in_request || segment != log->segment;
+            return !is_in_request || batch != log->batch;
         if (!next->continues_group)
             return true;
     }
     return false;
 }
 
-static void move_first_group(struct repl_log *log, struct repl_segment *segment) {
-    struct repl_chunk *chunk = chunk_at(segment, segment->chunks.next);
+static void move_first_group(struct repl_log *log, struct repl_log_batch *batch) {
+    struct repl_chunk *chunk = chunk_at(batch, batch->chunks.next);
     do {
         link_remove(&chunk->link);
-        buf_put_bytes(&segment->head.records, buf_bytes(&chunk->records));
+        buf_put_bytes(&batch->head.records, buf_bytes(&chunk->records));
         if (log->tail == chunk)
             log->tail = NULL; /* I1 */
         buf_deinit(&chunk->records);
         mem_free(chunk);
-        chunk = chunk_at(segment, segment->chunks.next);
+        chunk = chunk_at(batch, batch->chunks.next);
     } while (chunk != NULL && chunk->continues_group);
-    segment->head.has_written = false;
+    batch->head.has_written = false;
 }
 
 /* The length of the records that precede those of the running request. */
-static size_t bytes_before_request(const struct repl_log *log, const struct repl_segment *segment,
+static size_t bytes_before_request(const struct repl_log *log, const struct repl_log_batch *batch,
                                    struct bytes records) {
-    struct repl_cursor cursor = {.rest = records, .record.position = segment->summary.position};
+    struct repl_cursor cursor = {.rest = records, .record.position = batch->summary.position};
     size_t bytes = 0;
     while (repl_cursor_next_command(&cursor) && !repl_record_is_same_request(&cursor.record, &log->record))
         bytes = records.len - cursor.rest.len;
@@ -220,48 +220,48 @@ static size_t bytes_before_request(const struct repl_log *log, const struct repl
 }
 
 struct bytes repl_log_take_records(struct repl_log *log, bool is_in_request) {
-    struct repl_segment *segment = oldest_segment(log);
-    if (segment == NULL)
+    struct repl_log_batch *batch = oldest_batch(log);
+    if (batch == NULL)
         return BYTES_NONE;
-    while (can_move_first(log, segment, is_in_request))
-        move_first_group(log, segment);
-    const struct buf *head = &segment->head.records;
-    if (head->len == segment->taken_bytes)
+    while (can_move_first(log, batch, is_in_request))
+        move_first_group(log, batch);
+    const struct buf *head = &batch->head.records;
+    if (head->len == batch->taken_bytes)
         return BYTES_NONE;
-    struct bytes records = bytes_of(head->ptr + segment->taken_bytes, head->len - segment->taken_bytes);
-    if (UNLIKELY(is_in_request) && log->tail == &segment->head)
-        records.len = bytes_before_request(log, segment, records);
-    segment->taken_bytes += records.len;
-    must(repl_summary_add_records(&segment->summary, records));
+    struct bytes records = bytes_of(head->ptr + batch->taken_bytes, head->len - batch->taken_bytes);
+    if (UNLIKELY(is_in_request) && log->tail == &batch->head)
+        records.len = bytes_before_request(log, batch, records);
+    batch->taken_bytes += records.len;
+    must(repl_summary_add_records(&batch->summary, records));
     return records;
 }
 
-struct repl_segment *repl_log_take_segment(struct repl_log *log) {
-    struct repl_segment *segment = oldest_segment(log);
-    if (segment == NULL || segment->ctx == NULL || !link_is_empty(&segment->chunks) ||
-        segment->taken_bytes != segment->head.records.len)
+struct repl_log_batch *repl_log_take_batch(struct repl_log *log) {
+    struct repl_log_batch *batch = oldest_batch(log);
+    if (batch == NULL || batch->ctx == NULL || !link_is_empty(&batch->chunks) ||
+        batch->taken_bytes != batch->head.records.len)
         return NULL;
-    struct buf *records = &segment->head.records;
+    struct buf *records = &batch->head.records;
     if (records->len != 0 &&
         records->cap > 2 * records->len + SLACK_BYTES_MIN) { /* the backlog may hold it */
         records->ptr = mem_realloc_uncounted(records->ptr, records->len);
         records->cap = records->len;
     }
-    link_remove(&segment->link);
-    return segment;
+    link_remove(&batch->link);
+    return batch;
 }
 
 uint64_t repl_log_taken_lsn(const struct repl_log *log) {
-    const struct repl_segment *segment = oldest_segment(log);
-    const struct repl_chunk *chunk = segment ? chunk_at(segment, segment->chunks.next) : NULL;
+    const struct repl_log_batch *batch = oldest_batch(log);
+    const struct repl_chunk *chunk = batch ? chunk_at(batch, batch->chunks.next) : NULL;
     return chunk ? chunk->lsn_before : UINT64_MAX;
 }
 
-void repl_log_free_segment(struct repl_segment *segment) {
-    LINK_POP_EACH (struct repl_chunk, chunk, &segment->chunks, link) {
+void repl_log_free_batch(struct repl_log_batch *batch) {
+    LINK_POP_EACH (struct repl_chunk, chunk, &batch->chunks, link) {
         buf_deinit(&chunk->records);
         mem_free(chunk);
     }
-    buf_deinit(&segment->head.records);
-    mem_free(segment);
+    buf_deinit(&batch->head.records);
+    mem_free(batch);
 }

@@ -1,9 +1,9 @@
 /* repl_log.h: one shard's replicated effects, in the order in which requests arrived (ADR 50).
  *
- * Markers divide the log into segments. Commands normally append to the last one. A request that runs later than it
+ * Markers divide the log into log batches. Commands normally append to the last one. A request that runs later than it
  * arrived reserves a chunk, a reservation, and what follows waits in further chunks until that is closed. So does a
  * multicast with cross-shard writes, so that a reader gets it in one piece. The owner takes the complete records from
- * the front: first as a stream, and then again in whole segments.
+ * the front: first as a stream, and then again in whole log batches.
  *
  * Owner: the holder of the shard's baton. A reservation may be handed to another shard by message and entered there,
  * but only the shard that reserved it closes it. Every function may be called while the log is off, except
@@ -25,9 +25,9 @@ struct repl_chunk {
     struct repl_record record; /* the template of a reservation's records */
 };
 
-struct repl_segment {
+struct repl_log_batch {
     struct link link;
-    struct repl_chunk head;      /* the complete records; all records once the segment has been taken */
+    struct repl_chunk head;      /* the complete records; all records once the log batch has been taken */
     struct link chunks;          /* the others */
     size_t taken_bytes;          /* of `head`, by repl_log_take_records */
     struct repl_summary summary; /* of the records in taken_bytes */
@@ -48,8 +48,8 @@ struct repl_log {
     struct repl_record record;     /* the template of the next record; the owner sets `kind` and `step` */
     uint32_t local_sequence;
     struct repl_target target;
-    struct link segments;         /* not taken yet, oldest first */
-    struct repl_segment *segment; /* the last of them; NULL: nothing has happened since the last seal */
+    struct link batches;          /* not taken yet, oldest first */
+    struct repl_log_batch *batch; /* the last of them; NULL: nothing has happened since the last seal */
     struct repl_chunk *tail;      /* NULL: the next record starts a chunk */
     size_t bytes;                 /* appended since the last seal */
     size_t last_bytes;            /* appended between the last two seals */
@@ -113,24 +113,24 @@ void repl_log_close(struct repl_log *log, struct repl_chunk *reservation);
 
 /* ---- taking ---- */
 
-/* Ends the last segment, which may be empty. `ctx` must not be NULL. */
+/* Ends the last log batch, which may be empty. `ctx` must not be NULL. */
 void repl_log_seal(struct repl_log *log, void *ctx);
 
-/* True if the oldest segment is sealed. Its records may be taken at any time, and others only between batches. */
+/* True if the oldest log batch is sealed. Its records may be taken at any time, and others only between two
+ * batches of commands. */
 static inline bool repl_log_has_sealed(const struct repl_log *log) {
-    return !link_is_empty(&log->segments) &&
-           (log->segment == NULL || log->segments.next != &log->segment->link);
+    return !link_is_empty(&log->batches) && (log->batch == NULL || log->batches.next != &log->batch->link);
 }
 
-/* Returns a view of the oldest segment's complete records that have not been returned yet. They are whole requests,
+/* Returns a view of the oldest log batch's complete records that have not been returned yet. They are whole requests,
  * and whole multicasts if those have writers. `is_in_request`: a command is running, and its records are left out. */
 struct bytes repl_log_take_records(struct repl_log *log, bool is_in_request);
 
-/* Gives the oldest segment if it is sealed and all its records have been returned; otherwise NULL. */
-struct repl_segment *repl_log_take_segment(struct repl_log *log);
+/* Gives the oldest log batch if it is sealed and all its records have been returned; otherwise NULL. */
+struct repl_log_batch *repl_log_take_batch(struct repl_log *log);
 
 /* After those two have returned nothing: the `lsn_before` of the first record that is left; UINT64_MAX if none is. */
 uint64_t repl_log_taken_lsn(const struct repl_log *log);
 
 /* Any thread. */
-void repl_log_free_segment(struct repl_segment *segment);
+void repl_log_free_batch(struct repl_log_batch *batch);

@@ -12,8 +12,8 @@
 
 enum { KEEPALIVE_MS = 1000, GAP_PIECE_BYTES = 256 << 10 };
 
-/* In replica->references, unaligned and followed by the command. */
-struct queued_reference {
+/* In replica->descriptors, unaligned and followed by the command. */
+struct queued_descriptor {
     int64_t start, end;
     size_t bytes;
 };
@@ -35,8 +35,8 @@ void repl_replica_init(struct repl_replica *replica, const struct repl_peer *pee
 }
 
 void repl_replica_deinit(struct repl_replica *replica) {
-    buf_deinit(&replica->references);
-    repl_backlog_return(&replica->gap);
+    buf_deinit(&replica->descriptors);
+    repl_backlog_release(&replica->gap);
 }
 
 bool repl_replica_continue(struct repl_replica *replica, const struct repl_backlog *backlog, const char *id,
@@ -125,14 +125,14 @@ bool repl_replica_is_streaming(const struct repl_replica *replica) {
     return replica->state == REPL_STATE_ONLINE && !replica->is_awaiting_ack;
 }
 
-void repl_replica_add_reference(struct repl_replica *replica, int64_t start,
-                                const struct repl_reference *reference) {
-    struct buf *queue = &replica->references;
-    struct queued_reference queued = {start, start + reference->extent.bytes, 0};
+void repl_replica_add_descriptor(struct repl_replica *replica, int64_t start,
+                                 const struct repl_descriptor *descriptor) {
+    struct buf *queue = &replica->descriptors;
+    struct queued_descriptor queued = {start, start + descriptor->extent.bytes, 0};
     size_t at = queue->len;
     must(start >= replica->offset);
     buf_put(queue, &queued, sizeof queued);
-    repl_reference_put(queue, reference);
+    repl_descriptor_put(queue, descriptor);
     queued.bytes = queue->len - at - sizeof queued;
     memcpy(queue->ptr + at, &queued, sizeof queued);
 }
@@ -154,19 +154,19 @@ static void put_bytes(struct repl_replica *replica, struct repl_backlog *backlog
 /* Returns false if some of the gap is left. */
 static bool put_gap(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
                     struct buf *out) {
-    struct repl_reference reference;
-    for (; replica->gap_referred < replica->gap.count; replica->gap_referred++) {
-        const struct repl_held_round *round = replica->gap.rounds[replica->gap_referred];
+    struct repl_descriptor descriptor;
+    for (; replica->gap_described < replica->gap.count; replica->gap_described++) {
+        const struct repl_held_round *round = replica->gap.rounds[replica->gap_described];
         put_bytes(replica, backlog, MIN_OF(round->start, end), out);
         if (replica->offset != round->start || round->start + round->extent.bytes > end ||
             out->len >= GAP_PIECE_BYTES)
             return false;
-        reference.extent = round->extent;
-        reference.count = round->count;
+        descriptor.extent = round->extent;
+        descriptor.count = round->count;
         for (unsigned i = 0; i < round->count; i++)
-            reference.parts[i] =
-                (struct repl_reference_part){round->parts[i].stream, round->parts[i].records.len};
-        repl_reference_put(out, &reference);
+            descriptor.parts[i] =
+                (struct repl_descriptor_part){round->parts[i].stream, round->parts[i].records.len};
+        repl_descriptor_put(out, &descriptor);
         replica->offset += round->extent.bytes;
     }
     return true;
@@ -174,8 +174,8 @@ static bool put_gap(struct repl_replica *replica, struct repl_backlog *backlog, 
 
 static void put_stream(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
                        struct buf *out) {
-    struct buf *queue = &replica->references;
-    struct queued_reference next;
+    struct buf *queue = &replica->descriptors;
+    struct queued_descriptor next;
     size_t at = 0;
     for (; at < queue->len; at += sizeof next + next.bytes) {
         memcpy(&next, queue->ptr + at, sizeof next);
@@ -274,15 +274,15 @@ void repl_replica_note_sent(struct repl_replica *replica, const struct repl_back
     replica->sent_offset = replica->offset;
 }
 
-bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
-                             int64_t now_ms) {
-    int64_t credit_ms = replica->feeds_due_ms != 0 ? replica->feeds_due_ms - now_ms : REPL_CREDIT_MS;
+bool repl_replica_note_senders(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
+                               int64_t now_ms) {
+    int64_t credit_ms = replica->senders_due_ms != 0 ? replica->senders_due_ms - now_ms : REPL_CREDIT_MS;
     credit_ms = MAX_OF(credit_ms, -REPL_CREDIT_MS);
-    uint64_t half_bytes = drained_bytes / 2 - replica->feeds_drained_bytes / 2,
-             *allowed = &replica->feeds_allowed_bytes;
+    uint64_t half_bytes = drained_bytes / 2 - replica->senders_drained_bytes / 2,
+             *allowed = &replica->senders_allowed_bytes;
     credit_ms +=
-        (int64_t)(drained_bytes / REPL_BYTES_PER_MS - replica->feeds_drained_bytes / REPL_BYTES_PER_MS);
-    replica->feeds_drained_bytes = drained_bytes;
+        (int64_t)(drained_bytes / REPL_BYTES_PER_MS - replica->senders_drained_bytes / REPL_BYTES_PER_MS);
+    replica->senders_drained_bytes = drained_bytes;
     if (credit_ms <= 0 || !repl_replica_is_streaming(replica))
         *allowed = unsent_bytes;
     else if (replica->gap.count != 0) /* which is sent first, and is not part of unsent_bytes */
@@ -290,7 +290,7 @@ bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes
     else
         *allowed = *allowed <= half_bytes ? 0 : MIN_OF(*allowed - half_bytes, unsent_bytes);
     bool is_behind = unsent_bytes > REPL_OWED_BYTES && repl_replica_is_streaming(replica);
-    replica->feeds_due_ms = is_behind ? now_ms + MIN_OF(credit_ms, REPL_CREDIT_MS) : 0;
+    replica->senders_due_ms = is_behind ? now_ms + MIN_OF(credit_ms, REPL_CREDIT_MS) : 0;
     return is_behind && unsent_bytes > *allowed;
 }
 

@@ -8,7 +8,7 @@
 #pragma once
 
 #include "cluster/replication/repl_backlog.h"
-#include "cluster/replication/repl_reference.h"
+#include "cluster/replication/repl_descriptor.h"
 
 enum repl_state {
     REPL_STATE_WAITING, /* for a snapshot to start */
@@ -36,24 +36,24 @@ struct repl_replica {
     bool awaits_blocks;    /* the link is idle while the shard streams carry the snapshot */
     bool has_file_failed;  /* the replica's snapshot could not be written to disk */
     int64_t attached_ms;
-    int64_t offset;        /* of the next stream byte to send; from SAVING on */
-    struct buf references; /* private: those that have not been sent */
-    /* Set by the owner: rounds between `offset` and those references that the shard streams also carry. */
-    struct repl_loan gap;
-    size_t gap_referred; /* how many of them have been sent as references */
+    int64_t offset;         /* of the next stream byte to send; from SAVING on */
+    struct buf descriptors; /* private: those that have not been sent */
+    /* Set by the owner: rounds between `offset` and those descriptors that the shard streams also carry. */
+    struct repl_round_refs gap;
+    size_t gap_described; /* how many of them have been sent as descriptors */
     struct repl_ack ack;
     int64_t alive_ms;     /* last input, or progress of the transfer */
     int64_t keepalive_ms; /* last newline sent */
     /* See "pacing". */
-    int64_t owed_bytes;           /* unsent through no fault of the replica */
-    int64_t sent_offset;          /* the stream up to here has been handed to the socket */
-    int64_t credit_ms;            /* as of blocked_ms */
-    int64_t blocked_ms;           /* since when its socket is full; -1: it is not */
-    bool was_blocked;             /* during the piece that is being sent */
-    bool is_current;              /* it has caught up, and its socket has not been full since */
-    int64_t feeds_due_ms;         /* when the credit of its shard streams ends; 0: they are not behind */
-    uint64_t feeds_drained_bytes; /* in total */
-    uint64_t feeds_allowed_bytes; /* unsent, before writes wait */
+    int64_t owed_bytes;             /* unsent through no fault of the replica */
+    int64_t sent_offset;            /* the stream up to here has been handed to the socket */
+    int64_t credit_ms;              /* as of blocked_ms */
+    int64_t blocked_ms;             /* since when its socket is full; -1: it is not */
+    bool was_blocked;               /* during the piece that is being sent */
+    bool is_current;                /* it has caught up, and its socket has not been full since */
+    int64_t senders_due_ms;         /* when the credit of its shard streams ends; 0: they are not behind */
+    uint64_t senders_drained_bytes; /* in total */
+    uint64_t senders_allowed_bytes; /* unsent, before writes wait */
 };
 
 void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
@@ -91,9 +91,9 @@ void repl_replica_end_block_transfer(struct repl_replica *replica, uint64_t offs
 /* Refuses the sync before the transfer, in a way that makes a stock replica keep its data and retry. */
 void repl_replica_refuse(struct repl_replica *replica, const char *reason, struct buf *out);
 
-/* The replica has shard streams, and gets this reference instead of the round that starts at offset `start`. */
-void repl_replica_add_reference(struct repl_replica *replica, int64_t start,
-                                const struct repl_reference *reference);
+/* The replica has shard streams, and gets this descriptor instead of the round that starts at offset `start`. */
+void repl_replica_add_descriptor(struct repl_replica *replica, int64_t start,
+                                 const struct repl_descriptor *descriptor);
 
 /* Produces the next piece of the stream, not beyond offset `end`; or a keepalive before the transfer, or nothing. */
 void repl_replica_poll(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
@@ -141,8 +141,8 @@ void repl_replica_note_sent(struct repl_replica *replica, const struct repl_back
  * been sent so far. Beyond REPL_OWED_BYTES they use up a credit of their own. Returns true while that lasts: writes
  * must wait, except that they go at half the replica's rate while it makes up an earlier lag. Delaying the next round
  * would make it large, and the replica reads nothing while it applies one. */
-bool repl_replica_note_feeds(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
-                             int64_t now_ms);
+bool repl_replica_note_senders(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
+                               int64_t now_ms);
 
 /* The unsent bytes that count against its output limit. Requires repl_replica_needs_stream. */
 int64_t repl_replica_lag_bytes(struct repl_replica *replica, const struct repl_backlog *backlog,

@@ -1,8 +1,8 @@
 /* repl_stream.c: parses the primary's commands and matches them with their replies. */
 #include "cluster/replication/repl_stream.h"
 
+#include "cluster/replication/repl_descriptor.h"
 #include "cluster/replication/repl_names.h"
-#include "cluster/replication/repl_reference.h"
 #include "cluster/replication/repl_relay.h"
 #include "cluster/replication/repl_types.h"
 #include "core/base/min_max.h"
@@ -130,14 +130,14 @@ static struct bytes take_command(struct resp_parser *parser, struct bytes *rest)
 
 int64_t repl_stream_received_bytes(const struct repl_stream *s) {
     struct resp_parser parser;
-    struct repl_reference reference;
+    struct repl_descriptor descriptor;
     int64_t bytes = (int64_t)repl_stream_unapplied(s).len;
     resp_parser_init(&parser);
     for (struct bytes rest = repl_stream_unread(s), command;
          (command = take_command(&parser, &rest)).len != 0;)
-        if (repl_reference_matches(parser.argc, parser.argv) &&
-            repl_reference_parse(parser.argc, parser.argv, SHARDS_MAX, &reference))
-            bytes += reference.extent.bytes - (int64_t)command.len;
+        if (repl_descriptor_matches(parser.argc, parser.argv) &&
+            repl_descriptor_parse(parser.argc, parser.argv, SHARDS_MAX, &descriptor))
+            bytes += descriptor.extent.bytes - (int64_t)command.len;
     resp_parser_deinit(&parser);
     return bytes;
 }

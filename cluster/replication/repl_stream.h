@@ -78,7 +78,7 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
 bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct bytes *fast_args,
                            struct conn_request *request_out);
 
-/* The bytes by which the offset will have advanced once all complete commands of the input are applied. A reference
+/* The bytes by which the offset will have advanced once all complete commands of the input are applied. A descriptor
  * counts as its round. Parses the unread input. */
 int64_t repl_stream_received_bytes(const struct repl_stream *s);
 

@@ -109,7 +109,7 @@ void rdb_save_start_pending(struct shard *shard) {
     struct rdb_save_request request = server->save->next;
     if (request.kind == RDB_SAVE_NONE || server->save->run != NULL || server->rewrite->run != NULL ||
         server->save->sync_snapshot != NULL || server->save->hold == RDB_SAVE_HOLD_ALL ||
-        (request.kind == RDB_SAVE_FINAL && server->save->awaits_tail))
+        (request.kind == RDB_SAVE_FINAL && server->save->awaits_unapplied))
         return;
     server->save->next = (struct rdb_save_request){0};
     rdb_save_run_start(shard, &request);

@@ -60,7 +60,7 @@ struct rdb_save {
     struct snapshot *sync_snapshot;
     enum rdb_save_hold hold;
     /* On a replica, the final save waits until the replication link has closed and its unapplied writes are known. */
-    bool awaits_tail;
+    bool awaits_unapplied;
 };
 
 void rdb_save_init(struct rdb_save *save, int64_t now_s);

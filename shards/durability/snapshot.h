@@ -14,7 +14,7 @@
  * Memory: a few blocks per shard, plus what changes faster than the disk accepts it. While that exceeds the budget
  * (snapshot_budget.h), all writes wait.
  *
- * One snapshot runs at a time, for rdb_save.h, aof_rewrite.h, a full sync or repl_tap.h. It begins and ends on
+ * One snapshot runs at a time, for rdb_save.h, aof_rewrite.h, a full sync or repl_export.h. It begins and ends on
  * shard 0. */
 #pragma once
 

@@ -2,7 +2,7 @@
  * destination, and pauses writes for the hand-over.
  *
  * The destination opens two ordinary client connections, called *channels*: one for the snapshot, and the main one for
- * the later writes and its acknowledgements. The data comes from replication, through repl_tap.h.
+ * the later writes and its acknowledgements. The data comes from replication, through repl_export.h.
  *
  *   I1  The channels stay on their shards, while the exporter runs on shard 0. An output message names a connection by
  *       its ID. It waits on that shard until its data has been passed to the socket or the connection is gone, and then
@@ -21,7 +21,7 @@
 #include "core/exec/hidden_slots.h"
 #include "core/search/catalog/search_definitions.h"
 #include "shards/migration/slot_internal.h"
-#include "shards/replication/primary/repl_tap.h"
+#include "shards/replication/primary/repl_export.h"
 #include "shards/request/scatter_gather.h"
 
 /* A script that was admitted before the pause may run as a global transaction, which takes several steps. Each pass of
@@ -47,7 +47,7 @@ struct output {
 struct slot_exporter {
     struct slot_task *task;
     struct export_channel main, snapshot;
-    struct repl_tap *tap;
+    struct repl_export *source;
     size_t *key_counts; /* by slot; NULL once sent */
     struct buf indexes; /* the commands that create the search indexes of the snapshot; empty once sent */
     struct slot_export_snapshot converter;
@@ -189,7 +189,7 @@ static void describe_indexes(struct shard *shard, void *commands) {
 
 static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     static const struct scatter_gather_ops ops = {.collect = count_keys, .finish = on_counted};
-    exporter->tap = repl_tap_open(shard, &exporter->task->slots, describe_indexes, &exporter->indexes);
+    exporter->source = repl_export_open(shard, &exporter->task->slots, describe_indexes, &exporter->indexes);
     exporter->key_counts = mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *exporter->key_counts);
     exporter->snapshot.pending++;
     scatter_gather_start_silent(shard, &ops, exporter);
@@ -218,7 +218,7 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
         slot_export_put_counts(exporter->key_counts, &out);
     mem_free(exporter->key_counts);
     exporter->key_counts = NULL;
-    bool is_complete = repl_tap_read_snapshot(shard, exporter->tap, &exporter->converter.input);
+    bool is_complete = repl_export_read_snapshot(shard, exporter->source, &exporter->converter.input);
     buf_put_bytes(&out, buf_bytes(&exporter->indexes));
     buf_deinit(&exporter->indexes);
     slot_export_convert(&exporter->converter, is_complete, &out);
@@ -238,21 +238,21 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
 /* Takes one step of the hand-over. A pass has two steps: sending the pause through every shard's inbox, and merging the
  * shards' replication logs. Returns true when every write to the slots is in the stream. */
 static bool advance_handoff(struct shard *shard, struct slot_exporter *exporter) {
-    if (exporter->pause.is_changing || !repl_tap_is_collected(shard, exporter->tap))
+    if (exporter->pause.is_changing || !repl_export_is_collected(shard, exporter->source))
         return false;
     if (exporter->handoff_steps == 2 * HANDOFF_PASSES)
         return true;
     if (exporter->handoff_steps++ % 2 == 0)
         key_pause_set(shard, &exporter->pause, true);
     else
-        repl_tap_collect(shard, exporter->tap);
+        repl_export_collect(shard, exporter->source);
     return false;
 }
 
 static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
     struct slot_task *task = exporter->task;
     struct buf piece = {0}, out = {0};
-    bool is_current = exporter->tap != NULL && repl_tap_read_stream(shard, &piece);
+    bool is_current = exporter->source != NULL && repl_export_read_stream(shard, &piece);
     repl_stream_feed(&exporter->stream, buf_bytes(&piece));
     buf_deinit(&piece);
     slot_export_filter(&shard->engine, &exporter->stream, &task->slots, &out);
@@ -290,7 +290,7 @@ static const char *find_fault(const struct shard *shard, const struct slot_expor
     if (state == SLOT_TASK_SEND_STREAM &&
         waited_ms > config_cluster(config)->cluster_slot_migration_sync_buffer_drain_timeout)
         return "the destination did not catch up within cluster-slot-migration-sync-buffer-drain-timeout";
-    return exporter->tap == NULL ? NULL : repl_tap_find_fault(shard, exporter->tap);
+    return exporter->source == NULL ? NULL : repl_export_find_fault(shard, exporter->source);
 }
 
 /* Closes the channels and ends the pause. Once nothing is in flight, frees the exporter and returns true. */
@@ -301,7 +301,7 @@ static bool try_end_export(struct shard *shard, struct slot_exporter *exporter) 
         exporter->task->write_pause_ms = migration__now_ms(shard) - exporter->state_ms;
         key_pause_set(shard, &exporter->pause, false); /* reaches each shard after the new view */
     }
-    if (!is_closed || exporter->pause.is_changing || exporter->tap != NULL)
+    if (!is_closed || exporter->pause.is_changing || exporter->source != NULL)
         return false;
     buf_deinit(&exporter->indexes);
     buf_deinit(&exporter->converter.input);
@@ -316,7 +316,7 @@ bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter) {
     if (exporter->has_new_ack)
         exporter->ack_ms = migration__now_ms(shard);
     exporter->has_new_ack = false;
-    if (task->state == SLOT_TASK_SEND_BULK_AND_STREAM && exporter->tap == NULL)
+    if (task->state == SLOT_TASK_SEND_BULK_AND_STREAM && exporter->source == NULL)
         begin_snapshot(shard, exporter);
     const char *fault = find_fault(shard, exporter);
     if (fault != NULL)
@@ -325,7 +325,8 @@ bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter) {
         send_snapshot(shard, exporter);
     if (task->state < SLOT_TASK_STREAM_EOF && exporter->main.pending == 0)
         send_stream(shard, exporter);
-    if (task->state >= SLOT_TASK_STREAM_EOF && exporter->tap != NULL && repl_tap_close(shard, exporter->tap))
-        exporter->tap = NULL;
+    if (task->state >= SLOT_TASK_STREAM_EOF && exporter->source != NULL &&
+        repl_export_close(shard, exporter->source))
+        exporter->source = NULL;
     return slot_task_has_ended(task) && try_end_export(shard, exporter);
 }

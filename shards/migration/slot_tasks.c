@@ -5,7 +5,7 @@
 #include "core/base/mem.h"
 #include "core/config/sections/cluster.h"
 #include "shards/migration/slot_internal.h"
-#include "shards/replication/primary/repl_tap.h"
+#include "shards/replication/primary/repl_export.h"
 #include "shards/request/deferred.h"
 #include "shards/slots/slot_check.h"
 
@@ -219,7 +219,8 @@ void slot_tasks__run(struct shard *shard) {
     tasks->has_new_view = false;
     if (UNLIKELY(tasks->current != NULL))
         run_task(shard, tasks);
-    if (UNLIKELY(tasks->announcements.len != 0) && repl_tap_announce(shard, buf_bytes(&tasks->announcements)))
+    if (UNLIKELY(tasks->announcements.len != 0) &&
+        repl_export_announce(shard, buf_bytes(&tasks->announcements)))
         buf_deinit(&tasks->announcements);
     slot_trim__run(shard);
 }

@@ -35,7 +35,7 @@ struct loading {
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;
-    struct buf repl_tail; /* a replica's unapplied writes (ADR 149); freed when the load ends */
+    struct buf repl_unapplied; /* a replica's unapplied writes (ADR 149); freed when the load ends */
     struct loading_thread threads[SHARDS_MAX];
 };
 

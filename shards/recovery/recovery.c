@@ -83,7 +83,7 @@ void recovery_free(struct recovery *r) {
     manifest_deinit(&r->manifest);
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
-    buf_deinit(&r->server->loading->repl_tail);
+    buf_deinit(&r->server->loading->repl_unapplied);
     config_free(r->config);
     pthread_barrier_destroy(&r->barrier);
     mem_free(r);
@@ -504,7 +504,7 @@ static void recovery_finish(struct recovery *r) {
         server->hooks->restore_replication(server->shards[0], buf_bytes(&r->repl_state));
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
-    buf_deinit(&r->server->loading->repl_tail);
+    buf_deinit(&r->server->loading->repl_unapplied);
     gate_open(server, GATE_LOADING);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " key%s, %" PRIu64 " AOF command%s, %.1f MB)",

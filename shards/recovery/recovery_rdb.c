@@ -99,7 +99,7 @@ static void rdb_note_position(struct loading *loading, struct bytes name, struct
         loading->has_repl_offset = num_parse_int(value, &loading->repl_offset) && loading->repl_offset >= 0 &&
                                    loading->repl_offset <= INT64_MAX / 2;
     else if (bytes_is_word(name, "basalt-repl-tail"))
-        buf_put_bytes(&loading->repl_tail, value);
+        buf_put_bytes(&loading->repl_unapplied, value);
     else if (bytes_is_word(name, "repl-stream-db") && !num_parse_int(value, &loading->repl_db))
         loading->repl_db = -1;
 }

@@ -56,8 +56,8 @@ enum injected {
     INJECTED_NO_CUT,               /* 43: unapplied writes keep transactions that lack a part */
     INJECTED_NO_FENCE,             /* 44: a shard that lends keys logs no fence */
     INJECTED_UNSORTED_BATCHES,     /* 45: a replica runs the batches of a round in the order of their hosts */
-    INJECTED_NO_TAIL,              /* 46: a promotion discards the unapplied writes */
-    INJECTED_TAIL_UNDER_OLD_ID,    /* 47: unapplied writes are applied under the old replication ID */
+    INJECTED_NO_UNAPPLIED,         /* 46: a promotion discards the unapplied writes */
+    INJECTED_UNAPPLIED_OLD_ID,     /* 47: unapplied writes are applied under the old replication ID */
     INJECTED_NO_ROUND_TXN,         /* 48: a replica's AOF does not keep a round together */
     INJECTED_NO_ROUND_GROUP,       /* 49: a replica shows a round before all its shards have stored it */
     INJECTED_NO_MESSAGE_SLICE,     /* 50: a replica does not order the messages of different streams */

@@ -1,11 +1,11 @@
-/* streams_fuzz.c: arbitrary bytes on shard streams and in their references (ADR 149).
+/* streams_fuzz.c: arbitrary bytes on shard streams and in their descriptors (ADR 149).
  *
  * The input is used as frames, which must not depend on how they are split and are refused with a changed bit; as
- * a reference, whose values must be in range; and as the records of several streams, separated by "||". What the cut
+ * a descriptor, whose values must be in range; and as the records of several streams, separated by "||". What the cut
  * keeps of those is well-formed and stable, and can be merged. */
 #include "cluster/replication/repl_cut.h"
+#include "cluster/replication/repl_descriptor.h"
 #include "cluster/replication/repl_frames.h"
-#include "cluster/replication/repl_reference.h"
 
 enum { STREAMS_MAX = 4, ARGS_MAX = 16, ID = 7 };
 
@@ -64,16 +64,16 @@ static unsigned split(struct bytes input, struct bytes separator, struct bytes *
     return count + 1;
 }
 
-static void check_reference(struct bytes input) {
+static void check_descriptor(struct bytes input) {
     struct bytes argv[ARGS_MAX];
-    struct repl_reference reference;
+    struct repl_descriptor descriptor;
     struct buf text = {0};
     int argc = (int)split(input, BYTES_LIT(" "), argv, ARGS_MAX);
-    if (!repl_reference_matches(argc, argv) || !repl_reference_parse(argc, argv, STREAMS_MAX, &reference))
+    if (!repl_descriptor_matches(argc, argv) || !repl_descriptor_parse(argc, argv, STREAMS_MAX, &descriptor))
         return;
-    for (unsigned i = 0; i < reference.count; i++)
-        must(reference.parts[i].stream < STREAMS_MAX && reference.parts[i].bytes != 0);
-    repl_reference_put(&text, &reference);
+    for (unsigned i = 0; i < descriptor.count; i++)
+        must(descriptor.parts[i].stream < STREAMS_MAX && descriptor.parts[i].bytes != 0);
+    repl_descriptor_put(&text, &descriptor);
     for (int i = 2; i < argc; i++)
         must(memmem(text.ptr, text.len, argv[i].ptr, argv[i].len) != NULL);
     buf_deinit(&text);
@@ -106,7 +106,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct bytes input = size != 0 ? bytes_of(data, size) : BYTES_LIT("");
     check_frames(input);
-    check_reference(input);
+    check_descriptor(input);
     check_records(input);
     return 0;
 }

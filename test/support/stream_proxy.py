@@ -75,7 +75,7 @@ class StreamProxy:
         self.listener.close()
 
 
-def edit_reference(position, value):
+def edit_descriptor(position, value):
     """Returns an edit of the link that replaces one argument of the first REPLCONF ROUND."""
     def edit(data):
         start = data.index(b"$8\r\nREPLCONF\r\n$5\r\nROUND")

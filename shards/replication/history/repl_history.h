@@ -44,7 +44,7 @@ struct repl_history {
     bool is_following;       /* the backlog is filled by this server's own primary, and the logs are off */
     bool is_stopped;         /* the server is shutting down, so it starts no more links or syncs */
     enum repl_offset_hold offset_hold;
-    struct repl_backlog backlog; /* its `end` is this server's offset */
+    struct repl_backlog backlog; /* backlog.end is this server's offset */
     struct repl_versions versions;
 
     /* The numbers of this server's own rounds (repl_round.c), which count from 1. */

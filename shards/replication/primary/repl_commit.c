@@ -4,6 +4,13 @@
  * transactions and all that precedes them, so it is acknowledged as a whole. Shard 0 publishes the last round that has
  * reached each goal, and sends a message only to the shards that hold replies for it.
  *
+ * Example, with min-replicas-to-ack 1. A SET on shard 2 gets LSN 10, and its reply waits.
+ *
+ *   shard 2   at the marker of round 5, its cut is 11       cuts: {round 5, LSN 11}; awaited: 5
+ *   shard 0   round 5 ends at offset 900                    ends: {round 5, offset 900}
+ *   replica   REPLCONF ACK 900                              reached: 5, so shard 2 gets a message
+ *   shard 2   raises the limit of COMMIT_REPLICAS to 11     the reply leaves
+ *
  *   I1  A shard stores `awaited` and then loads `reached`; shard 0 stores `reached` and then loads `awaited`. All four
  *       are sequentially consistent, so a shard cannot miss both the round and the message.
  *   I2  `ends` holds only offsets of the history that this server is writing. It is emptied before another can begin.
@@ -18,8 +25,8 @@
 #include "shards/durability/commit.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
-#include "shards/replication/primary/repl_feed.h"
 #include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_wait.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
@@ -302,7 +309,7 @@ static void publish(struct shard *shard, enum goal goal, uint64_t round) {
 
 /* True if writes wait when the merged stream falls behind for this replica. */
 static bool reads_merged_stream(const struct repl_session *session) {
-    return repl_replica_is_streaming(&session->replica) && !repl_feed__have_taken_over(session);
+    return repl_replica_is_streaming(&session->replica) && !repl_sender__have_taken_over(session);
 }
 
 static void advance_sent(struct shard *shard) {

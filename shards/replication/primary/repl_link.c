@@ -7,9 +7,9 @@
 #include "core/base/mem.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
-#include "shards/replication/primary/repl_feed.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_sync.h"
 
 /* ---- to the connection ---- */
@@ -157,7 +157,7 @@ void repl_link_conn_gone(struct conn *conn) {
     if (link_is_linked(&link->link))
         send_progress(link, (struct progress){.is_closed = true});
     link_remove(&link->link);
-    repl_feed__free(link->feeds);
+    repl_sender__free(link->senders);
     mem_free(link);
     shard_conn_of(conn)->repl_link = NULL;
 }

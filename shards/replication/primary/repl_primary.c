@@ -1,4 +1,4 @@
-/* repl_primary.c: shard 0's list of replicas: attaching, feeding and dropping them.
+/* repl_primary.c: shard 0's list of replicas: attaching, serving and dropping them.
  *
  *   I1  the backlog holds every byte that a listed replica still needs. The output limit bounds that.
  *   I2  at most one piece of output per replica is on its way to the socket. Only the next round may wait for it
@@ -18,10 +18,10 @@
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
-#include "shards/replication/primary/repl_feed.h"
 #include "shards/replication/primary/repl_link.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
+#include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_sync.h"
 
 void repl_primary_init(struct shard *shard) {
@@ -32,7 +32,7 @@ void repl_primary_init(struct shard *shard) {
     local->log.on_closed = repl_round__take_sealed;
     local->log.ctx = shard;
     link_init_head(&local->links);
-    link_init_head(&local->feeds);
+    link_init_head(&local->senders);
     link_init_head(&local->blocks);
     repl_commit__init(shard);
     if (shard->index != 0)
@@ -100,7 +100,7 @@ static void note_reader(struct repl_history *history, const struct repl_replica 
 }
 
 void repl_primary_free_session(struct repl_session *session) {
-    repl_feed__free(session->feeds);
+    repl_sender__free(session->senders);
     repl_replica_deinit(&session->replica);
     buf_deinit(&session->out);
     mem_free(session);
@@ -117,7 +117,7 @@ void repl_primary_attach(struct shard *shard, struct repl_session *session) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
-    session->on_returned = repl_sync__note_returned;
+    session->on_released = repl_sync__note_released;
     if (!history->is_active)
         repl_primary__activate(shard);
     primary->last_replica_ms = repl_now_ms(shard);
@@ -135,7 +135,7 @@ void repl_primary_attach(struct shard *shard, struct repl_session *session) {
     history->counters.full_syncs += !is_partial;
     history->counters.partial_sync_errors += !is_partial && session->wanted_id[0] != '?';
     primary->getack_end = -1;
-    if (is_partial && repl_feed__is_waiting(session)) {
+    if (is_partial && repl_sender__is_waiting(session)) {
         primary->urgent_round = history->started_round + 1; /* in case of a drain */
         repl_round_collect(shard);
     }
@@ -154,7 +154,7 @@ void repl_primary_drop(struct shard *shard, struct repl_session *session, const 
     session->is_dropped = true;
     primary->has_news = true;
     repl_link__send(shard, session);
-    repl_feed__stop(shard, session);
+    repl_sender__stop(shard, session);
     repl_sync__free_session(shard, session);
     repl_wake(shard);
 }
@@ -172,7 +172,7 @@ static bool is_over_limit(const struct shard *shard, struct repl_session *sessio
         limit.hard_bytes = config_replication(config)->repl_backlog_size + 1;
     int64_t lag_bytes =
         repl_replica_lag_bytes(&session->replica, &shard->server->repl.history->backlog, now_ms);
-    size_t unsent_bytes = repl_feed_unsent_bytes(session);
+    size_t unsent_bytes = repl_sender_unsent_bytes(session);
     return output_limit_is_over(&limit, MAX_OF(unsent_bytes, (size_t)lag_bytes), now_ms,
                                 &session->soft_limit_since_ms);
 }
@@ -208,7 +208,7 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
     if (fault == NULL && session->replica.state == REPL_STATE_ONLINE && is_stale && !session->replica.is_tool)
         fault = "this server has stopped applying the writes of its own primary";
     if (fault == NULL)
-        fault = repl_feed__find_fault(session);
+        fault = repl_sender__find_fault(session);
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
         shard->counters.output_limit_closes++;
         fault = "its unsent stream exceeds client-output-buffer-limit";
@@ -217,8 +217,8 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
         repl_primary_drop(shard, session, fault);
         return;
     }
-    if (!session->has_lent && session->replica.gap_referred >= session->replica.gap.count)
-        repl_backlog_return(&session->replica.gap);
+    if (!session->is_referenced && session->replica.gap_described >= session->replica.gap.count)
+        repl_backlog_release(&session->replica.gap);
     if (session->is_sending) /* I2 */
         return;
     int64_t end = stream_limit(shard->server);
@@ -242,8 +242,8 @@ static void trim_backlog(struct server *server, const struct config *config, int
         if (replica->gap.count != 0 && replica->gap.rounds[0]->start < keep_from)
             keep_from = replica->gap.rounds[0]->start; /* so that its memory is accounted for */
     }
-    if (primary->has_tap && primary->tap_offset < keep_from)
-        keep_from = primary->tap_offset;
+    if (primary->has_export && primary->export_offset < keep_from)
+        keep_from = primary->export_offset;
     keep_from = MIN_OF(keep_from, kept_offset);
     repl_backlog_trim(&history->backlog, keep_from);
 }
@@ -271,7 +271,7 @@ void repl_primary_run(struct shard *shard, const struct repl_primary_facts *fact
             primary->last_ping_ms = now_ms;
             repl_backlog_append(&history->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
         }
-    } else if (config_replication(config)->repl_backlog_ttl != 0 && !primary->has_tap &&
+    } else if (config_replication(config)->repl_backlog_ttl != 0 && !primary->has_export &&
                (now_ms - primary->last_replica_ms) / MS_PER_S >=
                    config_replication(config)->repl_backlog_ttl) {
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE,

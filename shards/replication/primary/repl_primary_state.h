@@ -15,7 +15,7 @@ struct repl_ack_array DYNARRAY(struct repl_ack);
 struct repl_primary_shard {
     struct repl_log log;
     uint64_t sealed_round;      /* the last marker seen */
-    uint64_t taken_round;       /* the last one whose segment has gone to shard 0 */
+    uint64_t taken_round;       /* the last one whose log batch has gone to shard 0 */
     uint64_t written_round;     /* no command that ran here has effects in a later round */
     bool is_reported;           /* shard 0 knows that the log has records */
     bool is_full;               /* the log is so long that writes are paused */
@@ -25,11 +25,11 @@ struct repl_primary_shard {
     struct repl_commit *commit;
 
     /* Shard streams. */
-    struct link feeds;
-    struct link blocks;              /* writes of the snapshot that wait for room in the feeds */
+    struct link senders;
+    struct link blocks;              /* writes of the snapshot that wait for room in the senders */
     uint64_t block_offset;           /* of the write that must be next, to continue its block; 0: any */
     const struct snapshot *snapshot; /* that they belong to */
-    bool has_unsent;                 /* a feed waits for room in its socket */
+    bool has_unsent;                 /* a sender waits for room in its socket */
 };
 
 /* A replica on the shard of its connection: shard_conn.repl_link. */
@@ -37,7 +37,7 @@ struct repl_link {
     struct link link;
     struct conn *conn;
     struct repl_peer peer;
-    struct repl_feeds *feeds; /* until PSYNC; may be NULL */
+    struct repl_senders *senders; /* until PSYNC; may be NULL */
     struct repl_ack ack;
     uint64_t reported_input_bytes;
     bool has_new_ack;
@@ -51,21 +51,21 @@ struct repl_session {
     struct message message; /* brings it there */
     struct link link;
     struct repl_replica replica;
-    struct repl_feeds *feeds; /* NULL: it gets the standard stream */
-    unsigned home;            /* the shard of its connection */
+    struct repl_senders *senders; /* NULL: it gets the standard stream */
+    unsigned home;                /* the shard of its connection */
     uint64_t conn_id;
-    char wanted_id[RUN_ID_CHARS +
-                   2]; /* PSYNC's arguments; a longer ID is truncated and still differs from ours */
+    /* PSYNC's arguments. A longer ID is truncated, and still differs from ours. */
+    char wanted_id[RUN_ID_CHARS + 2];
     int64_t wanted_byte;
     bool is_failover;
     bool may_count;  /* towards min-replicas-to-ack, as far as elections are concerned; the role sets it */
     struct buf out;  /* not yet sent to `home` */
     bool is_sending; /* see struct repl_link */
-    bool
-        is_dropped; /* no longer listed; freed when its read completes and its feeds have returned their loan */
-    bool has_lent; /* the session's feeds may read replica.gap or the file of `sync` (repl_prelude.h) */
-    void (*on_returned)(struct shard *shard,
-                        struct repl_session *session); /* the last feed has stopped reading */
+    bool is_dropped; /* no longer listed; freed once it is neither reading nor referenced */
+    /* The session's senders may read replica.gap or the file of `sync`. When the last has stopped, on_released is
+     * called (repl_initial_transfer.h). */
+    bool is_referenced;
+    void (*on_released)(struct shard *shard, struct repl_session *session);
     int64_t soft_limit_since_ms;
 
     struct repl_sync *sync; /* the full sync that it takes part in, or NULL */
@@ -79,12 +79,12 @@ struct repl_session {
 /* server->repl.primary; shard 0. */
 struct repl_primary {
     struct link sessions;
-    struct link parked;  /* struct repl_session: replicas that are attached when a change of role has ended */
-    unsigned feed_count; /* sets of feeds that have been started and not closed */
+    struct link parked; /* struct repl_session: replicas that are attached when a change of role has ended */
+    unsigned sender_count; /* sets of senders that have been started and not closed */
     int64_t last_replica_ms, last_ping_ms;
 
-    bool has_tap;       /* repl_tap.h */
-    int64_t tap_offset; /* of its next stream byte; INT64_MAX before its snapshot point */
+    bool has_export;       /* repl_export.h */
+    int64_t export_offset; /* of the export stream's next byte; INT64_MAX before its snapshot point */
 
     /* Rounds. The history has the numbers of the last ones that were started and merged. */
     struct link rounds;    /* started and not yet merged, oldest first */
@@ -105,7 +105,7 @@ struct repl_primary {
 
     struct shard_set subscribers; /* shards with clients in WAIT */
     bool has_news;                /* `subscribers` need an update */
-    bool is_pacing;               /* writes wait for a replica's feeds */
+    bool is_pacing;               /* writes wait for a replica's senders */
     struct repl_goals *goals;     /* repl_commit.c */
     int64_t getack_end;           /* offset after the last GETACK */
 };

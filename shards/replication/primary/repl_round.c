@@ -1,9 +1,31 @@
-/* repl_round.c: collects one log segment from every shard, and adds them to the backlog.
+/* repl_round.c: turns the logs of all shards into one replication stream, in rounds (ADR 50).
  *
- *   I1  markers are broadcast in the order of their numbers, each at one point of the serial order.
- *   I2  rounds are merged in that order, although a later one may be complete first.
- *   I3  between the broadcast and its return a part belongs to its shard; the fields before `pending` are constant.
- *   I4  the logs are turned on and off only at a marker, so all participants of a group log it, or none. */
+ * The problem. Redis's protocol has one stream with one offset, but here the shards write in parallel. A shared counter
+ * for each write would not scale. So each shard logs its effects by itself, and writes get their offsets afterwards.
+ *
+ * Shard 0 broadcasts a *marker*, which reaches all shards at one point of the global order. What a shard has logged
+ * since the last marker is its *log batch*, and the batches of all shards are a *round*. No transaction crosses a
+ * marker, so the end of a round is a state that the whole server has had. Offsets, snapshots, changes of role and
+ * acknowledgements all refer to such points.
+ *
+ * Example, with two shards and the offset at 100:
+ *
+ *   shard 0   | SET a 1   MSET a 2 (part)            | SET a 3
+ *   shard 1   |           MSET b 2 (part)   DEL b    |
+ *          marker 4                               marker 5
+ *
+ * Both shards return their batches to shard 0. If a replica reads the standard stream, shard 0 *merges* round 5 into
+ * the backlog: SET a 1, both parts of the MSET as one transaction, and DEL b. Otherwise it *holds* the batches as they
+ * are, and only computes how many bytes the merge can take. Either way the offset advances by the round's size. A
+ * replica with shard streams has the records already (repl_sender.h), and gets only the round's descriptor.
+ *
+ * A request that waits for a key has reserved its place in the log. Its shard returns the batch only after that request
+ * has run, while later commands go on into the next batch.
+ *
+ *   I1  Markers are broadcast in the order of their numbers, each at one point of the global order.
+ *   I2  Rounds are merged in that order, although a later one may be complete first.
+ *   I3  Between the broadcast and its return a part belongs to its shard. The fields before `pending` are constant.
+ *   I4  The logs are turned on and off only at a marker, so all participants of a multicast log it, or none. */
 #include "shards/replication/primary/repl_round.h"
 
 #include "cluster/replication/repl_rewrite.h"
@@ -18,8 +40,8 @@
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
-#include "shards/replication/primary/repl_feed.h"
 #include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_sender.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/slots/slot_stats.h"
@@ -38,7 +60,7 @@ struct round_part {
     struct message message;
     struct repl_round *round;
     struct shard *shard;
-    struct repl_segment *segment;
+    struct repl_log_batch *batch;
 };
 
 struct repl_round {
@@ -47,7 +69,7 @@ struct repl_round {
     bool is_logging;               /* after the marker */
     enum repl_level oldest_reader; /* this and the next are for struct repl_log */
     bool has_only_basalt_replicas;
-    struct DYNARRAY(struct repl_feeds *) new_feeds; /* the feeds that start after the marker */
+    struct DYNARRAY(struct repl_senders *) new_senders; /* the senders that start after the marker */
     unsigned pending;
     void (*on_merged)(struct shard *shard); /* may be NULL */
     struct round_part parts[];
@@ -60,54 +82,54 @@ static bool needs_merge(const struct server *server) {
     const struct repl_history *history = server->repl.history;
     const struct repl_primary *primary = server->repl.primary;
     REPL_EACH_SESSION(session, primary) {
-        if (repl_replica_needs_stream(&session->replica) && !repl_feed__carries(session, UINT64_MAX))
+        if (repl_replica_needs_stream(&session->replica) && !repl_sender__carries(session, UINT64_MAX))
             return true;
     }
-    return primary->has_tap ||
+    return primary->has_export ||
            repl_backlog_oldest_reader(&history->backlog, REPL_LEVEL_BASALT) != REPL_LEVEL_BASALT;
 }
 
-/* Takes the segments, one per shard. */
-static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_segment *const *segments) {
+/* Takes the log batches, one per shard. */
+static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_log_batch *const *batches) {
     struct repl_history *history = shard->server->repl.history;
     struct buf parts[SHARDS_MAX];
     struct repl_summary sum = {0};
-    struct repl_reference reference;
-    reference.count = 0;
+    struct repl_descriptor descriptor;
+    descriptor.count = 0;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
-        dcheck(segments[i] != NULL);
-        struct buf *records = &segments[i]->head.records;
+        dcheck(batches[i] != NULL);
+        struct buf *records = &batches[i]->head.records;
         if (records->len != 0 && history->is_active) {
-            reference.parts[reference.count] = (struct repl_reference_part){i, records->len};
-            parts[reference.count++] = *records;
+            descriptor.parts[descriptor.count] = (struct repl_descriptor_part){i, records->len};
+            parts[descriptor.count++] = *records;
             buf_init(records);
-            repl_summary_add(&sum, &segments[i]->summary);
+            repl_summary_add(&sum, &batches[i]->summary);
         }
-        repl_log_free_segment(segments[i]);
+        repl_log_free_batch(batches[i]);
     }
-    if (reference.count == 0)
+    if (descriptor.count == 0)
         return;
-    struct repl_round_records round = {parts, reference.count, sum.levels};
+    struct repl_round_records round = {parts, descriptor.count, sum.levels};
     int64_t start = history->backlog.end;
     if (needs_merge(shard->server)) {
-        reference.extent = repl_backlog_merge(&history->backlog, round);
+        descriptor.extent = repl_backlog_merge(&history->backlog, round);
     } else {
-        reference.extent = repl_merge_estimate(&sum, repl_backlog_db(&history->backlog));
-        repl_backlog_hold(&history->backlog, round, &reference);
+        descriptor.extent = repl_merge_estimate(&sum, repl_backlog_db(&history->backlog));
+        repl_backlog_hold(&history->backlog, round, &descriptor);
     }
-    repl_feed_refer(shard, number, start, &reference);
+    repl_sender_describe(shard, number, start, &descriptor);
 }
 
 static void merge_round(struct shard *shard, struct repl_round *round) {
     struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
-    struct repl_segment *segments[SHARDS_MAX] = {0};
+    struct repl_log_batch *batches[SHARDS_MAX] = {0};
     for (unsigned i = 0; i < shard->server->shard_count; i++)
-        segments[i] = round->parts[i].segment;
+        batches[i] = round->parts[i].batch;
     int64_t offset = history->backlog.end;
-    add_to_backlog(shard, round->number, segments);
+    add_to_backlog(shard, round->number, batches);
     REPL_EACH_SESSION(session, primary) {
-        if (!repl_feed__carries(session, round->number))
+        if (!repl_sender__carries(session, round->number))
             repl_replica_note_round(&session->replica, history->backlog.end - offset, repl_now_ms(shard));
     }
     history->merged_round = round->number;
@@ -115,12 +137,12 @@ static void merge_round(struct shard *shard, struct repl_round *round) {
     repl_commit__note_round(shard);
     if (round->on_merged != NULL)
         round->on_merged(shard);
-    repl_feed__announce(shard, round->number);
-    DYNARRAY_DEINIT(&round->new_feeds);
+    repl_sender__announce(shard, round->number);
+    DYNARRAY_DEINIT(&round->new_senders);
     repl_wake(shard);
 }
 
-static void on_segment(struct shard *shard, struct message *message) {
+static void on_batch(struct shard *shard, struct message *message) {
     struct link *rounds = &shard->server->repl.primary->rounds;
     CONTAINER_OF(message, struct round_part, message)->round->pending--;
     for (struct repl_round *oldest; (oldest = LINK_FIRST(struct repl_round, rounds, link)) != NULL;) {
@@ -133,20 +155,20 @@ static void on_segment(struct shard *shard, struct message *message) {
 }
 
 bool repl_round_merge_rest(struct server *server) {
-    struct repl_segment *segments[SHARDS_MAX] = {0};
+    struct repl_log_batch *batches[SHARDS_MAX] = {0};
     unsigned count = 0;
     for (; count < server->shard_count; count++) {
         struct repl_log *log = server->shards[count]->repl_log;
         repl_log_seal(log, server);
         (void)repl_log_take_records(log, false);
-        if ((segments[count] = repl_log_take_segment(log)) == NULL)
+        if ((batches[count] = repl_log_take_batch(log)) == NULL)
             break;
     }
     server->repl.history->is_active = count == server->shard_count;
     if (server->repl.history->is_active)
-        add_to_backlog(server->shards[0], 0, segments);
+        add_to_backlog(server->shards[0], 0, batches);
     for (unsigned i = 0; i < count && !server->repl.history->is_active; i++)
-        repl_log_free_segment(segments[i]);
+        repl_log_free_batch(batches[i]);
     return server->repl.history->is_active;
 }
 
@@ -172,21 +194,21 @@ static void on_effect(void *ctx, const struct effect *effect) {
     }
 }
 
-/* Passes on the complete records of the oldest segment. Returns true if that was all of it. */
+/* Passes on the complete records of the oldest log batch. Returns true if that was all of it. */
 static bool take_oldest(struct shard *shard, bool is_in_request) {
     struct repl_primary_shard *local = shard->as_primary;
     struct bytes records = repl_log_take_records(&local->log, is_in_request);
     if (records.len != 0)
-        repl_feed_put(shard, local->taken_round + 1, records);
-    struct repl_segment *segment = repl_log_take_segment(&local->log);
-    if (segment == NULL)
+        repl_sender_put(shard, local->taken_round + 1, records);
+    struct repl_log_batch *batch = repl_log_take_batch(&local->log);
+    if (batch == NULL)
         return false;
-    struct round_part *part = segment->ctx;
+    struct round_part *part = batch->ctx;
     local->has_unsent =
-        !repl_feed__send(shard); /* a long command may follow, and replicas would wait for it */
+        !repl_sender__send(shard); /* a long command may follow, and replicas would wait for it */
     local->taken_round++;
-    part->segment = segment;
-    part->message.run = on_segment;
+    part->batch = batch;
+    part->message.run = on_batch;
     shard_send(shard, 0, &part->message);
     return true;
 }
@@ -199,13 +221,13 @@ void repl_round__take_sealed(void *ctx) {
 
 bool repl_round_flush(struct shard *shard, bool is_in_request) {
     struct repl_primary_shard *local = shard->as_primary;
-    if (LIKELY(!local->log.is_on && link_is_empty(&local->feeds)))
+    if (LIKELY(!local->log.is_on && link_is_empty(&local->senders)))
         return false;
     while (take_oldest(shard, is_in_request))
         continue;
-    local->has_unsent = !repl_feed__send(shard);
+    local->has_unsent = !repl_sender__send(shard);
     uint64_t limit = UINT64_MAX;
-    if (local->log.is_on && !link_is_empty(&local->feeds) &&
+    if (local->log.is_on && !link_is_empty(&local->senders) &&
         (limit = repl_log_taken_lsn(&local->log)) == UINT64_MAX)
         limit = commit_cut(shard);
     if (INJECTED(REPLY_BEFORE_STREAM))
@@ -228,9 +250,9 @@ void repl_round_seal(struct shard *shard, struct repl_round *round) {
     shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
     commit_set_replicated(shard, round->is_logging);
     repl_commit__seal(shard, round->number);
-    for (size_t i = 0; i < round->new_feeds.count; i++)
-        repl_feed__adopt(shard, round->new_feeds.items[i]);
-    if (round->is_logging && round->new_feeds.count != 0 &&
+    for (size_t i = 0; i < round->new_senders.count; i++)
+        repl_sender__adopt(shard, round->new_senders.items[i]);
+    if (round->is_logging && round->new_senders.count != 0 &&
         commit_get_limit(shard->commit, COMMIT_STREAMS) == UINT64_MAX)
         commit_set_limit(shard, COMMIT_STREAMS, commit_cut(shard));
     repl_log_seal(&local->log, &round->parts[shard->index]);
@@ -262,7 +284,7 @@ static void on_log_report(struct shard *shard, struct message *message) {
 void repl_round_report_log(struct shard *shard) {
     struct repl_primary_shard *local = shard->as_primary;
     bool has_new_lsns = repl_commit__check(shard);
-    if (LIKELY(!has_new_lsns && local->log.segment == NULL && local->written_round <= local->sealed_round) ||
+    if (LIKELY(!has_new_lsns && local->log.batch == NULL && local->written_round <= local->sealed_round) ||
         atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
         return;
     if (local->log.bytes > LOG_BYTES_MIN && !local->is_full &&
@@ -289,12 +311,12 @@ struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct 
     round->number = ++history->started_round;
     primary->may_save_state = false;
     round->is_logging = history->is_active && !history->is_following;
-    /* The reader of the tap may be Redis 8.8. */
-    enum repl_level tap_level = primary->has_tap ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_BASALT;
-    enum repl_level level =
-        repl_backlog_oldest_reader(&history->backlog, primary->has_tap ? tap_level : REPL_LEVEL_REDIS_7);
+    /* The reader of the export stream may be Redis 8.8. */
+    enum repl_level export_level = primary->has_export ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_BASALT;
+    enum repl_level level = repl_backlog_oldest_reader(
+        &history->backlog, primary->has_export ? export_level : REPL_LEVEL_REDIS_7);
     round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
-    round->oldest_reader = MIN_OF(level, tap_level);
+    round->oldest_reader = MIN_OF(level, export_level);
     round->pending = server->shard_count;
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)
@@ -306,16 +328,16 @@ struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct 
         io_fresh_ns(shard->io) + interval.base_ns + server->shard_count * interval.per_shard_ns;
     REPL_EACH_SESSION(session, primary) {
         if (session->replica.state == REPL_STATE_ONLINE)
-            repl_round__add_feeds(shard, round, session);
+            repl_round__add_senders(shard, round, session);
     }
     return round;
 }
 
-void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct repl_session *session) {
-    if (!repl_feed__is_waiting(session))
+void repl_round__add_senders(struct shard *shard, struct repl_round *round, struct repl_session *session) {
+    if (!repl_sender__is_waiting(session))
         return;
-    repl_feed__start(shard, session, round->number);
-    DYNARRAY_PUSH(&round->new_feeds, session->feeds);
+    repl_sender__start(shard, session, round->number);
+    DYNARRAY_PUSH(&round->new_senders, session->senders);
 }
 
 void repl_round_start(struct shard *shard) {

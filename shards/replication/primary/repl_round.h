@@ -21,8 +21,8 @@ void repl_round_collect(struct shard *shard);
 /* Gives a round whose marker the caller broadcasts at once. Each shard must pass it to repl_round_seal. */
 struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct shard *shard));
 
-/* Before that broadcast: makes the session's feeds, if they wait, start after the round. */
-void repl_round__add_feeds(struct shard *shard, struct repl_round *round, struct repl_session *session);
+/* Before that broadcast: makes the session's senders, if they wait, start after the round. */
+void repl_round__add_senders(struct shard *shard, struct repl_round *round, struct repl_session *session);
 
 /* When the next round is due, by io_now_ns; or INT64_MAX. */
 int64_t repl_round_next_ns(const struct shard *shard);
@@ -35,7 +35,7 @@ bool repl_round_merge_rest(struct server *server);
 /* Ends the shard's part of the round, at its marker. */
 void repl_round_seal(struct shard *shard, struct repl_round *round);
 
-/* Passes the log's sealed segments to the feeds and to shard 0, as far as they are complete. */
+/* Passes the log's sealed log batches to the senders and to shard 0, as far as they are complete. */
 void repl_round__take_sealed(void *shard);
 
 /* See replication_flush and replication_report_log. */

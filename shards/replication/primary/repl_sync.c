@@ -4,7 +4,7 @@
  * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
  * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
  * A tool gets a file, whose version can be the oldest that holds the data, and a stream only if the disk fails.
- * To replicas that accept it, each shard sends its own blocks on its feeds (ADR 152).
+ * To replicas that accept it, each shard sends its own blocks on its senders (ADR 152).
  *
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
@@ -25,11 +25,11 @@
 #include "shards/gate/gate.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
-#include "shards/replication/primary/repl_feed.h"
-#include "shards/replication/primary/repl_prelude.h"
+#include "shards/replication/primary/repl_initial_transfer.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
+#include "shards/replication/primary/repl_sender.h"
 #include "shards/script_store/function_store.h"
 
 #include <fcntl.h>
@@ -46,9 +46,9 @@ struct repl_sync {
     enum err result;
     bool is_for_tools;
     bool may_stream, is_streaming;
-    bool uses_feeds;                 /* for the blocks; the link then gets only the `rest` */
-    struct buf rest;                 /* the header and the trailer */
-    struct repl_prelude_file blocks; /* the range of the blocks; its other fields only for a file */
+    bool uses_senders;                        /* for the blocks; the link then gets only the `rest` */
+    struct buf rest;                          /* the header and the trailer */
+    struct repl_initial_transfer_file blocks; /* the range of the blocks; its other fields only for a file */
     int db_count;
     char mark[RUN_ID_CHARS + 1]; /* ends the stream */
     bool has_offset;             /* the round at which the sync begins has been merged */
@@ -88,7 +88,7 @@ static void finish_file(struct background_io *io) {
     struct snapshot_frame *frame = &sync->pipe.snapshot.frame;
     if (sync->result == ERR_OK)
         sync->result = snapshot_frame_write(frame, sync->fs, sync->pipe.snapshot.fd);
-    if (sync->result != ERR_OK || !sync->uses_feeds)
+    if (sync->result != ERR_OK || !sync->uses_senders)
         return;
     sync->blocks.fd = sync->pipe.snapshot.fd;
     sync->blocks.end = frame->end;
@@ -141,7 +141,7 @@ static void leave_sync(struct shard *shard, struct repl_session *session) {
 }
 
 void repl_sync__free_session(struct shard *shard, struct repl_session *session) {
-    if (session->is_reading || session->has_lent)
+    if (session->is_reading || session->is_referenced)
         return;
     if (session->sync != NULL)
         leave_sync(shard, session);
@@ -166,11 +166,11 @@ static void end_block_transfer(struct shard *shard, struct repl_session *session
     end_transfer(shard, session);
 }
 
-void repl_sync__note_returned(struct shard *shard, struct repl_session *session) {
-    session->has_lent = false;
+void repl_sync__note_released(struct shard *shard, struct repl_session *session) {
+    session->is_referenced = false;
     if (session->is_dropped)
         repl_sync__free_session(shard, session);
-    else if (session->sync != NULL && repl_feed__find_fault(session) == NULL)
+    else if (session->sync != NULL && repl_sender__find_fault(session) == NULL)
         end_block_transfer(shard, session);
     repl_wake(shard);
 }
@@ -199,7 +199,7 @@ static void on_sync_file_read(struct shard *shard, struct background_io *io) {
 }
 
 void repl_sync__read(struct shard *shard, struct repl_session *session) {
-    if (session->sync->is_streaming || session->sync->uses_feeds)
+    if (session->sync->is_streaming || session->sync->uses_senders)
         return;
     session->is_reading = true;
     buf_reserve(&session->read_data, READ_BYTES);
@@ -280,7 +280,7 @@ static void on_finished(struct shard *shard, struct background_io *io) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
-    must(sync->round == NULL); /* every shard returns its segment before it starts to save */
+    must(sync->round == NULL); /* every shard returns its log batch before it starts to save */
     REPL_EACH_SESSION(session, primary) {
         if (session->sync != sync)
             continue;
@@ -294,12 +294,12 @@ static void on_finished(struct shard *shard, struct background_io *io) {
             leave_sync(shard, session);
         } else if (sync->result != ERR_OK) {
             refuse(shard, sync, session);
-        } else if (sync->uses_feeds && sync->is_streaming) {
+        } else if (sync->uses_senders && sync->is_streaming) {
             end_block_transfer(shard, session);
-        } else if (sync->uses_feeds) {
+        } else if (sync->uses_senders) {
             repl_replica_begin_block_transfer(&session->replica, history->id, repl_now_ms(shard),
                                               &session->out);
-            repl_prelude__lend_file(shard, session, &sync->blocks);
+            repl_initial_transfer__share_file(shard, session, &sync->blocks);
         } else if (sync->is_streaming) {
             repl_replica_end_eof_transfer(&session->replica, sync->mark, &session->out);
             end_transfer(shard, session);
@@ -352,7 +352,7 @@ void repl_sync_stream(struct shard *shard) {
     struct repl_sync *sync = shard->server->repl.primary->sync;
     if (LIKELY(sync == NULL) || !sync->is_streaming || !sync->has_offset)
         return;
-    if (!sync->uses_feeds)
+    if (!sync->uses_senders)
         read_pipe(shard, sync);
     else if (sync->pipe.snapshot.left == 0 && atomic_load(&sync->pipe.snapshot.fault) == ERR_OK)
         put_rest(sync);
@@ -386,7 +386,7 @@ static void on_merged(struct shard *shard) {
         if (session->sync != primary->sync)
             continue;
         repl_replica_begin_snapshot(&session->replica, &history->backlog); /* I1 */
-        if (session->sync->is_streaming && session->sync->uses_feeds)
+        if (session->sync->is_streaming && session->sync->uses_senders)
             repl_replica_begin_block_transfer(&session->replica, history->id, repl_now_ms(shard),
                                               &session->out);
         else if (session->sync->is_streaming)
@@ -402,15 +402,15 @@ static void on_snapshot_start(struct shard *shard, struct snapshot *snapshot) {
 static void begin_round(struct shard *shard, struct repl_sync *sync) {
     sync->round = repl_round_new(shard, on_merged);
     REPL_EACH_SESSION(session, shard->server->repl.primary) {
-        if (session->sync == sync && sync->uses_feeds)
-            repl_prelude__expect_blocks(session->feeds, sync->is_streaming);
+        if (session->sync == sync && sync->uses_senders)
+            repl_initial_transfer__expect_blocks(session->senders, sync->is_streaming);
         if (session->sync == sync)
-            repl_round__add_feeds(shard, sync->round, session);
+            repl_round__add_senders(shard, sync->round, session);
     }
 }
 
 static void begin_snapshot(struct shard *shard, struct repl_sync *sync) {
-    if (sync->uses_feeds)
+    if (sync->uses_senders)
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
     snapshot_begin(shard, &sync->pipe.snapshot);
     sync->blocks.offset = sync->pipe.snapshot.frame.end;
@@ -420,9 +420,9 @@ static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
     struct snapshot *snapshot = &sync->pipe.snapshot;
     sync->is_streaming = true;
     begin_round(shard, sync);
-    if (sync->uses_feeds) {
-        snapshot->send_block = repl_prelude__add_block;
-        snapshot->on_part_end = repl_prelude__end_blocks;
+    if (sync->uses_senders) {
+        snapshot->send_block = repl_initial_transfer__add_block;
+        snapshot->on_part_end = repl_initial_transfer__end_blocks;
         begin_snapshot(shard, sync);
         snapshot->frame.version = repl_peer_rdb_version(sync->level);
     } else {
@@ -446,7 +446,7 @@ static void on_opened(struct shard *shard, struct background_io *io) {
 /* ---- starting ---- */
 
 static bool accepts_blocks(const struct repl_session *session) {
-    return repl_feed__is_waiting(session) && repl_feed__use(session) >= REPL_STREAMS_STORE_BLOCKS;
+    return repl_sender__is_waiting(session) && repl_sender__use(session) >= REPL_STREAMS_STORE_BLOCKS;
 }
 
 static bool can_join(const struct repl_session *session, const struct repl_session *first) {
@@ -505,7 +505,7 @@ static void send_filtered(struct shard *shard, struct repl_session *session) {
 static void add_sessions(struct server *server, struct repl_sync *sync, const struct repl_session *leader) {
     bool has_decoder = false;
     REPL_EACH_SESSION(session, server->repl.primary) {
-        bool is_decoder = sync->may_stream && repl_feed__use(session) == REPL_STREAMS_DECODE_BLOCKS;
+        bool is_decoder = sync->may_stream && repl_sender__use(session) == REPL_STREAMS_DECODE_BLOCKS;
         if (!can_join(session, leader) || (is_decoder && has_decoder))
             continue;
         has_decoder |= is_decoder;
@@ -521,7 +521,7 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     struct repl_sync *sync = mem_zalloc(sizeof *sync);
     enum repl_level level = sync->level = first->peer.level;
     sync->is_for_tools = first->is_tool;
-    sync->uses_feeds = accepts_blocks(leader);
+    sync->uses_senders = accepts_blocks(leader);
     sync->db_count = config_process(server->config)->databases;
     sync->may_stream = config_replication(server->config)->repl_diskless_sync && first->peer.has_eof;
     sync->fs = server->fs;

@@ -89,7 +89,7 @@ bool replica_apply__can_route(struct shard *shard) {
         replica->is_halted || replica->has_lost_round || replica_rounds__are_started(replica->rounds) ||
         !reply_has_capacity(replica->conn) || turn_awaits_owner(shard, replica->conn))
         return false;
-    return replica->state == REPLICA_LINK_TAIL ||
+    return replica->state == REPLICA_LINK_PROMOTING ||
            (replica->state == REPLICA_LINK_UP && !replica->is_obsolete &&
             !writer_hold_has(shard, WRITER_HOLD_PRIMARY) &&
             server->repl.history->offset_hold == REPL_OFFSET_FREE && rdb_save_can_stop(server) &&
@@ -108,13 +108,13 @@ static void answer(struct conn *conn, struct bytes reply) {
                            &conn->out);
 }
 
-/* The rounds must follow the commands before them, and a reference without parts says that the streams have all
+/* The rounds must follow the commands before them, and a descriptor without parts says that the streams have all
  * later writes.
  * Returns false if the command must wait. */
-static bool take_reference(struct shard *shard, const struct conn_request *request) {
+static bool take_descriptor(struct shard *shard, const struct conn_request *request) {
     struct replica *replica = shard->server->repl.replica;
     struct conn *conn = replica->conn;
-    struct repl_reference reference;
+    struct repl_descriptor descriptor;
     if (!reply_order_is_idle(&conn->order)) {
         conn->wait_position = conn->order.next;
         return false;
@@ -122,16 +122,17 @@ static bool take_reference(struct shard *shard, const struct conn_request *reque
     replica_apply__collect(shard);
     if (replica->stream.error[0] != '\0')
         return false;
-    replica->stream.is_corrupt = replica->streams == NULL || shard_conn_of(conn)->is_queueing ||
-                                 shard->server->repl.history->backlog.end < replica->merged_end ||
-                                 !repl_reference_parse(request->argc, request->argv,
-                                                       replica_streams_count(replica->streams), &reference) ||
-                                 (reference.count == 0 && reference.extent.bytes != 0);
+    replica->stream.is_corrupt =
+        replica->streams == NULL || shard_conn_of(conn)->is_queueing ||
+        shard->server->repl.history->backlog.end < replica->merged_end ||
+        !repl_descriptor_parse(request->argc, request->argv, replica_streams_count(replica->streams),
+                               &descriptor) ||
+        (descriptor.count == 0 && descriptor.extent.bytes != 0);
     if (replica->stream.is_corrupt ||
-        (reference.count != 0 ? !replica_rounds__add(shard, &reference) : replica->rounds != NULL))
+        (descriptor.count != 0 ? !replica_rounds__add(shard, &descriptor) : replica->rounds != NULL))
         return false;
-    if (reference.count == 0) {
-        replica->has_stream_start = shard->server->save->awaits_tail = true;
+    if (descriptor.count == 0) {
+        replica->has_stream_start = shard->server->save->awaits_unapplied = true;
         replica_unapplied_clear(&replica->unapplied);
     }
     (void)repl_stream_drop(&replica->stream, request);
@@ -145,9 +146,10 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     enum repl_command_kind kind = REPL_COMMAND_PLAIN;
     if (UNLIKELY(shard->engine.names != NULL || request->command == NULL))
         repl_names_resolve(&shard->engine,
-                           !replica->handshake.is_basalt && replica->state != REPLICA_LINK_TAIL, request);
-    if (UNLIKELY(!request->is_simple) && repl_reference_matches(request->argc, request->argv))
-        return take_reference(shard, request);
+                           !replica->handshake.is_basalt && replica->state != REPLICA_LINK_PROMOTING,
+                           request);
+    if (UNLIKELY(!request->is_simple) && repl_descriptor_matches(request->argc, request->argv))
+        return take_descriptor(shard, request);
     if (UNLIKELY(replica->rounds != NULL))
         return false;
     if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {

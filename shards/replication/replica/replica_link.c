@@ -6,7 +6,7 @@
  *
  *   DOWN -> HANDSHAKE -> SYNC -> UP          full sync
  *           HANDSHAKE ---------> UP          partial resync
- *   DOWN -> TAIL                             no socket: a promotion applies the unapplied writes
+ *   DOWN -> PROMOTING                        no socket: a promotion applies the unapplied writes
  *   any other state -> CLOSING -> DOWN
  *
  * Example: the link breaks at offset 1,000, while commands of 300 bytes are on their way to other shards. It stays
@@ -65,12 +65,12 @@ enum {
 
 static void enter_state(struct replica *replica, enum replica_link_state state) {
     static const unsigned next_states[] = {
-        [REPLICA_LINK_DOWN] = 1u << REPLICA_LINK_HANDSHAKE | 1u << REPLICA_LINK_TAIL,
+        [REPLICA_LINK_DOWN] = 1u << REPLICA_LINK_HANDSHAKE | 1u << REPLICA_LINK_PROMOTING,
         [REPLICA_LINK_HANDSHAKE] =
             1u << REPLICA_LINK_SYNC | 1u << REPLICA_LINK_UP | 1u << REPLICA_LINK_CLOSING,
         [REPLICA_LINK_SYNC] = 1u << REPLICA_LINK_UP | 1u << REPLICA_LINK_CLOSING,
         [REPLICA_LINK_UP] = 1u << REPLICA_LINK_CLOSING,
-        [REPLICA_LINK_TAIL] = 1u << REPLICA_LINK_CLOSING,
+        [REPLICA_LINK_PROMOTING] = 1u << REPLICA_LINK_CLOSING,
         [REPLICA_LINK_CLOSING] = 1u << REPLICA_LINK_DOWN,
     };
     bool needs_socket =
@@ -373,26 +373,26 @@ static void finish_closing(struct shard *shard) {
     repl_stream_deinit(&replica->stream);
     repl_stream_init(&replica->stream);
     enter_state(replica, REPLICA_LINK_DOWN);
-    server->save->awaits_tail = false;
+    server->save->awaits_unapplied = false;
     rdb_save_start_pending(shard);
 }
 
-/* ---- the tail ---- */
+/* ---- a promotion ---- */
 
-void replica_link_apply_tail(struct shard *shard) {
+void replica_link_apply_unapplied(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                "Applying %zu bytes of writes that the last primary had sent beyond offset %" PRId64,
                replica_unapplied_view(&replica->unapplied).len, shard->server->repl.history->backlog.end);
     repl_stream_feed(&replica->stream, replica_unapplied_view(&replica->unapplied));
     replica_unapplied_clear(&replica->unapplied);
-    enter_state(replica, REPLICA_LINK_TAIL);
+    enter_state(replica, REPLICA_LINK_PROMOTING);
     replica->has_failed_sync = false;
     replica_apply__begin(shard);
     repl_wake(shard);
 }
 
-static void maintain_tail(struct shard *shard) {
+static void maintain_promotion(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     if (replica->stream.is_starved || replica->stream.is_corrupt || replica->stream.error[0] != '\0') {
         enter_state(replica, REPLICA_LINK_CLOSING);
@@ -577,7 +577,7 @@ static const char *find_fault(const struct server *server, const char *objection
         return objection;
     if (replica->has_lost_round)
         return replica_streams__find_error(replica->streams, text) ? text
-                                                                   : "a round does not match its reference";
+                                                                   : "a round does not match its descriptor";
     if (replica->load != NULL && replica_load__awaits_blocks(replica->load) &&
         replica_streams__find_error(replica->streams, text))
         return text;
@@ -636,7 +636,7 @@ bool replica_link_maintain(struct shard *shard, const char *objection) {
 
 void replica_link_receive(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
-    bool is_saving = !rdb_save_can_stop(shard->server); /* a final save needs the tail */
+    bool is_saving = !rdb_save_can_stop(shard->server); /* a final save needs the unapplied writes */
     if (replica->is_obsolete || (is_saving && replica->has_stream_start))
         close_link(shard, NULL);
     read_handshake(shard);
@@ -651,8 +651,8 @@ void replica_link_receive(struct shard *shard) {
 
 void replica_link_settle(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
-    if (replica->state == REPLICA_LINK_TAIL)
-        maintain_tail(shard);
+    if (replica->state == REPLICA_LINK_PROMOTING)
+        maintain_promotion(shard);
     if (replica->state == REPLICA_LINK_CLOSING && replica->load == NULL && replica_apply_is_idle(replica) &&
         (replica->streams == NULL || replica_streams__are_stopped(replica->streams)))
         finish_closing(shard);

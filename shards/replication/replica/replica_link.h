@@ -45,7 +45,7 @@ void replica_link_flush(struct shard *shard);
 /* ---- a promotion ---- */
 
 /* Starts applying replica->unapplied. The link must be DOWN, and is DOWN again when that has ended. */
-void replica_link_apply_tail(struct shard *shard);
+void replica_link_apply_unapplied(struct shard *shard);
 
 /* ---- reports ---- */
 

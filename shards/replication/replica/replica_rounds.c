@@ -1,12 +1,30 @@
-/* replica_rounds.c: the steps that apply rounds.
+/* replica_rounds.c: applies the rounds that arrive on shard streams, on all shards at once (ADR 149).
  *
- *   I1  the rounds belong to shard 0, then to the coordinator, and then to shard 0 again. During a step each host owns
+ * The problem. One thread cannot apply what many have written. But the streams arrive independently, and the replica
+ * may have another number of shards than its primary. If each shard applied records as they came, a reader could see
+ * half of an MSET, and the data would match no offset. So nothing is applied until its round's descriptor has arrived
+ * on the link, and then the whole round is applied at one point of the global order.
+ *
+ * Example: the primary has four shards, and the replica two. Shard 0 *hosts* streams 0 and 2, and shard 1 the others.
+ * The descriptor `REPLCONF ROUND 90 0 0 1 100 2 120` says that the round is the next 100 bytes of stream 1 and the next
+ * 120 of stream 2, and that it advances the offset by 90.
+ *
+ *   shard 0       reads the descriptor, and chooses a coordinator among the hosts
+ *   CHECK         shard 1 waits for 100 bytes of stream 1, and shard 0 for 120 of stream 2; both validate them
+ *   ROUTE         each host turns its records into batches for the owners of their keys, and keeps those
+ *   APPLY         one multicast; each shard runs its batches from all hosts, in the primary's order
+ *   shard 0       moves the records to the backlog, which advances the offset by 90
+ *
+ * Several consecutive rounds take these steps together. If one has a command without keys, such as FLUSHALL, they are
+ * merged after ROUTE instead, and replica_apply.c runs the result as one pipeline.
+ *
+ *   I1  The rounds belong to shard 0, then to the coordinator, and then to shard 0 again. During a step each host owns
  *       its task and its parts, and may read what was set before the step.
- *   I2  no record is taken from a stream until all have been checked, and then all are applied.
- *   I3  every shard runs its batches in the order of their places, so transactions lock keys in one order.
- *   I4  a host ends the last step only when all its batches have returned, so the rounds outlive the multicast.
- *   I5  the parts of a primary's transaction are separate commands here. So the multicast is one AOF transaction,
- *       and one commit group. */
+ *   I2  No record is taken from a stream until all have been checked, and then all are applied.
+ *   I3  Every shard runs its batches in the order of their places, so transactions lock keys in one order.
+ *   I4  A host ends the last step only when all its batches have returned, so the rounds outlive the multicast.
+ *   I5  The parts of a primary's transaction are separate commands here. So the multicast is one AOF transaction, and
+ *       one commit group. */
 #include "shards/replication/replica/replica_rounds.h"
 
 #include "core/base/dynarray.h"
@@ -76,7 +94,7 @@ struct replica_rounds {
     bool is_started, has_returned; /* shard 0 only */
     const struct conn *like;       /* the primary's connection; its ID and address are constant */
     int64_t offset, bytes;
-    uint64_t number;      /* for the feeds of this server's own replicas */
+    uint64_t number;      /* for the senders of this server's own replicas */
     bool may_run_at_once; /* there is one shard and one stream */
     struct DYNARRAY(struct round) rounds;
     struct DYNARRAY(struct part) parts;
@@ -365,7 +383,7 @@ void replica_rounds_run(struct shard *shard, bool may_route) {
 
 /* ---- shard 0 ---- */
 
-bool replica_rounds__add(struct shard *shard, const struct repl_reference *reference) {
+bool replica_rounds__add(struct shard *shard, const struct repl_descriptor *descriptor) {
     struct replica *replica = shard->server->repl.replica;
     unsigned shard_count = shard->server->shard_count;
     struct replica_rounds *rounds = replica->rounds;
@@ -374,12 +392,12 @@ bool replica_rounds__add(struct shard *shard, const struct repl_reference *refer
             mem_zalloc_aligned(sizeof *rounds + shard_count * sizeof rounds->tasks[0], CACHE_LINE_BYTES);
     unsigned number = (unsigned)rounds->rounds.count, first = (unsigned)rounds->parts.count;
     if (number == ROUNDS_MAX || rounds->bytes >= (int64_t)shard_count * SHARD_BYTES_MAX ||
-        (number != 0 && rounds->bytes + reference->extent.bytes > replica->rounds_bytes_max))
+        (number != 0 && rounds->bytes + descriptor->extent.bytes > replica->rounds_bytes_max))
         return false;
-    DYNARRAY_PUSH(&rounds->rounds, (struct round){reference->extent, first, reference->count, 0});
-    rounds->bytes += reference->extent.bytes;
-    for (unsigned i = 0; i < reference->count; i++) {
-        const struct repl_reference_part *from = &reference->parts[i];
+    DYNARRAY_PUSH(&rounds->rounds, (struct round){descriptor->extent, first, descriptor->count, 0});
+    rounds->bytes += descriptor->extent.bytes;
+    for (unsigned i = 0; i < descriptor->count; i++) {
+        const struct repl_descriptor_part *from = &descriptor->parts[i];
         struct part part = {.stream = replica_streams__get(replica->streams, from->stream),
                             .round = number,
                             .host = from->stream % shard_count,
@@ -429,22 +447,22 @@ void replica_rounds__start(struct shard *shard) {
         shard_send(shard, rounds->coordinator, &rounds->message);
 }
 
-/* Moves a round to the backlog. A replica of this server finds each part in the feed of the shard that was its host. */
+/* Moves a round to the backlog. A replica of this server gets each part from the shard that was its host. */
 static void keep_round(struct shard *shard, const struct replica_rounds *rounds, const struct round *round) {
     struct repl_backlog *backlog = &shard->server->repl.history->backlog;
     struct buf records[SHARDS_MAX];
-    struct repl_reference reference;
-    reference.extent = round->extent;
-    reference.count = round->part_count;
+    struct repl_descriptor descriptor;
+    descriptor.extent = round->extent;
+    descriptor.count = round->part_count;
     for (unsigned i = 0; i < round->part_count; i++) {
         struct part *part = &rounds->parts.items[round->first_part + i];
-        reference.parts[i] = (struct repl_reference_part){part->host, part->bytes};
+        descriptor.parts[i] = (struct repl_descriptor_part){part->host, part->bytes};
         records[i] = part->records;
         buf_init(&part->records);
     }
-    shard->as_replica->events->on_round(shard, rounds->number, backlog->end, &reference);
+    shard->as_replica->events->on_round(shard, rounds->number, backlog->end, &descriptor);
     repl_backlog_hold(backlog, (struct repl_round_records){records, round->part_count, round->levels},
-                      &reference);
+                      &descriptor);
 }
 
 static void keep_applied(struct shard *shard, const struct replica_rounds *rounds) {

@@ -8,7 +8,7 @@
  * merged, and replica_apply.c applies the result. */
 #pragma once
 
-#include "cluster/replication/repl_reference.h"
+#include "cluster/replication/repl_descriptor.h"
 
 struct replica_rounds;
 struct shard;
@@ -17,7 +17,7 @@ struct shard;
 
 /* Adds a round to replica->rounds, which must not have been started. Returns false, and does nothing, if that is large
  * enough already. */
-bool replica_rounds__add(struct shard *shard, const struct repl_reference *reference);
+bool replica_rounds__add(struct shard *shard, const struct repl_descriptor *descriptor);
 
 /* Starts replica->rounds, if there are any and they have not been started. */
 void replica_rounds__start(struct shard *shard);

@@ -23,7 +23,7 @@ struct replica_events {
     void (*on_records)(struct shard *shard, uint64_t number, struct bytes records);
     /* One of the primary's rounds has been applied, and enters the backlog at offset `start`. */
     void (*on_round)(struct shard *shard, uint64_t number, int64_t start,
-                     const struct repl_reference *reference);
+                     const struct repl_descriptor *descriptor);
 };
 
 /* shard->as_replica. It belongs to the holder of the shard's baton. */
@@ -43,8 +43,8 @@ enum replica_link_state {
     REPLICA_LINK_HANDSHAKE,
     REPLICA_LINK_SYNC, /* receiving or loading an RDB file */
     REPLICA_LINK_UP,
-    REPLICA_LINK_CLOSING, /* the socket is closed; routed commands or a load have not finished */
-    REPLICA_LINK_TAIL,    /* no socket: a promotion applies the unapplied writes */
+    REPLICA_LINK_CLOSING,   /* the socket is closed; routed commands or a load have not finished */
+    REPLICA_LINK_PROMOTING, /* no socket: a promotion applies the unapplied writes */
 };
 
 /* server->repl.replica: the link to this server's primary. It belongs to the holder of shard 0's baton. Times are those
@@ -84,7 +84,7 @@ struct replica {
 
     /* Shard streams (ADR 149). */
     struct replica_streams *streams; /* of this link, or NULL */
-    struct replica_rounds *rounds;   /* whose references have been read, until they are applied; or NULL */
+    struct replica_rounds *rounds;   /* whose descriptors have been read, until they are applied; or NULL */
     unsigned last_coordinator;
     int64_t rounds_bytes_max; /* of the rounds that are applied together, unless there is only one */
     bool has_lost_round;      /* one cannot be applied, so the link must close */

@@ -134,7 +134,7 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
         replica_streams__fail(stream, "closed");
 }
 
-/* While rounds keep coming, records are of no use before their reference, so each frame need not wake the shard. */
+/* While rounds keep coming, records are of no use before their descriptor, so each frame need not wake the shard. */
 static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
     bool may_wait = stream->taken_ms != 0 && now_ms - stream->taken_ms < LOW_WATER_MS &&
                     stream->stop_ms == 0 && repl_frames_records(&stream->frames).len >= stream->wanted_bytes;

@@ -6,8 +6,8 @@
 #include "core/handlers/cmd.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
-#include "shards/replication/primary/repl_feed.h"
 #include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_witness.h"
@@ -52,7 +52,7 @@ void cmd_replconf(struct exec *x) {
         resp_ok(x->out); /* discarded, like every reply to a replica */
         return;
     }
-    if (repl_witness__command(x) || repl_feed_command(x, link))
+    if (repl_witness__command(x) || repl_sender_command(x, link))
         return;
     struct buf error = {0};
     for (int i = 1; i < x->argc; i += 2) {
@@ -103,7 +103,7 @@ static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) 
 
     struct repl_session *session = mem_alloc(sizeof *session);
     *session = (struct repl_session){.message.run = repl_role__admit,
-                                     .feeds = repl_feed_take(link),
+                                     .senders = repl_sender_take(link),
                                      .home = shard->index,
                                      .conn_id = conn->id,
                                      .is_failover = x->argc > 3 && bytes_is_word(x->argv[3], "failover"),
@@ -132,7 +132,7 @@ static void reply_replica_role(const struct server *server, struct resp_out *out
     static const char *const states[] = {
         [REPLICA_LINK_DOWN] = "connect",    [REPLICA_LINK_HANDSHAKE] = "handshake",
         [REPLICA_LINK_SYNC] = "sync",       [REPLICA_LINK_UP] = "connected",
-        [REPLICA_LINK_CLOSING] = "connect", [REPLICA_LINK_TAIL] = "connect",
+        [REPLICA_LINK_CLOSING] = "connect", [REPLICA_LINK_PROMOTING] = "connect",
     };
     const struct replica *replica = server->repl.replica;
     resp_array(out, 5);

@@ -32,10 +32,10 @@
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
-#include "shards/replication/primary/repl_feed.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
+#include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_wait.h"
 #include "shards/replication/replica/replica_link.h"
 #include "shards/replication/replica/replica_load.h"
@@ -226,21 +226,21 @@ static void on_logs_on(struct shard *shard) {
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
-/* Other replicas may have another tail, so it belongs to the new history. */
+/* Other replicas may have other unapplied writes, so these belong to the new history. */
 static void promote(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
     struct repl_role *role = shard->server->repl.role;
     struct replica *replica = shard->server->repl.replica;
-    if (INJECTED(NO_TAIL))
+    if (INJECTED(NO_UNAPPLIED))
         replica_unapplied_clear(&replica->unapplied);
-    if (INJECTED(TAIL_UNDER_OLD_ID) ? replica_unapplied_is_empty(&replica->unapplied) : !role->has_own_id)
+    if (INJECTED(UNAPPLIED_OLD_ID) ? replica_unapplied_is_empty(&replica->unapplied) : !role->has_own_id)
         repl_role__renew_id(shard);
     if (!history->is_active) /* the data that it follows is gone */
         replica_unapplied_clear(&replica->unapplied);
     role->has_own_id = !replica_unapplied_is_empty(&replica->unapplied);
     if (role->has_own_id) {
-        replica_link_apply_tail(shard);
+        replica_link_apply_unapplied(shard);
         return;
     }
     begin_change(shard);
@@ -257,7 +257,8 @@ static void promote(struct shard *shard) {
     history->first_round = history->started_round;
 }
 
-/* The tail must see keys as a replica does, whatever their TTL. No primary is wanted, so the promotion follows. */
+/* The unapplied writes must see keys as a replica does, whatever their TTL. No primary is wanted, so the promotion
+ * follows. */
 void repl_role__promote_restored(struct shard *shard) {
     hold_writes(shard);
     if (shard->server->repl.role->state == REPL_ROLE_PENDING) /* or the cluster has begun a demotion */
@@ -398,8 +399,8 @@ const struct replica_events *repl_role__link_events(void) {
         .on_psync_accepted = on_psync_accepted,
         .on_history_changed = repl_primary_drop_all,
         .on_history_lost = repl_primary_deactivate,
-        .on_records = repl_feed_put,
-        .on_round = repl_feed_refer,
+        .on_records = repl_sender_put,
+        .on_round = repl_sender_describe,
     };
     return &events;
 }

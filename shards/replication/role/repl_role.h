@@ -62,7 +62,8 @@ bool repl_role__is_stale(const struct server *server);
 /* Continues the history under a new replication ID, and disconnects the replicas so that they learn it. */
 void repl_role__renew_id(struct shard *shard);
 
-/* For a former replica that starts as a primary, with a tail. Runs the event loop until the promotion is complete. */
+/* For a former replica that starts as a primary, with unapplied writes. Runs the event loop until the promotion is
+ * complete. */
 void repl_role__promote_restored(struct shard *shard);
 
 /* Drives the link to the primary, and takes the next step towards the wanted role. */

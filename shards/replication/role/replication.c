@@ -12,11 +12,11 @@
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
-#include "shards/replication/primary/repl_feed.h"
 #include "shards/replication/primary/repl_link.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
+#include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_sync.h"
 #include "shards/replication/primary/repl_wait.h"
 #include "shards/replication/replica/replica_apply.h"
@@ -30,7 +30,7 @@
 
 #include <inttypes.h>
 
-/* Nothing announces that a feed's socket has room, or that a stream has fallen silent. */
+/* Nothing announces that a sender's socket has room, or that a stream has fallen silent. */
 enum { POLL_NS = NS_PER_MS };
 
 static void report_health(struct server *server) {
@@ -146,14 +146,14 @@ static void serve_replicas(struct shard *shard) {
         };
         repl_primary_run(shard, &facts);
     }
-    repl_feed_pace(shard);
+    repl_sender_pace(shard);
 }
 
 void replication_run(struct shard *shard) {
     replica_rounds_run(shard, false);
     replica_streams_run(shard); /* for the records that those wait for */
     replication_report_log(shard);
-    repl_feed_run(shard);
+    repl_sender_run(shard);
     repl_link_run(shard);
     repl_wait_run(shard);
     if (UNLIKELY(shard->as_replica->load_part != NULL) && atomic_load(&shard->server->is_stopping))
@@ -197,8 +197,8 @@ void replication_stop(struct shard *shard) {
     SHARD_WAIT_UNTIL(shard, replica->state == REPLICA_LINK_DOWN && role->state == REPL_ROLE_STEADY &&
                                 replica->resolver.pending == 0 && link_is_empty(&replica->sockets.all));
     repl_primary_drop_all(shard, NULL);
-    SHARD_WAIT_UNTIL(shard,
-                     link_is_empty(&primary->rounds) && primary->sync_count == 0 && primary->feed_count == 0);
+    SHARD_WAIT_UNTIL(shard, link_is_empty(&primary->rounds) && primary->sync_count == 0 &&
+                                primary->sender_count == 0);
     repl_witness__stop(shard);
     primary->may_save_state = history->is_active && aof_rewrite_is_aof_loadable(shard->server);
     history->is_active = false; /* no more rounds; the logs stay on for replication_save_state */
@@ -246,7 +246,7 @@ struct replication_info replication_info(const struct server *server) {
             info.backlog_bytes - (int64_t)config_replication(server->config)->repl_backlog_size;
     REPL_EACH_SESSION(session, primary) {
         info.replica_count++;
-        info.unsent_bytes += (int64_t)repl_feed_unsent_bytes(session);
+        info.unsent_bytes += (int64_t)repl_sender_unsent_bytes(session);
     }
     return info;
 }
@@ -265,9 +265,9 @@ static void describe_links(const struct server *server, struct buf *text) {
         int64_t held = r->ack.applied >= 0 ? r->ack.applied : r->offset;
         buf_printf(text,
                    "repl_link%u:ip=%s,port=%d,streams=%u,lag_bytes=%" PRId64 ",unsent_bytes=%" PRId64 "\r\n",
-                   index++, r->peer.host, r->peer.port, session->feeds != NULL ? server->shard_count : 0,
+                   index++, r->peer.host, r->peer.port, session->senders != NULL ? server->shard_count : 0,
                    has_offset && held < end ? end - held : 0,
-                   (has_offset ? end - r->offset : 0) + (int64_t)repl_feed_unsent_bytes(session));
+                   (has_offset ? end - r->offset : 0) + (int64_t)repl_sender_unsent_bytes(session));
     }
 }
 
@@ -337,7 +337,7 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     buf_printf(text, "master_streams:%u\r\nmaster_streams_buffered_bytes:%zu\r\n",
                is_connected && replica->streams ? replica_streams_count(replica->streams) : 0,
                replica->streams ? replica_streams_buffered_bytes(replica->streams) : 0);
-    buf_printf(text, "repl_tail_bytes:%zu\r\n", replica_unapplied_view(&replica->unapplied).len);
+    buf_printf(text, "repl_unapplied_bytes:%zu\r\n", replica_unapplied_view(&replica->unapplied).len);
     buf_printf(text, "replica_full_sync_buffer_size:%zu\r\nreplica_full_sync_buffer_peak:%zu\r\n",
                replica_link_buffered_bytes(replica), replica->buffered_peak_bytes);
     if (replica->state == REPLICA_LINK_SYNC)

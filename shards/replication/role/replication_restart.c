@@ -1,7 +1,7 @@
 /* replication_restart.c: carries the position in the stream across a clean restart.
  *
  * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
- * A replica's tail goes with it.
+ * A replica's unapplied writes go with it.
  *
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
@@ -26,13 +26,13 @@
 
 #include <inttypes.h>
 
-/* Saved with the AOF, and followed by the bytes of the tail and of the backlog. */
+/* Saved with the AOF, and followed by the bytes of the unapplied writes and of the backlog. */
 struct saved_state {
     int64_t format; /* sizeof(struct saved_state) */
     char id[RUN_ID_CHARS];
     int64_t start;
     int64_t db;
-    uint64_t tail_bytes;
+    uint64_t unapplied_bytes;
     int64_t level_end[REPL_LEVEL_COUNT], excluded_end[REPL_LEVEL_COUNT];
 };
 
@@ -49,7 +49,7 @@ static void put_number(struct snapshot_frame *frame, const char *name, int64_t v
     put_field(frame, name, bytes_of(text, num_from_int(text, value)));
 }
 
-static void put_tail(struct shard *shard, struct snapshot *snapshot) {
+static void put_unapplied(struct shard *shard, struct snapshot *snapshot) {
     if (shard->index == 0 && !replica_unapplied_is_empty(&shard->server->repl.replica->unapplied))
         put_field(&snapshot->frame, "basalt-repl-tail",
                   replica_unapplied_view(&shard->server->repl.replica->unapplied));
@@ -59,7 +59,7 @@ static void on_final_marker(struct shard *shard, struct snapshot *snapshot) {
     repl_round_seal(shard, snapshot->server->repl.primary->final_round);
 }
 
-/* Every shard returns its segment before it starts to save, so the save is still running. */
+/* Every shard returns its log batch before it starts to save, so the save is still running. */
 static void on_final_round_merged(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
@@ -83,7 +83,7 @@ void replication_put_position(struct shard *shard, struct snapshot *snapshot, st
     info->repl_id = history->id;
     info->stream_db = history->backlog.db;
     info->repl_offset = history->is_following ? history->backlog.end : -1; /* -1: the trailer has it */
-    snapshot->on_snapshot_point = history->is_following ? put_tail : on_final_marker;
+    snapshot->on_snapshot_point = history->is_following ? put_unapplied : on_final_marker;
     if (!history->is_following)
         primary->final_round = repl_round_new(shard, on_final_round_merged);
 }
@@ -99,15 +99,15 @@ void replication_save_state(struct server *server) {
         atomic_load(&server->unpropagated.has_writes) || !repl_round_merge_rest(server)) /* I1 */
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config_replication(config)->repl_backlog_size);
-    struct bytes tail = replica_unapplied_view(&server->repl.replica->unapplied);
+    struct bytes unapplied = replica_unapplied_view(&server->repl.replica->unapplied);
     struct saved_state state = {
-        .format = sizeof state, .start = backlog->start, .db = backlog->db, .tail_bytes = tail.len};
+        .format = sizeof state, .start = backlog->start, .db = backlog->db, .unapplied_bytes = unapplied.len};
     memcpy(state.id, history->id, sizeof state.id);
     memcpy(state.level_end, backlog->level_end, sizeof state.level_end);
     memcpy(state.excluded_end, backlog->excluded_end, sizeof state.excluded_end);
     struct buf data = {0};
     buf_put(&data, &state, sizeof state);
-    buf_put_bytes(&data, tail);
+    buf_put_bytes(&data, unapplied);
     (void)repl_backlog_read(backlog, backlog->start, SIZE_MAX, &data);
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};
@@ -115,7 +115,7 @@ void replication_save_state(struct server *server) {
     if (e != ERR_OK)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot save the replication offset (%s): a full sync will follow the restart%s",
-                   err_explain(e), tail.len != 0 ? ", and a promotion would lack the last writes" : "");
+                   err_explain(e), unapplied.len != 0 ? ", and a promotion would lack the last writes" : "");
     buf_deinit(&data);
 }
 
@@ -142,11 +142,12 @@ static bool adopt_state(struct server *server, struct bytes data) {
         return false;
     memcpy(&state, data.ptr, sizeof state);
     data = bytes_of(data.ptr + sizeof state, data.len - sizeof state);
-    if (state.format != sizeof state || state.tail_bytes > data.len ||
+    if (state.format != sizeof state || state.unapplied_bytes > data.len ||
         !adopt(server, state.id, state.start, state.db))
         return false;
-    repl_backlog_append(backlog, bytes_of(data.ptr + state.tail_bytes, data.len - state.tail_bytes));
-    adopt_unapplied(server, bytes_of(data.ptr, state.tail_bytes));
+    repl_backlog_append(backlog,
+                        bytes_of(data.ptr + state.unapplied_bytes, data.len - state.unapplied_bytes));
+    adopt_unapplied(server, bytes_of(data.ptr, state.unapplied_bytes));
     backlog->write_end = backlog->end;
     memcpy(backlog->level_end, state.level_end, sizeof state.level_end);
     memcpy(backlog->excluded_end, state.excluded_end, sizeof state.excluded_end);
@@ -156,7 +157,7 @@ static bool adopt_state(struct server *server, struct bytes data) {
 static bool adopt_fields(struct server *server, const struct loading *saved) {
     if (!saved->has_repl_offset || !adopt(server, saved->repl_id, saved->repl_offset, saved->repl_db))
         return false;
-    adopt_unapplied(server, buf_bytes(&saved->repl_tail));
+    adopt_unapplied(server, buf_bytes(&saved->repl_unapplied));
     return true;
 }
 

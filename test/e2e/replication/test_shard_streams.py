@@ -18,7 +18,7 @@ from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, WRITES, Ra
 from support.resp import Error, encode
 from support.sentinel import Deployment
 from support.server import program_under_test
-from support.stream_proxy import LINK, StreamProxy, edit_reference
+from support.stream_proxy import LINK, StreamProxy, edit_descriptor
 from support.wait import let_time_pass, suspend, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb", "hz": 100}
@@ -265,25 +265,25 @@ def test_a_giant_value(node, long):
     assert replica("GETRANGE", "giant", -2, -1) == b"v!" and syncs(primary) == (1, 0)
 
 
-# ---- the tail ----
+# ---- unapplied writes ----
 
-def leave_tail(primary, proxy, replica):
-    """Each key of KEYS is 1 on the replica, and 2 in its tail."""
+def leave_unapplied(primary, proxy, replica):
+    """Each key of KEYS is 1 on the replica, and 2 in its unapplied writes."""
     assert [primary("INCR", key) for key in KEYS] == [1] * 4
     wait_for_replicas(primary)
     proxy.edits[LINK] = lambda data: b""
     assert [primary("INCR", key) for key in KEYS] == [2] * 4
     primary.server.kill()
-    wait_until(lambda: int(info(replica, "repl_tail_bytes")) > 0)
+    wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
     proxy.edits.clear()
 
 
 @pytest.mark.parametrize("commands, count", [([], 2), (["DEBUG RELOAD"], 2), (["REPLICAOF 127.0.0.1 1"], 2), (["FLUSHALL"], 0),
                                              (["FLUSHDB ASYNC"], 0), (["SELECT 1", "FLUSHDB", "SELECT 0"], 2),
                                              (["MULTI", "FLUSHALL", "EXEC"], 0), (["SWAPDB 0 1", "SWAPDB 0 1"], 2)])
-def test_a_promotion_applies_the_tail_unless_it_was_flushed(proxied, commands, count):
+def test_a_promotion_applies_the_unapplied_writes_unless_they_were_flushed(proxied, commands, count):
     primary, proxy, replica = proxied
-    leave_tail(primary, proxy, follow(replica, primary, proxy.port))
+    leave_unapplied(primary, proxy, follow(replica, primary, proxy.port))
     assert counts_of(replica, KEYS) == [1] * 4 and replica("CONFIG", "SET", "replica-read-only", "no") == "OK"
     assert not any(isinstance(reply, Error) for reply in replica.pipeline(*commands))
     promote(replica)
@@ -291,7 +291,7 @@ def test_a_promotion_applies_the_tail_unless_it_was_flushed(proxied, commands, c
 
 
 @pytest.mark.parametrize("read", [[("MGET", *KEYS)], ["MULTI", ("MGET", *KEYS), "EXEC"]], ids=["plain", "transaction"])
-def test_a_server_that_reports_its_promotion_shows_the_tail(proxied, read):
+def test_a_server_that_reports_its_promotion_shows_the_unapplied_writes(proxied, read):
     """Sentinels send REPLICAOF in a transaction, which replies at once. The silent streams delay the promotion."""
     primary, proxy, replica = proxied
     follow(replica, primary, proxy.port)
@@ -303,9 +303,9 @@ def test_a_server_that_reports_its_promotion_shows_the_tail(proxied, read):
 
 
 @pytest.mark.parametrize("is_complete", [False, True])
-def test_the_tail_lasts_as_long_as_the_old_data(proxied, node, is_complete):
+def test_the_unapplied_writes_last_as_long_as_the_old_data(proxied, node, is_complete):
     primary, proxy, replica = proxied
-    leave_tail(primary, proxy, follow(replica, primary, proxy.port))
+    leave_unapplied(primary, proxy, follow(replica, primary, proxy.port))
     other = node(rdb_key_save_delay=0 if is_complete else 100000000)
     other("SET", "other", 1)
     assert replica("REPLICAOF", "127.0.0.1", other.server.port) == "OK"
@@ -318,10 +318,10 @@ def test_the_tail_lasts_as_long_as_the_old_data(proxied, node, is_complete):
 @pytest.mark.parametrize("gap, counts", [
     (["ping", "SELECT 0", "MULTI", f"INCR {KEYS[0]}"], [2, 2, 2, 2]), ([f"INCR {key}" for key in KEYS], [2, 2, 2, 2]),
     ([f"INCR {KEYS[0]}", f"INCR {KEYS[0]}", "SET other 1", f"INCR {KEYS[1]}"], [3, 2, 2, 2])], ids=["no write", "all writes", "some writes"])
-def test_a_partial_resync_takes_from_the_tail_only_what_it_brings(proxied, gap, counts):
+def test_a_partial_resync_takes_from_the_unapplied_writes_only_what_it_brings(proxied, gap, counts):
     """The primary dies after +CONTINUE and `gap`. Redis 8.8 would have applied the writes before the first link ended."""
     primary, proxy, replica = proxied
-    leave_tail(primary, proxy, follow(replica, primary, proxy.port))
+    leave_unapplied(primary, proxy, follow(replica, primary, proxy.port))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         assert replica("REPLICAOF", *listener.getsockname()) == "OK"
         listener.settimeout(60)
@@ -337,8 +337,8 @@ def test_a_partial_resync_takes_from_the_tail_only_what_it_brings(proxied, gap, 
 @pytest.mark.parametrize("persistence", [{"appendonly": "yes"}, {"save": "900 1"}], ids=["aof", "rdb"])
 @pytest.mark.parametrize("role", ["primary", "replica"])
 @pytest.mark.parametrize("is_link_up", [False, True])
-def test_the_tail_survives_a_clean_restart(proxied, node, persistence, role, is_link_up):
-    """As the last writes do on a Redis 8.8 replica. A key in the tail that has expired meanwhile stays expired."""
+def test_the_unapplied_writes_survive_a_clean_restart(proxied, node, persistence, role, is_link_up):
+    """As the last writes do on a Redis 8.8 replica. A key in them that has expired meanwhile stays expired."""
     primary, proxy, _ = proxied
     replica = follow(node(3, **persistence), primary, proxy.port)
     wait_for_info(replica, "persistence", "aof_rewrite_in_progress", 0)
@@ -349,7 +349,7 @@ def test_the_tail_survives_a_clean_restart(proxied, node, persistence, role, is_
     wait_until(lambda: int(info(replica, "master_streams_buffered_bytes")) >= 4 * 70 and primary("PTTL", "brief") < 0)
     if not is_link_up:
         primary.server.kill()
-        wait_until(lambda: int(info(replica, "repl_tail_bytes")) > 0)
+        wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
     assert replica.server.terminate() == 0
     if role == "replica":
         replica = connect(replica.server.start(shards=2, args={"replicaof": ["127.0.0.1", 1]}))
@@ -363,7 +363,7 @@ def test_the_tail_survives_a_clean_restart(proxied, node, persistence, role, is_
 
 
 @pytest.mark.parametrize("options, timeout", [(["NOW"], 10), ([], 0)], ids=["now", "no timeout"])
-def test_a_shutdown_that_waits_for_no_replica_saves_the_tail(proxied, node, options, timeout):
+def test_a_shutdown_that_waits_for_no_replica_saves_the_unapplied_writes(proxied, node, options, timeout):
     """A Redis 8.8 replica would have applied these writes when they arrived."""
     primary, proxy, _ = proxied
     replica = follow(node(3, save="900 1", shutdown_timeout=timeout), primary, proxy.port)
@@ -398,13 +398,13 @@ def test_a_promoted_replica_holds_no_torn_transaction(proxied):
     proxy.edits[2] = lambda frame: frame[:-1]
     assert primary.pipeline(*transaction)[-1] == [2] * 4 and primary("INCR", KEYS[0]) == 3
     primary.server.kill()
-    wait_until(lambda: int(info(replica, "repl_tail_bytes")) > 0)
+    wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
     promote(replica)
     assert counts_of(replica, KEYS) == [1] * 4
 
 
-def test_siblings_get_the_tail_once(proxied, node):
-    """One sibling has the same tail, and the chained replica has none."""
+def test_siblings_get_the_unapplied_writes_once(proxied, node):
+    """One sibling has the same unapplied writes, and the chained replica has none."""
     primary, proxy, replica = proxied
     sibling = follow(node(2), primary, proxy.port)
     chained = follow(node(1), follow(replica, primary, proxy.port))
@@ -412,7 +412,7 @@ def test_siblings_get_the_tail_once(proxied, node):
     proxy.edits[LINK] = lambda data: b""
     assert [primary("INCR", key) for key in KEYS] == [1] * 4
     primary.server.kill()
-    wait_until(lambda: all(int(info(side, "repl_tail_bytes")) > 0 for side in (replica, sibling)))
+    wait_until(lambda: all(int(info(side, "repl_unapplied_bytes")) > 0 for side in (replica, sibling)))
     promote(replica)
     follow(sibling, replica)
     assert_same(replica, sibling, chained)
@@ -421,7 +421,7 @@ def test_siblings_get_the_tail_once(proxied, node):
 
 
 @pytest.mark.parametrize("command, count", [("CLUSTER RESET", 0), ("CLUSTER FAILOVER TAKEOVER", 3)])
-def test_a_cluster_replica_with_a_tail(new_server, command, count):
+def test_a_cluster_replica_with_unapplied_writes(new_server, command, count):
     primary, replica = cluster.create_cluster(new_server, 1, 1, shards=4)
     assert primary("SET", KEYS[0], 1) == "OK" and primary("WAIT", 1, 0) == 1
     assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
@@ -432,7 +432,7 @@ def test_a_cluster_replica_with_a_tail(new_server, command, count):
     assert "bytes of writes that the last primary had sent" in replica.server.log()
 
 
-def test_an_elected_replica_applies_its_tail(node):
+def test_an_elected_replica_applies_its_unapplied_writes(node):
     """It has received more than it has acknowledged when the fence ends its link."""
     primary = node(min_replicas_to_ack=1, min_replicas_ack_timeout=100)
     replica = node(2, min_replicas_to_ack=1)
@@ -446,7 +446,7 @@ def test_an_elected_replica_applies_its_tail(node):
         assert primary("INCR", KEYS[1]).code == "UNCONFIRMED"
         wait_until(lambda: info(replica, "master_streams_buffered_bytes") != "0")
         assert replica("REPLCONF", "fence", 7 << 32) == "OK"
-        wait_until(lambda: int(info(replica, "repl_tail_bytes")) > 0)
+        wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
         primary.server.kill()
         wait_until(lambda: replica("REPLCONF", "lead", 7 << 32) == "OK")
     wait_for_info(replica, "replication", "role", "master")
@@ -580,13 +580,13 @@ def test_a_broken_connection_leads_to_a_partial_resync(proxied, name, seed):
 
 
 def leave_gap(primary, proxy, replica, seed):
-    """Cuts the link for about 8 MB of writes, of which the first are in the tail. With a seed, some are random."""
+    """Cuts the link for about 8 MB of writes, of which the first are unapplied writes. With a seed, some are random."""
     proxy.edits[LINK] = lambda data: b"" if b"ROUND" in data else data
     assert [primary("INCR", key) for key in KEYS] == [1] * 4
     wait_until(lambda: int(info(replica, "master_streams_buffered_bytes")) >= 4 * 70)
     assert primary("ACL", "SETUSER", "default", "-psync") == "OK"
     proxy.cut(LINK)
-    wait_until(lambda: int(info(replica, "repl_tail_bytes")) > 0)
+    wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
     for turn in range(8):
         primary.pipeline(*(("SET", f"large{turn}:{i}", b"v" * 10000) for i in range(100)))
         if seed is not None:
@@ -604,11 +604,11 @@ def test_the_streams_share_the_gap_of_a_partial_resync(proxied, node, is_chained
         proxy.edits[name] = lambda data, name=name: sizes.update({name: sizes[name] + len(data)}) or data
     assert primary("ACL", "SETUSER", "default", "+psync") == "OK"
     assert_same(primary, replica, last)
-    assert syncs(primary) == (1, 1) and info(replica, "repl_tail_bytes") == "0"
+    assert syncs(primary) == (1, 1) and info(replica, "repl_unapplied_bytes") == "0"
     assert sizes.pop(LINK) < 1_000_000 < min(sizes.values())
 
 
-def test_a_primary_that_dies_in_the_middle_of_the_gap_loses_no_write_of_the_tail(proxied, seed):
+def test_a_primary_that_dies_in_the_middle_of_the_gap_loses_no_unapplied_write(proxied, seed):
     primary, proxy, replica = proxied
     leave_gap(primary, proxy, follow(replica, primary, proxy.port), None)
     offset, limit, frames = info(replica, "master_repl_offset"), seed % 3 + 1, itertools.count()
@@ -637,11 +637,11 @@ def test_a_broken_stream_ends_the_link_while_a_round_waits_for_another(proxied):
     (1, lambda frame: frame[:-3] + b"?\r\n", "a frame is damaged"),
     (1, lambda frame: frame * 2, "a frame is repeated"),
     (1, lambda frame: b"", "a frame is missing"),
-    (LINK, edit_reference(2, b"9999"), "a round does not match"),
-    (LINK, edit_reference(2, b"-1"), "protocol error"),
-    (LINK, edit_reference(4, b"16"), "a round does not match"),
-    (LINK, edit_reference(5, b"4"), "protocol error"),
-    (LINK, edit_reference(6, b"20"), "a record is malformed"),
+    (LINK, edit_descriptor(2, b"9999"), "a round does not match"),
+    (LINK, edit_descriptor(2, b"-1"), "protocol error"),
+    (LINK, edit_descriptor(4, b"16"), "a round does not match"),
+    (LINK, edit_descriptor(5, b"4"), "protocol error"),
+    (LINK, edit_descriptor(6, b"20"), "a record is malformed"),
 ], ids="garbage damaged repeated missing size negative database stream length".split())
 def test_bad_input_closes_the_link_and_is_repaired(proxied, name, edit, reason):
     primary, proxy, replica = proxied
@@ -657,7 +657,7 @@ def test_a_round_that_claims_to_begin_in_a_missing_database_is_refused(proxied, 
     primary, proxy, _ = proxied
     replica = follow(node(databases=2, propagation_error_behavior="stop"), primary, proxy.port)
     size = b"%d" % len(encode("INCR", KEYS[1]))
-    proxy.edit_once(LINK, lambda data: edit_reference(2, size)(edit_reference(3, b"2")(data)))
+    proxy.edit_once(LINK, lambda data: edit_descriptor(2, size)(edit_descriptor(3, b"2")(data)))
     assert primary.pipeline("SELECT 2", ("INCR", KEYS[1])) == ["OK", 1]
     wait_until(lambda: "a round does not match" in replica.server.log() or replica("DBSIZE") != 0)
     assert replica("DBSIZE") == 0

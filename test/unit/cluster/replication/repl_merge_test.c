@@ -87,7 +87,7 @@ static struct repl_summary take_round(struct model *m, struct buf *parts) {
     while (m->delayed_count != 0) {
         const struct delayed *d = &m->delayed[--m->delayed_count];
         (void)repl_log_take_records(d->log, false);
-        cr_assert_null(repl_log_take_segment(d->log));
+        cr_assert_null(repl_log_take_batch(d->log));
         struct repl_target outer = repl_log_enter(&m->logs[0], d->reservation, d->phase);
         put(&m->logs[0], d->number);
         repl_log_leave(&m->logs[0], outer);
@@ -95,11 +95,11 @@ static struct repl_summary take_round(struct model *m, struct buf *parts) {
     }
     for (unsigned i = 0; i < m->shard_count; i++) {
         (void)repl_log_take_records(&m->logs[i], false);
-        struct repl_segment *segment = repl_log_take_segment(&m->logs[i]);
-        repl_summary_add(&sum, &segment->summary);
-        parts[i] = segment->head.records;
-        buf_init(&segment->head.records);
-        repl_log_free_segment(segment);
+        struct repl_log_batch *batch = repl_log_take_batch(&m->logs[i]);
+        repl_summary_add(&sum, &batch->summary);
+        parts[i] = batch->head.records;
+        buf_init(&batch->head.records);
+        repl_log_free_batch(batch);
     }
     return sum;
 }
@@ -120,7 +120,7 @@ static size_t check_round(unsigned seed, bool is_held) {
     struct repl_round_records round = {parts, m.shard_count, sum.levels};
     struct repl_extent estimate = repl_merge_estimate(&sum, 0);
     if (is_held)
-        repl_backlog_hold(&backlog, round, &(struct repl_reference){.extent = estimate});
+        repl_backlog_hold(&backlog, round, &(struct repl_descriptor){.extent = estimate});
     else
         cr_assert_leq(repl_backlog_merge(&backlog, round).bytes, estimate.bytes);
     while (backlog.start < backlog.end) {

@@ -108,23 +108,23 @@ Test(repl_replica, writes_wait_for_shard_streams_only_while_they_keep_up) {
     int64_t now_ms = 5000;
     uint64_t drained = 0;
     for (int i = 0; i < 10; i++)
-        cr_assert(repl_replica_note_feeds(&r, BEHIND, drained += STEP_BYTES, now_ms += STEP_MS));
+        cr_assert(repl_replica_note_senders(&r, BEHIND, drained += STEP_BYTES, now_ms += STEP_MS));
     for (int i = 1; i < 100; i++) {
-        bool must_wait = repl_replica_note_feeds(&r, BEHIND, drained += STEP_BYTES / 2, now_ms += STEP_MS);
+        bool must_wait = repl_replica_note_senders(&r, BEHIND, drained += STEP_BYTES / 2, now_ms += STEP_MS);
         cr_assert_eq(must_wait, i * STEP_MS / 2 < REPL_CREDIT_MS);
     }
-    cr_assert(repl_replica_note_feeds(&r, BEHIND, drained += REPL_OWED_BYTES, now_ms));
-    cr_assert(!repl_replica_note_feeds(&r, REPL_OWED_BYTES, drained, now_ms));
+    cr_assert(repl_replica_note_senders(&r, BEHIND, drained += REPL_OWED_BYTES, now_ms));
+    cr_assert(!repl_replica_note_senders(&r, REPL_OWED_BYTES, drained, now_ms));
 }
 
 Test(repl_replica, writes_go_at_half_the_rate_of_shard_streams_that_make_up_a_lag) {
     enum { STEP_BYTES = 1 << 20 };
     struct repl_replica r = {.state = REPL_STATE_SENDING};
     uint64_t unsent = 4 * REPL_OWED_BYTES, drained = 0, written = 0;
-    cr_assert(!repl_replica_note_feeds(&r, unsent, drained, 5000));
+    cr_assert(!repl_replica_note_senders(&r, unsent, drained, 5000));
     r.state = REPL_STATE_ONLINE;
     for (int64_t now_ms = 5001; drained < 4 * REPL_OWED_BYTES; now_ms++) {
-        bool must_wait = repl_replica_note_feeds(&r, unsent, drained += STEP_BYTES, now_ms);
+        bool must_wait = repl_replica_note_senders(&r, unsent, drained += STEP_BYTES, now_ms);
         written += must_wait ? 0 : STEP_BYTES;
         unsent = 4 * REPL_OWED_BYTES + written - drained;
     }

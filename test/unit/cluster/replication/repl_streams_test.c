@@ -1,9 +1,9 @@
-/* repl_streams_test.c: the log, the frames, the cut and the references of shard streams, and held rounds. */
+/* repl_streams_test.c: the log, the frames, the cut and the descriptors of shard streams, and held rounds. */
 #include "cluster/replication/repl_backlog.h"
 #include "cluster/replication/repl_cut.h"
+#include "cluster/replication/repl_descriptor.h"
 #include "cluster/replication/repl_frames.h"
 #include "cluster/replication/repl_log.h"
-#include "cluster/replication/repl_reference.h"
 
 #include <criterion/criterion.h>
 
@@ -200,23 +200,23 @@ Test(repl_frames, repeated_missing_foreign_and_damaged_frames_are_refused) {
     buf_deinit(&wire);
 }
 
-/* ---- references ---- */
+/* ---- descriptors ---- */
 
-static bool parse(const char *text, struct repl_reference *reference_out) {
+static bool parse(const char *text, struct repl_descriptor *descriptor_out) {
     struct bytes argv[16] = {BYTES_LIT("REPLCONF"), BYTES_LIT("ROUND")};
     int argc = 2;
     for (size_t length; *text != '\0'; text += length + (text[length] == ' ')) {
         length = strcspn(text, " ");
         argv[argc++] = bytes_of(text, length);
     }
-    return repl_reference_matches(argc, argv) && repl_reference_parse(argc, argv, 4, reference_out);
+    return repl_descriptor_matches(argc, argv) && repl_descriptor_parse(argc, argv, 4, descriptor_out);
 }
 
-Test(repl_reference, every_value_is_checked) {
+Test(repl_descriptor, every_value_is_checked) {
     static const char *const malformed[] = {
         "1 0",       "-1 0 0",     "1 -2 0",    "1 0 2147483648", "1 0 0 1",
         "1 0 0 4 1", "1 0 0 -1 1", "1 0 0 1 0", "x 0 0",          "1 0 0 1 1099511627776"};
-    struct repl_reference r;
+    struct repl_descriptor r;
     for (size_t i = 0; i < COUNT_OF(malformed); i++)
         cr_assert_not(parse(malformed[i], &r), "%s", malformed[i]);
     cr_assert(parse("90 -1 15 3 70 0 1", &r));
@@ -236,7 +236,7 @@ static void hold(struct repl_backlog *backlog, int64_t bytes) {
         put_request(&log, "a");
     buf_put_bytes(&part, repl_log_take_records(&log, false));
     repl_backlog_hold(backlog, (struct repl_round_records){&part, 1, 1},
-                      &(struct repl_reference){.extent = {bytes, 0, 0}});
+                      &(struct repl_descriptor){.extent = {bytes, 0, 0}});
     repl_log_deinit(&log);
 }
 
@@ -264,22 +264,22 @@ Test(repl_backlog, nobody_resumes_in_a_round_that_does_not_fit_its_extent) {
     repl_backlog_clear(&backlog);
 }
 
-Test(repl_backlog, lent_rounds_outlive_a_merge_and_the_backlog) {
+Test(repl_backlog, retained_rounds_outlive_a_merge_and_the_backlog) {
     struct repl_backlog backlog = {.has_db = true};
     struct buf out = {0};
     for (int i = 0; i < 4; i++)
         hold(&backlog, HELD_COMMANDS * COMMAND_BYTES);
     (void)repl_backlog_read(&backlog, backlog.end - 1, 1, &out);
-    struct repl_loan loan = repl_backlog_lend(&backlog, 1);
+    struct repl_round_refs refs = repl_backlog_retain(&backlog, 1);
     (void)repl_backlog_read(&backlog, 0, 2 * HELD_COMMANDS * COMMAND_BYTES, &out);
     repl_backlog_clear(&backlog);
-    cr_assert(loan.count == 2 && loan.rounds[0]->start == HELD_COMMANDS * COMMAND_BYTES);
-    for (size_t i = 0; i < loan.count; i++) {
+    cr_assert(refs.count == 2 && refs.rounds[0]->start == HELD_COMMANDS * COMMAND_BYTES);
+    for (size_t i = 0; i < refs.count; i++) {
         struct repl_summary summary = {0};
-        cr_assert(repl_summary_add_records(&summary, buf_bytes(&loan.rounds[i]->parts[0].records)));
+        cr_assert(repl_summary_add_records(&summary, buf_bytes(&refs.rounds[i]->parts[0].records)));
         cr_assert_eq(summary.commands, HELD_COMMANDS);
     }
-    repl_backlog_return(&loan);
+    repl_backlog_release(&refs);
     buf_deinit(&out);
 }
 
@@ -289,11 +289,11 @@ Test(repl_backlog, trimming_one_round_does_not_move_the_others, .timeout = 60) {
     struct repl_backlog backlog = {0};
     for (int64_t i = 1; i <= 3 * ROUNDS; i++) {
         repl_backlog_hold(&backlog, (struct repl_round_records){&(struct buf){0}, 1, 1},
-                          &(struct repl_reference){.extent = {BYTES, 0, 0}});
+                          &(struct repl_descriptor){.extent = {BYTES, 0, 0}});
         repl_backlog_trim(&backlog, (i - ROUNDS) * BYTES);
     }
-    struct repl_loan loan = repl_backlog_lend(&backlog, backlog.start);
-    cr_assert(loan.count == ROUNDS && loan.rounds[0]->start == backlog.start);
-    repl_backlog_return(&loan);
+    struct repl_round_refs refs = repl_backlog_retain(&backlog, backlog.start);
+    cr_assert(refs.count == ROUNDS && refs.rounds[0]->start == backlog.start);
+    repl_backlog_release(&refs);
     repl_backlog_clear(&backlog);
 }

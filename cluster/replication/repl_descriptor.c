@@ -1,5 +1,5 @@
-/* repl_reference.c: writes and validates REPLCONF ROUND. */
-#include "cluster/replication/repl_reference.h"
+/* repl_descriptor.c: writes and validates REPLCONF ROUND. */
+#include "cluster/replication/repl_descriptor.h"
 
 #include "core/base/num.h"
 #include "core/resp/resp_write.h"
@@ -9,22 +9,22 @@ enum { FIXED_ARGS = 5 };
 /* Far more than a round can hold, and small enough for any sum. */
 static const int64_t BYTES_MAX = (int64_t)1 << 40;
 
-void repl_reference_put(struct buf *to, const struct repl_reference *reference) {
+void repl_descriptor_put(struct buf *to, const struct repl_descriptor *descriptor) {
     struct resp_out out;
     resp_out_init(&out, to, 2);
-    resp_array(&out, FIXED_ARGS + 2 * (size_t)reference->count);
+    resp_array(&out, FIXED_ARGS + 2 * (size_t)descriptor->count);
     resp_bulk_cstr(&out, "REPLCONF");
     resp_bulk_cstr(&out, "ROUND");
-    resp_bulk_int(&out, reference->extent.bytes);
-    resp_bulk_int(&out, reference->extent.db_before);
-    resp_bulk_int(&out, reference->extent.db_after);
-    for (unsigned i = 0; i < reference->count; i++) {
-        resp_bulk_int(&out, reference->parts[i].stream);
-        resp_bulk_int(&out, (int64_t)reference->parts[i].bytes);
+    resp_bulk_int(&out, descriptor->extent.bytes);
+    resp_bulk_int(&out, descriptor->extent.db_before);
+    resp_bulk_int(&out, descriptor->extent.db_after);
+    for (unsigned i = 0; i < descriptor->count; i++) {
+        resp_bulk_int(&out, descriptor->parts[i].stream);
+        resp_bulk_int(&out, (int64_t)descriptor->parts[i].bytes);
     }
 }
 
-bool repl_reference_matches(int argc, const struct bytes *argv) {
+bool repl_descriptor_matches(int argc, const struct bytes *argv) {
     return argc > 1 && bytes_is_word(argv[0], "replconf") && bytes_is_word(argv[1], "round");
 }
 
@@ -32,20 +32,20 @@ static bool parse_in(struct bytes text, int64_t min, int64_t end, int64_t *value
     return num_parse_int(text, value_out) && *value_out >= min && *value_out < end;
 }
 
-bool repl_reference_parse(int argc, const struct bytes *argv, unsigned stream_count,
-                          struct repl_reference *reference_out) {
+bool repl_descriptor_parse(int argc, const struct bytes *argv, unsigned stream_count,
+                           struct repl_descriptor *descriptor_out) {
     int64_t bytes, before, after, stream;
     if (argc < FIXED_ARGS || (argc - FIXED_ARGS) % 2 != 0 || (argc - FIXED_ARGS) / 2 > SHARDS_MAX ||
         !parse_in(argv[2], 0, BYTES_MAX, &bytes) || !parse_in(argv[3], REPL_DB_UNKNOWN, INT32_MAX, &before) ||
         !parse_in(argv[4], REPL_DB_UNKNOWN, INT32_MAX, &after))
         return false;
-    reference_out->extent = (struct repl_extent){bytes, (int)before, (int)after};
-    reference_out->count = 0;
+    descriptor_out->extent = (struct repl_extent){bytes, (int)before, (int)after};
+    descriptor_out->count = 0;
     for (int i = FIXED_ARGS; i < argc; i += 2) {
         if (!parse_in(argv[i], 0, stream_count, &stream) || !parse_in(argv[i + 1], 1, BYTES_MAX, &bytes))
             return false;
-        reference_out->parts[reference_out->count++] =
-            (struct repl_reference_part){(unsigned)stream, (size_t)bytes};
+        descriptor_out->parts[descriptor_out->count++] =
+            (struct repl_descriptor_part){(unsigned)stream, (size_t)bytes};
     }
     return true;
 }

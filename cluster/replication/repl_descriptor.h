@@ -1,4 +1,4 @@
-/* repl_reference.h: the command that stands for a round on the link to a replica with shard streams (ADR 149).
+/* repl_descriptor.h: the command that stands for a round on the link to a replica with shard streams (ADR 149).
  *
  *   REPLCONF ROUND bytes db-before db-after [stream record-bytes ...]
  *
@@ -9,24 +9,24 @@
 #include "cluster/replication/repl_merge.h"
 #include "core/base/shard_set.h"
 
-struct repl_reference_part {
+struct repl_descriptor_part {
     unsigned stream;
     size_t bytes; /* not 0 */
 };
 
-struct repl_reference {
+struct repl_descriptor {
     struct repl_extent extent;
     unsigned count;
-    struct repl_reference_part parts[SHARDS_MAX];
+    struct repl_descriptor_part parts[SHARDS_MAX];
 };
 
 /* Appends the command. */
-void repl_reference_put(struct buf *to, const struct repl_reference *reference);
+void repl_descriptor_put(struct buf *to, const struct repl_descriptor *descriptor);
 
-/* True if a command is a reference. */
-bool repl_reference_matches(int argc, const struct bytes *argv);
+/* True if a command is a descriptor. */
+bool repl_descriptor_matches(int argc, const struct bytes *argv);
 
 /* Parses such arguments. Returns false if they are malformed or name a stream beyond `stream_count`. The databases
  * are the primary's, and this server may lack them. */
-bool repl_reference_parse(int argc, const struct bytes *argv, unsigned stream_count,
-                          struct repl_reference *reference_out) ATTR_MUST_USE;
+bool repl_descriptor_parse(int argc, const struct bytes *argv, unsigned stream_count,
+                           struct repl_descriptor *descriptor_out) ATTR_MUST_USE;

@@ -1,0 +1,412 @@
+/* repl_sender.c: collects a replica's stream connections, and writes to them from whichever thread holds the baton.
+ *
+ * The problem. If all writes reached a replica through shard 0, that one thread would limit the whole server. And a
+ * reply would either wait for the next round, or leave before its write was on the way to the replica. So each shard
+ * sends its own log on a connection of its own, before it sends its replies.
+ *
+ * The replica opens these connections like any client, so they arrive on arbitrary shards. A token in their first
+ * command names the link that they belong to. Example, for a primary with two shards and a link on shard 1:
+ *
+ *   link        REPLCONF capa shard-streams      shard 1 creates the set of senders, and replies with the token
+ *   stream 0    REPLCONF STREAM token INDEX 0    the socket stops being a client's, and moves to shard 1
+ *   stream 1    REPLCONF STREAM token INDEX 1    so does this one
+ *   link        REPLCONF SHARD-STREAMS 2, PSYNC  the set moves to shard 0, with the session
+ *
+ *   the link's shard --PSYNC--> shard 0 --marker of round 7--> sender i on shard i --close--> shard 0 frees the set
+ *
+ * The senders now carry round 8 and all later ones. What the replica lacks before that comes first, either on the link
+ * or as the senders' initial transfer (repl_initial_transfer.h). A send never blocks. What a full socket does not take
+ * stays in the sender, and writes are paused for a short time if that grows large (repl_replica.h, "pacing").
+ *
+ *   I1  Until the senders are started, one shard owns all of them. From the marker until its close message returns,
+ *       each sender belongs to its shard, which may also read the constant fields of the set and use its atomics.
+ *   I2  Shard 0 sends both the marker and the close messages, so they arrive in that order.
+ *   I3  `unsent_bytes` is the sum of all `reported_bytes`. It changes only while a socket is full or records are held.
+ *   I4  A sender that has a socket counts towards maxclients. */
+#include "shards/replication/primary/repl_sender.h"
+
+#include "cluster/replication/repl_handshake.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/config/sections/replication.h"
+#include "core/handlers/cmd.h"
+#include "net/conn_user.h"
+#include "shards/gate/gate.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/primary/repl_sender_internal.h"
+#include "shards/runtime/delivery.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum { SENDER_KEEP_BYTES = 256 << 10, LARGE_BYTES = 128 << 10, ID_DIGITS = 16, SHARD_DIGITS = 4 };
+
+/* ---- connecting ---- */
+
+/* A stream's connection, on its way to the shard of its link. */
+struct arrival {
+    struct message message;
+    struct shard *shard;
+    struct io_sender *socket;
+    char token[REPL_TOKEN_SIZE];
+    unsigned home;
+    uint64_t conn_id;
+    uint32_t user_id;
+    int64_t index;
+};
+
+static void offer(struct exec *x, struct repl_link *link) {
+    const struct shard *shard = x->host;
+    unsigned count = shard->server->shard_count;
+    char secret[RUN_ID_CHARS + 1] = "";
+    repl_sender__free(link->senders);
+    link->senders = NULL;
+    if (!config_replication(x->engine->config)->repl_shard_streams || link_is_linked(&link->link)) {
+        resp_ok(x->out);
+        return;
+    }
+    struct repl_senders *set = link->senders =
+        mem_zalloc_aligned(sizeof *set + count * sizeof set->senders[0], CACHE_LINE_BYTES);
+    server_make_id(secret);
+    set->server = shard->server;
+    set->user_id = conn_user_get_id(link->conn);
+    set->count = count;
+    set->first_offset = -1;
+    snprintf(set->token, sizeof set->token, "%0*x%0*" PRIx64 "%s", SHARD_DIGITS, shard->index, ID_DIGITS,
+             link->conn->id, secret);
+    char text[2 * REPL_TOKEN_SIZE];
+    int length = snprintf(text, sizeof text, "OK shard-streams %u %s", count, set->token);
+    resp_simple(x->out, bytes_of(text, (size_t)length));
+}
+
+static void confirm(struct exec *x, struct repl_link *link) {
+    struct repl_senders *set = link->senders;
+    int64_t use = REPL_STREAMS_UNUSED;
+    if (!num_parse_int(x->argv[2], &use) || use < 0 || use > REPL_STREAMS_DECODE_BLOCKS)
+        use = REPL_STREAMS_UNUSED;
+    if (use != REPL_STREAMS_UNUSED && (set == NULL || set->open_count != set->count)) {
+        resp_errorf(x->out, "ERR not all shard streams are connected");
+        return;
+    }
+    if (set != NULL)
+        set->use = (enum repl_streams_use)use;
+    resp_ok(x->out);
+}
+
+static bool send_line(struct io_sender *socket, struct bytes line) {
+    size_t sent;
+    return io_sender_send(socket, line, &sent) == ERR_OK && sent == line.len && io_sender_is_flushed(socket);
+}
+
+static void on_arrival(struct shard *shard, struct message *message) {
+    struct arrival *arrival = CONTAINER_OF(message, struct arrival, message);
+    const struct conn *conn = shard_find_conn(shard, arrival->conn_id);
+    struct repl_senders *set = conn != NULL && shard_conn_of(conn)->repl_link != NULL
+                                   ? shard_conn_of(conn)->repl_link->senders
+                                   : NULL;
+    unsigned char difference = 0; /* the time must not depend on the secret */
+    for (size_t i = 0; set != NULL && i < sizeof set->token; i++)
+        difference |= (unsigned char)(set->token[i] ^ arrival->token[i]);
+    bool is_wanted = set != NULL && difference == 0 && arrival->user_id == set->user_id &&
+                     arrival->index >= 0 && arrival->index < set->count &&
+                     set->senders[arrival->index].socket == NULL;
+    struct bytes reply =
+        is_wanted ? BYTES_LIT("+OK\r\n") : BYTES_LIT("-ERR no link waits for this stream\r\n");
+    if (send_line(arrival->socket, reply) && is_wanted) {
+        set->senders[arrival->index] = (struct repl_sender){
+            .set = set,
+            .socket = arrival->socket,
+            .frames.id = repl_frames_id(bytes_cstr(set->token), (unsigned)arrival->index)};
+        set->open_count++;
+        atomic_fetch_add(&set->server->conn_count, 1); /* I4; it was admitted as a client */
+    } else {
+        io_sender_close(arrival->socket);
+    }
+    mem_free(arrival);
+}
+
+static void on_socket(void *ctx, struct io_sender *socket) {
+    struct arrival *arrival = ctx;
+    arrival->socket = socket;
+    if (socket != NULL && !atomic_load(&arrival->shard->server->is_stopping)) {
+        shard_send(arrival->shard, arrival->home, &arrival->message);
+        return;
+    }
+    if (socket != NULL)
+        io_sender_close(socket);
+    mem_free(arrival);
+}
+
+/* REPLCONF STREAM token INDEX index */
+static void join(struct exec *x, const struct repl_link *link) {
+    struct shard *shard = x->host;
+    struct arrival arrival = {.message = {.run = on_arrival, .run_while_busy = shard_run_while_busy},
+                              .shard = shard,
+                              .user_id = conn_user_get_id(x->conn)};
+    if (x->argv[2].len < sizeof arrival.token)
+        memcpy(arrival.token, x->argv[2].ptr, x->argv[2].len);
+    if (sscanf(arrival.token, "%4x%16" SCNx64, &arrival.home, &arrival.conn_id) != 2 ||
+        arrival.home >= shard->server->shard_count || !num_parse_int(x->argv[4], &arrival.index) ||
+        x->is_nested || link_is_linked(&link->link)) {
+        resp_errorf(x->out, "ERR no link waits for this stream");
+        return;
+    }
+    struct arrival *copy = mem_alloc(sizeof *copy);
+    *copy = arrival;
+    resp_ok(x->out); /* discarded */
+    conn_hand_over(x->conn, on_socket, copy);
+}
+
+bool repl_sender_command(struct exec *x, struct repl_link *link) {
+    if (x->argc == 3 && bytes_is_word(x->argv[1], "capa") && bytes_is_word(x->argv[2], "shard-streams"))
+        offer(x, link);
+    else if (x->argc == 3 && bytes_is_word(x->argv[1], "shard-streams"))
+        confirm(x, link);
+    else if (x->argc == 5 && bytes_is_word(x->argv[1], "stream") && bytes_is_word(x->argv[3], "index"))
+        join(x, link);
+    else
+        return false;
+    return true;
+}
+
+static void close_socket(struct repl_sender *sender) {
+    if (sender->socket != NULL) {
+        io_sender_close(sender->socket);
+        atomic_fetch_sub(&sender->set->server->conn_count, 1); /* I4 */
+    }
+    sender->socket = NULL;
+    buf_deinit(&sender->out);
+    buf_deinit(&sender->held);
+    sender->sent_bytes = 0;
+    sender->phase = SENDER_RECORDS;
+}
+
+void repl_sender__free(struct repl_senders *senders) {
+    for (unsigned i = 0; senders != NULL && i < senders->count; i++)
+        close_socket(&senders->senders[i]);
+    mem_free(senders);
+}
+
+struct repl_senders *repl_sender_take(struct repl_link *link) {
+    struct repl_senders *set = link->senders;
+    link->senders = NULL;
+    if (set != NULL && set->use != REPL_STREAMS_UNUSED && link->peer.level == REPL_LEVEL_BASALT &&
+        link->peer.has_psync2 && !link->peer.is_rdb_only && link->peer.filter == REPL_FILTER_NONE)
+        return set;
+    repl_sender__free(set);
+    return NULL;
+}
+
+/* ---- every shard ---- */
+
+void repl_sender__adopt(struct shard *shard, struct repl_senders *senders) {
+    struct repl_sender *sender = &senders->senders[shard->index];
+    repl_initial_transfer__begin(shard, sender);
+    link_push_back(&shard->as_primary->senders, &sender->link);
+}
+
+void repl_sender__fail(struct shard *shard, struct repl_sender *sender, const char *reason) {
+    close_socket(sender);
+    atomic_store(&sender->set->fault, reason);
+    repl_wake_shard(shard, 0);
+}
+
+static bool is_sent(const struct repl_sender *sender) {
+    return sender->socket == NULL || (sender->out.len == 0 && io_sender_is_flushed(sender->socket));
+}
+
+/* I3. Shard 0 is woken when writes must begin or cease to wait. */
+static void report_sender_progress(struct shard *shard, struct repl_sender *sender, size_t sent) {
+    size_t unsent = sender->phase == SENDER_RECORDS ? sender->out.len - sender->sent_bytes : sender->held.len;
+    size_t change = unsent - sender->reported_bytes; /* may wrap */
+    if (sender->reported_bytes != 0 && sent != 0)
+        atomic_fetch_add_explicit(&sender->set->drained_bytes, sent, memory_order_relaxed);
+    sender->reported_bytes = unsent;
+    if (LIKELY(change == 0))
+        return;
+    size_t before = atomic_fetch_add_explicit(&sender->set->unsent_bytes, change, memory_order_relaxed);
+    if ((before > REPL_OWED_BYTES) != (before + change > REPL_OWED_BYTES))
+        repl_wake_shard(shard, 0);
+}
+
+void repl_sender__send_some(struct shard *shard, struct repl_sender *sender) {
+    struct bytes rest = sender->out.len != 0 ? bytes_of(sender->out.ptr + sender->sent_bytes,
+                                                        sender->out.len - sender->sent_bytes)
+                                             : BYTES_NONE;
+    size_t sent = 0;
+    if (io_sender_send(sender->socket, rest, &sent) != ERR_OK) {
+        repl_sender__fail(shard, sender, "the connection of one of its shard streams was lost");
+    } else if (sent == rest.len) {
+        buf_clear(&sender->out, MAX_OF(SENDER_KEEP_BYTES, 2 * rest.len));
+        sender->sent_bytes = 0;
+    } else if ((sender->sent_bytes += sent) >
+               sender->out.len / 2) { /* more often would take quadratic time */
+        buf_consume(&sender->out, sender->sent_bytes);
+        sender->sent_bytes = 0;
+    }
+    if (sender->phase != SENDER_RECORDS && (sent != 0 || rest.len == 0))
+        sender->stalled_ms = 0;
+    report_sender_progress(shard, sender, sent);
+}
+
+/* Large records go to the socket without a copy, as far as it takes them. A failure shows in the next send. */
+static void put_large(struct shard *shard, struct repl_sender *sender, struct bytes records) {
+    size_t sent = 0;
+    repl_frames_put_line(&sender->frames, records, &sender->out);
+    repl_sender__send_some(shard, sender);
+    if (sender->socket == NULL)
+        return;
+    if (sender->out.len == 0 && io_sender_send(sender->socket, records, &sent) != ERR_OK)
+        sent = 0;
+    buf_put(&sender->out, records.ptr + sent, records.len - sent);
+}
+
+void repl_sender_put(struct shard *shard, uint64_t number, struct bytes records) {
+    struct link *senders = &shard->as_primary->senders;
+    LINK_FOR_EACH (struct repl_sender, sender, senders, link) {
+        if (sender->socket == NULL || number <= sender->set->first_round)
+            continue;
+        if (sender->phase == SENDER_RECORDS && records.len >= LARGE_BYTES)
+            put_large(shard, sender, records);
+        else
+            repl_frames_put(&sender->frames, records,
+                            sender->phase == SENDER_RECORDS ? &sender->out : &sender->held);
+    }
+}
+
+bool repl_sender__send(struct shard *shard) {
+    struct link *senders = &shard->as_primary->senders;
+    bool is_all_sent = link_is_empty(&shard->as_primary->blocks);
+    LINK_FOR_EACH (struct repl_sender, sender, senders, link) {
+        if (!is_sent(sender))
+            repl_sender__send_some(shard, sender);
+        is_all_sent &= is_sent(sender) && sender->phase != SENDER_ENDING;
+    }
+    return is_all_sent;
+}
+
+static void on_sender_closed(struct shard *shard, struct message *message) {
+    struct repl_senders *set = CONTAINER_OF(message, struct repl_sender, message)->set;
+    if (--set->open_count != 0)
+        return;
+    mem_free(set);
+    shard->server->repl.primary->sender_count--;
+    repl_wake(shard);
+}
+
+static void on_close(struct shard *shard, struct message *message) {
+    struct repl_sender *sender = CONTAINER_OF(message, struct repl_sender, message);
+    close_socket(sender);
+    sender->is_closed = true;
+    repl_wake(shard);
+}
+
+void repl_sender_run(struct shard *shard) {
+    struct link *senders = &shard->as_primary->senders;
+    LINK_FOR_EACH_SAFE (struct repl_sender, sender, senders, link) {
+        if (UNLIKELY(sender->phase != SENDER_RECORDS || sender->holds_ref))
+            repl_initial_transfer__run(shard, sender);
+        if (LIKELY(!sender->is_closed) || sender->holds_ref)
+            continue;
+        link_remove(&sender->link);
+        sender->message.run = on_sender_closed;
+        shard_send(shard, 0, &sender->message);
+    }
+    if (UNLIKELY(!link_is_empty(&shard->as_primary->blocks)))
+        repl_initial_transfer__send_blocks(shard);
+}
+
+/* ---- shard 0 ---- */
+
+enum repl_streams_use repl_sender__use(const struct repl_session *session) {
+    return session->senders != NULL ? session->senders->use : REPL_STREAMS_UNUSED;
+}
+
+bool repl_sender__is_waiting(const struct repl_session *session) {
+    return session->senders != NULL && session->senders->first_round == 0;
+}
+
+bool repl_sender__carries(const struct repl_session *session, uint64_t number) {
+    return session->senders != NULL && session->senders->first_round != 0 &&
+           number > session->senders->first_round;
+}
+
+bool repl_sender__have_taken_over(const struct repl_session *session) {
+    const struct repl_senders *set = session->senders;
+    return set != NULL && set->first_offset >= 0 && session->replica.sent_offset >= set->first_offset;
+}
+
+void repl_sender__start(struct shard *shard, struct repl_session *session, uint64_t number) {
+    session->senders->first_round = number;
+    if (session->replica.state == REPL_STATE_ONLINE)
+        repl_initial_transfer__share_gap(shard, session);
+    shard->server->repl.primary->sender_count++;
+}
+
+void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
+                          const struct repl_descriptor *descriptor) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    REPL_EACH_SESSION(session, primary) {
+        if (!repl_sender__carries(session, number) || !repl_replica_needs_stream(&session->replica))
+            continue;
+        repl_replica_add_descriptor(&session->replica, start, descriptor);
+        for (unsigned i = 0; i < descriptor->count; i++)
+            history->counters.output_bytes += descriptor->parts[i].bytes;
+    }
+}
+
+/* A relay's senders mix the records of several shards, so what they hold beyond the last descriptor is of no use. */
+void repl_sender__announce(struct shard *shard, uint64_t number) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    REPL_EACH_SESSION(session, primary) {
+        if (session->senders == NULL || session->senders->first_round != number || history->is_following ||
+            !repl_replica_needs_stream(&session->replica))
+            continue;
+        session->senders->first_offset = history->backlog.end;
+        struct repl_descriptor empty = {.extent = {0, REPL_DB_UNKNOWN, REPL_DB_UNKNOWN}};
+        repl_replica_add_descriptor(&session->replica, history->backlog.end, &empty);
+    }
+}
+
+size_t repl_sender_unsent_bytes(const struct repl_session *session) {
+    return session->senders ? atomic_load_explicit(&session->senders->unsent_bytes, memory_order_relaxed) : 0;
+}
+
+const char *repl_sender__find_fault(const struct repl_session *session) {
+    return session->senders != NULL ? atomic_load(&session->senders->fault) : NULL;
+}
+
+void repl_sender_pace(struct shard *shard) {
+    struct repl_history *history = shard->server->repl.history;
+    struct repl_primary *primary = shard->server->repl.primary;
+    bool must_wait = false;
+    REPL_EACH_SESSION(session, primary) {
+        if (session->senders == NULL || history->is_following)
+            continue;
+        uint64_t drained = atomic_load_explicit(&session->senders->drained_bytes, memory_order_relaxed);
+        must_wait |= repl_replica_note_senders(&session->replica, repl_sender_unsent_bytes(session), drained,
+                                               repl_now_ms(shard));
+    }
+    if (must_wait != primary->is_pacing)
+        gate_set(shard->server, GATE_STREAM_PAUSED, must_wait);
+    primary->is_pacing = must_wait;
+}
+
+void repl_sender__stop(struct shard *shard, struct repl_session *session) {
+    struct repl_senders *set = session->senders;
+    struct message *messages[SHARDS_MAX];
+    session->senders = NULL;
+    if (set == NULL || set->first_round == 0) {
+        repl_sender__free(set);
+        return;
+    }
+    for (unsigned i = 0; i < set->count; i++) {
+        messages[i] = &set->senders[i].message;
+        messages[i]->run = on_close;
+    }
+    delivery_broadcast(shard, messages); /* I2 */
+}

@@ -1,0 +1,76 @@
+/* repl_sender.h: the primary's side of shard streams (ADR 149). A *stream sender* sends one shard's log to one replica.
+ *
+ * A replica's senders are collected on the shard of its link, travel to shard 0 with PSYNC, and reach their shards at
+ * the marker of a round. From then on that replica gets a descriptor on its link in place of each round.
+ * repl_sender.c has an example. */
+#pragma once
+
+#include "cluster/replication/repl_descriptor.h"
+#include "cluster/replication/repl_handshake.h"
+#include "core/base/link.h"
+
+struct exec;
+struct repl_senders;
+struct repl_link;
+struct repl_round;
+struct repl_session;
+struct shard;
+
+/* ---- the shard of the link ---- */
+
+/* Handles the forms of REPLCONF that set up shard streams. Returns false, and does nothing, for any other. */
+bool repl_sender_command(struct exec *x, struct repl_link *link);
+
+/* Gives the link's senders if the replica has confirmed them. Otherwise closes any that it has, and returns NULL. */
+struct repl_senders *repl_sender_take(struct repl_link *link);
+
+/* Closes and frees senders that have not been started. Accepts NULL. Any thread. */
+void repl_sender__free(struct repl_senders *senders);
+
+/* ---- shard 0 ---- */
+
+/* True if the session has senders that repl_sender__start has not been called for. */
+bool repl_sender__is_waiting(const struct repl_session *session);
+
+/* True if the session's senders have all records of round `number`. */
+bool repl_sender__carries(const struct repl_session *session, uint64_t number);
+
+/* True if the session has been sent all that precedes its senders. */
+bool repl_sender__have_taken_over(const struct repl_session *session);
+
+/* What the session's replica accepts on its streams. */
+enum repl_streams_use repl_sender__use(const struct repl_session *session);
+
+/* Marks the session's senders as started. Every shard must pass them to repl_sender__adopt at the marker of round
+ * `number`. */
+void repl_sender__start(struct shard *shard, struct repl_session *session, uint64_t number);
+
+/* Gives a descriptor to each session whose senders carry round `number`, which begins at offset `start`. */
+void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
+                          const struct repl_descriptor *descriptor);
+
+/* Round `number` has been added to the backlog. Tells the replicas whose senders begin after it. */
+void repl_sender__announce(struct shard *shard, uint64_t number);
+
+/* The bytes that wait for room in the session's sockets, and why one of those has failed, or NULL. */
+size_t repl_sender_unsent_bytes(const struct repl_session *session);
+const char *repl_sender__find_fault(const struct repl_session *session);
+
+/* Makes writes wait while the senders of a replica that keeps up are behind (repl_replica_note_senders). */
+void repl_sender_pace(struct shard *shard);
+
+/* Takes the senders of a dropped session, if it has any. primary->sender_count falls when all are closed. */
+void repl_sender__stop(struct shard *shard, struct repl_session *session);
+
+/* ---- every shard; the caller holds the baton ---- */
+
+void repl_sender__adopt(struct shard *shard, struct repl_senders *senders);
+
+/* Copies whole records of round `number` to the senders that carry it. */
+void repl_sender_put(struct shard *shard, uint64_t number, struct bytes records);
+
+/* Sends initial transfers (repl_initial_transfer.h), and releases closed senders. On the shard's own thread. */
+void repl_sender_run(struct shard *shard);
+
+/* Hands what has been put to the kernel. Returns false if a socket is full, so that the call must be repeated. */
+bool repl_sender__send(struct shard *shard);

@@ -1,0 +1,95 @@
+/* repl_sender_internal.h: what repl_sender.c and repl_initial_transfer.c share. repl_sender.c states who owns it. */
+#pragma once
+
+#include "cluster/replication/repl_backlog.h"
+#include "cluster/replication/repl_frames.h"
+#include "cluster/replication/repl_handshake.h"
+#include "core/io/io.h"
+#include "core/io/io_sender.h"
+#include "shards/runtime/message.h"
+
+#include <stdatomic.h>
+
+struct repl_initial_transfer_file;
+struct repl_session;
+struct server;
+
+enum sender_phase {
+    SENDER_RECORDS,
+    /* The phases of an initial transfer. */
+    SENDER_BLOCKS, /* of the running snapshot */
+    SENDER_AWAITING_FILE,
+    SENDER_FILE,
+    SENDER_GAP,
+    SENDER_ENDING, /* `out` has the last of it */
+};
+
+struct repl_sender {
+    _Alignas(CACHE_LINE_BYTES) struct link link;
+    struct message message; /* closes it */
+    struct repl_senders *set;
+    struct io_sender *socket; /* NULL: not connected yet, or broken */
+    struct repl_frame_writer frames;
+    struct buf out;
+    size_t sent_bytes; /* of `out` */
+    size_t reported_bytes;
+    bool is_closed;
+
+    /* The initial transfer. */
+    enum sender_phase phase;
+    struct shard *shard;
+    struct buf held;    /* frames of records */
+    int64_t stalled_ms; /* since when the socket has taken none of it; 0: it has */
+    struct repl_frame_writer gap_frames;
+    struct message ref_message; /* brings a reference to the file, and releases any reference */
+    bool holds_ref, is_reading;
+    size_t next;                /* index of a round of the gap, or of a block of the file */
+    uint64_t offset, block_end; /* of `piece` in the file */
+    struct io_file_op read;
+    struct buf piece; /* read and not yet sent */
+};
+
+struct repl_senders {
+    struct server *server;
+    char token[REPL_TOKEN_SIZE]; /* the link's shard and connection ID, in hexadecimal, and a secret */
+    uint32_t user_id; /* of the link; the token alone is not enough, since the slow log may show it */
+    unsigned count;
+    unsigned open_count; /* connected; after the start: not closed */
+    enum repl_streams_use use;
+    uint64_t first_round; /* the senders carry the rounds after this one; 0: not started */
+    int64_t first_offset; /* where that round has ended; -1: not known yet */
+
+    enum sender_phase first_phase;
+    struct repl_session *session; /* owns `gap` or `file` */
+    unsigned ref_count;           /* the senders that may still read that */
+    struct repl_round_refs gap;
+    const struct repl_initial_transfer_file *file;
+
+    _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
+    atomic_uint_fast64_t drained_bytes; /* sent after they were part of those */
+    _Atomic(const char *) fault;
+    struct repl_sender senders[];
+};
+
+/* ---- repl_sender.c ---- */
+
+/* Writes as much of sender->out as the socket takes. The sender must have a socket. */
+void repl_sender__send_some(struct shard *shard, struct repl_sender *sender);
+
+/* Closes the sender's socket and makes shard 0 drop the replica. `reason` is a string constant. */
+void repl_sender__fail(struct shard *shard, struct repl_sender *sender, const char *reason);
+
+/* ---- repl_initial_transfer.c ---- */
+
+/* On shard 0, when the senders of a partial resync start: gives them references to the held rounds that the replica
+ * lacks. */
+void repl_initial_transfer__share_gap(struct shard *shard, struct repl_session *session);
+
+/* At the marker at which the sender starts. */
+void repl_initial_transfer__begin(struct shard *shard, struct repl_sender *sender);
+
+/* Sends a piece of the initial transfer, ends it, or releases its reference. On the shard's own thread. */
+void repl_initial_transfer__run(struct shard *shard, struct repl_sender *sender);
+
+/* Sends blocks of the running snapshot, at the pace of the slowest sender. On the shard's own thread. */
+void repl_initial_transfer__send_blocks(struct shard *shard);
