@@ -169,7 +169,7 @@ def rule_server_fs(tree):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: use server->fs"
 
 
-REPL_LOG_USERS = ("shards/replication/", "shards/runtime/effect_log.h", "shards/runtime/features.def")
+REPL_LOG_USERS = ("shards/replication/", "shards/request/effect_log.h", "shards/runtime/features.def")
 
 
 def rule_effect_log(tree):
@@ -177,7 +177,7 @@ def rule_effect_log(tree):
     for source in tree:
         if source.is_c and source.path.startswith("shards/") and not source.path.startswith(REPL_LOG_USERS):
             for match in re.finditer(r"\brepl_log\w*", source.text):
-                yield source.path, source.line_of(match.start()), f"{match[0]}: use shards/runtime/effect_log.h"
+                yield source.path, source.line_of(match.start()), f"{match[0]}: use shards/request/effect_log.h"
 
 
 # The number of fields of each central struct, and its header. A count may only fall.

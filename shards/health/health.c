@@ -9,7 +9,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
-#include "shards/runtime/effect_log.h"
+#include "shards/request/effect_log.h"
 #include "shards/runtime/server.h"
 
 static const struct health rows[HEALTH_REASON_COUNT] = {

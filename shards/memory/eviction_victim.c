@@ -15,7 +15,7 @@
 #include "core/value/hash_names.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_model.h"
-#include "shards/runtime/effect_log.h"
+#include "shards/request/effect_log.h"
 #include "shards/runtime/server.h"
 
 #define VICTIM_LAZY_FREE_SCORE UINT64_MAX

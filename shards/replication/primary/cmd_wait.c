@@ -11,7 +11,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/replication/primary/repl_wait.h"
-#include "shards/runtime/effect_log.h"
+#include "shards/request/effect_log.h"
 #include "shards/runtime/server.h"
 
 /* Returns an already validated integer argument of the blocked command. */
