@@ -372,10 +372,18 @@ static const char *check_claim(const struct witness *w, const struct witness_rec
     return witness_term_is_plausible(call->promised, latest_term(&w->self)) ? NULL : too_far_ahead; /* I10 */
 }
 
+/* True if the caller's data shows that this primary has been replaced. Two forced promotions can reach the same number
+ * of elections. A provisional term then yields to the confirmed one, in which writes may have been acknowledged. */
+static bool shows_successor(const struct witness *w, const struct witness_record *call) {
+    if (w->self.term == 0)
+        return call->promised != 0;
+    return is_provisional(&w->self) ? !witness_term_is_allowed(w->self.term, call->term)
+                                    : witness_term_is_later(call->term, w->self.term);
+}
+
 static const char *note_call(struct witness *w, const struct witness_record *call) {
     int index = call->id == w->self.id ? -1 : witness_record_find(&w->self, call->id);
-    bool is_deposing =
-        w->self.term == 0 ? call->promised != 0 : witness_term_is_later(call->term, w->self.term);
+    bool is_deposing = shows_successor(w, call);
     bool is_ahead = is_deposing || !witness_term_is_allowed(latest_term(&w->self), call->promised);
     const char *doubt = is_ahead ? check_claim(w, call, index, is_deposing) : NULL;
     if (doubt != NULL)
@@ -487,10 +495,11 @@ static bool rejoin_group(struct witness *w, const struct witness_record *answer)
 
 /* True if only a promise keeps this node from following a primary that does not list it. By I9, that primary will not
  * bid for it. The node may take a new ID, like one that has lost its file: the old ID never acknowledges again, and
- * the data has no acknowledged write of a later term than the primary's. */
-static bool needs_new_id(const struct witness *w, const struct witness_record *answer) {
+ * the data has no acknowledged write of a later term than the primary's. A chained replica does the same, because its
+ * upstream may have dropped their common promise in this way. `term` is the one that following would promise. */
+static bool needs_new_id(const struct witness *w, const struct witness_record *answer, uint64_t term) {
     return answer->term != 0 && witness_record_find(answer, w->self.id) < 0 &&
-           !witness_term_is_allowed(answer->term, w->self.promised) &&
+           !witness_term_is_allowed(term, w->self.promised) &&
            witness_term_is_allowed(answer->term, evidence(w).term);
 }
 
@@ -507,7 +516,7 @@ const char *witness_accept(struct witness *w, const struct witness_record *answe
         w->self.promised = answer->promised;
     if (is_bidding)
         return "the primary is renewing its term after a failed election";
-    if (is_from_primary && needs_new_id(w, answer)) {
+    if (needs_new_id(w, answer, term)) {
         leave_group(w);
         return "this node has left its roster; reconnecting with a new ID";
     }

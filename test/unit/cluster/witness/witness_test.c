@@ -212,6 +212,23 @@ Test(witness, a_forced_term_outranks_the_old_one_as_soon_as_a_write_can_be_ackno
     cr_assert(can_win(&g, 2) && !can_win(&g, 0));
 }
 
+/* Both forced terms begin from the same promise, so neither is later than the other. */
+Test(witness, of_two_detached_replicas_the_one_without_followers_does_not_replace_the_others_writes) {
+    struct group g;
+    start(&g, 3, 1);
+    point(&g, 1, NONE);
+    point(&g, 2, NONE);
+    point(&g, 0, 1);
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 1), 1);
+    add_writes(&g, 1, 100);
+    point(&g, 0, 2);
+    point(&g, 1, 2);
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 2), 0);
+    cr_assert(witness_is_superseded(&g.nodes[2].w) && can_win(&g, 0) && can_win(&g, 1));
+}
+
 Test(witness, a_fence_ends_a_provisional_term) {
     struct group g;
     start(&g, 3, 1);
@@ -338,6 +355,21 @@ Test(witness, a_replica_returns_from_a_failed_election_whether_or_not_it_is_stil
         cr_assert_eq(counted(&g, 0), 2);
         cr_assert_eq(record_of(&g, 0).term != term, is_member);
     }
+}
+
+Test(witness, a_chained_replica_follows_an_upstream_that_has_dropped_its_promise_with_its_id) {
+    struct group g;
+    start(&g, 3, 1);
+    cr_assert_null(witness_fence(&g.nodes[2].w, term_after(record_of(&g, 0).term, 1)));
+    point(&g, 3, 2);
+    run(&g, 1);
+    cr_assert_eq(record_of(&g, 3).promised, record_of(&g, 2).promised);
+    g.nodes[2].is_down = true;
+    run(&g, 700);
+    point(&g, 2, 0);
+    point(&g, 3, 2);
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 0) == 2 && g.nodes[3].facts.is_link_up);
 }
 
 Test(witness, a_replica_keeps_its_data_from_a_replaced_primary_that_has_never_listed_it) {
