@@ -119,7 +119,8 @@ void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct
         return;
     bool is_manual = text.ptr[0] == MARK_MANUAL && (me->primary || g->manual.replica == sender);
     bool is_automatic = text.ptr[0] == MARK_AUTOMATIC && me->primary && (me->primary->flags & NODE_FAILING);
-    if ((!is_manual && !is_automatic) || sender->witness.promised < g->role.orders.fence)
+    if ((!is_manual && !is_automatic) || sender->witness.promised < g->role.orders.fence ||
+        !witness_term_is_plausible(sender->witness.promised, me->witness.promised))
         return;
     fence(g, sender->witness.promised);
     g->election = (struct gossip_election){.is_refusal_logged = g->election.is_refusal_logged};

@@ -7,8 +7,9 @@
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/ownership.h"
+#include "core/base/min_max.h"
 
-enum { DROP_ALL_TYPES = -2 };
+enum { DROP_ALL_TYPES = -2, EPOCH_STEP_BITS = 32 };
 
 /* Returns the sender, or NULL if it is unknown or this node itself. May close the bus link. */
 static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link *link,
@@ -148,6 +149,17 @@ static void on_packet(struct gossip *g, struct gossip_link *link, const struct b
     }
 }
 
+/* Keeps a false packet from using up the epochs, which would end all elections. CLUSTER SET-CONFIG-EPOCH can choose any
+ * epoch up to INT64_MAX, so the steps are limited only beyond that. A node that is further behind catches up over
+ * several packets. */
+static void limit_epochs(const struct gossip *g, struct bus_packet *p) {
+    uint64_t base = MAX_OF(g->current_epoch, (uint64_t)INT64_MAX);
+    uint64_t limit = base + MIN_OF(UINT64_MAX - base, UINT64_C(1) << EPOCH_STEP_BITS);
+    p->current_epoch = MIN_OF(p->current_epoch, limit);
+    p->claim.epoch = MIN_OF(p->claim.epoch, limit);
+    p->update.epoch = MIN_OF(p->update.epoch, limit);
+}
+
 /* Handles the first packet and returns its length; 0 if it is incomplete or malformed. */
 static size_t read_packet(struct gossip_link *link, struct bytes data) {
     struct bus_packet packet;
@@ -161,6 +173,7 @@ static size_t read_packet(struct gossip_link *link, struct bytes data) {
         return 0;
     if (!error && !(error = bus_decode(bytes_of(data.ptr, len), &packet))) {
         packet.address = gossip_wire_address(link->gossip, packet.address);
+        limit_epochs(link->gossip, &packet);
         on_packet(link->gossip, link, &packet);
         return len;
     }

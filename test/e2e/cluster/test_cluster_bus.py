@@ -20,7 +20,8 @@ from support.wait import suspend, wait_until
 PEERS = [REDIS, *NEWER_PEERS]
 BASALT_AND_REDIS_8 = [None, *(path for path in NEWER_PEERS if Path(path).name == "redis-server")]
 PING, VOTE, MANUAL_START = 0, 6, 8  # packet types
-REPLICA_FLAG = 2
+PRIMARY_FLAG, REPLICA_FLAG = 1, 2
+HAS_EXTENSIONS, WITNESS_EXTENSION = 4, 0x4257
 KEY = "bar"  # in slot 5061, which the first of up to three primaries owns
 
 
@@ -332,6 +333,36 @@ def test_a_heartbeat_from_during_an_election_does_not_undo_it(new_server):
         os.kill(new.server.process.pid, signal.SIGCONT)
 
 
+def forge_heartbeat(receiver, sender, primary=None, epochs=(0, 0), witness=b""):
+    """Claims all slots, and returns after the answer. `epochs` are the current and the config epoch."""
+    extension = struct.pack(">IH2x120s", 128, WITNESS_EXTENSION, witness)
+    header = struct.pack(">4sIHHHHQQ8x40s2048s40s46xH32xHHxB2x", b"RCmb", 2256 + len(extension), 1, sender.port, PING, 0, *epochs,
+                         sender.id.encode(), b"\xff" * 2048, primary.id.encode() if primary else b"", 1, sender.bus_port,
+                         REPLICA_FLAG if primary else PRIMARY_FLAG, HAS_EXTENSIONS)
+    with socket.create_connection(("127.0.0.1", receiver.bus_port), timeout=30) as link:
+        link.sendall(header + extension)
+        assert link.makefile("rb").read(2256)[40:80] == receiver.id.encode()
+
+
+@pytest.mark.parametrize("config_epoch", [1, 2**64 - 1])
+def test_one_packet_cannot_use_up_the_epochs(new_server, config_epoch):
+    old, new = create_cluster(new_server, 1, 1)
+    forge_heartbeat(new, old, epochs=(2**64 - 1, config_epoch))
+    wait_until(lambda: int(old.info("cluster_current_epoch")) >= 2**63)
+    assert int(old.info("cluster_current_epoch")) < 2**63 + 2**32
+    assert new("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
+    wait_until(lambda: old.follows(new))
+
+
+def test_one_packet_cannot_use_up_the_terms(new_server):
+    args = {"min-replicas-to-ack": 1, "cluster-manual-failover-timeout": 600000}
+    old, new, sibling = nodes = create_cluster(new_server, 1, 2, args=args)
+    wait_until(lambda: all(info_dict(node("INFO", "replication")).get("witness_replicas") == "2" for node in nodes))
+    forge_heartbeat(new, sibling, primary=old, witness=b"m2-%d-0-0-0-1-0" % (2**64 - 1))  # asks for a promise of the last term
+    assert new("CLUSTER", "FAILOVER") == "OK"
+    wait_until(lambda: old.follows(new))
+
+
 def test_a_locked_or_damaged_file_stops_the_start(new_server):
     (node,) = create_cluster(new_server, 1)
     with pytest.raises(ServerDied, match="is used by another node"):
@@ -382,6 +413,16 @@ def test_a_peer_and_basalt_read_each_others_file(new_server, peer):
         node.server.program = program
         node.start()
         assert node.nodes()[node.id].slots == ["1-2", "9", f"[9->-{other.id}]"]
+
+
+@pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
+def test_the_greatest_config_epoch_that_can_be_set_is_adopted(new_server, program):
+    ours, other = nodes = [Node(new_server), Node(new_server, program=program)]
+    assert other("CLUSTER", "SET-CONFIG-EPOCH", 2**63 - 1) == "OK"
+    meet(nodes)
+    wait_until(lambda: ours.nodes()[other.id].epoch == 2**63 - 1)
+    assert ours("CLUSTER", "BUMPEPOCH") == f"BUMPED {2**63}"
+    wait_until(lambda: other.nodes()[ours.id].epoch == 2**63)
 
 
 @pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
