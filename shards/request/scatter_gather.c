@@ -172,10 +172,12 @@ static void scatter_gather_collect_older(const struct server *server, const stru
 }
 
 /* Completes a scatter-gather inside a global transaction, which holds all batons. If `collect` needs the shards' own
- * threads, the transaction yields to them with all keys locked (txn_global.h). */
+ * threads, the transaction yields to them with all keys locked (txn_global.h). If the transaction has become busy, its
+ * restricted loop would postpone the parts forever, so that loop ends here. The next busy check starts it again. */
 static void scatter_gather_collect_inline(struct shard *shard, struct scatter_gather *g) {
     struct server *server = shard->server;
     if (g->ops->needs_thread && g->count > 1) {
+        server->hooks->busy_loop.end(server->actor, server->actor);
         g->origin = server->actor->index;
         for (unsigned i = 0; i < g->count; i++)
             shard_send(server->actor, i, &g->parts[i].message);

@@ -66,7 +66,7 @@ struct hooks {
         struct shard *(*begin)(struct shard *actor);
         void (*poll)(struct shard *host, struct shard *actor);
         void (*end)(struct shard *host, struct shard *actor);
-        /* Processes the inbox: restricted between begin and end, in full otherwise. */
+        /* Processes the inbox: restricted from a poll until the next end, in full otherwise. */
         void (*run_inbox)(struct shard *shard);
     } busy_loop;
 };

@@ -48,7 +48,8 @@ void busy_loop_poll(struct shard *host, struct shard *actor);
 /* Processes the inbox without polling the sockets: restricted while a script is busy here, in full otherwise. */
 void busy_loop_inbox(struct shard *shard);
 
-/* Call when the script ends. Releases the held output and requeues the postponed messages. */
+/* Releases the held output and requeues the postponed messages. Call it when the script ends, or before a global
+ * transaction waits for messages to its own shard. In the second case, busy_loop_poll may follow. */
 void busy_loop_end(struct shard *host, struct shard *actor);
 
 /* Like baton_reacquire, but serves the shard's clients while a visitor runs a busy script. */

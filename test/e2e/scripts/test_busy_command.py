@@ -61,6 +61,19 @@ def test_busy_ends_with_a_command_that_builds_its_reply_in_pieces(new_server):
         assert client("ECHO", 1) == b"1"
 
 
+@pytest.mark.parametrize("command", ["CLIENT KILL TYPE pubsub", "CLIENT LIST TYPE pubsub", "ACL SETUSER someone"])
+def test_a_busy_transaction_can_run_a_command_that_needs_the_thread_of_every_shard(new_server, command):
+    """The transaction can still be killed afterwards."""
+    _, runner, other = start(new_server, 4)
+    endless = ("EVAL", "while true do end", 0)
+    send_transaction(runner, LONG_READ, command, endless, "INCR a")
+    await_busy(other)
+    assert other("SCRIPT", "KILL") == "OK"
+    killed, reply, script, count = runner.reply()
+    assert killed == KILLED and not isinstance(reply, Error) and "killed by user" in script and count == 1
+    assert other("GET", "a") == b"1"
+
+
 @pytest.mark.parametrize("extra", ["PING", "DBSIZE", "RENAME a a"], ids=["one phase", "global", "lent"])
 def test_a_killed_transaction_loses_its_reads_and_keeps_all_writes(new_server, shards, extra):
     server, runner, other = start(new_server, shards, appendonly="yes")
