@@ -13,6 +13,7 @@
 #include "core/value/entry_digest.h"
 #include "shards/admin/cmd_debug_state.h"
 #include "shards/clients/conn_move.h"
+#include "shards/gate/gate.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/recovery/reload.h"
 #include "shards/replication/role/replication.h"
@@ -205,6 +206,10 @@ static void debug_populate(struct exec *x) {
         (x->argc > 4 && (!num_parse_int(x->argv[4], &value_bytes) || value_bytes < 0)) ||
         (uint64_t)value_bytes > config_clients(x->engine->config)->proto_max_bulk_len) {
         resp_err(x->out, REPLY_ERR_NOT_POSITIVE);
+        return;
+    }
+    if (gate_is_loading(((struct shard *)x->host)->server)) {
+        resp_err(x->out, REPLY_ERR_LOADING);
         return;
     }
     struct debug_populate *p = mem_alloc(sizeof *p + prefix.len);

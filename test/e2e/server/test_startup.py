@@ -125,6 +125,17 @@ def test_rdb_key_save_delay(new_server, shards):
     assert info_dict(client("INFO", "persistence"))["rdb_last_bgsave_status"] == "ok"
 
 
+def test_debug_populate_is_refused_during_loading(new_server):
+    """As in Redis 8.8. The load would fail on a key that exists already."""
+    server = new_server(args=DEBUG)
+    assert server.client().pipeline("DEBUG POPULATE 20000", "SAVE") == ["OK", "OK"]
+    server.kill()
+    server.start(wait=False, args={"key-load-delay": 50_000})
+    wait_until(lambda: "Server initialized" in server.log_since_start())
+    assert server.client()("DEBUG", "POPULATE", 1) == Error("LOADING Redis is loading the dataset in memory")
+    server.kill()
+
+
 def test_key_load_delay(new_server):
     server = new_server(shards=2, args={**DEBUG, "key-load-delay": 5000})
     server.client()("DEBUG", "POPULATE", 200)
