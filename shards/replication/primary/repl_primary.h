@@ -36,8 +36,7 @@ void repl_primary_deactivate(struct shard *shard, const char *reason);
 
 /* What the role knows, and the sessions depend on. */
 struct repl_primary_facts {
-    bool
-        is_applying; /* commands of this server's own primary are in flight, so the data is ahead of the offset */
+    bool is_applying;    /* commands of this server's own primary are in flight */
     bool is_stale;       /* this server has stopped applying those commands */
     int64_t kept_offset; /* the backlog must be kept from here on; INT64_MAX: the role needs none of it */
 };

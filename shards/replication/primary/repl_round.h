@@ -35,7 +35,7 @@ bool repl_round_merge_rest(struct server *server);
 /* Ends the shard's part of the round, at its marker. */
 void repl_round_seal(struct shard *shard, struct repl_round *round);
 
-/* Passes the log's sealed log batches to the senders and to shard 0, as far as they are complete. */
+/* Passes the sealed log batches to the senders and to shard 0, as far as they are complete. */
 void repl_round__take_sealed(void *shard);
 
 /* See replication_flush and replication_report_log. */

@@ -10,7 +10,8 @@
  *   link        REPLCONF capa shard-streams      shard 1 creates the set of senders, and replies with the token
  *   stream 0    REPLCONF STREAM token INDEX 0    the socket stops being a client's, and moves to shard 1
  *   stream 1    REPLCONF STREAM token INDEX 1    so does this one
- *   link        REPLCONF SHARD-STREAMS 2, PSYNC  the set moves to shard 0, with the session
+ *   link        REPLCONF SHARD-STREAMS use       the replica confirms them (enum repl_streams_use)
+ *   link        PSYNC                            the set moves to shard 0, with the session
  *
  *   the link's shard --PSYNC--> shard 0 --marker of round 7--> sender i on shard i --close--> shard 0 frees the set
  *

@@ -7,7 +7,7 @@
  *   DOWN -> HANDSHAKE -> SYNC -> UP          full sync
  *           HANDSHAKE ---------> UP          partial resync
  *   DOWN -> PROMOTING                        no socket: a promotion applies the unapplied writes
- *   any other state -> CLOSING -> DOWN
+ *   any state but DOWN -> CLOSING -> DOWN
  *
  * Example: the link breaks at offset 1,000, while commands of 300 bytes are on their way to other shards. It stays
  * CLOSING until they have been answered and the offset is 1,300. The next link then asks for byte 1,301.

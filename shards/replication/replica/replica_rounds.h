@@ -4,8 +4,8 @@
  *   route   it takes them and builds batches (replica_route.h)
  *   apply   all batches run in one multicast, and the hosts wait for the replies
  *
- * The hosts take turns at coordinating this. Rounds with a command that has no keys skip the last two steps: they are
- * merged, and replica_apply.c applies the result. */
+ * The hosts take turns at coordinating this. If a command has no keys, the route step only takes the records. They
+ * are then merged, and replica_apply.c applies the result. */
 #pragma once
 
 #include "cluster/replication/repl_descriptor.h"

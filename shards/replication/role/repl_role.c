@@ -14,7 +14,8 @@
  *
  * A step always runs to its end, and the next one is chosen by the role that is wanted then. Example: REPLICAOF NO ONE
  * arrives during a demotion. The demotion finishes, a promotion follows, and only then do both commands get their OK.
- * A FAILOVER that is aborted in its first step, the one that can take long, leaves no trace. Later that is a promotion.
+ * A FAILOVER that is aborted in its first step, the one that can take long, leaves no trace. An abort after that step
+ * needs a promotion, and so changes the replication ID.
  *
  *   I1  The backlog has one source at a time: the shards' logs or, while history->is_following, the link.
  *   I2  Client writes wait from the command until the role is reached, so none falls between the two sources.
