@@ -22,12 +22,22 @@ ITEMS_IN_BYTES = (
 )
 
 
+def conditionals(code):
+    """The matches of CONDITIONAL. That pattern is slow, so it is tried only on statements that have a `?`."""
+    start = 0
+    for statement in code.split(";"):
+        end = start + len(statement) + 1
+        if "?" in statement:
+            yield from CONDITIONAL.finditer(code, start, end)
+        start = end
+
+
 def rule_basics(tree):
     """Minimum, maximum, growable arrays and list loops are written with the macros of core/base."""
     for source in tree:
         if not (source.is_c and source.in_layer) or source.path in BASICS:
             continue
-        for match in CONDITIONAL.finditer(source.code) if "?" in source.code else ():
+        for match in conditionals(source.code):
             line = source.line_of(match.start(1))
             if not CONSTANT_CONTEXT.match(source.lines[line - 1]):
                 yield source.path, line, "use MIN_OF or MAX_OF (core/base/min_max.h)"
