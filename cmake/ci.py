@@ -311,9 +311,11 @@ def smoke_tests(preset, tier, matrix, tally):
     env = {**servers(preset, tier),
            "BASALT_TLS": "7",  # about half of the cases
            "BASALT_STOP": "gentle"}
+    # Each worker imports every file that it is given, which takes seconds for all of them.
+    candidates = [*sorted(ROOT.glob("test/e2e/**/test_*.py")), ROOT / "test/compat/test_pipelines.py"]
+    files = [str(path.relative_to(ROOT)) for path in candidates if "mark.smoke" in path.read_text()]
     with sanitizer_logs(preset) as logging:
-        pytest(tally, "test/e2e", "test/compat/test_pipelines.py", f"--matrix={matrix}", marks="smoke and not long_tools",
-               env=env | logging)
+        pytest(tally, *files, f"--matrix={matrix}", marks="smoke and not long_tools", env=env | logging)
 
 
 def stage_rules(_tier, tally):
