@@ -13,6 +13,11 @@ endif()
 # -g1 keeps the function names and line numbers that stack traces and profiles need. The locations of variables would make
 # the build a quarter slower. The preset `debugger` has them, and -DBASALT_EXTRA_FLAGS=-g adds them to any other.
 set(CMAKE_C_FLAGS_DEBUG "-O1 -g1")
+if(BASALT_SANITIZE MATCHES address)
+    # Optimising instrumented code is slow: -Og compiles it in two thirds of the time, and removes fewer of its checks.
+    # At that level, gcc cannot inline the functions that xxHash otherwise forces inline.
+    set(CMAKE_C_FLAGS_DEBUG "-Og -g1 -DXXH_NO_INLINE_HINTS=1")
+endif()
 set(CMAKE_C_FLAGS_RELEASE "-O2 -g1 -DNDEBUG")
 
 # If ccache is installed, all clones and worktrees share their objects: it ignores the path of the checkout.
@@ -89,7 +94,7 @@ endif()
 if(sanitize)
     add_compile_options(-fsanitize=${sanitize} -fno-sanitize-recover=all)
     # Instrumented code makes GCC warn about paths that cannot run. The other builds keep these warnings.
-    add_compile_options("$<$<C_COMPILER_ID:GNU>:-Wno-array-bounds;-Wno-stringop-overread>")
+    add_compile_options("$<$<C_COMPILER_ID:GNU>:-Wno-array-bounds;-Wno-stringop-overread;-Wno-maybe-uninitialized>")
     add_link_options(-fsanitize=${sanitize})
 endif()
 if(sanitize MATCHES address)
