@@ -20,6 +20,7 @@
 enum {
     CJSON_TEXT_MAX = 1 << 30,
     CJSON_DEPTH_MAX = LIB_SLOTS_MAX / 3, /* a table, a key and a value for each */
+    CJSON_UNCHECKED_BYTES = 1 << 20,
     CJSON_NUMBER_BYTES = 32,
     CJSON_HOLE_BYTES = 5, /* "null," */
     /* Upper bound of VM memory per decoded value: a table plus its slot in a growing parent. */
@@ -63,15 +64,22 @@ struct measure {
     lua_State *L;
     size_t bytes;
     size_t bytes_max;
+    size_t checked_bytes;   /* `bytes` when it was last compared with the VM's free memory */
     size_t control_run_max; /* see lib_cjson_arrays_encode */
     bool has_marked_arrays;
     bool is_too_deep; /* stop measuring: the library will reject the value */
 };
 
+/* A small table can refer to one string many times. Measuring cannot be killed, so it must end soon after the text has
+ * outgrown the script's memory, and not only at `bytes_max`. */
 static void measure_add(struct measure *m, size_t bytes) {
     m->bytes += bytes;
     if (m->bytes > m->bytes_max)
         cjson_fail_for_memory(m->L);
+    if (m->bytes > 2 * m->checked_bytes + CJSON_UNCHECKED_BYTES) {
+        cjson_need_memory(m->L, m->bytes);
+        m->checked_bytes = m->bytes;
+    }
 }
 
 static void measure_string(struct measure *m, int index) {
