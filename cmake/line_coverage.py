@@ -14,6 +14,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PERCENT_MIN = {"shards": 90, "net": 90, "persist": 90, "cluster": 90, "core": 0}
+# Macros in these files define a function for each type or configuration section, whether or not the server needs it.
+GENERATED = ("core/base/min_max.h", "core/config/config_section.def")
 
 
 def export(build):
@@ -51,7 +53,7 @@ def parse(lcov, root):
 
 def report(lines, calls):
     """Prints the findings. Returns the exit status."""
-    unreached = sorted(function for function, count in calls.items() if count == 0)
+    unreached = sorted(function for function, count in calls.items() if count == 0 and function[0] not in GENERATED)
     for function in unreached:
         print("%s:%d: no test reaches %s" % function)
     verdicts = [not unreached]
@@ -60,7 +62,7 @@ def report(lines, calls):
         verdicts.append(total > 0 and 100 * reached >= minimum * total)
         print(f"{directory:8} {100 * reached / max(total, 1):6.2f} % of {total:6,} lines"
               + ("" if verdicts[-1] else f", below the minimum of {minimum} %"))
-    print(f"{len(calls) - len(unreached):,} of {len(calls):,} functions reached")
+    print(f"{sum(count > 0 for count in calls.values()):,} of {len(calls):,} functions reached")
     print(f"{verdicts.count(True)} passed, {verdicts.count(False)} failed")
     return 0 if all(verdicts) else 1
 

@@ -79,6 +79,15 @@ def test_damage_that_passes_for_a_power_loss_is_reported(new_server):
     assert f"the frame at offset {offset} is invalid" in server.log_since_start()
 
 
+def test_a_single_segment_is_checked_for_damage(new_server):
+    server = new_server(shards=1, args={"appendonly": "yes"})
+    assert server.client()("SET", "key", "value") == "OK" and server.terminate() == 0
+    [segment] = server.data_dir.glob("appendonlydir/*.seg")
+    assert segment.name in tool("--check-aof", segment)
+    segment.write_bytes(segment.read_bytes().replace(b"value", b"Value"))
+    assert "damaged" in tool("--check-aof", segment, code=1)
+
+
 def test_a_repair_that_fails_leaves_the_original_in_place(tmp_path, monkeypatch):
     path = tmp_path / "appendonly.aof"
     valid = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"

@@ -623,10 +623,12 @@ Test(io, a_failed_accept_is_reported_and_accepting_goes_on_later) {
     }
 }
 
-Test(io, stopping_a_listener_closes_a_connection_that_was_accepted_but_not_dispatched) {
-    cr_assert(fixture_open(fixture, (struct io_options){.backend = IO_EPOLL}));
+static void stop_listener_before_dispatch(enum io_backend backend) {
+    cr_assert(fixture_open(fixture, (struct io_options){.backend = backend}));
     struct peer p = peer_connect(fixture);
     while (io_poll(fixture->io, 2000000) == 0) {
+        if (fixture->sim)
+            io_sim_advance(fixture->sim, 50000);
     }
     io_listener_stop(fixture->io, &fixture->listener);
     io_dispatch(fixture->io);
@@ -638,6 +640,11 @@ Test(io, stopping_a_listener_closes_a_connection_that_was_accepted_but_not_dispa
     cr_assert_eq(fixture->conn_count, 0);
     peer_close(p);
     fixture_close(fixture);
+}
+
+Test(io, stopping_a_listener_closes_a_connection_that_was_accepted_but_not_dispatched) {
+    stop_listener_before_dispatch(IO_EPOLL);
+    stop_listener_before_dispatch(IO_SIM);
 }
 
 Test(io, enabling_nagle_clears_tcp_nodelay) {
