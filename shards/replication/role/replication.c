@@ -126,26 +126,38 @@ void replication_apply(struct shard *shard) {
     replica_rounds_run(shard, true);
 }
 
-/* On shard 0. The primary's side knows nothing of the link or of elections, so it is told what it needs. */
-static void serve_replicas(struct shard *shard) {
-    const struct server *server = shard->server;
-    const struct repl_role *role = server->repl.role;
-    repl_sync_stream(shard);
-    repl_wait_publish(shard);
+static ATTR_NOINLINE void mark_counting_sessions(const struct server *server) {
     REPL_EACH_SESSION(session, server->repl.primary) {
         session->may_count = repl_witness__counts(server, session);
     }
+}
+
+static ATTR_NOINLINE void run_primary_side(struct shard *shard) {
+    const struct server *server = shard->server;
+    struct repl_primary_facts facts = {
+        .is_applying = !replica_apply_is_idle(server->repl.replica),
+        .is_stale = !link_is_empty(&server->repl.primary->sessions) && repl_role__is_stale(server),
+        .kept_offset = repl_witness__kept_offset(server->repl.role->witness),
+    };
+    repl_primary_run(shard, &facts);
+}
+
+/* On shard 0. The primary's side knows nothing of the link or of elections, so it is told what it needs. This runs in
+ * every iteration, so the parts that a server without replicas skips are not inlined. */
+static void serve_replicas(struct shard *shard) {
+    const struct server *server = shard->server;
+    const struct repl_primary *primary = server->repl.primary;
+    const struct repl_role *role = server->repl.role;
+    repl_sync_stream(shard);
+    repl_wait_publish(shard);
+    if (!link_is_empty(&primary->sessions))
+        mark_counting_sessions(server);
     repl_commit_run(shard, (struct repl_commit_facts){.is_role_changing = role->state == REPL_ROLE_CHANGING,
                                                       .is_regrouping = repl_witness__is_regrouping(shard)});
-    if (server->repl.history->is_active) {
-        struct repl_primary_facts facts = {
-            .is_applying = !replica_apply_is_idle(server->repl.replica),
-            .is_stale = !link_is_empty(&server->repl.primary->sessions) && repl_role__is_stale(server),
-            .kept_offset = repl_witness__kept_offset(role->witness),
-        };
-        repl_primary_run(shard, &facts);
-    }
-    repl_sender_pace(shard);
+    if (server->repl.history->is_active)
+        run_primary_side(shard);
+    if (!link_is_empty(&primary->sessions) || primary->is_pacing)
+        repl_sender_pace(shard);
 }
 
 void replication_run(struct shard *shard) {
