@@ -20,8 +20,8 @@
  * An AOF records no reads, so only its base tells allkeys-auto which keys are hot. Under that policy, a shutdown
  * therefore rewrites the AOF first. It goes on if that rewrite fails or has not ended within shutdown-timeout, because
  * the old files still hold all data. Writes pause only afterwards, and the replicas then get the whole timeout again.
- * A rewrite also erases the AOF's history, which an operator may have stopped the server to recover: see
- * rewrite_is_worth_the_history.
+ * A rewrite erases the earlier writes, which an operator needs to undo a FLUSHALL or to go back in time. It is
+ * therefore skipped with aof-timestamp-enabled, and when the cache is less than half full.
  *
  * While a script is busy, the behavior follows Redis. SHUTDOWN without NOSAVE is refused. A signal waits for the script
  * to end, while clients get -BUSY and can kill it.
