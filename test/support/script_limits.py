@@ -1,6 +1,7 @@
 """Scripts, libraries and transactions that reach the limits on their memory."""
 
 from support.resp import info_dict
+from support.wait import wait_until
 
 MB = 1 << 20
 TEXT = "local s = string.rep('x', 500000) "
@@ -23,18 +24,45 @@ def described(n, size):
     return library(f"l{n}", f"redis.register_function{{function_name='f{n}', callback=function() return 1 end, description=('x'):rep(1000):rep({size // 1000})}}")
 
 
+def refuses_a_library(client):
+    loaded, refused = [client("FUNCTION", "LOAD", "REPLACE", described(*size)[-1]) for size in ((1, MB), (2, 1200_000))]
+    client("FUNCTION", "DELETE", "l2")
+    return loaded == b"l1" and "too large" in str(refused)
+
+
+def stops_a_transaction(client):
+    copies = [("COPY", "{b}source", f"{{b}}copy{i}", "REPLACE") for i in range(20)]
+    replies = client.pipeline("MULTI", *copies, "DEL {b}source", "INCR {b}heap", "EXEC")[-1]
+    return replies[0] == 1 and "OOM" in str(replies[19]) and "an earlier write" in str(replies[20])
+
+
+def stops_a_script(client):
+    script = "for i = 1, 100 do redis.pcall('SETRANGE', KEYS[1] .. i, 60000, 'x') end redis.call('DEL', KEYS[1] .. 1)"
+    return "an earlier write" in str(client("EVAL", script, 1, "{b}script")) and client("EXISTS", "{b}script1") == 1
+
+
+def reach_maxmemory(client, free, is_stopped):
+    """used_memory follows the buffers of replication only at the next tick, so the room can be megabytes more or less than
+    `free`. An attempt that this has spoiled is repeated without its keys."""
+    def attempt():
+        client.pipeline("CONFIG SET maxmemory 0", ("SETRANGE", "{b}source", 300_000, "x"))
+        before = set(client("KEYS", "{b}*"))
+        leave_free(client, free)
+        if is_stopped(client):
+            return True
+        client("DEL", "{b}source", *set(client("KEYS", "{b}*")) - before)
+        return False
+
+    wait_until(attempt)
+
+
 def exceed_each_limit(client):
     """Each transaction and script is stopped after some of its writes. All keys have one slot."""
-    client.pipeline("CONFIG SET script-memory-limit 2mb", ("SETRANGE", "{b}source", 300_000, "x"))
+    assert client("CONFIG", "SET", "script-memory-limit", "2mb") == "OK"
     assert "written too much" in client("EVAL", TEXT + "for i = 1, 20 do redis.call('SET', KEYS[1], s .. i) end", 1, "{b}effects")
     assert "not enough memory" in client("EVAL", "redis.call('INCR', KEYS[1]) redis.call('SET', KEYS[1], ('x'):rep(1e7))", 1, "{b}heap")
     assert client("CONFIG", "SET", "script-memory-limit", 0) == "OK"
-    leave_free(client, 4 * MB)
-    assert client(*described(1, MB)) == b"l1" and "too large" in client(*described(2, 1200_000))
-    leave_free(client, MB)
-    replies = client.pipeline("MULTI", *[("COPY", "{b}source", f"{{b}}copy{i}") for i in range(20)], "DEL {b}source", "INCR {b}heap", "EXEC")[-1]
-    assert replies[0] == 1 and replies[19].code == "OOM" and "an earlier write" in replies[20], replies
-    leave_free(client, MB)
-    script = "for i = 1, 100 do redis.pcall('SETRANGE', KEYS[1] .. i, 60000, 'x') end redis.call('DEL', KEYS[1] .. 1)"
-    assert "an earlier write" in client("EVAL", script, 1, "{b}script")
+    reach_maxmemory(client, 4 * MB, refuses_a_library)
+    reach_maxmemory(client, MB, stops_a_transaction)
+    reach_maxmemory(client, MB, stops_a_script)
     assert client("CONFIG", "SET", "maxmemory", 0) == "OK"
