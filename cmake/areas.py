@@ -67,7 +67,7 @@ AREAS = {
     "crashes": "crash/ sim/crash sim/power",
     "replication": "unit/*/replication sim/replica stress/replication model/ e2e/replication/test_[!s] "
                    "e2e/replication/test_shard_streams e2e/replication/test_stream_size e2e/replication/test_sync_per_shard",
-    "sentinel": "unit/cluster/witness sim/sentinel model/ e2e/replication/test_sentinel e2e/replication/test_sync_election",
+    "sentinel": "unit/cluster/acceptor sim/sentinel model/ e2e/replication/test_sentinel e2e/replication/test_sync_election",
     "cluster": "sim/cluster compat/scripts/cluster e2e/cluster",
 
     "random": "compat/test_random. compat/test_bulk compat/test_pipeline",

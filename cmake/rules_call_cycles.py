@@ -12,7 +12,7 @@ from posixpath import basename, dirname, splitext
 from rules_structure import cycles
 
 CALL_CYCLE_MODULES_MAX = 6
-CHECKED = ("shards/replication/", "cluster/replication/", "cluster/witness/")
+CHECKED = ("shards/replication/", "cluster/replication/", "cluster/acceptor/")
 # An identifier that is not a field or a tag.
 NAME = re.compile(r"(?<![\w.])(?<!->)(?<!\bstruct )(?<!\benum )[a-z_]\w*")
 

@@ -8,7 +8,7 @@ ALLOCATORS = ("shards/server/features.c", "shards/server/server_lifecycle.c")
 # These set a reason, or report it. All other code asks the gate's table, so that it cannot forget a reason.
 READERS = (
     "shards/admin/", "shards/health/", "shards/metrics/",
-    "shards/durability/aof", "shards/durability/disk_stall.c", "shards/replication/role/repl_witness.c",
+    "shards/durability/aof", "shards/durability/disk_stall.c", "shards/replication/role/repl_acceptor.c",
     "shards/control/shutdown.c", "shards/recovery/reload.c",  # whether the AOF is complete
 )
 STATE = re.compile(r"(?:->|\.)gate\s*->|\bgate__\w+")

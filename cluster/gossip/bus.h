@@ -60,7 +60,7 @@ enum bus_extension_type {
     BUS_EXT_SHARD_ID,
     BUS_EXT_SECRET,
     BUS_EXT_OTHER,
-    BUS_EXT_WITNESS = 0x4257, /* Basalt's own; only for nodes with has_witness */
+    BUS_EXT_ACCEPTOR = 0x4257, /* Basalt's own; only for nodes with is_acceptor */
 };
 
 struct bus_address {
@@ -78,7 +78,7 @@ struct bus_entry {
 
 struct bus_extension {
     enum bus_extension_type type;
-    struct bytes text; /* a name, an ID, the secret or a witness record */
+    struct bytes text; /* a name, an ID, the secret or an acceptor record */
     uint64_t ttl_s;    /* BUS_EXT_FORGOTTEN */
 };
 
@@ -93,7 +93,7 @@ struct bus_packet {
     uint16_t flags;
     uint8_t options;
     bool is_cluster_down;
-    bool has_witness; /* the sender is Basalt with min-replicas-to-ack; other servers ignore this bit */
+    bool is_acceptor; /* the sender is Basalt with min-replicas-to-ack; other servers ignore this bit */
     char sender[BUS_ID_SIZE];
     char primary[BUS_ID_SIZE]; /* empty: the sender is a primary */
     struct bus_address address;

@@ -55,7 +55,7 @@ void gossip_put_info(const struct gossip *g, struct buf *text) {
     put_counters(text, g->received, "received");
     buf_printf(text, "total_cluster_links_buffer_limit_exceeded:%" PRIu64 "\r\n", g->overflow_count);
     struct buf why = {0};
-    if (g->myself->witness.needed != 0 && gossip_failover_is_refused(g, &why))
+    if (g->myself->acceptor.needed != 0 && gossip_failover_is_refused(g, &why))
         buf_printf(text, "cluster_failover_refusal:%.*s\r\n", (int)why.len, why.ptr);
     buf_deinit(&why);
 }

@@ -160,7 +160,7 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     update_role(g);
     if (progress->role_serial != g->role.serial)
         return;
-    g->myself->witness = progress->witness;
+    g->myself->acceptor = progress->acceptor;
     if (!g->role.is_replica || !progress->is_complete)
         g->replicated_ms = 0;
     else if (progress->link_idle_ms >= 0)

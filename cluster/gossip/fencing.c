@@ -1,8 +1,8 @@
 /* fencing.c: under min-replicas-to-ack, keeps a replica that lacks acknowledged writes from being elected.
  *
  * Before it asks for votes, a candidate picks a new term and gets the other nodes of its shard to promise it. A node
- * that has promised no longer acknowledges the writes of an earlier term, which *fences* the old primary. The witness
- * records of those nodes (cluster/witness) then show whether the candidate has every acknowledged write: that is the
+ * that has promised no longer acknowledges the writes of an earlier term, which *fences* the old primary. The acceptor
+ * records of those nodes (cluster/acceptor) then show whether the candidate has every acknowledged write: that is the
  * *proof*.
  *
  * The records travel in the heartbeats within the shard. A candidate promises the term itself, and marks its record as
@@ -16,7 +16,7 @@
 
 #include <inttypes.h>
 
-/* The first character of BUS_EXT_WITNESS: no request, or a request to promise for an automatic or manual failover. */
+/* The first character of BUS_EXT_ACCEPTOR: no request, or a request to promise for an automatic or manual failover. */
 enum { MARK_PLAIN = 'w', MARK_AUTOMATIC = 'a', MARK_MANUAL = 'm' };
 
 /* Iterates over this node's shard: the primary, then its replicas. Pass NULL to begin; returns NULL at the end. */
@@ -38,32 +38,32 @@ bool gossip_fencing_is_needed(const struct gossip *g) {
     if (g->manual.is_forced)
         return false;
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
-        if (node->witness.needed != 0 && (node == g->myself->primary || !(node->flags & NODE_FAILING)))
+        if (node->acceptor.needed != 0 && (node == g->myself->primary || !(node->flags & NODE_FAILING)))
             return true;
     return false;
 }
 
 /* Collects the shard's records as evidence for `candidate`. With term 0 the result predicts what fencing would give. */
-static struct witness_proof prove(const struct gossip *g, const struct gossip_node *candidate,
-                                  uint64_t term) {
-    struct witness_proof proof = witness_proof_begin(&candidate->witness, term);
+static struct acceptor_proof prove(const struct gossip *g, const struct gossip_node *candidate,
+                                   uint64_t term) {
+    struct acceptor_proof proof = acceptor_proof_begin(&candidate->acceptor, term);
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
         if (term != 0 || is_asked(g, node))
-            witness_proof_add(&proof, &node->witness);
+            acceptor_proof_add(&proof, &node->acceptor);
     return proof;
 }
 
 bool gossip_fencing_is_provable(const struct gossip *g, const struct gossip_node *replica) {
-    struct witness_proof proof = prove(g, replica, 0);
-    return witness_proof_holds(&proof);
+    struct acceptor_proof proof = prove(g, replica, 0);
+    return acceptor_proof_holds(&proof);
 }
 
 bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why) {
-    struct witness_proof proof = prove(g, g->myself, 0);
-    if (!gossip_fencing_is_needed(g) || witness_proof_holds(&proof))
+    struct acceptor_proof proof = prove(g, g->myself, 0);
+    if (!gossip_fencing_is_needed(g) || acceptor_proof_holds(&proof))
         return true;
     if (why)
-        witness_proof_explain(&proof, why);
+        acceptor_proof_explain(&proof, why);
     return false;
 }
 
@@ -74,16 +74,16 @@ static void fence(struct gossip *g, uint64_t term) {
 
 bool gossip_fencing_run(struct gossip *g) {
     struct gossip_election *e = &g->election;
-    struct witness_proof proof = prove(g, g->myself, e->term);
+    struct acceptor_proof proof = prove(g, g->myself, e->term);
     uint64_t latest = 0;
-    if (!gossip_fencing_is_needed(g) || (e->term != 0 && witness_proof_holds(&proof)))
+    if (!gossip_fencing_is_needed(g) || (e->term != 0 && acceptor_proof_holds(&proof)))
         return true;
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
-        if (node->witness.promised != e->term &&
-            witness_term_is_plausible(node->witness.promised, g->myself->witness.promised))
-            latest = MAX_OF(latest, node->witness.promised);
-    if (e->epoch == 0 && (e->term == 0 || !witness_term_is_allowed(e->term, latest))) {
-        e->term = witness_term_after(MAX_OF(latest, g->role.orders.fence), 1, &g->rng);
+        if (node->acceptor.promised != e->term &&
+            acceptor_term_is_plausible(node->acceptor.promised, g->myself->acceptor.promised))
+            latest = MAX_OF(latest, node->acceptor.promised);
+    if (e->epoch == 0 && (e->term == 0 || !acceptor_term_is_allowed(e->term, latest))) {
+        e->term = acceptor_term_after(MAX_OF(latest, g->role.orders.fence), 1, &g->rng);
         gossip_log(g, LOGLEVEL_NOTICE, "Fencing the primary with term %" PRIu64, e->term);
         fence(g, e->term);
     }
@@ -92,7 +92,7 @@ bool gossip_fencing_run(struct gossip *g) {
 
 static bool is_requesting(const struct gossip *g) {
     const struct gossip_node *me = g->myself;
-    return g->election.term != 0 && me->primary && me->witness.promised == g->election.term &&
+    return g->election.term != 0 && me->primary && me->acceptor.promised == g->election.term &&
            ((me->primary->flags & NODE_FAIL) || g->manual.is_ready) && gossip_fencing_can_succeed(g, NULL);
 }
 
@@ -105,23 +105,23 @@ void gossip_fencing_tick(struct gossip *g) {
 }
 
 void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, struct buf *text) {
-    if (!to->has_witness || g->myself->witness.id == 0 ||
+    if (!to->is_acceptor || g->myself->acceptor.id == 0 ||
         gossip_primary_of(to) != gossip_primary_of(g->myself))
         return;
     buf_put_char(text, !is_requesting(g) ? MARK_PLAIN : g->manual.is_ready ? MARK_MANUAL : MARK_AUTOMATIC);
-    witness_record_put(&g->myself->witness, text);
+    acceptor_record_put(&g->myself->acceptor, text);
 }
 
 void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct bytes text) {
     const struct gossip_node *me = g->myself;
-    if (!witness_record_parse(text.len ? bytes_of(text.ptr + 1, text.len - 1) : text, &sender->witness) ||
+    if (!acceptor_record_parse(text.len ? bytes_of(text.ptr + 1, text.len - 1) : text, &sender->acceptor) ||
         sender->primary != gossip_primary_of(me))
         return;
     bool is_manual = text.ptr[0] == MARK_MANUAL && (me->primary || g->manual.replica == sender);
     bool is_automatic = text.ptr[0] == MARK_AUTOMATIC && me->primary && (me->primary->flags & NODE_FAILING);
-    if ((!is_manual && !is_automatic) || sender->witness.promised < g->role.orders.fence ||
-        !witness_term_is_plausible(sender->witness.promised, me->witness.promised))
+    if ((!is_manual && !is_automatic) || sender->acceptor.promised < g->role.orders.fence ||
+        !acceptor_term_is_plausible(sender->acceptor.promised, me->acceptor.promised))
         return;
-    fence(g, sender->witness.promised);
+    fence(g, sender->acceptor.promised);
     g->election = (struct gossip_election){.is_refusal_logged = g->election.is_refusal_logged};
 }

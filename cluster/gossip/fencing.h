@@ -19,6 +19,6 @@ bool gossip_fencing_run(struct gossip *g);
 /* Once per tick: repeats a candidate's request. */
 void gossip_fencing_tick(struct gossip *g);
 
-/* Write and read the text of BUS_EXT_WITNESS. Nothing is written for a node that has no use for it. */
+/* Write and read the text of BUS_EXT_ACCEPTOR. Nothing is written for a node that has no use for it. */
 void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, struct buf *text);
 void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct bytes text);

@@ -10,9 +10,9 @@
  * Thread: one at a time. gossip_env must not call back. Arguments are borrowed for the call unless stated otherwise. */
 #pragma once
 
+#include "cluster/acceptor/acceptor.h"
 #include "cluster/gossip/bus.h"
 #include "cluster/view/cluster_view.h"
-#include "cluster/witness/witness.h"
 #include "core/command/command.h"
 #include "core/config/config.h"
 #include "core/resp/resp_write.h"
@@ -99,7 +99,7 @@ struct gossip_progress {
     int64_t offset;   /* in the replication stream */
     bool is_complete; /* a replica's data is that of `offset`: it has neither diverged nor begun to load */
     int64_t link_idle_ms; /* since a replica last received data; -1: the replication link is down */
-    struct witness_record witness;
+    struct acceptor_record acceptor;
 };
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);
@@ -157,10 +157,10 @@ void gossip_export(const struct gossip *g, struct buf *text);
 struct gossip_role {
     uint64_t serial; /* increases with every change */
     bool is_replica;
-    bool is_paused;               /* a primary must hold writes and stop its stream, for a manual failover */
-    struct bus_address primary;   /* of a replica's primary; the IP address may be unknown */
-    uint16_t port;                /* the port of `primary` that tls-replication selects */
-    struct witness_orders orders; /* may change under the same serial */
+    bool is_paused;                /* a primary must hold writes and stop its stream, for a manual failover */
+    struct bus_address primary;    /* of a replica's primary; the IP address may be unknown */
+    uint16_t port;                 /* the port of `primary` that tls-replication selects */
+    struct acceptor_orders orders; /* may change under the same serial */
 };
 
 struct gossip_role gossip_role(const struct gossip *g);

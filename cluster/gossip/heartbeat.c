@@ -67,10 +67,10 @@ static void add_extensions(struct draft *d) {
         return;
     add_extension(d, BUS_EXT_NODENAME, buf_bytes(&g->myself->nodename), 0);
     add_extension(d, BUS_EXT_SHARD_ID, bytes_cstr(g->myself->shard_id), 0);
-    struct buf witness = {0};
-    gossip_fencing_put(g, d->to, &witness);
-    add_extension(d, BUS_EXT_WITNESS, buf_bytes(&witness), 0);
-    buf_deinit(&witness);
+    struct buf acceptor = {0};
+    gossip_fencing_put(g, d->to, &acceptor);
+    add_extension(d, BUS_EXT_ACCEPTOR, buf_bytes(&acceptor), 0);
+    buf_deinit(&acceptor);
     if (!d->to->is_valkey)
         add_extension(d, BUS_EXT_SECRET, bytes_cstr(g->secret), 0);
     for (size_t i = 0; i < g->bans.count; i++)

@@ -14,7 +14,7 @@
 #include <inttypes.h>
 
 void gossip_ownership_leave_shard(struct gossip *g) {
-    g->myself->witness = (struct witness_record){0};
+    g->myself->acceptor = (struct acceptor_record){0};
     g->role.orders.group++;
     g->role.orders.fence = 0;
     g->version++;

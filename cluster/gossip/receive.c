@@ -91,7 +91,7 @@ static void on_shard_id(struct gossip *g, struct gossip_node *sender, struct byt
 }
 
 static void on_extensions(struct gossip *g, struct gossip_node *sender, struct bytes extensions) {
-    struct bytes hostname = BYTES_NONE, nodename = BYTES_NONE, witness = BYTES_NONE;
+    struct bytes hostname = BYTES_NONE, nodename = BYTES_NONE, acceptor = BYTES_NONE;
     for (struct bus_extension e; bus_next_extension(&extensions, &e);) {
         switch (e.type) {
         case BUS_EXT_HOSTNAME: hostname = e.text; break;
@@ -102,13 +102,13 @@ static void on_extensions(struct gossip *g, struct gossip_node *sender, struct b
             if (memcmp(e.text.ptr, g->secret, BUS_ID_CHARS) < 0)
                 memcpy(g->secret, e.text.ptr, BUS_ID_CHARS);
             break;
-        case BUS_EXT_WITNESS: witness = e.text; break;
+        case BUS_EXT_ACCEPTOR: acceptor = e.text; break;
         case BUS_EXT_OTHER: break;
         }
     }
     gossip_node_set_name(g, &sender->hostname, hostname);
     gossip_node_set_name(g, &sender->nodename, nodename);
-    gossip_fencing_receive(g, sender, witness);
+    gossip_fencing_receive(g, sender, acceptor);
 }
 
 static void on_peer_packet(struct gossip *g, struct gossip_node *sender, const struct bus_packet *p) {
@@ -117,7 +117,7 @@ static void on_peer_packet(struct gossip *g, struct gossip_node *sender, const s
     gossip_raise_epoch(g, &g->current_epoch, p->current_epoch);
     if (bus_is_heartbeat(p->type)) {
         sender->has_extensions = p->options & BUS_HAS_EXTENSIONS;
-        sender->has_witness = p->has_witness;
+        sender->is_acceptor = p->is_acceptor;
         sender->is_valkey = p->flags & NODE_VALKEY;
         gossip_node_set_flags(g, sender, NODE_NO_FAILOVER, p->flags);
         on_entries(g, sender, p->entries);

@@ -66,7 +66,7 @@ struct gossip_node {
     struct hashtable_node by_id;
     char id[BUS_ID_SIZE], shard_id[BUS_ID_SIZE];
     struct bus_address address;
-    bool has_extensions, has_witness, is_valkey; /* from its last heartbeat */
+    bool has_extensions, is_acceptor, is_valkey; /* from its last heartbeat */
     struct buf hostname, nodename;
     unsigned index; /* in gossip.nodes */
 
@@ -77,7 +77,7 @@ struct gossip_node {
     int64_t promoted_ms;           /* when we learned that it is no longer a replica */
     uint64_t seen_epoch;           /* the highest current epoch that it has sent */
     int64_t offset;
-    struct witness_record witness; /* known only for the nodes of our own shard */
+    struct acceptor_record acceptor; /* known only for the nodes of our own shard */
 
     struct DYNARRAY(struct gossip_failure_report) reports; /* about this node, at most one per reporter */
     uint64_t vote_epoch;                                   /* the last epoch in which it voted for us */

@@ -55,8 +55,8 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     put_option(h, "capa", "basalt");
     if (options->streams != REPL_STREAMS_UNUSED)
         put_option(h, "capa", "shard-streams");
-    if (options->witness) /* last, for `check` */
-        put_option(h, "witness", options->witness);
+    if (options->acceptor) /* last, for `check` */
+        put_option(h, "acceptor", options->acceptor);
     h->check = options->check;
     h->ctx = options->ctx;
 

@@ -58,7 +58,7 @@ struct repl_handshake_options {
     bool is_uncompressed;          /* ask for an RDB file without LZF */
     enum repl_streams_use streams; /* to ask for */
     bool is_failover;              /* ask the peer to become the primary */
-    const char *witness;           /* this node's record, for REPLCONF WITNESS */
+    const char *acceptor;          /* this node's record, for REPLCONF ACCEPTOR */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
     const char *(*check)(void *ctx, struct bytes reply);
     void *ctx;

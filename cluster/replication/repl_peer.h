@@ -5,7 +5,7 @@
  * RedisShake do not. */
 #pragma once
 
-#include "cluster/witness/witness.h"
+#include "cluster/acceptor/acceptor.h"
 #include "core/base/buf.h"
 #include "core/command/repl_level.h"
 
@@ -28,7 +28,7 @@ struct repl_peer {
         REPL_FILTER_FUNCTIONS,
         REPL_FILTER_EMPTY
     } filter; /* other than NONE: wants no keys */
-    struct witness_ticket ticket;
+    struct acceptor_ticket ticket;
 };
 
 /* Applies one REPLCONF option other than ACK, FACK and GETACK. On failure appends the error reply's text. */

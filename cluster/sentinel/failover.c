@@ -190,7 +190,7 @@ static void await_promotion(struct sentinel_group *group) {
     struct sentinel_node *promoted = group->failover.promoted, *node;
     uint64_t term = group->failover.term;
     if (!promoted->report.is_primary || promoted->report.received_at < promoted->reconf_at ||
-        (term != 0 && promoted->report.witness.term != term)) {
+        (term != 0 && promoted->report.acceptor.term != term)) {
         abort_after(group, group->failover_timeout_ms, "-failover-abort-slave-timeout");
         return;
     }

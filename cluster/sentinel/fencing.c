@@ -1,12 +1,12 @@
 /* fencing.c: under min-replicas-to-ack, keeps a replica that lacks acknowledged writes from being promoted.
  *
  * The leader picks a new term and sends it to the replicas with REPLCONF FENCE. A replica that has promised the term no
- * longer acknowledges the writes of an earlier one, which *fences* the old primary. The replicas' witness records
- * (cluster/witness) then show whether a candidate has every acknowledged write: that is the *proof*. REPLCONF LEAD
+ * longer acknowledges the writes of an earlier one, which *fences* the old primary. The replicas' acceptor records
+ * (cluster/acceptor) then show whether a candidate has every acknowledged write: that is the *proof*. REPLCONF LEAD
  * promotes the candidate.
  *
- * As in replicas.c, results are read from INFO, not from replies. A sentinel keeps no state about rosters, the sets of
- * nodes whose acknowledgements count. The replicas report them, so a replica that this sentinel has never seen still
+ * As in replicas.c, results are read from INFO, not from replies. A sentinel keeps no state about memberships, the sets
+ * of nodes whose acknowledgements count. The replicas report them, so a replica that this sentinel has never seen still
  * counts against a proof. */
 #include "cluster/sentinel/fencing.h"
 
@@ -45,14 +45,14 @@ static bool send_term(struct sentinel_node *node, const char *order) {
 
 void sentinel_fencing_supervise(struct sentinel_node *primary) {
     const struct sentinel_report *report = &primary->report;
-    if (report->is_primary && report->witness.needed != 0 && report->witness.promised == 0)
+    if (report->is_primary && report->acceptor.needed != 0 && report->acceptor.promised == 0)
         (void)send_order(primary, "SUPERVISE", "yes");
 }
 
 bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
-        if (node->report.witness.needed != 0 && (node == group->primary || !node->sdown_at))
+        if (node->report.acceptor.needed != 0 && (node == group->primary || !node->sdown_at))
             return true;
     }
     return false;
@@ -64,19 +64,19 @@ static bool is_reachable(const struct sentinel_node *node) {
 
 /* True if the node's record counts as evidence. A working primary is left out: it has writes that no replica has, so it
  * would support no candidate. */
-static bool is_witness(const struct sentinel_node *node) {
+static bool is_acceptor(const struct sentinel_node *node) {
     return node->role == SENTINEL_REPLICA || !node->report.is_primary;
 }
 
 /* Every report since the start of the failover counts, even from a node that is down: a replica that fails PING because
  * of its disk may still answer INFO. */
-struct witness_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term) {
+struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term) {
     const struct sentinel_group *group = candidate->group;
-    struct witness_proof proof = witness_proof_begin(&candidate->report.witness, term);
+    struct acceptor_proof proof = acceptor_proof_begin(&candidate->report.acceptor, term);
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
-        if (is_witness(node) && node->report.received_at >= group->failover.started_at)
-            witness_proof_add(&proof, &node->report.witness);
+        if (is_acceptor(node) && node->report.received_at >= group->failover.started_at)
+            acceptor_proof_add(&proof, &node->report.acceptor);
     }
     return proof;
 }
@@ -87,10 +87,10 @@ void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term,
         BUF_PUT_LIT(text, "no replica is eligible");
         return;
     }
-    struct witness_proof proof = sentinel_fencing_prove(best, term);
+    struct acceptor_proof proof = sentinel_fencing_prove(best, term);
     sentinel_put_node_name(best, text);
     BUF_PUT_LIT(text, " may lack acknowledged writes: ");
-    witness_proof_explain(&proof, text);
+    acceptor_proof_explain(&proof, text);
     bool is_denied = false;
     for (size_t i = 0; i <= group->replicas.count; i++)
         is_denied |= sentinel_group_node(group, i)->is_replconf_denied;
@@ -102,19 +102,20 @@ uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate) {
     const struct sentinel_group *group = candidate->group;
     uint64_t latest = 0;
     for (size_t i = 0; i <= group->replicas.count; i++) {
-        uint64_t promised = sentinel_group_node(group, i)->report.witness.promised;
-        if (witness_term_is_plausible(promised, candidate->report.witness.promised))
+        uint64_t promised = sentinel_group_node(group, i)->report.acceptor.promised;
+        if (acceptor_term_is_plausible(promised, candidate->report.acceptor.promised))
             latest = MAX_OF(promised, latest);
     }
-    return witness_term_after(latest, 1, &group->sentinel->rng);
+    return acceptor_term_after(latest, 1, &group->sentinel->rng);
 }
 
 bool sentinel_fencing_request(const struct sentinel_group *group) {
     bool is_complete = true;
     for (size_t i = 0; i <= group->replicas.count; i++) {
         struct sentinel_node *node = sentinel_group_node(group, i);
-        uint64_t promised = node->report.witness.promised;
-        if (is_witness(node) && promised != 0 && promised != group->failover.term && send_term(node, "FENCE"))
+        uint64_t promised = node->report.acceptor.promised;
+        if (is_acceptor(node) && promised != 0 && promised != group->failover.term &&
+            send_term(node, "FENCE"))
             is_complete &= !is_reachable(node);
     }
     return is_complete;

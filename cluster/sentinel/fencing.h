@@ -3,14 +3,14 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Called with a fresh report of the primary: asks it to keep a roster, if it needs one and has none. */
+/* Called with a fresh report of the primary: asks it to keep a membership, if it needs one and has none. */
 void sentinel_fencing_supervise(struct sentinel_node *primary);
 
 /* True if the data nodes report min-replicas-to-ack. */
 bool sentinel_fencing_is_needed(const struct sentinel_group *group);
 
-/* The evidence for promoting this replica, as witness_proof_begin describes it. */
-struct witness_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term);
+/* The evidence for promoting this replica, as acceptor_proof_begin describes it. */
+struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term);
 
 /* Appends why no eligible replica has a proof. */
 void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term, struct buf *text);

@@ -8,7 +8,7 @@
 #include "core/base/time_units.h"
 
 struct fields {
-    struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, witness;
+    struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, acceptor;
 };
 
 static const struct {
@@ -24,7 +24,7 @@ static const struct {
     {"slave_priority:", offsetof(struct fields, priority)},
     {"slave_repl_offset:", offsetof(struct fields, offset)},
     {"replica_announced:", offsetof(struct fields, announced)},
-    {"witness:", offsetof(struct fields, witness)},
+    {"acceptor:", offsetof(struct fields, acceptor)},
 };
 
 static struct bytes next_line(struct bytes *text) {
@@ -123,7 +123,7 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->is_link_up = bytes_is_word(fields.link_status, "up");
     report->link_down_ms = 0;
     report->has_unresolved_replica = false;
-    (void)witness_record_parse(fields.witness, &report->witness);
+    (void)acceptor_record_parse(fields.acceptor, &report->acceptor);
     read_run_id(node, fields.run_id);
     read_role(node, is_primary);
     if (!is_primary)

@@ -43,8 +43,8 @@ static bool is_better(const struct sentinel_node *a, const struct sentinel_node 
 }
 
 static bool has_proof(const struct sentinel_node *node, uint64_t term) {
-    struct witness_proof proof = sentinel_fencing_prove(node, term);
-    return witness_proof_holds(&proof);
+    struct acceptor_proof proof = sentinel_fencing_prove(node, term);
+    return acceptor_proof_holds(&proof);
 }
 
 struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term) {
@@ -101,7 +101,7 @@ void sentinel_replica_repair(struct sentinel_node *node) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
     /* A replaced primary under min-replicas-to-ack may fail PING until it is a replica. */
-    bool is_down = node->sdown_at && !(node->report.is_primary && node->report.witness.id != 0);
+    bool is_down = node->sdown_at && !(node->report.is_primary && node->report.acceptor.id != 0);
     if (sentinel_replica_follows(node, group->primary) || is_down || !is_primary_healthy(group))
         return;
     /* The primary itself, known under a second address, must not be made its own replica. */

@@ -4,7 +4,7 @@
 #include "cluster/sentinel/state.h"
 
 /* The eligible replica with the lowest priority, then the highest offset, then the lowest run id; NULL if none.
- * With `term`, only replicas that have a proof for it (witness_proof_begin) are considered. */
+ * With `term`, only replicas that have a proof for it (acceptor_proof_begin) are considered. */
 struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term);
 
 /* True if the node last reported that it is a replica of `primary`. */

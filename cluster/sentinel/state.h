@@ -22,8 +22,8 @@
  * so 0 means both "never" and "long ago". Fields that end in _ms are durations. Strings are owned; NULL means unset. */
 #pragma once
 
+#include "cluster/acceptor/acceptor_record.h"
 #include "cluster/sentinel/sentinel.h"
-#include "cluster/witness/witness_record.h"
 #include "core/base/dynarray.h"
 #include "core/base/rng.h"
 
@@ -92,7 +92,7 @@ struct sentinel_report {
     int64_t offset;
     bool is_announced;
     bool has_unresolved_replica; /* a primary lists a replica whose hostname is not resolved yet */
-    struct witness_record witness;
+    struct acceptor_record acceptor;
 };
 
 struct sentinel_vote {

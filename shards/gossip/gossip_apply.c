@@ -14,7 +14,7 @@
 #include "shards/gossip/gossip_internal.h"
 #include "shards/health/health.h"
 #include "shards/migration/migration.h"
-#include "shards/replication/role/repl_witness.h"
+#include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/replication.h"
 #include "shards/slots/slots.h"
 
@@ -33,7 +33,7 @@ static void install(struct shard *shard, struct cluster_view *view) {
 
 static void set_role(struct shard *shard, struct gossip_host *host) {
     const struct gossip_role *role = &host->applying.role;
-    repl_witness_obey(shard, &role->orders);
+    repl_acceptor_obey(shard, &role->orders);
     if (role->serial == host->role_serial)
         return;
     host->was_link_up = false;
@@ -129,7 +129,7 @@ void gossip_host_run(struct shard *shard) {
         now.link_idle_ms = 0;
     host->was_link_up = false;
     struct gossip_progress progress = {host->role_serial, now.offset, now.is_complete, now.link_idle_ms,
-                                       repl_witness_record(shard)};
+                                       repl_acceptor_record(shard)};
     gossip_report(gossip_host__lock(host), &progress);
     resolve_names(host);
     host->applying = host->saved;

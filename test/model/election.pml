@@ -1,11 +1,11 @@
-/* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/witness, ADR 151).
+/* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/acceptor, ADR 151).
  *
  *   F  fence     a node promises a later term
- *   P  prove     a settled candidate wins a term if a quorum of its roster has promised it and has no more data
- *   L  lead      the winner takes the term, however late; the old primary's own bid is the same three steps
+ *   P  prove     a settled candidate wins a term if a quorum of its membership has promised it and has no more data
+ *   L  lead      the winner takes the term, however late; the old primary's own candidacy is the same three steps
  *   H  handshake a replica promises its primary's term, unless it has promised a later one
  *   C  copy      it receives one write, or a full sync
- *   A  ack       once it has what the primary had at the handshake, it adopts the term and roster and acknowledges
+ *   A  ack       once it has what the primary had at the handshake, it adopts the term and membership and acknowledges
  *   R1 announce  the primary lists a new member, or stops counting one
  *   R2 complete  once a settled replica has adopted that, it settles the member or removes it
  *   X  crash     a node loses its data and its term, and keeps its promise
@@ -13,10 +13,10 @@
  * Any step may happen at any time or never, which covers delays, partitions and rival electors. Data is a bit per write.
  * Property: of the data of any two acknowledgements, one contains the other. */
 #ifndef MEMBERS
-#define MEMBERS 7 /* the first roster, a bit per node */
+#define MEMBERS 7 /* the first membership, a bit per node */
 #endif
 #ifndef CHANGES
-#define CHANGES 0 /* roster versions after the first */
+#define CHANGES 0 /* membership versions after the first */
 #endif
 #ifndef TERMS
 #define TERMS 3

@@ -75,7 +75,7 @@ struct host {
     enum crash crash;
     struct gossip_fitness fitness;
     struct sync_node *sync; /* NULL: it replicates asynchronously */
-    struct witness_orders orders;
+    struct acceptor_orders orders;
 };
 
 struct world {
@@ -232,7 +232,7 @@ static struct host *host_of(const struct world *w, const struct gossip_node *nod
 
 static void apply_role(struct host *h) {
     const struct host *primary = host_of(h->world, h->g->myself->primary);
-    witness_obey(sync_witness(h->world->sync, h->sync), &h->orders, &h->g->role.orders);
+    acceptor_obey(sync_acceptor(h->world->sync, h->sync), &h->orders, &h->g->role.orders);
     h->orders = h->g->role.orders;
     h->sync->upstream = primary ? (int)(primary->sync - h->world->sync->nodes) : SYNC_NONE;
     h->sync->holds_writes = h->g->role.is_paused;
@@ -266,7 +266,7 @@ static void start(struct host *h) {
     expect(w, gossip_load(h->g, buf_bytes(&h->disk), &error), "the saved file to load");
     gossip_configure(h->g, &w->config);
     h->ticked_ms = w->now_ms - pick(w, 100);
-    h->orders = (struct witness_orders){0};
+    h->orders = (struct acceptor_orders){0};
     if (h->sync)
         sync_start(w->sync, h->sync);
     save(h);
@@ -299,7 +299,7 @@ static void replicate(struct host *h) {
     struct gossip_progress progress = {h->g->role.serial, h->offset, true, is_linked ? 0 : -1, {0}};
     if (h->sync) {
         progress.offset = h->world->sync->writes[h->sync->tip].offset;
-        progress.witness = sync_publish(h->world->sync, h->sync);
+        progress.acceptor = sync_publish(h->world->sync, h->sync);
     }
     gossip_report(h->g, &progress);
 }
@@ -316,7 +316,7 @@ static void run_host(struct host *h) {
         h->ticked_ms = now_ms;
         replicate(h);
         struct gossip_fitness fitness = h->fitness;
-        fitness.is_failing |= h->sync && witness_is_superseded(&h->sync->witness);
+        fitness.is_failing |= h->sync && acceptor_is_superseded(&h->sync->acceptor);
         gossip_report_fitness(h->g, fitness);
         gossip_tick(h->g);
     }
@@ -595,7 +595,7 @@ static void run_sync_seed(struct world *w, unsigned primaries) {
         h->orders = h->g->role.orders;
         sync_start(w->sync, h->sync);
     }
-    settle(w, "a roster");
+    settle(w, "a membership");
     if (!w->bug && w->seed % 9 == 0)
         check_sync_resignation(w);
     w->delay_steps = 1 + pick(w, 10);

@@ -179,9 +179,9 @@ static void reply_info(const struct world *w, const struct host *h, struct resp_
         if (w->hosts[i].upstream == h->index && is_replicating(w, &w->hosts[i]))
             buf_printf(&text, "slave%d:ip=10.0.0.1,port=%d,state=online\r\n", i, i + 1);
     if (w->sync) {
-        struct witness_record record = sync_publish(w->sync, sync_node_of(h));
-        BUF_PUT_LIT(&text, "witness:");
-        witness_record_put(&record, &text);
+        struct acceptor_record record = sync_publish(w->sync, sync_node_of(h));
+        BUF_PUT_LIT(&text, "acceptor:");
+        acceptor_record_put(&record, &text);
     }
     resp_bulk(out, buf_bytes(&text));
     buf_deinit(&text);
@@ -202,13 +202,13 @@ static void publish(struct host *h, const struct bytes *argv) {
 
 static void serve_replconf(struct host *h, const struct bytes *argv) {
     struct sync_node *n = sync_node_of(h);
-    struct witness *witness = sync_witness(h->world->sync, n);
+    struct acceptor *acceptor = sync_acceptor(h->world->sync, n);
     uint64_t term = 0;
     n->is_supervised |= !num_parse_uint(argv[2], &term);
     if (bytes_is_word(argv[1], "fence"))
-        (void)witness_fence(witness, term);
-    if (bytes_is_word(argv[1], "lead") && witness_can_lead(witness, term)) {
-        witness_lead(witness, term);
+        (void)acceptor_fence(acceptor, term);
+    if (bytes_is_word(argv[1], "lead") && acceptor_can_lead(acceptor, term)) {
+        acceptor_lead(acceptor, term);
         n->upstream = h->upstream = NONE;
     }
 }
@@ -249,7 +249,7 @@ static void serve(struct conn *c) {
         if (bytes_is_word(argv[0], "sentinel"))
             request.id = COMMAND_SENTINEL_IS_MASTER_DOWN_BY_ADDR;
         if (bytes_is_word(argv[0], "ping") && sync_node_of(c->to) &&
-            witness_is_superseded(&sync_node_of(c->to)->witness))
+            acceptor_is_superseded(&sync_node_of(c->to)->acceptor))
             resp_errorf(&out, "MISCONF superseded");
         else if (bytes_is_word(argv[0], "ping"))
             RESP_SIMPLE_LIT(&out, "PONG");

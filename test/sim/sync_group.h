@@ -1,11 +1,11 @@
 /* sync_group.h: three data nodes under min-replicas-to-ack, for sentinel_sim and cluster_sim. Each runs the real
- * cluster/witness; their data, links and files are modelled.
+ * cluster/acceptor; their data, links and files are modelled.
  *
  * All writes ever made form a tree, and a node's data is the path to one of them. Checked: all acknowledged writes lie
  * on one path. Since the run ends with an acknowledgement, the last primary has them all. */
 #pragma once
 
-#include "cluster/witness/witness.h"
+#include "cluster/acceptor/acceptor.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,7 +31,7 @@ enum sync_bug {
     SYNC_COUNT_STRANGERS,    /* 8: a primary counts replicas that are not settled members */
     SYNC_FOLLOW_ANY_PRIMARY, /* 9 */
     SYNC_RENEW_UNPROVEN,     /* 10: a primary renews its term without a quorum */
-    SYNC_CHANGE_UNTOLD,      /* 11: a primary changes its roster without telling the members */
+    SYNC_CHANGE_UNTOLD,      /* 11: a primary changes its membership without telling the members */
 };
 
 enum sync_link { SYNC_DOWN, SYNC_ANSWERED, SYNC_LOADING, SYNC_UP };
@@ -39,7 +39,7 @@ enum sync_link { SYNC_DOWN, SYNC_ANSWERED, SYNC_LOADING, SYNC_UP };
 /* A replica on its primary. */
 struct sync_session {
     bool is_open;
-    struct witness_follower follower;
+    struct acceptor_follower follower;
     int acked, in_flight; /* writes, or SYNC_NONE */
 };
 
@@ -49,15 +49,15 @@ struct sync_node {
     int upstream;
 
     bool is_alive;
-    struct witness witness;
-    struct witness_record file;
-    enum witness_data data;
+    struct acceptor acceptor;
+    struct acceptor_record file;
+    enum acceptor_data data;
     int tip;
     struct sync_session sessions[SYNC_NODES];
 
     enum sync_link link;
     int peer, snapshot;
-    struct witness_record answer;
+    struct acceptor_record answer;
     bool is_answer_from_primary;
     int64_t connect_at_ms;
 };
@@ -92,26 +92,26 @@ static inline bool sync_contains(const struct sync_group *g, int tip, int write)
     return sync_ancestor(g, tip, g->writes[write].offset) == write;
 }
 
-static inline struct witness_facts sync_facts(const struct sync_group *g, const struct sync_node *n) {
-    return (struct witness_facts){.now_ms = g->now_ms,
-                                  .needed = g->needed,
-                                  .absence_ms = SYNC_ABSENCE_MS,
-                                  .is_supervised = n->is_supervised,
-                                  .upstream = (uint64_t)(n->upstream + 1),
-                                  .is_link_up = n->link == SYNC_UP,
-                                  .data = n->upstream == SYNC_NONE ? WITNESS_DATA_INTACT : n->data,
-                                  .offset = g->writes[n->tip].offset};
+static inline struct acceptor_facts sync_facts(const struct sync_group *g, const struct sync_node *n) {
+    return (struct acceptor_facts){.now_ms = g->now_ms,
+                                   .needed = g->needed,
+                                   .absence_ms = SYNC_ABSENCE_MS,
+                                   .is_supervised = n->is_supervised,
+                                   .upstream = (uint64_t)(n->upstream + 1),
+                                   .is_link_up = n->link == SYNC_UP,
+                                   .data = n->upstream == SYNC_NONE ? ACCEPTOR_DATA_INTACT : n->data,
+                                   .offset = g->writes[n->tip].offset};
 }
 
-static inline struct witness *sync_witness(struct sync_group *g, struct sync_node *n) {
-    struct witness_facts facts = sync_facts(g, n);
-    witness_update(&n->witness, &facts);
-    return &n->witness;
+static inline struct acceptor *sync_acceptor(struct sync_group *g, struct sync_node *n) {
+    struct acceptor_facts facts = sync_facts(g, n);
+    acceptor_update(&n->acceptor, &facts);
+    return &n->acceptor;
 }
 
 /* What an elector gets to see. */
-static inline struct witness_record sync_publish(struct sync_group *g, struct sync_node *n) {
-    struct witness_record record = witness_publish(sync_witness(g, n));
+static inline struct acceptor_record sync_publish(struct sync_group *g, struct sync_node *n) {
+    struct acceptor_record record = acceptor_publish(sync_acceptor(g, n));
     record.needed += g->bug == SYNC_SMALL_QUORUM;
     if (g->bug == SYNC_IGNORE_OFFSET)
         record.offset = 0;
@@ -124,7 +124,7 @@ static inline struct witness_record sync_publish(struct sync_group *g, struct sy
 static inline void sync_print(const struct sync_group *g) {
     for (int i = 0; g != NULL && i < SYNC_NODES; i++) {
         struct buf text = {0};
-        witness_record_put(&g->nodes[i].witness.self, &text);
+        acceptor_record_put(&g->nodes[i].acceptor.self, &text);
         printf("data node %d, upstream %d, link %d: %.*s\n", i, g->nodes[i].upstream, g->nodes[i].link,
                (int)text.len, text.ptr);
         buf_deinit(&text);
@@ -136,9 +136,9 @@ static inline void sync_print(const struct sync_group *g) {
 /* True if all nodes know that all are members of one term, so that the group survives the loss of any. */
 static inline bool sync_is_steady(const struct sync_group *g) {
     for (const struct sync_node *n = g->nodes; n < g->nodes + SYNC_NODES; n++) {
-        const struct witness_record *r = &n->witness.self;
-        if (!n->is_alive || r->term != g->nodes[0].witness.self.term || r->promised != r->term ||
-            r->settled != SYNC_NODES || r->count != SYNC_NODES || n->data != WITNESS_DATA_INTACT)
+        const struct acceptor_record *r = &n->acceptor.self;
+        if (!n->is_alive || r->term != g->nodes[0].acceptor.self.term || r->promised != r->term ||
+            r->settled != SYNC_NODES || r->count != SYNC_NODES || n->data != ACCEPTOR_DATA_INTACT)
             return false;
     }
     return true;
@@ -149,16 +149,16 @@ static inline void sync_stop(struct sync_group *g, struct sync_node *n) {
         return;
     bool is_steady = sync_is_steady(g), is_crash = (g->is_harsh || is_steady) && !sync_chance(g, 4);
     if (!is_crash || g->bug == SYNC_TERM_AFTER_CRASH)
-        n->file = witness_export(sync_witness(g, n));
-    if (n->data == WITNESS_DATA_SYNCING)
-        n->data = WITNESS_DATA_INTACT;
+        n->file = acceptor_export(sync_acceptor(g, n));
+    if (n->data == ACCEPTOR_DATA_SYNCING)
+        n->data = ACCEPTOR_DATA_INTACT;
     if (is_crash) { /* it comes back empty, or with an older file */
         n->tip = sync_ancestor(g, n->tip, (int)rng_below(&g->rng, 2) * g->writes[n->tip].offset / 2);
-        n->data = WITNESS_DATA_INTACT;
+        n->data = ACCEPTOR_DATA_INTACT;
         if (g->bug == SYNC_VOLATILE_PROMISE)
             n->file.promised = 0;
         if (is_steady && g->is_harsh && sync_chance(g, 4))
-            n->file = (struct witness_record){0};
+            n->file = (struct acceptor_record){0};
     }
     n->is_alive = false;
     n->link = SYNC_DOWN;
@@ -166,11 +166,11 @@ static inline void sync_stop(struct sync_group *g, struct sync_node *n) {
 }
 
 static inline void sync_start(struct sync_group *g, struct sync_node *n) {
-    struct witness_facts facts = sync_facts(g, n);
+    struct acceptor_facts facts = sync_facts(g, n);
     if (n->is_alive)
         return;
-    witness_init(&n->witness, rng_next(&g->rng), &n->file, &facts);
-    n->file = (struct witness_record){.id = n->file.id, .promised = n->file.promised};
+    acceptor_init(&n->acceptor, rng_next(&g->rng), &n->file, &facts);
+    n->file = (struct acceptor_record){.id = n->file.id, .promised = n->file.promised};
     n->is_alive = true;
 }
 
@@ -197,20 +197,20 @@ static inline void sync_set_needed(struct sync_group *g, unsigned needed) {
 static inline void sync_close(struct sync_group *g, struct sync_node *n) {
     n->connect_at_ms = n->link == SYNC_UP ? 0 : g->now_ms + SYNC_RETRY_MS;
     n->link = SYNC_DOWN;
-    if (n->data == WITNESS_DATA_SYNCING)
-        n->data = WITNESS_DATA_INTACT;
+    if (n->data == ACCEPTOR_DATA_SYNCING)
+        n->data = ACCEPTOR_DATA_INTACT;
 }
 
 static inline void sync_connect(struct sync_group *g, struct sync_node *n, struct sync_node *primary) {
     struct sync_session *session = &primary->sessions[n - g->nodes];
-    struct witness_record call = witness_call(&n->witness);
+    struct acceptor_record call = acceptor_call(&n->acceptor);
     *session = (struct sync_session){
         .is_open = true,
         .follower = {.address = (uint64_t)(n - g->nodes + 1) * 2, .serial = ++g->serial},
         .acked = SYNC_NONE,
         .in_flight = SYNC_NONE};
     n->answer =
-        witness_answer(sync_witness(g, primary), &call, &session->follower.ticket, &(const char *){NULL});
+        acceptor_answer(sync_acceptor(g, primary), &call, &session->follower.ticket, &(const char *){NULL});
     n->is_answer_from_primary = primary->upstream == SYNC_NONE;
     if (g->bug == SYNC_ADOPT_EARLY)
         n->answer.offset = 0;
@@ -219,19 +219,19 @@ static inline void sync_connect(struct sync_group *g, struct sync_node *n, struc
 }
 
 static inline void sync_psync(struct sync_group *g, struct sync_node *n, const struct sync_node *primary) {
-    if (g->bug == SYNC_FOLLOW_ANY_PRIMARY && witness_may_keep_link(&n->witness))
-        n->witness.self.promised = n->witness.link_promised = 0;
-    if (witness_accept(&n->witness, &n->answer, n->is_answer_from_primary) ||
+    if (g->bug == SYNC_FOLLOW_ANY_PRIMARY && acceptor_may_keep_link(&n->acceptor))
+        n->acceptor.self.promised = n->acceptor.link_promised = n->acceptor.checked.promised = 0;
+    if (acceptor_accept(&n->acceptor, &n->answer, n->is_answer_from_primary) ||
         (primary->upstream != SYNC_NONE && primary->link != SYNC_UP)) {
         sync_close(g, n);
-    } else if (n->data == WITNESS_DATA_INTACT && sync_contains(g, primary->tip, n->tip)) {
+    } else if (n->data == ACCEPTOR_DATA_INTACT && sync_contains(g, primary->tip, n->tip)) {
         n->link = SYNC_UP;
     } else {
         n->link = SYNC_LOADING;
         n->snapshot = primary->tip;
-        if (n->data != WITNESS_DATA_LOST)
-            n->data = sync_chance(g, 2) && g->is_harsh ? WITNESS_DATA_LOST : WITNESS_DATA_SYNCING;
-        if (n->data == WITNESS_DATA_LOST)
+        if (n->data != ACCEPTOR_DATA_LOST)
+            n->data = sync_chance(g, 2) && g->is_harsh ? ACCEPTOR_DATA_LOST : ACCEPTOR_DATA_SYNCING;
+        if (n->data == ACCEPTOR_DATA_LOST)
             n->tip = 0;
     }
 }
@@ -240,7 +240,7 @@ static inline void sync_step_link(struct sync_group *g, struct sync_node *n) {
     int index = (int)(n - g->nodes);
     bool ignores_fence = g->bug == SYNC_ACK_WHEN_FENCED && n->link == SYNC_UP;
     if (n->link != SYNC_DOWN &&
-        (n->peer != n->upstream || !(ignores_fence || witness_may_keep_link(&n->witness))))
+        (n->peer != n->upstream || !(ignores_fence || acceptor_may_keep_link(&n->acceptor))))
         sync_close(g, n);
     if (n->upstream == SYNC_NONE || g->is_cut[n->upstream][index] || g->is_cut[index][n->upstream] ||
         sync_chance(g, 2))
@@ -251,19 +251,19 @@ static inline void sync_step_link(struct sync_group *g, struct sync_node *n) {
         sync_close(g, n);
     if (!primary->is_alive || !primary->is_running)
         return;
-    if (n->link == SYNC_DOWN && g->now_ms >= n->connect_at_ms && witness_may_connect(&n->witness)) {
+    if (n->link == SYNC_DOWN && g->now_ms >= n->connect_at_ms && acceptor_may_connect(&n->acceptor)) {
         sync_connect(g, n, primary);
     } else if (n->link == SYNC_ANSWERED) {
         sync_psync(g, n, primary);
     } else if (n->link == SYNC_LOADING && sync_chance(g, 20)) {
         n->tip = n->snapshot;
-        n->data = WITNESS_DATA_INTACT;
+        n->data = ACCEPTOR_DATA_INTACT;
         n->link = SYNC_UP;
     } else if (n->link == SYNC_UP && !sync_contains(g, primary->tip, n->tip)) {
         sync_close(g, n);
     } else if (n->link == SYNC_UP) {
         n->tip = sync_ancestor(g, primary->tip, g->writes[n->tip].offset + 1 + (int)rng_below(&g->rng, 2));
-        if (witness_may_ack(sync_witness(g, n)) || (ignores_fence && n->witness.offer.term == 0))
+        if (acceptor_may_ack(sync_acceptor(g, n)) || (ignores_fence && n->acceptor.offer.term == 0))
             session->in_flight = n->tip;
     }
 }
@@ -276,12 +276,13 @@ static inline void sync_acknowledge(struct sync_group *g, int write) {
 }
 
 static inline void sync_step_primary(struct sync_group *g, struct sync_node *n) {
-    struct witness *w = &n->witness;
+    struct acceptor *w = &n->acceptor;
     int lowest = n->tip, highest = 0;
     unsigned count = 0;
-    if (g->bug == SYNC_RENEW_UNPROVEN && w->self.term != 0 && w->bid != 0 && w->self.promised == w->bid)
-        w->self.term = w->bid;
-    for (int i = 0; g->bug == SYNC_CHANGE_UNTOLD && i < WITNESS_MEMBERS_MAX; i++)
+    if (g->bug == SYNC_RENEW_UNPROVEN && w->self.term != 0 && w->candidacy != 0 &&
+        w->self.promised == w->candidacy)
+        w->self.term = w->candidacy;
+    for (int i = 0; g->bug == SYNC_CHANGE_UNTOLD && i < ACCEPTOR_MEMBERS_MAX; i++)
         w->presence[i].is_told = true;
     for (struct sync_session *s = n->sessions; s < n->sessions + SYNC_NODES; s++) {
         if (!s->is_open)
@@ -291,18 +292,18 @@ static inline void sync_step_primary(struct sync_group *g, struct sync_node *n) 
             s->acked = s->in_flight;
             s->in_flight = SYNC_NONE;
             s->follower.has_acked = true;
-            witness_see(w, &s->follower);
+            acceptor_see(w, &s->follower);
         }
-        if (s->follower.has_acked && (witness_counts(w, &s->follower) || g->bug == SYNC_COUNT_STRANGERS)) {
+        if (s->follower.has_acked && (acceptor_counts(w, &s->follower) || g->bug == SYNC_COUNT_STRANGERS)) {
             count++;
             lowest = g->writes[s->acked].offset < g->writes[lowest].offset ? s->acked : lowest;
             highest = g->writes[s->acked].offset > g->writes[highest].offset ? s->acked : highest;
         }
-        s->is_open = !(s->follower.has_acked && witness_is_outdated(w, &s->follower));
+        s->is_open = !(s->follower.has_acked && acceptor_is_outdated(w, &s->follower));
     }
     if (w->self.term != 0 && g->needed != 0 && count >= g->needed)
         sync_acknowledge(g, g->needed == 1 ? highest : lowest);
-    if (!n->holds_writes && !witness_is_superseded(w) && g->write_count < SYNC_WRITES_MAX &&
+    if (!n->holds_writes && !acceptor_is_superseded(w) && g->write_count < SYNC_WRITES_MAX &&
         sync_chance(g, 8)) {
         g->writes[g->write_count].parent = n->tip;
         g->writes[g->write_count].offset = g->writes[n->tip].offset + 1;
@@ -317,15 +318,15 @@ static inline void sync_step(struct sync_group *g, int64_t now_ms) {
     for (struct sync_node *n = g->nodes; n < g->nodes + SYNC_NODES; n++) {
         if (!n->is_alive || !n->is_running)
             continue;
-        struct witness *w = sync_witness(g, n);
-        if (!witness_is_saved(w) && sync_chance(g, 3)) {
-            n->file = (struct witness_record){.id = w->self.id, .promised = w->self.promised};
-            witness_note_saved(w, &n->file);
+        struct acceptor *w = sync_acceptor(g, n);
+        if (!acceptor_is_saved(w) && sync_chance(g, 3)) {
+            n->file = (struct acceptor_record){.id = w->self.id, .promised = w->self.promised};
+            acceptor_note_saved(w, &n->file);
         }
         sync_step_link(g, n);
         if (n->upstream != SYNC_NONE)
             continue;
-        n->data = WITNESS_DATA_INTACT;
+        n->data = ACCEPTOR_DATA_INTACT;
         sync_step_primary(g, n);
     }
 }

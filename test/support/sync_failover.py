@@ -162,8 +162,8 @@ class Group:
         states = {host: info_dict(call(host, DATA, "INFO", "replication")) for host in self.nodes}
         primary = next((host for host, state in states.items() if state["role"] == "master"), None)
         links = [(state.get("master_host"), state.get("master_link_status")) for host, state in states.items() if host is not primary]
-        has_roster = not self.setup.is_basalt or all(state.get("witness_replicas") == "2" for state in states.values())
-        return primary and links == [(primary.ip, "up")] * 2 and has_roster and self.electors_name(primary) and primary
+        has_membership = not self.setup.is_basalt or all(state.get("member_replicas") == "2" for state in states.values())
+        return primary and links == [(primary.ip, "up")] * 2 and has_membership and self.electors_name(primary) and primary
 
     def inject(self, fault, host):
         """Returns the function that ends the fault."""

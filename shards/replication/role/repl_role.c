@@ -41,7 +41,7 @@
 #include "shards/replication/replica/replica_link.h"
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
-#include "shards/replication/role/repl_witness.h"
+#include "shards/replication/role/repl_acceptor.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
@@ -62,11 +62,11 @@ void repl_role__init(struct shard *shard) {
         server->repl.history->is_following = true;
         server_set_primary(server, replica->host, replica->port);
     }
-    repl_witness__init(server);
+    repl_acceptor__init(server);
 }
 
 void repl_role__deinit(struct server *server) {
-    repl_witness__deinit(server);
+    repl_acceptor__deinit(server);
     mem_free(server->repl.role);
 }
 
@@ -409,20 +409,20 @@ const struct replica_events *repl_role__link_events(void) {
 static void begin_handshake(struct shard *shard) {
     struct repl_role *role = shard->server->repl.role;
     struct repl_handshake_options options = {.is_failover = role->failover == REPL_FAILOVER_IN_PROGRESS};
-    repl_witness__call(shard, &options);
+    repl_acceptor__call(shard, &options);
     replica_link_begin_handshake(shard, &options);
     role->has_own_id = false;
 }
 
 static void run_link(struct shard *shard, bool may_connect) {
-    const struct witness *witness = repl_witness__state(shard->server);
+    const struct acceptor *acceptor = repl_acceptor__state(shard->server);
     replica_link_receive(shard);
     const char *objection =
-        witness_may_keep_link(witness) ? NULL : "an election has begun or min-replicas-to-ack has changed";
+        acceptor_may_keep_link(acceptor) ? NULL : "an election has begun or min-replicas-to-ack has changed";
     if (replica_link_maintain(shard, objection))
-        replica_link_acknowledge(shard, repl_witness__ack_offset(shard));
+        replica_link_acknowledge(shard, repl_acceptor__ack_offset(shard));
     replica_link_settle(shard);
-    if (may_connect && witness_may_connect(witness) && replica_link_connect(shard))
+    if (may_connect && acceptor_may_connect(acceptor) && replica_link_connect(shard))
         begin_handshake(shard);
     replica_link_flush(shard);
 }

@@ -34,7 +34,7 @@ struct repl_role {
     int64_t failover_offset;      /* that the target must reach before the demotion; -1: not known yet */
     bool is_failover_forced;
 
-    struct repl_witness *witness;
+    struct repl_acceptor *acceptor;
 };
 
 /* Create and free server->repl.role. The first also starts following the primary that the configuration names. */

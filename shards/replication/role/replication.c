@@ -25,8 +25,8 @@
 #include "shards/replication/replica/replica_rounds.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
+#include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_role.h"
-#include "shards/replication/role/repl_witness.h"
 
 #include <inttypes.h>
 
@@ -128,7 +128,7 @@ void replication_apply(struct shard *shard) {
 
 static ATTR_NOINLINE void mark_counting_sessions(const struct server *server) {
     REPL_EACH_SESSION(session, server->repl.primary) {
-        session->may_count = repl_witness__counts(server, session);
+        session->may_count = repl_acceptor__counts(server, session);
     }
 }
 
@@ -137,7 +137,7 @@ static ATTR_NOINLINE void run_primary_side(struct shard *shard) {
     struct repl_primary_facts facts = {
         .is_applying = !replica_apply_is_idle(server->repl.replica),
         .is_stale = !link_is_empty(&server->repl.primary->sessions) && repl_role__is_stale(server),
-        .kept_offset = repl_witness__kept_offset(server->repl.role->witness),
+        .kept_offset = repl_acceptor__kept_offset(server->repl.role->acceptor),
     };
     repl_primary_run(shard, &facts);
 }
@@ -153,7 +153,7 @@ static void serve_replicas(struct shard *shard) {
     if (!link_is_empty(&primary->sessions))
         mark_counting_sessions(server);
     repl_commit_run(shard, (struct repl_commit_facts){.is_role_changing = role->state == REPL_ROLE_CHANGING,
-                                                      .is_regrouping = repl_witness__is_regrouping(shard)});
+                                                      .is_regrouping = repl_acceptor__is_regrouping(shard)});
     if (server->repl.history->is_active)
         run_primary_side(shard);
     if (!link_is_empty(&primary->sessions) || primary->is_pacing)
@@ -171,7 +171,7 @@ void replication_run(struct shard *shard) {
         replication_load(shard); /* only returns the part */
     if (shard->index == 0) {
         repl_role__run(shard);
-        repl_witness__run(shard);
+        repl_acceptor__run(shard);
         report_health(shard->server);
         serve_replicas(shard);
     }
@@ -210,7 +210,7 @@ void replication_stop(struct shard *shard) {
     repl_primary_drop_all(shard, NULL);
     SHARD_WAIT_UNTIL(shard, link_is_empty(&primary->rounds) && primary->sync_count == 0 &&
                                 primary->sender_count == 0);
-    repl_witness__stop(shard);
+    repl_acceptor__stop(shard);
     primary->may_save_state = history->is_active && aof_rewrite_is_aof_loadable(shard->server);
     history->is_active = false; /* no more rounds; the logs stay on for replication_save_state */
 }
@@ -289,7 +289,7 @@ void replication_describe(const struct server *server, struct buf *text) {
         [REPL_STATE_CLOSING] = "send_bulk",
     };
     unsigned index = 0;
-    repl_witness__describe(server, text);
+    repl_acceptor__describe(server, text);
     if (config_replication(server->config)->min_replicas_to_write != 0 &&
         config_replication(server->config)->min_replicas_max_lag != 0)
         buf_printf(text, "min_slaves_good_slaves:%d\r\n", atomic_load(&server->good_replicas));

@@ -21,7 +21,7 @@ PEERS = [REDIS, *NEWER_PEERS]
 BASALT_AND_REDIS_8 = [None, *(path for path in NEWER_PEERS if Path(path).name == "redis-server")]
 PING, VOTE, MANUAL_START = 0, 6, 8  # packet types
 PRIMARY_FLAG, REPLICA_FLAG = 1, 2
-HAS_EXTENSIONS, WITNESS_EXTENSION = 4, 0x4257
+HAS_EXTENSIONS, ACCEPTOR_EXTENSION = 4, 0x4257
 KEY = "bar"  # in slot 5061, which the first of up to three primaries owns
 
 
@@ -333,9 +333,9 @@ def test_a_heartbeat_from_during_an_election_does_not_undo_it(new_server):
         os.kill(new.server.process.pid, signal.SIGCONT)
 
 
-def forge_heartbeat(receiver, sender, primary=None, epochs=(0, 0), witness=b""):
+def forge_heartbeat(receiver, sender, primary=None, epochs=(0, 0), acceptor=b""):
     """Claims all slots, and returns after the answer. `epochs` are the current and the config epoch."""
-    extension = struct.pack(">IH2x120s", 128, WITNESS_EXTENSION, witness)
+    extension = struct.pack(">IH2x120s", 128, ACCEPTOR_EXTENSION, acceptor)
     header = struct.pack(">4sIHHHHQQ8x40s2048s40s46xH32xHHxB2x", b"RCmb", 2256 + len(extension), 1, sender.port, PING, 0, *epochs,
                          sender.id.encode(), b"\xff" * 2048, primary.id.encode() if primary else b"", 1, sender.bus_port,
                          REPLICA_FLAG if primary else PRIMARY_FLAG, HAS_EXTENSIONS)
@@ -357,8 +357,8 @@ def test_one_packet_cannot_use_up_the_epochs(new_server, config_epoch):
 def test_one_packet_cannot_use_up_the_terms(new_server):
     args = {"min-replicas-to-ack": 1, "cluster-manual-failover-timeout": 600000}
     old, new, sibling = nodes = create_cluster(new_server, 1, 2, args=args)
-    wait_until(lambda: all(info_dict(node("INFO", "replication")).get("witness_replicas") == "2" for node in nodes))
-    forge_heartbeat(new, sibling, primary=old, witness=b"m2-%d-0-0-0-1-0" % (2**64 - 1))  # asks for a promise of the last term
+    wait_until(lambda: all(info_dict(node("INFO", "replication")).get("member_replicas") == "2" for node in nodes))
+    forge_heartbeat(new, sibling, primary=old, acceptor=b"m2-%d-0-0-0-1-0" % (2**64 - 1))  # asks for a promise of the last term
     assert new("CLUSTER", "FAILOVER") == "OK"
     wait_until(lambda: old.follows(new))
 

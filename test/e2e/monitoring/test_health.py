@@ -234,7 +234,7 @@ def test_a_superseded_primary_refuses_scripts_like_reads(new_server):
     """Their replies would otherwise wait for replicas, which no longer acknowledge anything."""
     nodes = primary, _ = cluster.create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
     for node in nodes:
-        wait_for_info(node, "replication", "witness_replicas", 1)
+        wait_for_info(node, "replication", "member_replicas", 1)
     primary.server.kill()
     primary.start()
     wait_for_info(primary, "server", "health_status", "superseded")

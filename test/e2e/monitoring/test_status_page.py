@@ -198,7 +198,7 @@ def superseded(new_server):
     """The only primary of a cluster restarts after a crash, and nobody can elect its replica."""
     nodes = primary, _ = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
     for node in nodes:
-        wait_for_info(node, "replication", "witness_replicas", 1)
+        wait_for_info(node, "replication", "member_replicas", 1)
     primary.server.kill()
     primary.server.args["metrics-port"] = free_port()
     primary.start()

@@ -439,8 +439,8 @@ def test_an_elected_replica_applies_its_unapplied_writes(node):
     with contextlib.closing(StreamProxy(primary.server.port)) as proxy:
         follow(replica, primary, proxy.port)
         assert primary("REPLCONF", "supervise", "yes") == "OK"
-        wait_until(lambda: primary("SET", KEYS[0], 1) == "OK" and info(primary, "witness_replicas") == "1")
-        wait_until(lambda: info(replica, "witness").split("-")[2] == info(primary, "witness").split("-")[2] != "0")
+        wait_until(lambda: primary("SET", KEYS[0], 1) == "OK" and info(primary, "member_replicas") == "1")
+        wait_until(lambda: info(replica, "acceptor").split("-")[2] == info(primary, "acceptor").split("-")[2] != "0")
         wait_until(lambda: primary("SET", KEYS[0], 1) == "OK")
         proxy.edits[LINK] = lambda data: b""
         assert primary("INCR", KEYS[1]).code == "UNCONFIRMED"

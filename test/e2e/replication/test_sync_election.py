@@ -38,7 +38,7 @@ def state(node):
 
 
 def term_of(node):
-    return int(state(node)["witness"].split("-")[2])
+    return int(state(node)["acceptor"].split("-")[2])
 
 
 def increment(primary):
@@ -47,8 +47,8 @@ def increment(primary):
     return primary("INCR", "a")
 
 
-def wait_for_roster(*nodes, replicas=None):
-    wait_until(lambda: all(state(node).get("witness_replicas") == str(replicas or len(nodes) - 1) for node in nodes))
+def wait_for_membership(*nodes, replicas=None):
+    wait_until(lambda: all(state(node).get("member_replicas") == str(replicas or len(nodes) - 1) for node in nodes))
 
 
 def deploy(site, *lines_of_each):
@@ -56,7 +56,7 @@ def deploy(site, *lines_of_each):
     nodes = [site.add_data(*SYNC_LINES, "shards 2", *lines, program=None) for lines in lines_of_each]
     sentinel = site.add_sentinel(quorum=1)
     site.wait_for_discovery()
-    wait_for_roster(*nodes)
+    wait_for_membership(*nodes)
     return *nodes, sentinel
 
 
@@ -96,7 +96,7 @@ def test_a_sentinel_refuses_while_a_replica_is_missing_and_can_be_forced(site):
     assert sentinel("SENTINEL", "RESET", "m") == 1
     wait_until(lambda: [(r["flags"], r["master-link-status"]) for r in sentinel.members("REPLICAS")] == [("slave", "ok")])
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
-    assert "2 of the 3 nodes in the roster must vouch for the candidate but only 1 can" in refusal(sentinel)
+    assert "2 of the 3 members must vouch for the candidate but only 1 can" in refusal(sentinel)
     assert "-failover-abort-no-proof" in sentinel.log_since_start()
     assert increment(old) == 1  # nothing was fenced
     assert sentinel("SENTINEL", "FAILOVER", "m", "now").code == "ERR"
@@ -129,7 +129,7 @@ def test_a_replica_that_was_detached_returns_without_harming_its_primary(site, s
     assert detached("REPLICAOF", "127.0.0.1", primary.port) == "OK"
     wait_until(lambda: detached("GET", "a") == b"1" or primary.info()["health_status"] != "ok")
     assert primary("PING") == "PONG" and increment(primary) == 2
-    wait_for_roster(primary, other, detached)
+    wait_for_membership(primary, other, detached)
     assert term_of(primary) == term_of(detached) == term
 
 
@@ -175,7 +175,7 @@ def test_a_sentinel_names_the_permission_that_it_lacks(site):
     assert "needs +replconf" in refusal(sentinel)
     for node in nodes:
         assert node("ACL", "SETUSER", "watch", "+replconf") == "OK"
-    wait_for_roster(*nodes)
+    wait_for_membership(*nodes)
     assert sentinel.log_since_start().count("-replconf-denied") == 1
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
     site.wait_for_primary(nodes[1])
@@ -196,16 +196,16 @@ def test_a_forged_record_changes_nothing(site, permissions):
     assert increment(primary) == 1
     file = primary.data_dir / f"witness-{primary.port}.state"
     saved, term = file.read_bytes(), term_of(primary)
-    own_id, member_id = (state(node)["witness"].split("-")[0] for node in (primary, member))
+    own_id, member_id = (state(node)["acceptor"].split("-")[0] for node in (primary, member))
     with primary.client() as client:
         assert client("AUTH", "copy", "c") == "OK"
         for caller, later in itertools.product((2, own_id, member_id), (term + (1 << 32), 2**64 - 1)):
             for record in (f"{caller}-{later}-0-0-0-1-0", f"{caller}-{later}-{later}-1-0-1-1-{own_id}"):
-                reply = client("REPLCONF", "witness", record)
+                reply = client("REPLCONF", "acceptor", record)
                 assert reply.startswith(f"primary {own_id}-{term}-{term}-" if "+psync" in permissions else "NOPERM")
     assert increment(primary) == 2 and primary("PING") == "PONG"
     assert file.read_bytes() == saved
-    wait_until(lambda: "Ignoring REPLCONF witness from 127.0.0.1:" in primary.log_since_start())
+    wait_until(lambda: "Ignoring REPLCONF acceptor from 127.0.0.1:" in primary.log_since_start())
     assert "change the password" in primary.log_since_start()
     assert member("REPLCONF", "fence", 2**64 - 1) == "ERR That term is implausibly far ahead of this node's"
     primary.kill()
@@ -230,7 +230,7 @@ def test_a_replica_with_a_damaged_promise_does_not_use_up_the_terms(site, new_se
     damaged = new_server(args={"replica-priority": 0})
     (damaged.data_dir / f"witness-{damaged.port}.state").write_text(f"2-{2**64 - 1}-0-0-0-0-0\n")
     assert damaged.client().pipeline("REPLICAOF 127.0.0.1 1", "CONFIG SET min-replicas-to-ack 1") == ["OK", "OK"]
-    assert state(damaged.client())["witness"].startswith(f"2-{2**64 - 1}-")
+    assert state(damaged.client())["acceptor"].startswith(f"2-{2**64 - 1}-")
     sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {damaged.port}", "sentinel failover-timeout m 600000", quorum=1)
     wait_until(lambda: [bool(replica["runid"]) for replica in sentinel.members("REPLICAS")] == [True] * 2)
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
@@ -246,7 +246,7 @@ def test_the_setting_can_be_turned_on_in_any_order(site, order):
         resyncs = nodes[0].info()["sync_partial_ok"]
         assert nodes[index]("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
         wait_until(lambda: index == 0 or nodes[0].info()["sync_partial_ok"] != resyncs)
-    wait_for_roster(*nodes)
+    wait_for_membership(*nodes)
 
 
 def test_writes_do_not_fail_while_a_replica_joins(site, new_server):
@@ -254,24 +254,24 @@ def test_writes_do_not_fail_while_a_replica_joins(site, new_server):
     added = new_server(args=SYNC).client()
     assert increment(primary) == 1 and added("REPLICAOF", "127.0.0.1", primary.port) == "OK"
     with primary.client() as client:
-        wait_until(lambda: int(client("INCR", "a")) and state(added)["witness_replicas"] == "2")
-    wait_for_roster(primary, replica, added)
+        wait_until(lambda: int(client("INCR", "a")) and state(added)["member_replicas"] == "2")
+    wait_for_membership(primary, replica, added)
 
 
-def test_a_change_of_the_roster_causes_no_full_sync_however_small_the_backlog(site):
+def test_a_change_of_the_membership_causes_no_full_sync_however_small_the_backlog(site):
     primary, _, slow, _ = deploy(site, ["repl-backlog-size 16kb"], [], [])
     with primary.client() as client:
         wait_until(lambda: client("SET", "a", 1) == "OK")
         assert client("WAIT", 2, 0) == 2
     suspend(slow.process)
     try:
-        wait_for_roster(primary, site.add_data(*SYNC_LINES, program=None), replicas=3)
+        wait_for_membership(primary, site.add_data(*SYNC_LINES, program=None), replicas=3)
         wait_until(lambda: state(primary)["connected_slaves"] == "2")
         for _ in range(8):
             wait_until(lambda: primary("SET", "large", "x" * 500000) == "OK")
     finally:
         slow.process.send_signal(signal.SIGCONT)
-    wait_for_roster(*site.data)
+    wait_for_membership(*site.data)
     assert primary.info()["sync_full"] == "3"
 
 
@@ -286,7 +286,7 @@ def test_a_crashed_replica_proves_nothing_even_if_its_file_was_read_only_at_the_
     assert increment(primary) == 2
     for node in (primary, replica):
         node.kill()
-    assert replica.start()("GET", "a") == b"1" and state(replica)["witness_replicas"] == "0"
+    assert replica.start()("GET", "a") == b"1" and state(replica)["member_replicas"] == "0"
 
 
 def test_a_stock_replica_counts_but_proves_nothing(site):
@@ -294,7 +294,7 @@ def test_a_stock_replica_counts_but_proves_nothing(site):
     site.add_data(program=PEER)
     sentinel = site.add_sentinel(quorum=1)
     site.wait_for_discovery()
-    wait_for_roster(old, replica, replicas=2)
+    wait_for_membership(old, replica, replicas=2)
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
     assert "may lack acknowledged writes" in refusal(sentinel)
     replica.kill()
@@ -332,7 +332,7 @@ def test_a_fence_survives_a_crash_and_the_primary_recovers_from_an_abandoned_ele
     primary, replica, _ = deploy(site, [], [])
     term = 7 << 32
     assert replica("REPLCONF", "FENCE", term) == "OK"
-    wait_until(lambda: state(replica)["witness"].split("-")[1] == str(term))
+    wait_until(lambda: state(replica)["acceptor"].split("-")[1] == str(term))
     assert replica("REPLCONF", "LEAD", term + 1).code == "ERR"
     replica.kill()
     replica.start()
@@ -350,7 +350,7 @@ def test_setting_zero_releases_a_group_that_has_no_proof(site):
     for value in (0, 1):
         for node in nodes:
             assert node("CONFIG", "SET", "min-replicas-to-ack", value) == "OK"
-    wait_for_roster(*nodes)
+    wait_for_membership(*nodes)
     assert increment(nodes[0]) == 1
 
 
@@ -363,7 +363,7 @@ def test_promises_from_before_a_run_without_the_setting_are_forgotten(site):
         node.start()
     for node in nodes:
         assert node("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
-    wait_for_roster(*nodes)
+    wait_for_membership(*nodes)
     assert increment(nodes[0]) == 1
 
 
@@ -372,10 +372,10 @@ def test_a_chained_replica_is_no_member_and_follows_through_a_failover(site, new
     chained = new_server(args=SYNC | {"replicaof": ["127.0.0.1", new.port], "replica-priority": 0}).client()
     assert increment(old) == 1
     wait_until(lambda: chained("GET", "a") == b"1")
-    assert (state(old)["witness_replicas"], state(chained)["witness_replicas"]) == ("1", "0")
+    assert (state(old)["member_replicas"], state(chained)["member_replicas"]) == ("1", "0")
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
     site.wait_for_primary(new)
-    wait_for_roster(old, new, chained)
+    wait_for_membership(old, new, chained)
     assert increment(new) == 2
     wait_until(lambda: chained("GET", "a") == b"2")
 
@@ -397,7 +397,7 @@ def test_stock_sentinels_and_failover_still_work(site):
     assert increment(old) == 2
 
 
-@pytest.mark.parametrize("argument", ["witness 1-2", "witness 2-0-0-0-0-0-1", "witness 2-0-0-0-0-0-1-4-4", "fence 0", "lead x", "supervise no"])
+@pytest.mark.parametrize("argument", ["acceptor 1-2", "acceptor 2-0-0-0-0-0-1", "acceptor 2-0-0-0-0-0-1-4-4", "fence 0", "lead x", "supervise no"])
 def test_malformed_orders_are_refused(client, argument):
     assert client("REPLCONF", *argument.split()) == "ERR syntax error"
 
@@ -411,7 +411,7 @@ def test_a_cluster_replica_refuses_without_a_proof_beside_stock_voters(new_serve
         assert node("CONFIG", "SET", *(word for pair in SYNC.items() for word in pair)) == "OK"
     for node in (first, second):
         replicate(node, old)
-    wait_for_roster(old, first, second)
+    wait_for_membership(old, first, second)
     wait_until(lambda: all(node.nodes()[first.id].primary == old.id for node in (*voters, old, second)))
     wait_until(lambda: old("SET", "b", 1) == "OK")
     assert first("CLUSTER", "FAILOVER") == "OK"
@@ -430,7 +430,7 @@ def test_a_cluster_replica_refuses_without_a_proof_beside_stock_voters(new_serve
 
 def test_a_takeover_counts_once_a_replica_follows_it(new_server):
     old, new = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
-    wait_for_roster(old, new)
+    wait_for_membership(old, new)
     term = term_of(new)
     suspend(old.server.process)
     try:
@@ -447,7 +447,7 @@ def test_a_cluster_replica_stays_a_member_under_a_successor_that_it_has_never_se
     """It cannot tell that the successor is of its own shard. With both replicas needed, a new ID would never be admitted."""
     args = {"min-replicas-to-ack": 1, "cluster-node-timeout": 60000}
     old, deaf = create_cluster(new_server, 1, 1, args=args)
-    wait_for_roster(old, deaf)
+    wait_for_membership(old, deaf)
     assert deaf("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -2) == "OK"
     new = Node(new_server, args=args)
     assert new("CLUSTER", "MEET", "127.0.0.1", old.port, old.bus_port) == "OK"
@@ -455,10 +455,10 @@ def test_a_cluster_replica_stays_a_member_under_a_successor_that_it_has_never_se
     replicate(new, old)
     wait_until(lambda: old.nodes()[new.id].primary == old.id)
     nodes = old, deaf, new
-    wait_for_roster(*nodes)
+    wait_for_membership(*nodes)
     for node in nodes:
         assert node("CONFIG", "SET", "min-replicas-to-ack", 2) == "OK"
-    wait_until(lambda: all(state(node)["witness"].split("-")[5:7] == ["2", "3"] for node in nodes))  # needed, settled
+    wait_until(lambda: all(state(node)["acceptor"].split("-")[5:7] == ["2", "3"] for node in nodes))  # needed, settled
     assert new("CLUSTER", "FAILOVER") == "OK"
     wait_until(lambda: old.follows(new))
 
@@ -471,9 +471,9 @@ def test_a_cluster_replica_stays_a_member_under_a_successor_that_it_has_never_se
 
 def test_the_only_replica_counts_again_after_a_stay_in_another_shard(new_server):
     home, other, traveller, resident = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1})
-    wait_for_roster(home, traveller)
+    wait_for_membership(home, traveller)
     replicate(traveller, other)
-    wait_for_roster(other, traveller, resident)
+    wait_for_membership(other, traveller, resident)
     replicate(traveller, home)
     wait_until(lambda: home("SET", "b", 1) == "OK")
 
@@ -481,9 +481,9 @@ def test_the_only_replica_counts_again_after_a_stay_in_another_shard(new_server)
 def test_a_reset_replica_returns_without_its_promise_from_a_failed_election(new_server):
     """It would make the primary renew its term, for which too few nodes can vouch."""
     primary, healthy, reset, dead = nodes = create_cluster(new_server, 1, 3, args={"min-replicas-to-ack": 1})
-    wait_for_roster(*nodes)
+    wait_for_membership(*nodes)
     dead.server.kill()
-    promised = int(state(reset)["witness"].split("-")[1])
+    promised = int(state(reset)["acceptor"].split("-")[1])
     assert reset("REPLCONF", "fence", promised + (1 << 32)) == reset("CLUSTER", "RESET") == "OK"
     assert reset("CLUSTER", "MEET", "127.0.0.1", primary.port, primary.bus_port) == "OK"
     wait_until(lambda: primary.id in reset.nodes())

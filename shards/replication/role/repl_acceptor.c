@@ -1,10 +1,10 @@
-/* repl_witness.c: the facts, the commands and the file of cluster/witness.
+/* repl_acceptor.c: the facts, the commands and the file of cluster/acceptor.
  *
  * The file has the record and, on a second line, the replication ID and the role that its term is valid for.
  *
  *   I1  the file has a term only from a clean stop until the next start. After a crash the data may be older than what
  *       this node has acknowledged. */
-#include "shards/replication/role/repl_witness.h"
+#include "shards/replication/role/repl_acceptor.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
@@ -31,18 +31,18 @@
 
 enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000, DOUBT_LOG_MS = 10000 };
 
-struct repl_witness {
-    struct witness state;
+struct repl_acceptor {
+    struct acceptor state;
     bool is_started, is_supervised;
     bool owes_ack; /* the last one was withheld */
-    struct witness_orders orders;
-    struct witness_record logged;
-    int64_t regrouping_until_ms; /* 0: the roster has never changed */
+    struct acceptor_orders orders;
+    struct acceptor_record logged;
+    int64_t regrouping_until_ms; /* 0: the membership has never changed */
     int64_t doubt_log_at_ms;     /* the earliest time for the next line about an ignored order */
     struct buf call;             /* the text in the handshake */
     char path[sizeof "witness-65535.state"];
 
-    /* While replicas reconnect to learn the roster, the backlog keeps what they need for a partial resync. */
+    /* While replicas reconnect to learn the membership, the backlog keeps what they need for a partial resync. */
     struct {
         int64_t offset, until_ms;
         unsigned replica_count; /* before they were dropped; 0: nothing is kept */
@@ -50,27 +50,27 @@ struct repl_witness {
 
     bool is_saving; /* the background thread owns the next three */
     struct background_io save;
-    struct witness_record saving;
+    struct acceptor_record saving;
     int save_error;
     int64_t save_at_ms; /* after a failure; otherwise 0 */
 };
 
 /* A server that runs without the setting leaves its group's elections, and must not find old promises later. */
-void repl_witness__init(struct server *server) {
-    struct repl_witness *host = server->repl.role->witness = mem_zalloc(sizeof *host);
+void repl_acceptor__init(struct server *server) {
+    struct repl_acceptor *host = server->repl.role->acceptor = mem_zalloc(sizeof *host);
     snprintf(host->path, sizeof host->path, "witness-%u.state",
              (uint16_t)config_replication_port(server->config));
     if (config_replication(server->config)->min_replicas_to_ack == 0 && server->sim == NULL)
         (void)unlink(host->path);
 }
 
-void repl_witness__deinit(struct server *server) {
-    buf_deinit(&server->repl.role->witness->call);
-    mem_free(server->repl.role->witness);
+void repl_acceptor__deinit(struct server *server) {
+    buf_deinit(&server->repl.role->acceptor->call);
+    mem_free(server->repl.role->acceptor);
 }
 
-const struct witness *repl_witness__state(const struct server *server) {
-    return &server->repl.role->witness->state;
+const struct acceptor *repl_acceptor__state(const struct server *server) {
+    return &server->repl.role->acceptor->state;
 }
 
 /* ---- facts ---- */
@@ -79,24 +79,24 @@ static uint64_t hash_address(const char *host, int port) {
     return keyhash_hash(bytes_cstr(host), (uint64_t)port) | 1;
 }
 
-static enum witness_data classify_data(const struct server *server) {
+static enum acceptor_data classify_data(const struct server *server) {
     const struct replica *replica = server->repl.replica;
     if (!atomic_load(&server->is_replica))
-        return WITNESS_DATA_INTACT;
+        return ACCEPTOR_DATA_INTACT;
     if (!server->repl.history->is_active || replica->has_diverged || replica->is_emptied ||
         replica->stream.error[0] != '\0')
-        return WITNESS_DATA_LOST;
-    return replica->load != NULL ? WITNESS_DATA_SYNCING : WITNESS_DATA_INTACT;
+        return ACCEPTOR_DATA_LOST;
+    return replica->load != NULL ? ACCEPTOR_DATA_SYNCING : ACCEPTOR_DATA_INTACT;
 }
 
-static struct witness_facts gather_facts(const struct shard *shard) {
+static struct acceptor_facts gather_facts(const struct shard *shard) {
     const struct server *server = shard->server;
     const struct replica *replica = server->repl.replica;
-    return (struct witness_facts){
+    return (struct acceptor_facts){
         .now_ms = repl_now_ms(shard),
         .needed = (unsigned)config_replication(shard->engine.config)->min_replicas_to_ack,
         .absence_ms = (int64_t)config_replication(shard->engine.config)->repl_timeout * MS_PER_S,
-        .is_supervised = server->gossip != NULL || server->repl.role->witness->is_supervised,
+        .is_supervised = server->gossip != NULL || server->repl.role->acceptor->is_supervised,
         .upstream = atomic_load(&server->is_replica) ? hash_address(replica->host, replica->port) : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
         .data = classify_data(server),
@@ -104,9 +104,9 @@ static struct witness_facts gather_facts(const struct shard *shard) {
     };
 }
 
-static struct witness_follower follower_of(const struct repl_session *session) {
+static struct acceptor_follower follower_of(const struct repl_session *session) {
     const struct repl_replica *replica = &session->replica;
-    return (struct witness_follower){
+    return (struct acceptor_follower){
         .ticket = replica->peer.ticket,
         .address = hash_address(replica->peer.host, replica->peer.port),
         .serial = session->conn_id,
@@ -121,9 +121,9 @@ static void format_position(const char *id, bool is_replica, struct buf *text) {
 }
 
 /* Takes `position`. Returns 0 or an errno value. */
-static int write_witness_file(const char *path, const struct witness_record *record, struct buf *position) {
+static int write_state_file(const char *path, const struct acceptor_record *record, struct buf *position) {
     struct buf text = {0};
-    witness_record_put(record, &text);
+    acceptor_record_put(record, &text);
     buf_put_char(&text, '\n');
     buf_put_bytes(&text, buf_bytes(position));
     int error = whole_file_save_state(path, buf_bytes(&text)) ? 0 : errno;
@@ -132,20 +132,20 @@ static int write_witness_file(const char *path, const struct witness_record *rec
     return error;
 }
 
-static int write_promise(const char *path, const struct witness_record *record) { /* I1 */
-    return write_witness_file(path, &(struct witness_record){.id = record->id, .promised = record->promised},
-                              &(struct buf){0});
+static int write_promise(const char *path, const struct acceptor_record *record) { /* I1 */
+    return write_state_file(path, &(struct acceptor_record){.id = record->id, .promised = record->promised},
+                            &(struct buf){0});
 }
 
 static void save_work(struct background_io *op) {
-    struct repl_witness *host = CONTAINER_OF(op, struct repl_witness, save);
+    struct repl_acceptor *host = CONTAINER_OF(op, struct repl_acceptor, save);
     host->save_error = write_promise(host->path, &host->saving);
 }
 
 static void on_saved(struct shard *shard, struct background_io *op) {
-    struct repl_witness *host = CONTAINER_OF(op, struct repl_witness, save);
+    struct repl_acceptor *host = CONTAINER_OF(op, struct repl_acceptor, save);
     if (host->save_error == 0)
-        witness_note_saved(&host->state, &host->saving);
+        acceptor_note_saved(&host->state, &host->saving);
     else if (host->save_at_ms == 0)
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                    "Cannot save %s: %s. Until it can, this node neither acknowledges writes nor votes.",
@@ -155,18 +155,18 @@ static void on_saved(struct shard *shard, struct background_io *op) {
     repl_wake(shard);
 }
 
-static void save_if_due(struct shard *shard, struct repl_witness *host) {
-    if (witness_is_saved(&host->state) || host->is_saving || repl_now_ms(shard) < host->save_at_ms ||
+static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
+    if (acceptor_is_saved(&host->state) || host->is_saving || repl_now_ms(shard) < host->save_at_ms ||
         shard->server->repl.history->is_stopped)
         return;
     host->is_saving = true;
-    host->saving = witness_export(&host->state);
+    host->saving = acceptor_export(&host->state);
     host->save = (struct background_io){.work = save_work, .done = on_saved};
     background_io_submit(shard, &host->save);
 }
 
 /* A restarted primary continues under a new replication ID. */
-static bool is_restored(const struct server *server, const struct witness_record *saved,
+static bool is_restored(const struct server *server, const struct acceptor_record *saved,
                         struct bytes position) {
     const struct repl_history *history = server->repl.history;
     bool is_replica = atomic_load(&server->is_replica);
@@ -178,57 +178,57 @@ static bool is_restored(const struct server *server, const struct witness_record
     return is_same;
 }
 
-/* A node whose file is lost takes a new ID, so no roster mistakes it for the member that it was.
+/* A node whose file is lost takes a new ID, so no membership mistakes it for the member that it was.
  * `is_stale_out`: the file still has a term. */
-static struct witness_record load_file(struct server *server, const char *path, bool *is_stale_out) {
-    struct witness_record saved = {0};
+static struct acceptor_record load_file(struct server *server, const char *path, bool *is_stale_out) {
+    struct acceptor_record saved = {0};
     struct buf text = {0};
     bool is_read = whole_file_read(path, &text), is_missing = !is_read && errno == ENOENT;
     const char *end = is_read && text.len ? memchr(text.ptr, '\n', text.len) : NULL;
     size_t len = end ? (size_t)(end - text.ptr) : 0;
-    if (!is_missing && !(end && witness_record_parse(bytes_of(text.ptr, len), &saved)))
+    if (!is_missing && !(end && acceptor_record_parse(bytes_of(text.ptr, len), &saved)))
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s is unreadable or damaged; joining as a new node",
                    path);
     *is_stale_out = saved.term != 0 && write_promise(path, &saved) != 0; /* I1 */
     if (saved.term != 0 &&
         (*is_stale_out || !is_restored(server, &saved, bytes_of(end + 1, text.len - len - 1))))
-        saved = (struct witness_record){.id = saved.id, .promised = saved.promised};
+        saved = (struct acceptor_record){.id = saved.id, .promised = saved.promised};
     buf_deinit(&text);
     return saved;
 }
 
 /* Returns the state machine with the current facts. It starts once the data is loaded and the setting is on. */
-static struct witness *update_witness(struct shard *shard) {
+static struct acceptor *update_acceptor(struct shard *shard) {
     struct server *server = shard->server;
-    struct repl_witness *host = server->repl.role->witness;
-    struct witness_facts facts = gather_facts(shard);
+    struct repl_acceptor *host = server->repl.role->acceptor;
+    struct acceptor_facts facts = gather_facts(shard);
     if (!host->is_started && (facts.needed == 0 || gate_is_loading(server)))
         return &host->state;
     if (!host->is_started) {
         bool is_stale;
-        struct witness_record saved = load_file(server, host->path, &is_stale);
-        witness_init(&host->state, server_random(), &saved, &facts);
+        struct acceptor_record saved = load_file(server, host->path, &is_stale);
+        acceptor_init(&host->state, server_random(), &saved, &facts);
         if (is_stale) /* it acknowledges nothing until the file has been replaced */
-            witness_note_saved(&host->state, &(struct witness_record){0});
+            acceptor_note_saved(&host->state, &(struct acceptor_record){0});
         host->is_started = true;
     }
     host->is_supervised &= facts.upstream == 0;
-    witness_update(&host->state, &facts);
+    acceptor_update(&host->state, &facts);
     return &host->state;
 }
 
-void repl_witness__stop(struct shard *shard) {
+void repl_acceptor__stop(struct shard *shard) {
     struct server *server = shard->server;
-    struct repl_witness *host = server->repl.role->witness;
+    struct repl_acceptor *host = server->repl.role->acceptor;
     SHARD_WAIT_UNTIL(shard, !host->is_saving);
-    struct witness *w = update_witness(shard);
-    struct witness_record record = witness_export(w);
+    struct acceptor *w = update_acceptor(shard);
+    struct acceptor_record record = acceptor_export(w);
     struct buf position = {0};
-    if (record.term == 0 || classify_data(server) != WITNESS_DATA_INTACT)
+    if (record.term == 0 || classify_data(server) != ACCEPTOR_DATA_INTACT)
         return;
     record.offset = MIN_OF(record.offset, server->repl.primary->final_offset);
     format_position(server->repl.history->id, atomic_load(&server->is_replica), &position);
-    int error = write_witness_file(host->path, &record, &position);
+    int error = write_state_file(host->path, &record, &position);
     if (error != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot save %s: %s. The next start counts as after a crash.", host->path,
@@ -237,8 +237,8 @@ void repl_witness__stop(struct shard *shard) {
 
 /* ---- each event loop iteration ---- */
 
-static void log_changes(struct server *server, struct repl_witness *host) {
-    struct witness_record now = witness_export(&host->state);
+static void log_changes(struct server *server, struct repl_acceptor *host) {
+    struct acceptor_record now = acceptor_export(&host->state);
     if (now.promised != host->logged.promised && now.promised > now.term && now.term != 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Acknowledging no writes of terms before %" PRIu64,
                    now.promised);
@@ -278,7 +278,7 @@ static unsigned count_replicas(const struct server *server) {
     return count;
 }
 
-static void make_reconnect(struct shard *shard, struct repl_witness *host, struct repl_session *session) {
+static void make_reconnect(struct shard *shard, struct repl_acceptor *host, struct repl_session *session) {
     if (host->kept.replica_count == 0) {
         host->kept.replica_count = count_replicas(shard->server);
         host->kept.offset = INT64_MAX;
@@ -290,7 +290,7 @@ static void make_reconnect(struct shard *shard, struct repl_witness *host, struc
 }
 
 /* The limits are those for a replica that is connected but stalls. */
-static bool must_keep(const struct shard *shard, const struct repl_witness *host) {
+static bool must_keep(const struct shard *shard, const struct repl_acceptor *host) {
     const struct server *server = shard->server;
     uint64_t bytes_max =
         config_clients(shard->engine.config)->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
@@ -298,110 +298,112 @@ static bool must_keep(const struct shard *shard, const struct repl_witness *host
            (bytes_max == 0 || (uint64_t)(server->repl.history->backlog.end - host->kept.offset) <= bytes_max);
 }
 
-int64_t repl_witness__kept_offset(const struct repl_witness *host) {
+int64_t repl_acceptor__kept_offset(const struct repl_acceptor *host) {
     return host->kept.replica_count != 0 ? host->kept.offset : INT64_MAX;
 }
 
-void repl_witness__run(struct shard *shard) {
+void repl_acceptor__run(struct shard *shard) {
     struct server *server = shard->server;
-    struct repl_witness *host = server->repl.role->witness;
+    struct repl_acceptor *host = server->repl.role->acceptor;
     if (LIKELY(!host->is_started && config_replication(shard->engine.config)->min_replicas_to_ack == 0))
         return;
-    struct witness *w = update_witness(shard);
+    struct acceptor *w = update_acceptor(shard);
     REPL_EACH_SESSION(session, server->repl.primary) {
-        struct witness_follower follower = follower_of(session);
+        struct acceptor_follower follower = follower_of(session);
         if (session->replica.is_tool)
             continue;
-        witness_see(w, &follower);
-        if (witness_is_outdated(w, &follower) && can_reconnect(server, &session->replica))
+        acceptor_see(w, &follower);
+        if (acceptor_is_outdated(w, &follower) && can_reconnect(server, &session->replica))
             make_reconnect(shard, host, session);
     }
     if (host->kept.replica_count != 0 && !must_keep(shard, host))
         host->kept.replica_count = 0;
-    struct witness_record now = witness_export(w);
+    struct acceptor_record now = acceptor_export(w);
     if (now.version != host->logged.version || now.term != host->logged.term) {
         host->regrouping_until_ms = repl_now_ms(shard) + REGROUP_MS;
         repl_wake(shard);
     }
-    if (host->owes_ack && witness_may_ack(w)) {
+    if (host->owes_ack && acceptor_may_ack(w)) {
         host->owes_ack = false;
         server->repl.replica->stream.is_ack_due = true;
         repl_wake(shard);
     }
-    report_superseded(server, witness_is_superseded(w));
+    report_superseded(server, acceptor_is_superseded(w));
     log_changes(server, host);
     save_if_due(shard, host);
 }
 
-bool repl_witness__counts(const struct server *server, const struct repl_session *session) {
-    if (!server->repl.role->witness->is_started)
+bool repl_acceptor__counts(const struct server *server, const struct repl_session *session) {
+    if (!server->repl.role->acceptor->is_started)
         return true;
-    struct witness_follower follower = follower_of(session);
-    return witness_counts(repl_witness__state(server), &follower);
+    struct acceptor_follower follower = follower_of(session);
+    return acceptor_counts(repl_acceptor__state(server), &follower);
 }
 
-bool repl_witness__is_regrouping(const struct shard *shard) {
-    int64_t until_ms = shard->server->repl.role->witness->regrouping_until_ms;
+bool repl_acceptor__is_regrouping(const struct shard *shard) {
+    int64_t until_ms = shard->server->repl.role->acceptor->regrouping_until_ms;
     return until_ms != 0 && repl_now_ms(shard) < until_ms;
 }
 
-void repl_witness__describe(const struct server *server, struct buf *text) {
-    if (!server->repl.role->witness->is_started &&
+void repl_acceptor__describe(const struct server *server, struct buf *text) {
+    if (!server->repl.role->acceptor->is_started &&
         config_replication(server->config)->min_replicas_to_ack == 0)
         return;
-    struct witness_record record = repl_witness_record(server->shards[0]);
+    struct acceptor_record record = repl_acceptor_record(server->shards[0]);
     if (record.id == 0)
         return;
-    BUF_PUT_LIT(text, "witness:");
-    witness_record_put(&record, text);
-    buf_printf(text, "\r\nwitness_replicas:%u\r\n", record.settled ? record.settled - 1 : 0);
+    BUF_PUT_LIT(text, "acceptor:");
+    acceptor_record_put(&record, text);
+    unsigned replicas = record.settled ? record.settled - 1 : 0;
+    buf_printf(text, "\r\nmember_replicas:%u\r\nwitness_replicas:%u\r\n", replicas, replicas);
 }
 
 /* ---- a replica's link ---- */
 
 static const char *check_answer(void *ctx, struct bytes reply) {
     const size_t prefix = strlen("+primary ");
-    struct witness_record answer = {0};
+    struct acceptor_record answer = {0};
     if (reply.len > prefix && reply.ptr[0] == '+')
-        (void)witness_record_parse(bytes_of(reply.ptr + prefix, reply.len - prefix), &answer);
-    const char *refusal = witness_accept(update_witness(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
+        (void)acceptor_record_parse(bytes_of(reply.ptr + prefix, reply.len - prefix), &answer);
+    const char *refusal =
+        acceptor_accept(update_acceptor(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
     bool is_denied = reply.len >= strlen("-NOPERM") && memcmp(reply.ptr, "-NOPERM", strlen("-NOPERM")) == 0;
     return refusal != NULL && is_denied ? "NOPERM: masteruser needs +psync +replconf +ping there" : refusal;
 }
 
-void repl_witness__call(struct shard *shard, struct repl_handshake_options *options) {
-    struct buf *text = &shard->server->repl.role->witness->call;
-    struct witness_record record = witness_call(update_witness(shard));
+void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *options) {
+    struct buf *text = &shard->server->repl.role->acceptor->call;
+    struct acceptor_record record = acceptor_call(update_acceptor(shard));
     if (record.id == 0)
         return;
     text->len = 0;
-    witness_record_put(&record, text);
+    acceptor_record_put(&record, text);
     buf_put_char(text, '\0');
-    options->witness = text->ptr;
+    options->acceptor = text->ptr;
     options->check = check_answer;
     options->ctx = shard;
 }
 
-int64_t repl_witness__ack_offset(struct shard *shard) {
+int64_t repl_acceptor__ack_offset(struct shard *shard) {
     const struct repl_history *history = shard->server->repl.history;
     const struct repl_role *role = shard->server->repl.role;
-    role->witness->owes_ack = role->witness->is_started && !witness_may_ack(update_witness(shard));
-    return role->witness->owes_ack ? -1 : history->backlog.end;
+    role->acceptor->owes_ack = role->acceptor->is_started && !acceptor_may_ack(update_acceptor(shard));
+    return role->acceptor->owes_ack ? -1 : history->backlog.end;
 }
 
 /* ---- electors ---- */
 
-struct witness_record repl_witness_record(struct shard *shard) {
-    return witness_publish(update_witness(shard));
+struct acceptor_record repl_acceptor_record(struct shard *shard) {
+    return acceptor_publish(update_acceptor(shard));
 }
 
-void repl_witness_obey(struct shard *shard, const struct witness_orders *orders) {
-    struct repl_witness *host = shard->server->repl.role->witness;
+void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *orders) {
+    struct repl_acceptor *host = shard->server->repl.role->acceptor;
     if (memcmp(orders, &host->orders, sizeof *orders) == 0)
         return;
-    struct witness *w = update_witness(shard);
+    struct acceptor *w = update_acceptor(shard);
     if (host->is_started)
-        witness_obey(w, &host->orders, orders);
+        acceptor_obey(w, &host->orders, orders);
     host->orders = *orders;
     repl_wake(shard);
 }
@@ -409,7 +411,7 @@ void repl_witness_obey(struct shard *shard, const struct witness_orders *orders)
 struct order {
     const struct order_kind *kind;
     uint64_t conn_id, term;
-    struct witness_record call;
+    struct acceptor_record call;
     bool is_permitted;
     char sender[CONN_ADDR_MAX];
 };
@@ -418,8 +420,8 @@ struct outcome {
     const char *error; /* static */
     const char *doubt; /* static: why the order was ignored, for the log */
     const char *role;  /* of the answer; NULL: there is none */
-    struct witness_record answer;
-    struct witness_ticket ticket;
+    struct acceptor_record answer;
+    struct acceptor_ticket ticket;
 };
 
 struct order_kind {
@@ -427,52 +429,52 @@ struct order_kind {
     enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD } argument;
     bool (*is_permitted)(const struct exec *x);
     const char *denial;
-    void (*run)(struct shard *shard, struct witness *w, const struct order *order, struct outcome *outcome);
+    void (*run)(struct shard *shard, struct acceptor *w, const struct order *order, struct outcome *outcome);
 };
 
-static void run_witness(struct shard *shard, struct witness *w, const struct order *order,
-                        struct outcome *outcome) {
-    if (!shard->server->repl.role->witness->is_started) {
+static void run_acceptor(struct shard *shard, struct acceptor *w, const struct order *order,
+                         struct outcome *outcome) {
+    if (!shard->server->repl.role->acceptor->is_started) {
         outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
         return;
     }
     REPL_EACH_SESSION(session, shard->server->repl.primary) { /* a stall must not make them look absent */
-        struct witness_follower follower = follower_of(session);
+        struct acceptor_follower follower = follower_of(session);
         if (!session->replica.is_tool)
-            witness_see(w, &follower);
+            acceptor_see(w, &follower);
     }
-    outcome->answer = witness_answer(w, &order->call, &outcome->ticket, &outcome->doubt);
+    outcome->answer = acceptor_answer(w, &order->call, &outcome->ticket, &outcome->doubt);
     outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
 }
 
-static void run_supervise(struct shard *shard, ATTR_UNUSED struct witness *w,
+static void run_supervise(struct shard *shard, ATTR_UNUSED struct acceptor *w,
                           ATTR_UNUSED const struct order *order, ATTR_UNUSED struct outcome *outcome) {
-    shard->server->repl.role->witness->is_supervised = true;
+    shard->server->repl.role->acceptor->is_supervised = true;
 }
 
-static void run_fence(ATTR_UNUSED struct shard *shard, struct witness *w, const struct order *order,
+static void run_fence(ATTR_UNUSED struct shard *shard, struct acceptor *w, const struct order *order,
                       struct outcome *outcome) {
-    outcome->doubt = witness_fence(w, order->term);
+    outcome->doubt = acceptor_fence(w, order->term);
     if (outcome->doubt != NULL)
         outcome->error = "ERR That term is implausibly far ahead of this node's";
 }
 
-static void run_lead(struct shard *shard, struct witness *w, const struct order *order,
+static void run_lead(struct shard *shard, struct acceptor *w, const struct order *order,
                      struct outcome *outcome) {
     const struct server *server = shard->server;
     if (server->gossip != NULL || server->repl.history->is_stopped ||
-        server->repl.role->failover != REPL_FAILOVER_NONE || !witness_can_lead(w, order->term)) {
+        server->repl.role->failover != REPL_FAILOVER_NONE || !acceptor_can_lead(w, order->term)) {
         outcome->error =
             "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
         return;
     }
-    witness_lead(w, order->term);
+    acceptor_lead(w, order->term);
     if (atomic_load(&server->is_replica))
         repl_role__set(shard, "", 0);
 }
 
 static void log_doubt(struct shard *shard, const struct order *order, const char *doubt) {
-    struct repl_witness *host = shard->server->repl.role->witness;
+    struct repl_acceptor *host = shard->server->repl.role->acceptor;
     if (repl_now_ms(shard) < host->doubt_log_at_ms)
         return;
     host->doubt_log_at_ms = repl_now_ms(shard) + DOUBT_LOG_MS;
@@ -480,7 +482,7 @@ static void log_doubt(struct shard *shard, const struct order *order, const char
                "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
                "it has used.%s",
                order->kind->name, order->sender, doubt,
-               order->is_permitted && order->kind->run == run_witness
+               order->is_permitted && order->kind->run == run_acceptor
                    ? " If it is a replica that does not sync, set min-replicas-to-ack to 0 on it, and back; "
                      "this server's data then replaces its own."
                    : "");
@@ -490,7 +492,7 @@ static void collect_order(struct shard *shard, const void *input, void *result) 
     const struct order *order = input;
     struct outcome *outcome = result;
     if (order->is_permitted)
-        order->kind->run(shard, update_witness(shard), order, outcome);
+        order->kind->run(shard, update_acceptor(shard), order, outcome);
     else
         outcome->error = outcome->doubt = order->kind->denial;
     if (outcome->doubt != NULL)
@@ -508,7 +510,7 @@ static void finish_order(struct shard *shard, struct scatter_gather *gather, str
         resp_errorf(out, "%s", outcome->error);
     } else if (outcome->role != NULL) {
         buf_printf(out->buf, "+%s ", outcome->role);
-        witness_record_put(&outcome->answer, out->buf);
+        acceptor_record_put(&outcome->answer, out->buf);
         BUF_PUT_LIT(out->buf, "\r\n");
     } else {
         resp_ok(out);
@@ -519,7 +521,7 @@ static bool parse_order(struct bytes text, struct order *order) {
     switch (order->kind->argument) {
     case TAKES_WORD: return bytes_is_word(text, "yes");
     case TAKES_TERM: return num_parse_uint(text, &order->term) && order->term != 0;
-    case TAKES_RECORD: return witness_record_parse(text, &order->call);
+    case TAKES_RECORD: return acceptor_record_parse(text, &order->call);
     }
     return false;
 }
@@ -547,9 +549,10 @@ static bool may_sync(const struct exec *x) {
 
 #define DENIAL(order, command) "NOPERM REPLCONF " order " also needs the permission to run " command
 
-bool repl_witness__command(struct exec *x) {
+bool repl_acceptor__command(struct exec *x) {
     static const struct order_kind kinds[] = {
-        {"witness", TAKES_RECORD, may_sync, DENIAL("witness", "PSYNC"), run_witness},
+        {"acceptor", TAKES_RECORD, may_sync, DENIAL("acceptor", "PSYNC"), run_acceptor},
+        {"witness", TAKES_RECORD, may_sync, DENIAL("witness", "PSYNC"), run_acceptor}, /* as 0.1.0 sends it */
         {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
         {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
         {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},

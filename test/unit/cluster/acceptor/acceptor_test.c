@@ -1,18 +1,18 @@
-/* witness_test.c: what a term without a proof, and a record that nobody has checked, can do to a group.
+/* acceptor_test.c: what a term without a proof, and a record that nobody has checked, can do to a group.
  *
  * Links, files and data are instant here. sync_group.h runs the same code with delays and faults. */
-#include "cluster/witness/witness.h"
+#include "cluster/acceptor/acceptor.h"
 
 #include <criterion/criterion.h>
 
 enum { NODES = 6, NONE = -1, STEP_MS = 100, SETTLE_STEPS = 20 };
 
 struct node {
-    struct witness w;
-    struct witness_facts facts;
+    struct acceptor w;
+    struct acceptor_facts facts;
     int upstream;
     bool is_down;
-    struct witness_follower follower; /* valid while facts.is_link_up */
+    struct acceptor_follower follower; /* valid while facts.is_link_up */
 };
 
 /* Node 0 is the first primary. */
@@ -23,9 +23,9 @@ struct group {
 
 static void update(struct node *n) {
     n->facts.upstream = (uint64_t)(n->upstream + 1);
-    witness_update(&n->w, &n->facts);
-    struct witness_record record = witness_export(&n->w);
-    witness_note_saved(&n->w, &record);
+    acceptor_update(&n->w, &n->facts);
+    struct acceptor_record record = acceptor_export(&n->w);
+    acceptor_note_saved(&n->w, &record);
 }
 
 static void point(struct group *g, int index, int upstream) {
@@ -35,21 +35,21 @@ static void point(struct group *g, int index, int upstream) {
 }
 
 static void step_link(struct group *g, struct node *n, struct node *primary) {
-    if (!n->facts.is_link_up && witness_may_connect(&n->w)) {
-        struct witness_record call = witness_call(&n->w);
+    if (!n->facts.is_link_up && acceptor_may_connect(&n->w)) {
+        struct acceptor_record call = acceptor_call(&n->w);
         n->follower =
-            (struct witness_follower){.address = (uint64_t)(n - g->nodes + 1) * 2, .serial = ++g->serial};
-        struct witness_record answer =
-            witness_answer(&primary->w, &call, &n->follower.ticket, &(const char *){NULL});
-        n->facts.is_link_up = witness_accept(&n->w, &answer, primary->upstream == NONE) == NULL;
+            (struct acceptor_follower){.address = (uint64_t)(n - g->nodes + 1) * 2, .serial = ++g->serial};
+        struct acceptor_record answer =
+            acceptor_answer(&primary->w, &call, &n->follower.ticket, &(const char *){NULL});
+        n->facts.is_link_up = acceptor_accept(&n->w, &answer, primary->upstream == NONE) == NULL;
     }
     if (!n->facts.is_link_up)
         return;
     n->facts.offset = primary->facts.offset;
     update(n);
-    n->follower.has_acked = witness_may_ack(&n->w);
-    witness_see(&primary->w, &n->follower);
-    n->facts.is_link_up = witness_may_keep_link(&n->w) && !witness_is_outdated(&primary->w, &n->follower);
+    n->follower.has_acked = acceptor_may_ack(&n->w);
+    acceptor_see(&primary->w, &n->follower);
+    n->facts.is_link_up = acceptor_may_keep_link(&n->w) && !acceptor_is_outdated(&primary->w, &n->follower);
 }
 
 static void run(struct group *g, int steps) {
@@ -68,17 +68,17 @@ static void start(struct group *g, int count, unsigned needed) {
     *g = (struct group){0};
     for (int i = 0; i < NODES; i++) {
         struct node *n = &g->nodes[i];
-        n->facts = (struct witness_facts){
+        n->facts = (struct acceptor_facts){
             .needed = needed, .absence_ms = 60000, .is_supervised = true, .upstream = i != 0};
         n->upstream = i == 0 ? NONE : 0;
         n->is_down = i >= count;
-        witness_init(&n->w, (uint64_t)i + 1, &(struct witness_record){0}, &n->facts);
+        acceptor_init(&n->w, (uint64_t)i + 1, &(struct acceptor_record){0}, &n->facts);
     }
     run(g, SETTLE_STEPS);
 }
 
-static struct witness_record record_of(const struct group *g, int index) {
-    return witness_publish(&g->nodes[index].w);
+static struct acceptor_record record_of(const struct group *g, int index) {
+    return acceptor_publish(&g->nodes[index].w);
 }
 
 /* The number of replicas whose acknowledgements count. */
@@ -86,20 +86,20 @@ static int counted(const struct group *g, int primary) {
     int count = 0;
     for (const struct node *n = g->nodes; n < g->nodes + NODES; n++)
         count += !n->is_down && n->upstream == primary && n->facts.is_link_up &&
-                 witness_counts(&g->nodes[primary].w, &n->follower);
+                 acceptor_counts(&g->nodes[primary].w, &n->follower);
     return count;
 }
 
 /* True if the nodes that are up would give this candidate a proof. */
 static bool can_win(const struct group *g, int candidate) {
-    struct witness_record own = record_of(g, candidate);
-    struct witness_proof proof = witness_proof_begin(&own, 0);
+    struct acceptor_record own = record_of(g, candidate);
+    struct acceptor_proof proof = acceptor_proof_begin(&own, 0);
     for (int i = 0; i < NODES; i++) {
-        struct witness_record record = record_of(g, i);
+        struct acceptor_record record = record_of(g, i);
         if (!g->nodes[i].is_down)
-            witness_proof_add(&proof, &record);
+            acceptor_proof_add(&proof, &record);
     }
-    return witness_proof_holds(&proof);
+    return acceptor_proof_holds(&proof);
 }
 
 static void add_writes(struct group *g, int primary, int64_t bytes) {
@@ -114,17 +114,17 @@ static void set_needed(struct node *n, unsigned needed) {
 
 /* The node keeps only its ID and its promise. */
 static void crash(struct node *n) {
-    struct witness_record record = witness_export(&n->w);
+    struct acceptor_record record = acceptor_export(&n->w);
     n->facts.is_link_up = false;
-    witness_init(&n->w, record.id, &(struct witness_record){.id = record.id, .promised = record.promised},
-                 &n->facts);
+    acceptor_init(&n->w, record.id, &(struct acceptor_record){.id = record.id, .promised = record.promised},
+                  &n->facts);
 }
 
 /* Node 0 must stay in `term`, and count `replicas` in the end. */
 static void expect_undisturbed(struct group *g, uint64_t term, int replicas) {
     for (int i = 0; i < SETTLE_STEPS; i++) {
         run(g, 1);
-        cr_assert(!witness_is_superseded(&g->nodes[0].w));
+        cr_assert(!acceptor_is_superseded(&g->nodes[0].w));
         cr_assert_eq(record_of(g, 0).promised, term);
     }
     cr_assert_eq(counted(g, 0), replicas);
@@ -132,7 +132,7 @@ static void expect_undisturbed(struct group *g, uint64_t term, int replicas) {
 
 /* ---- terms without a proof ---- */
 
-Test(witness, a_detached_replica_returns_without_disturbing_its_primary) {
+Test(acceptor, a_detached_replica_returns_without_disturbing_its_primary) {
     enum { PLAIN, CRASHED_BEFORE, CRASHED_AFTER, SWITCHED_OFF_AND_ON, DETACHED_TWICE, VARIANTS };
     for (int variant = 0; variant < VARIANTS; variant++) {
         struct group g;
@@ -155,7 +155,7 @@ Test(witness, a_detached_replica_returns_without_disturbing_its_primary) {
     }
 }
 
-Test(witness, a_detached_replica_vouches_only_for_the_data_that_it_had) {
+Test(acceptor, a_detached_replica_vouches_only_for_the_data_that_it_had) {
     struct group g;
     start(&g, 3, 1);
     point(&g, 2, NONE);
@@ -167,7 +167,7 @@ Test(witness, a_detached_replica_vouches_only_for_the_data_that_it_had) {
     cr_assert(can_win(&g, 1) && !can_win(&g, 2));
 }
 
-Test(witness, a_chained_replica_confirms_no_term_and_follows_its_upstream_back) {
+Test(acceptor, a_chained_replica_confirms_no_term_and_follows_its_upstream_back) {
     struct group g;
     start(&g, 3, 1);
     uint64_t term = record_of(&g, 0).term;
@@ -182,7 +182,7 @@ Test(witness, a_chained_replica_confirms_no_term_and_follows_its_upstream_back) 
     cr_assert(g.nodes[3].facts.is_link_up);
 }
 
-Test(witness, fewer_followers_than_needed_give_a_forced_term_no_weight) {
+Test(acceptor, fewer_followers_than_needed_give_a_forced_term_no_weight) {
     struct group g;
     start(&g, 5, 2);
     point(&g, 4, NONE);
@@ -192,11 +192,11 @@ Test(witness, fewer_followers_than_needed_give_a_forced_term_no_weight) {
     point(&g, 3, 0);
     point(&g, 4, 0);
     run(&g, SETTLE_STEPS);
-    cr_assert(!witness_is_superseded(&g.nodes[0].w));
+    cr_assert(!acceptor_is_superseded(&g.nodes[0].w));
     cr_assert_eq(counted(&g, 0), 4);
 }
 
-Test(witness, a_forced_term_outranks_the_old_one_as_soon_as_a_write_can_be_acknowledged) {
+Test(acceptor, a_forced_term_outranks_the_old_one_as_soon_as_a_write_can_be_acknowledged) {
     struct group g;
     start(&g, 3, 1);
     point(&g, 2, NONE);
@@ -213,7 +213,7 @@ Test(witness, a_forced_term_outranks_the_old_one_as_soon_as_a_write_can_be_ackno
 }
 
 /* Both forced terms begin from the same promise, so neither is later than the other. */
-Test(witness, of_two_detached_replicas_the_one_without_followers_does_not_replace_the_others_writes) {
+Test(acceptor, of_two_detached_replicas_the_one_without_followers_does_not_replace_the_others_writes) {
     struct group g;
     start(&g, 3, 1);
     point(&g, 1, NONE);
@@ -226,39 +226,39 @@ Test(witness, of_two_detached_replicas_the_one_without_followers_does_not_replac
     point(&g, 1, 2);
     run(&g, SETTLE_STEPS);
     cr_assert_eq(counted(&g, 2), 0);
-    cr_assert(witness_is_superseded(&g.nodes[2].w) && can_win(&g, 0) && can_win(&g, 1));
+    cr_assert(acceptor_is_superseded(&g.nodes[2].w) && can_win(&g, 0) && can_win(&g, 1));
 }
 
-Test(witness, a_fence_ends_a_provisional_term) {
+Test(acceptor, a_fence_ends_a_provisional_term) {
     struct group g;
     start(&g, 3, 1);
-    uint64_t term = witness_term_after(record_of(&g, 0).term, 1, &g.nodes[0].w.rng);
+    uint64_t term = acceptor_term_after(record_of(&g, 0).term, 1, &g.nodes[0].w.rng);
     point(&g, 2, NONE);
-    cr_assert_null(witness_fence(&g.nodes[2].w, term));
+    cr_assert_null(acceptor_fence(&g.nodes[2].w, term));
     point(&g, 1, 2);
     run(&g, SETTLE_STEPS);
     cr_assert_eq(counted(&g, 2), 0);
-    cr_assert(witness_can_lead(&g.nodes[2].w, term));
-    witness_lead(&g.nodes[2].w, term);
+    cr_assert(acceptor_can_lead(&g.nodes[2].w, term));
+    acceptor_lead(&g.nodes[2].w, term);
     run(&g, SETTLE_STEPS);
     cr_assert(counted(&g, 2) == 1 && record_of(&g, 1).term == term);
 }
 
-Test(witness, a_primary_saves_its_id_before_it_confirms_its_first_term) {
+Test(acceptor, a_primary_saves_its_id_before_it_confirms_its_first_term) {
     struct group g;
     start(&g, 1, 1);
-    witness_note_saved(&g.nodes[0].w, &(struct witness_record){0});
+    acceptor_note_saved(&g.nodes[0].w, &(struct acceptor_record){0});
     point(&g, 1, 0);
     for (int i = 0; i < SETTLE_STEPS; i++) {
         step_link(&g, &g.nodes[1], &g.nodes[0]);
-        witness_update(&g.nodes[0].w, &g.nodes[0].facts);
+        acceptor_update(&g.nodes[0].w, &g.nodes[0].facts);
     }
-    cr_assert(!witness_is_saved(&g.nodes[0].w) && record_of(&g, 1).term == 0);
+    cr_assert(!acceptor_is_saved(&g.nodes[0].w) && record_of(&g, 1).term == 0);
     run(&g, SETTLE_STEPS);
     cr_assert_neq(record_of(&g, 1).term, 0);
 }
 
-Test(witness, a_first_term_needs_its_replicas_too) {
+Test(acceptor, a_first_term_needs_its_replicas_too) {
     struct group g;
     start(&g, 2, 2);
     cr_assert(record_of(&g, 0).term == 0 && record_of(&g, 1).term == 0);
@@ -275,14 +275,14 @@ static uint64_t term_after(uint64_t term, uint64_t steps) {
 
 /* Calls node 0 with a record that lists it. Returns true if the claim was ignored. */
 static bool is_ignored(struct group *g, uint64_t id, uint64_t promised, uint64_t term) {
-    struct witness_record call = {
+    struct acceptor_record call = {
         .id = id, .promised = promised, .term = term, .count = 1, .members = {record_of(g, 0).id}};
     const char *doubt;
-    (void)witness_answer(&g->nodes[0].w, &call, &(struct witness_ticket){0}, &doubt);
+    (void)acceptor_answer(&g->nodes[0].w, &call, &(struct acceptor_ticket){0}, &doubt);
     return doubt != NULL;
 }
 
-Test(witness, no_record_disturbs_a_primary_whose_replicas_are_connected) {
+Test(acceptor, no_record_disturbs_a_primary_whose_replicas_are_connected) {
     struct group g;
     start(&g, 3, 1);
     uint64_t term = record_of(&g, 0).term;
@@ -298,7 +298,7 @@ Test(witness, no_record_disturbs_a_primary_whose_replicas_are_connected) {
     }
 }
 
-Test(witness, no_record_deposes_a_primary_that_has_a_replica_but_no_term) {
+Test(acceptor, no_record_deposes_a_primary_that_has_a_replica_but_no_term) {
     struct group g;
     start(&g, 1, 1);
     g.nodes[0].facts.is_supervised = false;
@@ -308,7 +308,7 @@ Test(witness, no_record_deposes_a_primary_that_has_a_replica_but_no_term) {
     expect_undisturbed(&g, 0, 1);
 }
 
-Test(witness, a_later_term_deposes_a_primary_only_while_it_lacks_replicas) {
+Test(acceptor, a_later_term_deposes_a_primary_only_while_it_lacks_replicas) {
     struct group g;
     start(&g, 3, 1);
     uint64_t term = record_of(&g, 0).term, later = term_after(term, 1), id = record_of(&g, 2).id;
@@ -318,35 +318,35 @@ Test(witness, a_later_term_deposes_a_primary_only_while_it_lacks_replicas) {
     expect_undisturbed(&g, term, 1);
     g.nodes[1].is_down = true;
     run(&g, SETTLE_STEPS);
-    cr_assert(!is_ignored(&g, id, later, later) && witness_is_superseded(&g.nodes[0].w));
+    cr_assert(!is_ignored(&g, id, later, later) && acceptor_is_superseded(&g.nodes[0].w));
     point(&g, 1, 0);
     run(&g, 2);
     expect_undisturbed(&g, term, 1);
 }
 
-Test(witness, neither_calls_nor_fences_use_up_the_terms) {
+Test(acceptor, neither_calls_nor_fences_use_up_the_terms) {
     struct group g;
     start(&g, 3, 1);
     uint64_t term = record_of(&g, 0).term, id = record_of(&g, 2).id;
     g.nodes[2].is_down = true;
     run(&g, SETTLE_STEPS);
     cr_assert(is_ignored(&g, id, UINT64_MAX, 0));
-    cr_assert_not_null(witness_fence(&g.nodes[1].w, UINT64_MAX));
+    cr_assert_not_null(acceptor_fence(&g.nodes[1].w, UINT64_MAX));
     expect_undisturbed(&g, term, 1);
     for (int i = 0; i < 100; i++) {
-        (void)is_ignored(&g, id, term_after(record_of(&g, 0).promised, WITNESS_STEPS_MAX), 0);
+        (void)is_ignored(&g, id, term_after(record_of(&g, 0).promised, ACCEPTOR_STEPS_MAX), 0);
         run(&g, SETTLE_STEPS);
     }
-    cr_assert_eq(witness_term_steps(term, record_of(&g, 0).promised), WITNESS_STEPS_MAX + 1);
+    cr_assert_eq(acceptor_term_steps(term, record_of(&g, 0).promised), ACCEPTOR_STEPS_MAX + 1);
     cr_assert_eq(counted(&g, 0), 1);
 }
 
-Test(witness, a_replica_returns_from_a_failed_election_whether_or_not_it_is_still_a_member) {
+Test(acceptor, a_replica_returns_from_a_failed_election_whether_or_not_it_is_still_a_member) {
     for (int is_member = 0; is_member <= 1; is_member++) {
         struct group g;
         start(&g, 3, 1);
         uint64_t term = record_of(&g, 0).term;
-        cr_assert_null(witness_fence(&g.nodes[2].w, term_after(term, 1)));
+        cr_assert_null(acceptor_fence(&g.nodes[2].w, term_after(term, 1)));
         g.nodes[2].is_down = true;
         run(&g, is_member ? 100 : 700);
         cr_assert_eq(record_of(&g, 0).count, is_member ? 3 : 2);
@@ -357,10 +357,10 @@ Test(witness, a_replica_returns_from_a_failed_election_whether_or_not_it_is_stil
     }
 }
 
-Test(witness, a_chained_replica_follows_an_upstream_that_has_dropped_its_promise_with_its_id) {
+Test(acceptor, a_chained_replica_follows_an_upstream_that_has_dropped_its_promise_with_its_id) {
     struct group g;
     start(&g, 3, 1);
-    cr_assert_null(witness_fence(&g.nodes[2].w, term_after(record_of(&g, 0).term, 1)));
+    cr_assert_null(acceptor_fence(&g.nodes[2].w, term_after(record_of(&g, 0).term, 1)));
     point(&g, 3, 2);
     run(&g, 1);
     cr_assert_eq(record_of(&g, 3).promised, record_of(&g, 2).promised);
@@ -372,16 +372,16 @@ Test(witness, a_chained_replica_follows_an_upstream_that_has_dropped_its_promise
     cr_assert(counted(&g, 0) == 2 && g.nodes[3].facts.is_link_up);
 }
 
-Test(witness, a_replica_keeps_its_data_from_a_replaced_primary_that_has_never_listed_it) {
+Test(acceptor, a_replica_keeps_its_data_from_a_replaced_primary_that_has_never_listed_it) {
     struct group g;
     start(&g, 3, 1);
     point(&g, 1, NONE);
     point(&g, 2, 1);
     point(&g, 3, 1);
     run(&g, SETTLE_STEPS);
-    struct witness_record before = record_of(&g, 3);
+    struct acceptor_record before = record_of(&g, 3);
     point(&g, 3, 0);
     run(&g, SETTLE_STEPS);
-    cr_assert(!g.nodes[3].facts.is_link_up && witness_is_superseded(&g.nodes[0].w));
+    cr_assert(!g.nodes[3].facts.is_link_up && acceptor_is_superseded(&g.nodes[0].w));
     cr_assert(record_of(&g, 3).id == before.id && record_of(&g, 3).term == before.term);
 }

@@ -1,0 +1,138 @@
+/* acceptor_record.c: a write is acknowledged once the primary and `needed` other members hold it. Any
+ * acceptor_quorum members include one of those. If all of them have promised a new term, the old primary is short of
+ * one acknowledgement from now on; and if none has more data than the candidate, the candidate has every such write.
+ *
+ * Data is ordered by term, then membership version, then offset. Offsets alone cannot be compared, because a replaced
+ * primary and its replicas may have gone on with writes that were never acknowledged. */
+#include "cluster/acceptor/acceptor_record.h"
+
+#include "core/base/min_max.h"
+#include "core/base/num.h"
+
+#include <inttypes.h>
+
+enum { FIXED_FIELDS = 7, TERM_RANDOM_BITS = 32 };
+
+void acceptor_record_put(const struct acceptor_record *r, struct buf *text) {
+    buf_printf(text, "%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRId64 "-%u-%u", r->id, r->promised,
+               r->term, r->version, r->offset, r->needed, r->settled);
+    for (unsigned i = 0; i < r->count; i++)
+        buf_printf(text, "-%" PRIu64, r->members[i]);
+}
+
+/* Returns their number; 0 if the text is malformed. */
+static unsigned split_numbers(struct bytes text, uint64_t *numbers, unsigned count_max) {
+    for (unsigned count = 0; count < count_max && text.len != 0; count++) {
+        const char *dash = memchr(text.ptr, '-', text.len);
+        size_t len = dash ? (size_t)(dash - text.ptr) : text.len;
+        if (!num_parse_uint(bytes_of(text.ptr, len), &numbers[count]))
+            break;
+        if (!dash)
+            return count + 1;
+        text = bytes_of(dash + 1, text.len - len - 1);
+    }
+    return 0;
+}
+
+bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out) {
+    uint64_t n[FIXED_FIELDS + ACCEPTOR_MEMBERS_MAX];
+    unsigned count = split_numbers(text, n, COUNT_OF(n));
+    *record_out = (struct acceptor_record){0};
+    if (count < FIXED_FIELDS || n[0] == 0 || (n[0] & ACCEPTOR_ANONYMOUS) || n[4] > INT64_MAX ||
+        n[5] > INT32_MAX || n[6] > count - FIXED_FIELDS)
+        return false;
+    struct acceptor_record r = {.id = n[0],
+                                .promised = n[1],
+                                .term = n[2],
+                                .version = n[3],
+                                .offset = (int64_t)n[4],
+                                .needed = (unsigned)n[5],
+                                .settled = (unsigned)n[6]};
+    for (unsigned i = FIXED_FIELDS; i < count; i++) {
+        if (n[i] == 0 || acceptor_record_find(&r, n[i]) >= 0)
+            return false;
+        r.members[r.count++] = n[i];
+    }
+    *record_out = r;
+    return true;
+}
+
+int acceptor_record_find(const struct acceptor_record *record, uint64_t id) {
+    for (unsigned i = 0; i < record->count; i++)
+        if (record->members[i] == id)
+            return (int)i;
+    return -1;
+}
+
+bool acceptor_record_is_settled(const struct acceptor_record *record, uint64_t id) {
+    int index = acceptor_record_find(record, id);
+    return index >= 0 && (unsigned)index < record->settled;
+}
+
+uint64_t acceptor_term_after(uint64_t term, unsigned steps, struct rng *rng) {
+    uint64_t elections = (term >> TERM_RANDOM_BITS) + steps;
+    return MIN_OF(elections, UINT32_MAX) << TERM_RANDOM_BITS | (1 + rng_below(rng, UINT32_MAX));
+}
+
+bool acceptor_term_is_later(uint64_t term, uint64_t than) {
+    return term >> TERM_RANDOM_BITS > than >> TERM_RANDOM_BITS;
+}
+
+uint64_t acceptor_term_steps(uint64_t from, uint64_t to) {
+    return acceptor_term_is_later(to, from) ? (to >> TERM_RANDOM_BITS) - (from >> TERM_RANDOM_BITS) : 0;
+}
+
+static bool has_more_data(const struct acceptor_record *a, const struct acceptor_record *b) {
+    if (a->term != b->term)
+        return a->term > b->term;
+    return a->version != b->version ? a->version > b->version : a->offset > b->offset;
+}
+
+struct acceptor_proof acceptor_proof_begin(const struct acceptor_record *candidate, uint64_t term) {
+    struct acceptor_proof proof = {.candidate = candidate, .term = term};
+    acceptor_proof_add(&proof, candidate);
+    return proof;
+}
+
+void acceptor_proof_add(struct acceptor_proof *proof, const struct acceptor_record *record) {
+    int index = acceptor_record_find(proof->candidate, record->id);
+    if (index < 0 || record->term == 0 || (proof->term != 0 && record->promised != proof->term))
+        return;
+    *(has_more_data(record, proof->candidate) ? &proof->ahead : &proof->supporting) |= 1U << index;
+}
+
+/* A primary that is not a settled member would make acknowledging sets that a quorum can miss. */
+static bool is_settled(const struct acceptor_record *record) {
+    return acceptor_record_is_settled(record, record->id);
+}
+
+bool acceptor_proof_holds(const struct acceptor_proof *proof) {
+    const struct acceptor_record *c = proof->candidate;
+    return c->term != 0 && is_settled(c) && (proof->term == 0 || c->promised == proof->term) &&
+           (unsigned)__builtin_popcount(proof->supporting) >= acceptor_quorum(c->count, c->needed);
+}
+
+void acceptor_proof_explain(const struct acceptor_proof *proof, struct buf *text) {
+    const struct acceptor_record *c = proof->candidate;
+    unsigned anonymous = 0;
+    for (unsigned i = 0; i < c->count; i++)
+        anonymous += c->members[i] & ACCEPTOR_ANONYMOUS;
+    if (c->id == 0) {
+        BUF_PUT_LIT(text, "the candidate is not Basalt or lacks min-replicas-to-ack");
+        return;
+    }
+    if (c->term == 0) {
+        BUF_PUT_LIT(text, "the candidate has not caught up with a primary since it started or lost its data");
+        return;
+    }
+    if (!is_settled(c)) {
+        BUF_PUT_LIT(text, "the candidate is not a settled member");
+        return;
+    }
+    buf_printf(text, "%u of the %u members must vouch for the candidate but only %d can",
+               acceptor_quorum(c->count, c->needed), c->count, __builtin_popcount(proof->supporting));
+    if (proof->ahead != 0)
+        buf_printf(text, "; nodes with more data than the candidate: %d", __builtin_popcount(proof->ahead));
+    if (anonymous != 0)
+        buf_printf(text, "; nodes that are not Basalt or lack min-replicas-to-ack: %u", anonymous);
+}

@@ -1,0 +1,53 @@
+/* repl_acceptor.h: runs cluster/acceptor in the server (ADR 151). Everything belongs to the holder of shard 0's baton.
+ *
+ *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
+ *   REPLCONF SUPERVISE yes    from a sentinel, as are the next two, whose result it reads in INFO's `acceptor` line
+ *   REPLCONF FENCE term
+ *   REPLCONF LEAD term */
+#pragma once
+
+#include "cluster/acceptor/acceptor.h"
+
+struct exec;
+struct repl_handshake_options;
+struct repl_session;
+struct repl_acceptor;
+struct server;
+struct shard;
+
+/* ---- for the cluster bus ---- */
+
+void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *orders);
+struct acceptor_record repl_acceptor_record(struct shard *shard);
+
+/* ---- private to this folder ---- */
+
+void repl_acceptor__init(struct server *server);
+void repl_acceptor__deinit(struct server *server);
+
+/* On the shard's own thread, before the replicas are served. */
+void repl_acceptor__run(struct shard *shard);
+
+/* Saves the position of the data, which no longer changes. Runs the event loop. */
+void repl_acceptor__stop(struct shard *shard);
+
+const struct acceptor *repl_acceptor__state(const struct server *server);
+void repl_acceptor__describe(const struct server *server, struct buf *text);
+
+/* On any shard. Returns false, without a reply, unless this REPLCONF is one of the above. */
+bool repl_acceptor__command(struct exec *x);
+
+/* Completes the options of a link that is being opened. They stay valid until the next call. */
+void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *options);
+
+/* The offset that a replica may acknowledge; -1: none. */
+int64_t repl_acceptor__ack_offset(struct shard *shard);
+
+/* True if this replica's acknowledgements count for min-replicas-to-ack. */
+bool repl_acceptor__counts(const struct server *server, const struct repl_session *session);
+
+/* The offset from which the backlog must be kept for replicas that reconnect to learn the membership, or INT64_MAX. */
+int64_t repl_acceptor__kept_offset(const struct repl_acceptor *host);
+
+/* True just after a change of the membership, for which the replicas reconnect. Writes should wait rather than fail. */
+bool repl_acceptor__is_regrouping(const struct shard *shard);
