@@ -422,7 +422,7 @@ def test_a_cluster_replica_refuses_without_a_proof_beside_stock_voters(new_serve
         node.server.kill()
     for node in (*voters, old):
         assert node("CONFIG", "SET", "cluster-node-timeout", 1000) == "OK"
-    wait_until(lambda: b"cluster_failover_refusal:2 of the 3 nodes" in old("CLUSTER", "INFO"))
+    wait_until(lambda: b"cluster_failover_refusal:2 of the 3 members" in old("CLUSTER", "INFO"))
     assert old("CLUSTER", "FAILOVER", "FORCE") == "OK"
     wait_until(old.is_primary)
     assert not any("extension" in node.server.log() for node in voters)
