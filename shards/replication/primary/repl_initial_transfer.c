@@ -1,14 +1,13 @@
-/* repl_initial_transfer.c: the three sources of a stream sender's initial transfer.
+/* repl_initial_transfer.c: the two sources of a stream sender's initial transfer.
  *
- *   BLOCKS -----------------> ENDING -> RECORDS     the snapshot, as it is made
- *   AWAITING_FILE -> FILE --> ENDING -> RECORDS     the snapshot, from its file
- *   GAP --------------------> ENDING -> RECORDS     the rounds that a replica has missed
+ *   BLOCKS -> ENDING -> RECORDS     the snapshot, as it is made
+ *   GAP ----> ENDING -> RECORDS     the rounds that a replica has missed
  *
  *   I1  The initial transfer precedes the sender's records, so a replica that has no room for records still gets the
  *       whole snapshot. Until it is sent, `out` has nothing else.
  *   I2  The pieces of a block follow each other, so a replica can decode a stream as it arrives.
- *   I3  The set's `gap` and `file` are constant while a sender holds a reference. It releases that only when no read is
- *       in flight, and before it reports that it is closed. */
+ *   I3  The set's `gap` is constant while a sender holds a reference. The sender releases its reference before it
+ *       reports that it is closed. */
 #include "shards/replication/primary/repl_initial_transfer.h"
 
 #include "core/base/mem.h"
@@ -34,8 +33,8 @@ struct block_write {
     uint64_t block_end;
 };
 
-void repl_initial_transfer__expect_blocks(struct repl_senders *senders, bool is_streamed) {
-    senders->first_phase = is_streamed ? SENDER_BLOCKS : SENDER_AWAITING_FILE;
+void repl_initial_transfer__expect_blocks(struct repl_senders *senders) {
+    senders->first_phase = SENDER_BLOCKS;
 }
 
 void repl_initial_transfer__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
@@ -100,13 +99,7 @@ void repl_initial_transfer__send_blocks(struct shard *shard) {
     }
 }
 
-/* ---- references to the file or the gap ---- */
-
-static void add_refs(struct repl_session *session) {
-    session->is_referenced = true;
-    session->senders->session = session;
-    session->senders->ref_count = session->senders->count;
-}
+/* ---- a gap ---- */
 
 static void on_ref_released(struct shard *shard, struct message *message) {
     struct repl_senders *set = CONTAINER_OF(message, struct repl_sender, ref_message)->set;
@@ -116,77 +109,10 @@ static void on_ref_released(struct shard *shard, struct message *message) {
 
 /* I3 */
 static void release_ref(struct shard *shard, struct repl_sender *sender) {
-    buf_deinit(&sender->piece);
     sender->holds_ref = false;
     sender->ref_message.run = on_ref_released;
     shard_send(shard, 0, &sender->ref_message);
 }
-
-/* ---- a file ---- */
-
-static void on_file(struct shard *shard, struct message *message) {
-    struct repl_sender *sender = CONTAINER_OF(message, struct repl_sender, ref_message);
-    sender->holds_ref = true;
-    if (sender->phase == SENDER_AWAITING_FILE)
-        sender->phase = SENDER_FILE;
-    if (sender->set->file->index.count == 0 && shard->index == 0) {
-        sender->offset = sender->set->file->offset;
-        sender->block_end = sender->set->file->end;
-    }
-    repl_wake(shard);
-}
-
-void repl_initial_transfer__share_file(struct shard *shard, struct repl_session *session,
-                                       const struct repl_initial_transfer_file *file) {
-    struct repl_senders *set = session->senders;
-    struct message *messages[SHARDS_MAX];
-    set->file = file;
-    add_refs(session);
-    for (unsigned i = 0; i < set->count; i++) {
-        messages[i] = &set->senders[i].ref_message;
-        messages[i]->run = on_file;
-    }
-    delivery_broadcast(shard, messages);
-}
-
-static void on_read(struct io_file_op *op, enum err result, size_t bytes) {
-    struct repl_sender *sender = CONTAINER_OF(op, struct repl_sender, read);
-    sender->is_reading = false;
-    sender->piece.len = bytes;
-    if (result != ERR_OK || bytes != op->data.len)
-        repl_sender__fail(sender->shard, sender, "its snapshot could not be read from disk");
-    repl_wake(sender->shard);
-}
-
-/* Frames the piece that has been read, and starts reading the next. */
-static void put_file(struct shard *shard, struct repl_sender *sender) {
-    const struct rdb_index *index = &sender->set->file->index;
-    repl_frames_put_blocks(&sender->frames, sender->offset, sender->block_end, buf_bytes(&sender->piece),
-                           &sender->out);
-    sender->offset += sender->piece.len;
-    sender->piece.len = 0;
-    for (; sender->offset == sender->block_end && sender->next < index->count; sender->next++) {
-        if (rdb_index_reader_of(index, &index->blocks[sender->next], sender->set->count) != shard->index)
-            continue;
-        sender->offset = index->blocks[sender->next].offset;
-        sender->block_end = index->blocks[sender->next].end;
-    }
-    size_t bytes = MIN_OF(sender->block_end - sender->offset, PIECE_BYTES);
-    if (bytes == 0) {
-        sender->phase = SENDER_ENDING;
-        return;
-    }
-    sender->is_reading = true;
-    sender->read = (struct io_file_op){.kind = IO_FILE_READ,
-                                       .queue = IO_QUEUE_SNAPSHOT,
-                                       .fd = sender->set->file->fd,
-                                       .offset = sender->offset,
-                                       .data = bytes_of(buf_room(&sender->piece, bytes), bytes),
-                                       .on_done = on_read};
-    io_file_submit(shard->io, &sender->read);
-}
-
-/* ---- a gap ---- */
 
 /* Each part becomes one frame, so the numbers of the held frames are known in advance. */
 void repl_initial_transfer__share_gap(struct shard *shard, struct repl_session *session) {
@@ -196,7 +122,9 @@ void repl_initial_transfer__share_gap(struct shard *shard, struct repl_session *
     if (set->gap.count == 0)
         return;
     set->first_phase = SENDER_GAP;
-    add_refs(session);
+    set->session = session;
+    set->ref_count = set->count;
+    session->is_referenced = true;
     for (size_t i = 0; i < set->gap.count; i++) {
         const struct repl_held_round *round = set->gap.rounds[i];
         for (const struct repl_held_part *part = round->parts; part < round->parts + round->count; part++) {
@@ -222,7 +150,6 @@ static void put_gap(struct shard *shard, struct repl_sender *sender) {
 /* ---- any initial transfer ---- */
 
 void repl_initial_transfer__begin(struct shard *shard, struct repl_sender *sender) {
-    sender->shard = shard;
     sender->phase = sender->set->first_phase;
     sender->holds_ref = sender->phase == SENDER_GAP;
     sender->gap_frames.id = sender->frames.id;
@@ -233,8 +160,6 @@ void repl_initial_transfer__begin(struct shard *shard, struct repl_sender *sende
 static void advance(struct shard *shard, struct repl_sender *sender) {
     if (sender->phase == SENDER_GAP) {
         put_gap(shard, sender);
-    } else if (sender->phase == SENDER_FILE && !sender->is_reading) {
-        put_file(shard, sender);
     } else if (sender->phase == SENDER_ENDING) { /* I1 */
         buf_deinit(&sender->out);
         sender->out = sender->held;
@@ -257,6 +182,6 @@ void repl_initial_transfer__run(struct shard *shard, struct repl_sender *sender)
     else if ((now_ms - sender->stalled_ms) / MS_PER_S >
              config_replication(shard->engine.config)->repl_timeout)
         repl_sender__fail(shard, sender, "it has not read its snapshot or missed writes within repl-timeout");
-    if (sender->holds_ref && sender->phase == SENDER_RECORDS && !sender->is_reading)
+    if (sender->holds_ref && sender->phase == SENDER_RECORDS)
         release_ref(shard, sender);
 }

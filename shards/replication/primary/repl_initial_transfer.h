@@ -1,34 +1,22 @@
 /* repl_initial_transfer.h: what a stream sender (repl_sender.h) sends before its records, which it holds back meanwhile
  * (ADR 152).
  *
- * This *initial transfer* is the shard's blocks of a snapshot, as they are made or from a file; or its records in the
- * gap of a partial resync. The session owns the file or the gap, and each sender holds a reference to it while it
- * reads. The session's `on_released` is called when the reference count has fallen to 0. */
+ * This *initial transfer* is the shard's blocks of a snapshot, as they are made, or its records in the gap of a partial
+ * resync. The session owns the gap, and each sender holds a reference to it while it reads. The session's `on_released`
+ * is called when the reference count has fallen to 0. */
 #pragma once
 
-#include "persist/rdb/rdb_index.h"
+#include <stdint.h>
 
 struct io_file_op;
 struct repl_senders;
-struct repl_session;
 struct shard;
 struct snapshot;
 
-struct repl_initial_transfer_file {
-    int fd;
-    uint64_t offset, end;   /* of all blocks */
-    struct rdb_index index; /* if it is empty, they count as one block */
-};
-
 /* ---- shard 0 ---- */
 
-/* Makes senders begin with the blocks of the snapshot at whose marker they start. Unless that `is_streamed`, they wait
- * for its file. */
-void repl_initial_transfer__expect_blocks(struct repl_senders *senders, bool is_streamed);
-
-/* Borrows `file` until the senders have released it. */
-void repl_initial_transfer__share_file(struct shard *shard, struct repl_session *session,
-                                       const struct repl_initial_transfer_file *file);
+/* Makes senders begin with the blocks of the streamed snapshot at whose marker they start. */
+void repl_initial_transfer__expect_blocks(struct repl_senders *senders);
 
 /* ---- every shard; the caller holds the baton ---- */
 

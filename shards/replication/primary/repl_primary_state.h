@@ -62,8 +62,8 @@ struct repl_session {
     struct buf out;  /* not yet sent to `home` */
     bool is_sending; /* see struct repl_link */
     bool is_dropped; /* no longer listed; freed once it is neither reading nor referenced */
-    /* The session's senders may read replica.gap or the file of `sync`. When the last has stopped, on_released is
-     * called (repl_initial_transfer.h). */
+    /* The session's senders may read replica.gap. When the last has stopped, on_released is called
+     * (repl_initial_transfer.h). */
     bool is_referenced;
     void (*on_released)(struct shard *shard, struct repl_session *session);
     int64_t soft_limit_since_ms;

@@ -4,13 +4,11 @@
 #include "cluster/replication/repl_backlog.h"
 #include "cluster/replication/repl_frames.h"
 #include "cluster/replication/repl_handshake.h"
-#include "core/io/io.h"
 #include "core/io/io_sender.h"
 #include "shards/runtime/message.h"
 
 #include <stdatomic.h>
 
-struct repl_initial_transfer_file;
 struct repl_session;
 struct server;
 
@@ -18,8 +16,6 @@ enum sender_phase {
     SENDER_RECORDS,
     /* The phases of an initial transfer. */
     SENDER_BLOCKS, /* of the running snapshot */
-    SENDER_AWAITING_FILE,
-    SENDER_FILE,
     SENDER_GAP,
     SENDER_ENDING, /* `out` has the last of it */
 };
@@ -37,16 +33,12 @@ struct repl_sender {
 
     /* The initial transfer. */
     enum sender_phase phase;
-    struct shard *shard;
     struct buf held;    /* frames of records */
     int64_t stalled_ms; /* since when the socket has taken none of it; 0: it has */
     struct repl_frame_writer gap_frames;
-    struct message ref_message; /* brings a reference to the file, and releases any reference */
-    bool holds_ref, is_reading;
-    size_t next;                /* index of a round of the gap, or of a block of the file */
-    uint64_t offset, block_end; /* of `piece` in the file */
-    struct io_file_op read;
-    struct buf piece; /* read and not yet sent */
+    struct message ref_message; /* releases the reference to the gap */
+    bool holds_ref;
+    size_t next; /* index of the next round of the gap */
 };
 
 struct repl_senders {
@@ -60,10 +52,9 @@ struct repl_senders {
     int64_t first_offset; /* where that round has ended; -1: not known yet */
 
     enum sender_phase first_phase;
-    struct repl_session *session; /* owns `gap` or `file` */
-    unsigned ref_count;           /* the senders that may still read that */
+    struct repl_session *session; /* owns `gap` */
+    unsigned ref_count;           /* the senders that may still read `gap` */
     struct repl_round_refs gap;
-    const struct repl_initial_transfer_file *file;
 
     _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
     atomic_uint_fast64_t drained_bytes; /* sent after they were part of those */

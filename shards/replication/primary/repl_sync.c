@@ -4,7 +4,8 @@
  * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
  * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
  * A tool gets a file, whose version can be the oldest that holds the data, and a stream only if the disk fails.
- * To replicas that accept it, each shard sends its own blocks on its senders (ADR 152).
+ * To replicas that accept it, each shard sends its own blocks of a stream on its senders (ADR 152). A file always
+ * travels on the link (ADR 214).
  *
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
@@ -15,7 +16,6 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/basalt.h"
-#include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
 #include "core/search/schema/search_rdb.h"
@@ -46,10 +46,10 @@ struct repl_sync {
     enum err result;
     bool is_for_tools;
     bool may_stream, is_streaming;
-    bool uses_senders;                        /* for the blocks; the link then gets only the `rest` */
-    struct buf rest;                          /* the header and the trailer */
-    struct repl_initial_transfer_file blocks; /* the range of the blocks; its other fields only for a file */
-    int db_count;
+    bool
+        uses_senders; /* if it is streamed, the senders carry the blocks, and the link gets only the `rest` */
+    struct buf rest;  /* the header and the trailer */
+    uint64_t blocks_offset;      /* where the blocks begin */
     char mark[RUN_ID_CHARS + 1]; /* ends the stream */
     bool has_offset;             /* the round at which the sync begins has been merged */
     unsigned session_count;
@@ -69,32 +69,10 @@ static void open_sync_file(struct background_io *io) {
     }
 }
 
-static enum err read_source(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
-    const struct repl_sync *sync = ctx;
-    return io_fs_read(sync->fs, sync->pipe.snapshot.fd, to, len, offset, read_out);
-}
-
-static void read_rest(struct repl_sync *sync, uint64_t from, uint64_t end) {
-    size_t bytes = 0;
-    if (sync->result == ERR_OK)
-        sync->result = read_source(sync, buf_room(&sync->rest, end - from), end - from, from, &bytes);
-    if (sync->result == ERR_OK && bytes != end - from)
-        sync->result = ERR_IO;
-    sync->rest.len += bytes;
-}
-
 static void finish_file(struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
-    struct snapshot_frame *frame = &sync->pipe.snapshot.frame;
     if (sync->result == ERR_OK)
-        sync->result = snapshot_frame_write(frame, sync->fs, sync->pipe.snapshot.fd);
-    if (sync->result != ERR_OK || !sync->uses_senders)
-        return;
-    sync->blocks.fd = sync->pipe.snapshot.fd;
-    sync->blocks.end = frame->end;
-    read_rest(sync, 0, sync->blocks.offset);
-    read_rest(sync, frame->end, frame->bytes);
-    rdb_index_read((struct rdb_source){read_source, sync}, frame->bytes, sync->db_count, &sync->blocks.index);
+        sync->result = snapshot_frame_write(&sync->pipe.snapshot.frame, sync->fs, sync->pipe.snapshot.fd);
 }
 
 static void read_sync_file(struct background_io *io) {
@@ -116,7 +94,6 @@ static void on_sync_file_closed(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     snapshot_frame_deinit(&sync->pipe.snapshot.frame);
     buf_deinit(&sync->rest);
-    rdb_index_deinit(&sync->blocks.index);
     mem_free(sync);
     shard->server->repl.primary->sync_count--;
 }
@@ -159,9 +136,9 @@ static void end_transfer(struct shard *shard, struct repl_session *session) {
 
 static void end_block_transfer(struct shard *shard, struct repl_session *session) {
     const struct repl_sync *sync = session->sync;
-    uint64_t bytes = sync->pipe.snapshot.frame.end - sync->blocks.offset;
+    uint64_t bytes = sync->pipe.snapshot.frame.end - sync->blocks_offset;
     shard->server->repl.history->counters.output_bytes += bytes;
-    repl_replica_end_block_transfer(&session->replica, sync->blocks.offset, bytes, buf_bytes(&sync->rest),
+    repl_replica_end_block_transfer(&session->replica, sync->blocks_offset, bytes, buf_bytes(&sync->rest),
                                     &session->out);
     end_transfer(shard, session);
 }
@@ -170,8 +147,6 @@ void repl_sync__note_released(struct shard *shard, struct repl_session *session)
     session->is_referenced = false;
     if (session->is_dropped)
         repl_sync__free_session(shard, session);
-    else if (session->sync != NULL && repl_sender__find_fault(session) == NULL)
-        end_block_transfer(shard, session);
     repl_wake(shard);
 }
 
@@ -199,7 +174,7 @@ static void on_sync_file_read(struct shard *shard, struct background_io *io) {
 }
 
 void repl_sync__read(struct shard *shard, struct repl_session *session) {
-    if (session->sync->is_streaming || session->sync->uses_senders)
+    if (session->sync->is_streaming)
         return;
     session->is_reading = true;
     buf_reserve(&session->read_data, READ_BYTES);
@@ -296,10 +271,6 @@ static void on_finished(struct shard *shard, struct background_io *io) {
             refuse(shard, sync, session);
         } else if (sync->uses_senders && sync->is_streaming) {
             end_block_transfer(shard, session);
-        } else if (sync->uses_senders) {
-            repl_replica_begin_block_transfer(&session->replica, history->id, repl_now_ms(shard),
-                                              &session->out);
-            repl_initial_transfer__share_file(shard, session, &sync->blocks);
         } else if (sync->is_streaming) {
             repl_replica_end_eof_transfer(&session->replica, sync->mark, &session->out);
             end_transfer(shard, session);
@@ -402,18 +373,11 @@ static void on_snapshot_start(struct shard *shard, struct snapshot *snapshot) {
 static void begin_round(struct shard *shard, struct repl_sync *sync) {
     sync->round = repl_round_new(shard, on_merged);
     REPL_EACH_SESSION(session, shard->server->repl.primary) {
-        if (session->sync == sync && sync->uses_senders)
-            repl_initial_transfer__expect_blocks(session->senders, sync->is_streaming);
+        if (session->sync == sync && sync->is_streaming && sync->uses_senders)
+            repl_initial_transfer__expect_blocks(session->senders);
         if (session->sync == sync)
             repl_round__add_senders(shard, sync->round, session);
     }
-}
-
-static void begin_snapshot(struct shard *shard, struct repl_sync *sync) {
-    if (sync->uses_senders)
-        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
-    snapshot_begin(shard, &sync->pipe.snapshot);
-    sync->blocks.offset = sync->pipe.snapshot.frame.end;
 }
 
 static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
@@ -423,7 +387,9 @@ static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
     if (sync->uses_senders) {
         snapshot->send_block = repl_initial_transfer__add_block;
         snapshot->on_part_end = repl_initial_transfer__end_blocks;
-        begin_snapshot(shard, sync);
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
+        snapshot_begin(shard, snapshot);
+        sync->blocks_offset = snapshot->frame.end;
         snapshot->frame.version = repl_peer_rdb_version(sync->level);
     } else {
         server_make_id(sync->mark);
@@ -435,7 +401,7 @@ static void on_opened(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     if (sync->result == ERR_OK) {
         begin_round(shard, sync);
-        begin_snapshot(shard, sync);
+        snapshot_begin(shard, &sync->pipe.snapshot);
     } else if (sync->may_stream) {
         begin_streaming(shard, sync);
     } else {
@@ -522,7 +488,6 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     enum repl_level level = sync->level = first->peer.level;
     sync->is_for_tools = first->is_tool;
     sync->uses_senders = accepts_blocks(leader);
-    sync->db_count = config_process(server->config)->databases;
     sync->may_stream = config_replication(server->config)->repl_diskless_sync && first->peer.has_eof;
     sync->fs = server->fs;
     sync->pipe.snapshot.server = server;

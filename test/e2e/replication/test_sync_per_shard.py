@@ -74,7 +74,7 @@ def per_shard_syncs(primary):
 def begin_slow_sync(primary, replica):
     assert primary("CONFIG", "SET", "rdb-key-save-delay", 2000) == "OK"
     assert replica("REPLICAOF", "127.0.0.1", primary.server.port) == "OK"
-    wait_until(lambda: per_shard_syncs(primary) == 1)
+    wait_until(lambda: "Starting a snapshot" in primary.server.log())
     if primary("CONFIG", "GET", "repl-diskless-sync")[1] == b"yes":
         wait_for_info(replica, "replication", "master_sync_in_progress", 1)
 
@@ -104,10 +104,9 @@ def test_the_streams_share_the_snapshot_and_the_replica_keeps_it(node, shards, r
     assert (replica("DBSIZE"), replica("FCALL", "f", 0)) == (KEYS, 7)
 
 
-@pytest.mark.parametrize("streamed, mode, shards, replica_shards", [("no", "disabled", 4, 3), ("no", "swapdb", 16, 3), ("yes", "swapdb", 4, 16),
-                                                                    ("yes", "flushdb", 4, 1), ("yes", "on-empty-db", 16, 4)])
-def test_the_streams_share_the_snapshot_whichever_side_uses_a_file(node, streamed, mode, shards, replica_shards):
-    primary, replica = new_primary(node, shards, streamed=streamed), node(shards=replica_shards, repl_diskless_load=mode)
+@pytest.mark.parametrize("mode, shards, replica_shards", [("swapdb", 4, 16), ("flushdb", 4, 1), ("on-empty-db", 16, 4)])
+def test_the_streams_share_the_snapshot_of_a_replica_without_a_file(node, mode, shards, replica_shards):
+    primary, replica = new_primary(node, shards), node(shards=replica_shards, repl_diskless_load=mode)
     primary("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 7 end)")
     primary.pipeline("SELECT 3", ("RPUSH", "large", *[b"x" * 10000] * 300), "HSETEX fields EX 1000 FIELDS 1 a b", "SELECT 0")
     with contextlib.closing(Proxy(primary.server.port, lambda _, data: data)) as proxy:
@@ -115,13 +114,13 @@ def test_the_streams_share_the_snapshot_whichever_side_uses_a_file(node, streame
         finish_sync(primary, replica)
     link, *streams = proxy.bytes
     assert link < 10_000 and len(streams) == shards and min(streams) > KEYS * 1000 / shards / 2
-    assert replica("FCALL", "f", 0) != 0 and (mode == "disabled" or files(replica) == [])
+    assert replica("FCALL", "f", 0) != 0 and files(replica) == []
 
 
-@pytest.mark.parametrize("streamed, mode", [("no", "disabled"), ("no", "flushdb"), ("yes", "flushdb")])
+@pytest.mark.parametrize("mode", ["disabled", "flushdb"])
 @pytest.mark.parametrize("keys", [0, 3, 500])
-def test_a_small_snapshot_on_one_stream_is_loaded_beside_the_old_data(node, streamed, mode, keys):
-    primary, replica = new_primary(node, 1, keys, streamed), new_replica(node, repl_diskless_load=mode)
+def test_a_small_snapshot_on_one_stream_is_loaded_beside_the_old_data(node, mode, keys):
+    primary, replica = new_primary(node, 1, keys), new_replica(node, repl_diskless_load=mode)
     replica("REPLICAOF", "127.0.0.1", primary.server.port)
     while info(replica, "master_link_status") != "up":
         assert replica("DBSIZE") in (1, keys)
@@ -163,7 +162,7 @@ def test_a_replica_that_hangs_does_not_hold_up_the_one_that_shares_its_file(node
     wait_for_info(primary, "replication", "connected_slaves", 2)
     suspend(victim.server.process)
     finish_sync(primary, survivor)
-    assert "state=send_bulk" in primary("INFO", "replication").decode() and per_shard_syncs(primary) == 1
+    assert "state=send_bulk" in primary("INFO", "replication").decode() and primary.server.log().count("Starting a snapshot") == 1
     assert primary.server.terminate() == 0
     victim.server.kill()
 
@@ -232,7 +231,7 @@ def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(nod
     wait_until(lambda: "the next attempt uses a file" in primary.server.log())
     replica.server.process.send_signal(signal.SIGCONT)
     finish_sync(primary, replica)
-    assert per_shard_syncs(primary) == 2
+    assert (primary.server.log().count("Starting a snapshot"), per_shard_syncs(primary)) == (2, 1)
 
 
 @pytest.mark.parametrize("ending, mode", [("primary", "disabled"), ("replica", "disabled"), ("promotion", "disabled"), ("primary", "swapdb"),
