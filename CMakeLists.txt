@@ -94,7 +94,7 @@ set(side ${feature} ${script_store} shards/memory ${durability} shards/replicati
 add_layer(shards/replication/primary USES ${side} shards/blocking)
 add_layer(shards/replication/replica USES ${side} shards/recovery shards/txn)
 add_layer(shards/replication/role    USES ${side} shards/replication/primary shards/replication/replica shards/recovery
-                                          shards/blocking shards/acl)
+                                          shards/blocking shards/pubsub shards/acl)
 set(replication shards/replication/history shards/replication/role)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)

@@ -111,6 +111,8 @@ static void run_is_down(struct sentinel *s, const struct sentinel_request *r) {
         sentinel_election_vote(group, candidate, epoch);
         vote = group->vote;
     }
+    if (group)
+        sentinel_election_ask_again(group);
     resp_array(r->out, 3);
     resp_int(r->out, group && group->primary->sdown_at && !s->tilt_at);
     resp_bulk_cstr(r->out, vote.leader[0] ? vote.leader : "*");

@@ -20,7 +20,7 @@
 enum {
     ANSWER_LIFETIME_PERIODS = 5,
     /* Sentinels that become candidates within one fsync of each other would split the vote. */
-    CANDIDACY_JITTER_MS = 200,
+    CANDIDACY_STEP_MS = 150,
     RETRY_JITTER_MS = 1000,
     EPOCH_STEP_BITS = 32,
 };
@@ -62,6 +62,7 @@ static void on_answer(struct sentinel_node *peer, struct bytes reply) {
         !sentinel_parse_resp(&reply, RESP_BULK, &leader) || !sentinel_parse_resp(&reply, RESP_INT, &epoch))
         return;
     peer->answered_at = peer->group->sentinel->now;
+    sentinel_schedule_tick(peer->group->sentinel, peer->answered_at);
     peer->sees_primary_down = bytes_is_word(is_down, "1");
     if (!bytes_is_word(leader, "*") && sentinel_parse_id(leader, vote.leader) &&
         num_parse_int(epoch, &vote.epoch))
@@ -73,7 +74,8 @@ void sentinel_election_ask_peers(struct sentinel_group *group) {
     const struct sentinel_address *address = &group->primary->address;
     bool is_candidate = group->failover.phase != FAILOVER_NONE;
     char port[NUM_INT_TEXT_MAX], epoch[NUM_INT_TEXT_MAX];
-    if (!group->primary->sdown_at)
+    if (!group->primary->sdown_at &&
+        !(group->failover.is_planned && group->failover.phase == FAILOVER_ELECTION))
         return;
     snprintf(port, sizeof port, "%d", address->port);
     snprintf(epoch, sizeof epoch, "%" PRId64, is_candidate ? group->failover.epoch : s->current_epoch);
@@ -89,6 +91,26 @@ void sentinel_election_ask_peers(struct sentinel_group *group) {
     }
 }
 
+void sentinel_election_ask_again(struct sentinel_group *group) {
+    if (!group->primary->sdown_at || group->odown_at)
+        return;
+    for (size_t i = 0; i < group->peers.count; i++) {
+        struct sentinel_node *peer = group->peers.items[i];
+        if (!peer->sees_primary_down && peer->asked_at)
+            peer->asked_at = 1; /* long ago; 0 would discard an answer that is on its way */
+    }
+    sentinel_schedule_tick(group->sentinel, group->sentinel->now);
+}
+
+int64_t sentinel_election_delay_ms(const struct sentinel_group *group) {
+    int64_t rank = 0;
+    for (size_t i = 0; i < group->peers.count; i++) {
+        const struct sentinel_node *peer = group->peers.items[i];
+        rank += !peer->sdown_at && peer->link->is_established && strcmp(peer->id, group->sentinel->id) < 0;
+    }
+    return rank * CANDIDACY_STEP_MS;
+}
+
 void sentinel_election_update_odown(struct sentinel_group *group) {
     struct sentinel *s = group->sentinel;
     int64_t agreeing = 1;
@@ -101,7 +123,7 @@ void sentinel_election_update_odown(struct sentinel_group *group) {
     bool is_down = group->primary->sdown_at && agreeing >= group->quorum;
     if (is_down && !group->odown_at) {
         group->odown_at = s->now;
-        group->candidacy_at = s->now + (int64_t)rng_below(&s->rng, CANDIDACY_JITTER_MS);
+        group->candidacy_at = s->now + sentinel_election_delay_ms(group);
         sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "+odown", " #quorum %" PRId64 "/%" PRId64,
                               agreeing, group->quorum);
     } else if (!is_down && group->odown_at) {

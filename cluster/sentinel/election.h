@@ -11,8 +11,17 @@ void sentinel_election_observe_epoch(struct sentinel_group *group, int64_t epoch
  * vote was cast; group->vote is our latest vote either way. */
 bool sentinel_election_vote(struct sentinel_group *group, const char *candidate, int64_t epoch);
 
-/* While the primary is SDOWN, asks the peers that are due for their view of it and, in a failover, for their vote. */
+/* While the primary is SDOWN, asks the peers that are due for their view of it and, in a failover, for their vote.
+ * Also asks for the votes for a handover. */
 void sentinel_election_ask_peers(struct sentinel_group *group);
+
+/* Call when a peer has asked about the primary, which shows that it now sees the primary down. Makes the next tick
+ * repeat our own question to the peers that have not agreed yet. */
+void sentinel_election_ask_again(struct sentinel_group *group);
+
+/* How long this sentinel waits before it becomes a candidate. The reachable sentinels take turns in the order of their
+ * IDs, so the first does not wait, and the others get its request for a vote before their turn. */
+int64_t sentinel_election_delay_ms(const struct sentinel_group *group);
 
 /* Enters or leaves ODOWN according to the peers' recent answers. */
 void sentinel_election_update_odown(struct sentinel_group *group);

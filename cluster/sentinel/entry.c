@@ -4,6 +4,8 @@
  * between two ticks therefore enters TILT: it keeps probing and voting, but declares nothing down and reconfigures
  * nothing. Every entry point checks for the gap, because input may be handled before the late tick.
  *
+ * Only a tick decides. Input that lets a failover advance, and a timer that it waits for, bring the next tick forward.
+ *
  * Votes, promotions and commands save at once. What discovery changes is saved once per tick. */
 #include "cluster/sentinel/sentinel.h"
 
@@ -12,6 +14,7 @@
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/failover.h"
 #include "cluster/sentinel/group.h"
+#include "cluster/sentinel/handover.h"
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/monitor.h"
 #include "cluster/sentinel/parse.h"
@@ -79,6 +82,7 @@ static void tick_group(struct sentinel_group *group) {
     dcheck(group->sentinel->current_epoch >= group->config_epoch); /* I1 of state.h */
     dcheck(group->sentinel->current_epoch >= group->vote.epoch);
     dcheck((group->failover.promoted != NULL) == (group->failover.phase >= FAILOVER_PROMOTE)); /* I2 */
+    sentinel_handover_tick(group);
     if (!group->sentinel->tilt_at) {
         for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)
             sentinel_monitor_update_sdown(node);
@@ -93,6 +97,7 @@ static void tick_group(struct sentinel_group *group) {
 int sentinel_tick(struct sentinel *s) {
     update_clock(s);
     s->tick_at = s->now;
+    s->next_tick_at = s->now + TICK_MIN_MS + (int64_t)rng_below(&s->rng, TICK_JITTER_MS);
     if (s->tilt_at && s->now - s->tilt_at >= s->timing.tilt_ms) {
         s->tilt_at = 0;
         sentinel_event(s, NULL, "-tilt", "#tilt mode exited");
@@ -101,7 +106,11 @@ int sentinel_tick(struct sentinel *s) {
         tick_group(s->groups[i]);
     sentinel_save_if_dirty(s);
     sentinel_scripts_tick(s);
-    return TICK_MIN_MS + (int)rng_below(&s->rng, TICK_JITTER_MS);
+    return (int)MAX_OF(s->next_tick_at - s->now, 1);
+}
+
+bool sentinel_wants_tick(const struct sentinel *s) {
+    return s->next_tick_at <= s->now;
 }
 
 void sentinel_link_receive(struct sentinel_link *link, struct bytes data) {

@@ -55,11 +55,23 @@ static int64_t phase_age_ms(const struct sentinel_group *group) {
     return group->sentinel->now - group->failover.phase_at;
 }
 
+/* A handover that has promoted nobody must not delay the failover that follows when the primary has stopped. */
+static void give_up(struct sentinel_group *group) {
+    if (group->failover.is_planned && group->failover.phase < FAILOVER_PROMOTE)
+        group->attempt_at = 0;
+    sentinel_group_clear_failover(group);
+}
+
 static void abort_after(struct sentinel_group *group, int64_t timeout_ms, const char *event) {
     if (phase_age_ms(group) <= timeout_ms)
         return;
     sentinel_event_warning(group->primary, event);
-    sentinel_group_clear_failover(group);
+    give_up(group);
+}
+
+/* How long a phase that could go on waits for the replicas that have not answered yet. */
+static int64_t patience_ms(const struct sentinel_group *group) {
+    return group->failover.is_planned ? SENTINEL_HANDOVER_PATIENCE_MS : group->sentinel->timing.ping_ms;
 }
 
 static void crash_if_asked(const struct sentinel *s, enum sentinel_crash_point point) {
@@ -73,6 +85,10 @@ bool sentinel_failover_may_start(const struct sentinel_group *group, enum sentin
            (kind == FAILOVER_UNPROVEN && !running->may_lose_writes && running->phase < FAILOVER_PROMOTE);
 }
 
+bool sentinel_failover_is_too_soon(const struct sentinel_group *group) {
+    return group->sentinel->now - group->attempt_at < 2 * group->failover_timeout_ms;
+}
+
 bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failover_kind kind) {
     struct sentinel *s = group->sentinel;
     struct sentinel_node *node;
@@ -81,10 +97,12 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
     if (!num_add(s->current_epoch, 1, &epoch))
         return false;
     sentinel_election_observe_epoch(group, epoch);
-    group->failover = (struct sentinel_failover){.epoch = epoch,
-                                                 .started_at = s->now,
-                                                 .is_forced = kind != FAILOVER_AUTOMATIC,
-                                                 .may_lose_writes = kind == FAILOVER_UNPROVEN};
+    group->failover =
+        (struct sentinel_failover){.epoch = epoch,
+                                   .started_at = s->now,
+                                   .is_forced = kind == FAILOVER_MANUAL || kind == FAILOVER_UNPROVEN,
+                                   .is_planned = kind == FAILOVER_PLANNED,
+                                   .may_lose_writes = kind == FAILOVER_UNPROVEN};
     enter(group, FAILOVER_ELECTION);
     if (!sentinel_election_vote(group, s->id, epoch)) {
         sentinel_event_warning(group->primary, "-failover-abort-not-elected");
@@ -93,13 +111,17 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
     }
     for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)
         node->asked_at = node->info_sent_at = 0;
+    sentinel_schedule_tick(s, s->now);
     return true;
 }
 
 static void await_odown(struct sentinel_group *group) {
-    const struct sentinel *s = group->sentinel;
-    if (group->odown_at && s->now >= group->candidacy_at && !s->save_failed_at &&
-        s->now - group->attempt_at >= 2 * group->failover_timeout_ms)
+    struct sentinel *s = group->sentinel;
+    if (!group->odown_at || s->save_failed_at || sentinel_failover_is_too_soon(group))
+        return;
+    if (s->now < group->candidacy_at)
+        sentinel_schedule_tick(s, group->candidacy_at);
+    else
         sentinel_failover_start(group, FAILOVER_AUTOMATIC);
 }
 
@@ -136,7 +158,7 @@ static void refuse_after(struct sentinel_group *group, int64_t timeout_ms) {
     buf_deinit(&why);
     sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "-failover-abort-no-proof",
                           " #%s. SENTINEL FAILOVER %s FORCE overrides this", group->refusal, group->name);
-    sentinel_group_clear_failover(group);
+    give_up(group);
 }
 
 static void choose(struct sentinel_group *group, struct sentinel_node *replica) {
@@ -148,7 +170,7 @@ static void choose(struct sentinel_group *group, struct sentinel_node *replica) 
 /* Fencing stops a primary that may still work, so it begins only if it is likely to give a proof. */
 static void select_replica(struct sentinel_group *group) {
     int64_t wait_ms = group->sentinel->timing.ping_ms;
-    if (!are_reports_fresh(group) && phase_age_ms(group) <= wait_ms)
+    if (!are_reports_fresh(group) && phase_age_ms(group) <= patience_ms(group))
         return;
     bool needs_proof = !group->failover.may_lose_writes && sentinel_fencing_is_needed(group);
     struct sentinel_node *best = sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL);
@@ -164,13 +186,13 @@ static void select_replica(struct sentinel_group *group) {
     }
 }
 
-/* Asks the replicas for their promise, and chooses one that has a proof. It waits up to one PING period for all
+/* Asks the replicas for their promise, and chooses one that has a proof. It waits a short time for all
  * answers, because a replica that answers a little later may be the preferred one. */
 static void fence(struct sentinel_group *group) {
     const struct sentinel_timing *timing = &group->sentinel->timing;
     bool is_complete = sentinel_fencing_request(group);
     struct sentinel_node *best = sentinel_replicas_select(group, &group->failover.term);
-    if (best && (is_complete || phase_age_ms(group) > timing->ping_ms))
+    if (best && (is_complete || phase_age_ms(group) > patience_ms(group)))
         choose(group, best);
     else if (!best)
         refuse_after(group, is_complete ? timing->ping_ms
@@ -245,6 +267,12 @@ static void reconfigure(struct sentinel_group *group) {
             syncing++;
         }
     }
+    /* The clients of a primary that hands over are waiting. They are sent away once this sentinel names the successor
+     * in all replies, unless that takes long. */
+    if (sentinel_group_is_handing_over(group) && promoted != group->primary &&
+        (is_complete || is_late || phase_age_ms(group) > SENTINEL_HANDOVER_PATIENCE_MS) &&
+        sentinel_replica_reconfigure(group->primary, promoted))
+        group->primary->handover = HANDOVER_RELEASED;
     if (is_complete || is_late) {
         sentinel_event_warning(group->primary, "+failover-end");
         sentinel_group_switch(group, promoted);
@@ -253,6 +281,11 @@ static void reconfigure(struct sentinel_group *group) {
 
 void sentinel_failover_tick(struct sentinel_group *group) {
     enum sentinel_phase phase;
+    if (group->failover.is_planned && group->failover.phase <= FAILOVER_SELECT &&
+        !sentinel_group_is_handing_over(group)) { /* I3 of handover.c */
+        sentinel_event_warning(group->primary, "-failover-abort-handover-ended");
+        give_up(group);
+    }
     do {
         phase = group->failover.phase;
         phases[phase].step(group);

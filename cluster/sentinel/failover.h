@@ -5,12 +5,16 @@
 
 enum sentinel_failover_kind {
     FAILOVER_AUTOMATIC,
+    FAILOVER_PLANNED,  /* at the request of the primary (handover.h) */
     FAILOVER_MANUAL,   /* without an election */
     FAILOVER_UNPROVEN, /* also without the proof that min-replicas-to-ack calls for */
 };
 
 /* True if no failover is running, or if FAILOVER_UNPROVEN can replace one that has not chosen a replica. */
 bool sentinel_failover_may_start(const struct sentinel_group *group, enum sentinel_failover_kind kind);
+
+/* True for twice failover-timeout after this sentinel has started or voted for a failover of the current primary. */
+bool sentinel_failover_is_too_soon(const struct sentinel_group *group);
 
 /* Starts a failover in a new epoch; sentinel_failover_may_start must hold. False: no new epoch could be saved. */
 bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failover_kind kind);

@@ -20,6 +20,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+enum { FENCE_RETRY_MS = 50 };
+
 static const char replconf_remedy[] = "min-replicas-to-ack needs +replconf for the sentinel's ACL user";
 
 static void on_order_reply(struct sentinel_node *node, struct bytes reply) {
@@ -72,10 +74,11 @@ static bool is_acceptor(const struct sentinel_node *node) {
  * of its disk may still answer INFO. */
 struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term) {
     const struct sentinel_group *group = candidate->group;
+    int64_t since = MAX_OF(group->failover.started_at, group->primary->handover_at);
     struct acceptor_proof proof = acceptor_proof_begin(&candidate->report.acceptor, term);
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
-        if (is_acceptor(node) && node->report.received_at >= group->failover.started_at)
+        if (is_acceptor(node) && node->report.received_at >= since)
             acceptor_proof_add(&proof, &node->report.acceptor);
     }
     return proof;
@@ -110,13 +113,17 @@ uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate) {
 }
 
 bool sentinel_fencing_request(const struct sentinel_group *group) {
+    int64_t now = group->sentinel->now;
     bool is_complete = true;
     for (size_t i = 0; i <= group->replicas.count; i++) {
         struct sentinel_node *node = sentinel_group_node(group, i);
         uint64_t promised = node->report.acceptor.promised;
-        if (is_acceptor(node) && promised != 0 && promised != group->failover.term &&
-            send_term(node, "FENCE"))
-            is_complete &= !is_reachable(node);
+        if (!is_acceptor(node) || promised == 0 || promised == group->failover.term)
+            continue;
+        bool is_due = node->fenced_at < group->failover.phase_at || now - node->fenced_at >= FENCE_RETRY_MS;
+        if (is_due && send_term(node, "FENCE"))
+            node->fenced_at = now;
+        is_complete &= !is_reachable(node);
     }
     return is_complete;
 }

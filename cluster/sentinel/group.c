@@ -25,11 +25,12 @@ static struct sentinel_node *node_new(struct sentinel_group *group, enum sentine
                                       const struct sentinel_address *address) {
     struct sentinel *s = group->sentinel;
     struct sentinel_node *node = mem_alloc(sizeof *node);
-    *node = (struct sentinel_node){.group = group,
-                                   .role = role,
-                                   .address = *address,
-                                   .hello_at = s->now,
-                                   .report = {.priority = DEFAULT_PRIORITY, .is_announced = true}};
+    *node = (struct sentinel_node){
+        .group = group,
+        .role = role,
+        .address = *address,
+        .hello_at = s->now,
+        .report = {.priority = DEFAULT_PRIORITY, .handover_offset = -1, .is_announced = true}};
     if (role != SENTINEL_PEER) {
         node->link = sentinel_link_new(s);
         node->subscription = sentinel_link_new(s);
@@ -217,6 +218,10 @@ void sentinel_group_remove(struct sentinel_group *group) {
 
 struct sentinel_node *sentinel_group_current_primary(const struct sentinel_group *group) {
     return group->failover.phase == FAILOVER_RECONFIGURE ? group->failover.promoted : group->primary;
+}
+
+bool sentinel_group_is_handing_over(const struct sentinel_group *group) {
+    return group->primary->handover == HANDOVER_ACCEPTED;
 }
 
 void sentinel_group_clear_failover(struct sentinel_group *group) {

@@ -42,3 +42,6 @@ bool sentinel_node_is_connected(const struct sentinel_node *node);
 
 /* Closes the node's sentinel links; the next tick reopens them. */
 void sentinel_node_reconnect(struct sentinel_node *node);
+
+/* True while the primary has paused writes and waits for this sentinel to replace it (handover.h). */
+bool sentinel_group_is_handing_over(const struct sentinel_group *group);

@@ -115,14 +115,25 @@ void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
 
 static void on_message(struct sentinel_node *node, struct bytes reply) {
     struct bytes count, kind, channel, text;
-    if (sentinel_parse_resp(&reply, RESP_ARRAY, &count) && sentinel_parse_resp(&reply, RESP_BULK, &kind) &&
-        sentinel_parse_resp(&reply, RESP_BULK, &channel) && sentinel_parse_resp(&reply, RESP_BULK, &text) &&
-        bytes_is_word(kind, "message"))
-        sentinel_hello_receive(node->group->sentinel, text);
+    struct sentinel *s = node->group->sentinel;
+    if (!sentinel_parse_resp(&reply, RESP_ARRAY, &count) || !sentinel_parse_resp(&reply, RESP_BULK, &kind) ||
+        !sentinel_parse_resp(&reply, RESP_BULK, &channel) || !sentinel_parse_resp(&reply, RESP_BULK, &text) ||
+        !bytes_is_word(kind, "message"))
+        return;
+    if (!bytes_equal(channel, BYTES_LIT(SENTINEL_HANDOVER_CHANNEL))) {
+        sentinel_hello_receive(s, text);
+    } else if (node->handover == HANDOVER_NONE) {
+        node->handover = HANDOVER_ANNOUNCED;
+        sentinel_schedule_tick(s, s->now);
+    }
 }
 
 void sentinel_hello_subscribe(struct sentinel_node *node) {
     node->subscription->subscriber = node;
     node->subscription->on_message = on_message;
     sentinel_link_send(node->subscription, node, NULL, SENTINEL_ARGS("SUBSCRIBE", SENTINEL_HELLO_CHANNEL));
+    /* This is a command of its own, because the sentinel's ACL user may be allowed only the first channel. */
+    if (node->handover != HANDOVER_DECLINED)
+        sentinel_link_send(node->subscription, node, NULL,
+                           SENTINEL_ARGS("SUBSCRIBE", SENTINEL_HANDOVER_CHANNEL));
 }

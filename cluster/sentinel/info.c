@@ -9,6 +9,7 @@
 
 struct fields {
     struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, acceptor;
+    struct bytes handover_offset, health;
 };
 
 static const struct {
@@ -24,6 +25,8 @@ static const struct {
     {"slave_priority:", offsetof(struct fields, priority)},
     {"slave_repl_offset:", offsetof(struct fields, offset)},
     {"replica_announced:", offsetof(struct fields, announced)},
+    {"handover_offset:", offsetof(struct fields, handover_offset)},
+    {"health_status:", offsetof(struct fields, health)},
     {"acceptor:", offsetof(struct fields, acceptor)},
 };
 
@@ -123,6 +126,9 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->is_link_up = bytes_is_word(fields.link_status, "up");
     report->link_down_ms = 0;
     report->has_unresolved_replica = false;
+    report->is_stopping = bytes_is_word(fields.health, "shutting-down");
+    report->handover_offset = -1;
+    sentinel_parse_range(fields.handover_offset, 0, INT64_MAX, &report->handover_offset);
     (void)acceptor_record_parse(fields.acceptor, &report->acceptor);
     read_run_id(node, fields.run_id);
     read_role(node, is_primary);

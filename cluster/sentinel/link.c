@@ -30,6 +30,10 @@ void sentinel_link_close(struct sentinel_link *link) {
         link->unanswered_at = s->now;
 }
 
+void *sentinel_link_ctx(const struct sentinel_link *link) {
+    return link->sentinel->ctx;
+}
+
 size_t sentinel_link_pending(const struct sentinel_link *link) {
     return link->pending.count;
 }

@@ -7,6 +7,8 @@
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/fencing.h"
+#include "cluster/sentinel/group.h"
+#include "cluster/sentinel/handover.h"
 #include "cluster/sentinel/hello.h"
 #include "cluster/sentinel/info.h"
 #include "cluster/sentinel/link.h"
@@ -14,7 +16,7 @@
 #include "cluster/sentinel/replicas.h"
 #include "core/base/min_max.h"
 
-enum { FAST_INFO_MS = 1000, SILENT_HELLO_PERIODS = 3 };
+enum { FAST_INFO_MS = 1000, POLL_MIN_MS = 4, POLL_AGE_DIVISOR = 4, SILENT_HELLO_PERIODS = 3 };
 
 static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
     struct sentinel_link *link = node->link;
@@ -32,10 +34,19 @@ static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
     }
 }
 
+/* True while a failover or a handover waits for a change in the reports of the group's nodes. */
+static bool is_changing(const struct sentinel_group *group) {
+    return group->failover.phase != FAILOVER_NONE || sentinel_group_is_handing_over(group);
+}
+
 static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
     const struct sentinel_group *group = node->group;
-    if (!sentinel_info_read(node, reply) || group->sentinel->tilt_at ||
-        group->failover.phase != FAILOVER_NONE)
+    if (!sentinel_info_read(node, reply))
+        return;
+    sentinel_handover_read_report(node);
+    if (is_changing(group) || node->handover != HANDOVER_NONE)
+        sentinel_schedule_tick(group->sentinel, group->sentinel->now);
+    if (group->sentinel->tilt_at || is_changing(group))
         return;
     if (node->role == SENTINEL_REPLICA)
         sentinel_replica_repair(node);
@@ -51,6 +62,11 @@ static int64_t info_period_ms(const struct sentinel_node *node) {
     const struct sentinel_group *group = node->group;
     const struct sentinel_report *report = &node->report;
     int64_t period_ms = group->sentinel->timing.info_ms;
+    /* A node completes most orders within milliseconds. The longer a phase lasts, the less often it is asked. */
+    if (is_changing(group) && report->received_at >= node->info_sent_at) {
+        int64_t age_ms = group->sentinel->now - MAX_OF(group->failover.phase_at, group->primary->handover_at);
+        return MIN_OF(period_ms, CLAMP(age_ms / POLL_AGE_DIVISOR, POLL_MIN_MS, FAST_INFO_MS));
+    }
     bool is_steady = node->role == SENTINEL_PRIMARY ? report->is_primary && !report->has_unresolved_replica
                                                     : report->is_link_up && !group->primary->sdown_at &&
                                                           group->failover.phase == FAILOVER_NONE;
@@ -83,7 +99,7 @@ static void maintain_links(struct sentinel_node *node) {
 }
 
 void sentinel_monitor_probe(struct sentinel_node *node) {
-    const struct sentinel *s = node->group->sentinel;
+    struct sentinel *s = node->group->sentinel;
     struct sentinel_link *link = node->link;
     maintain_links(node);
     if (!sentinel_link_can_send(link))
@@ -93,13 +109,16 @@ void sentinel_monitor_probe(struct sentinel_node *node) {
         node->info_sent_at = s->now;
         sentinel_link_send(link, node, on_info_reply, SENTINEL_ARGS("INFO"));
     }
+    if (node->role != SENTINEL_PEER && is_changing(node->group))
+        sentinel_schedule_tick(s, node->info_sent_at + info_period_ms(node));
     if (s->now - link->ping_sent_at >= ping_period_ms(node->group)) {
         link->ping_sent_at = s->now;
         if (!link->unanswered_at)
             link->unanswered_at = s->now;
         sentinel_link_send(link, node, on_ping_reply, SENTINEL_ARGS("PING"));
     }
-    if (s->now - node->hello_sent_at >= s->timing.hello_ms)
+    if (s->now - node->hello_sent_at >= s->timing.hello_ms &&
+        node->handover == HANDOVER_NONE) /* I4 of handover.c */
         sentinel_hello_send(node);
 }
 
@@ -120,7 +139,10 @@ static bool is_down(const struct sentinel_node *node) {
 }
 
 void sentinel_monitor_update_sdown(struct sentinel_node *node) {
-    int64_t now = node->group->sentinel->now;
+    struct sentinel *s = node->group->sentinel;
+    int64_t now = s->now, overdue_at = node->link->unanswered_at + node->group->down_after_ms + 1;
+    if (node->role == SENTINEL_PRIMARY && now < overdue_at)
+        sentinel_schedule_tick(s, overdue_at);
     if (is_down(node) == (node->sdown_at != 0))
         return;
     if (node->sdown_at) {

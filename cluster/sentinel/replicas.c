@@ -18,6 +18,16 @@ enum {
     REPAIR_HELLO_PERIODS = 4, /* time for a newer configuration to reach us before we undo a promotion */
 };
 
+/* True if a primary that hands over would lose nothing to this replica, and the replica is not about to stop too. */
+static bool can_take_over(const struct sentinel_node *node, bool is_proven) {
+    const struct sentinel_node *primary = node->group->primary;
+    const struct sentinel_report *report = &node->report;
+    if (report->received_at < primary->handover_at || report->is_stopping ||
+        report->offset < primary->report.handover_offset)
+        return false;
+    return is_proven || (sentinel_replica_follows(node, primary) && report->is_link_up);
+}
+
 /* True if the node may be promoted. If it will have a proof (fencing.h), the age of its data does not matter, and the
  * group's primary may be promoted again if it has been made a replica. */
 static bool is_eligible(const struct sentinel_node *node, bool is_proven) {
@@ -28,6 +38,8 @@ static bool is_eligible(const struct sentinel_node *node, bool is_proven) {
     int64_t info_age_max = down_at ? ping_age_max : FRESH_INFO_PERIODS * s->timing.info_ms;
     int64_t link_down_max = LINK_DOWN_FACTOR * group->down_after_ms + (down_at ? s->now - down_at : 0);
     bool is_up = node == group->primary ? is_proven && !node->report.is_primary : !node->sdown_at;
+    if (sentinel_group_is_handing_over(group) && !can_take_over(node, is_proven))
+        return false;
     return is_up && sentinel_node_is_connected(node) && node->report.priority != 0 &&
            s->now - node->link->ping_ok_at <= ping_age_max &&
            s->now - node->report.received_at <= info_age_max &&
@@ -67,6 +79,9 @@ void sentinel_replica_complete_change(struct sentinel_node *node) {
     if (!link->socket)
         return;
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CONFIG", "REWRITE"));
+    if (node->handover ==
+        HANDOVER_ACCEPTED) /* it disconnects its clients itself, except one that has sent SHUTDOWN */
+        return;
     /* Disconnected clients ask a sentinel for the primary again. */
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "normal"));
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "pubsub"));

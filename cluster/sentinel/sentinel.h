@@ -13,6 +13,8 @@
 #include "core/resp/resp_write.h"
 
 #define SENTINEL_HELLO_CHANNEL "__sentinel__:hello"
+/* On a data node. Its subscribers are the sentinels that would replace the node before it stops (handover.c). */
+#define SENTINEL_HANDOVER_CHANNEL "__sentinel__:handover"
 
 enum {
     SENTINEL_IP_SIZE = 46,    /* bytes of an IP address as text, with the NUL */
@@ -83,9 +85,15 @@ void sentinel_request_save(struct sentinel *s);
 /* Runs all timers. Returns the milliseconds until the next call, which vary so that sentinels do not act in step. */
 int sentinel_tick(struct sentinel *s);
 
+/* True if input since the last tick lets a failover advance, so that the next tick should not wait for its time. */
+bool sentinel_wants_tick(const struct sentinel *s);
+
 /* Handles bytes from a sentinel link, split anywhere. Closes the sentinel link if they are malformed, unsolicited or
  * too many. */
 void sentinel_link_receive(struct sentinel_link *link, struct bytes data);
+
+/* Returns the `ctx` of the sentinel that owns the sentinel link. */
+void *sentinel_link_ctx(const struct sentinel_link *link);
 
 /* Closes the sentinel link's socket, if it has one. A later tick reconnects. */
 void sentinel_link_close(struct sentinel_link *link);

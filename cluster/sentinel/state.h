@@ -25,6 +25,7 @@
 #include "cluster/acceptor/acceptor_record.h"
 #include "cluster/sentinel/sentinel.h"
 #include "core/base/dynarray.h"
+#include "core/base/min_max.h"
 #include "core/base/rng.h"
 
 #define SENTINEL_DURATION_MAX_MS ((int64_t)1 << 40)
@@ -38,6 +39,8 @@ enum {
     SENTINEL_RENAMES_MAX = 16,  /* per group; SENTINEL SET refuses more */
     SENTINEL_TEXT_MAX = 4096,   /* bytes of a name, password or path */
     SENTINEL_SCRIPTS_MAX = 256, /* queued scripts; beyond that the oldest waiting one is dropped */
+    /* How long a handover waits for a slow replica if another one could be promoted. Writes are paused meanwhile. */
+    SENTINEL_HANDOVER_PATIENCE_MS = 100,
 };
 
 struct sentinel_address {
@@ -90,6 +93,9 @@ struct sentinel_report {
     int64_t link_down_ms;
     int64_t priority; /* replica-priority: lower is preferred; 0: never promote */
     int64_t offset;
+    int64_t
+        handover_offset; /* a primary asks to be replaced by a replica that has this offset; -1: it does not */
+    bool is_stopping;    /* the node is shutting down */
     bool is_announced;
     bool has_unresolved_replica; /* a primary lists a replica whose hostname is not resolved yet */
     struct acceptor_record acceptor;
@@ -104,6 +110,16 @@ enum sentinel_role { SENTINEL_PRIMARY, SENTINEL_REPLICA, SENTINEL_PEER };
 
 /* How far a replica has come in following the promoted replica, during FAILOVER_RECONFIGURE. */
 enum sentinel_reconf { RECONF_NONE, RECONF_SENT, RECONF_SYNCING, RECONF_DONE };
+
+/* How far this sentinel has come with a node's request to be replaced. handover.c has the transitions. */
+enum sentinel_handover {
+    HANDOVER_NONE,
+    HANDOVER_ANNOUNCED, /* the node seems to have made a request */
+    HANDOVER_CHECKING,  /* INFO has been sent to confirm the request */
+    HANDOVER_ACCEPTED,
+    HANDOVER_RELEASED, /* the node has been told to follow its successor */
+    HANDOVER_DECLINED,
+};
 
 /* A data node or another sentinel, as a member of one group. */
 struct sentinel_node {
@@ -125,6 +141,9 @@ struct sentinel_node {
     bool is_replconf_denied; /* the last REPLCONF got NOPERM */
     enum sentinel_reconf reconf;
     int64_t reconf_at; /* when it was last sent SLAVEOF */
+    int64_t fenced_at; /* when it was last sent REPLCONF FENCE */
+    enum sentinel_handover handover;
+    int64_t handover_at; /* when HANDOVER_ACCEPTED began */
 
     /* Peers. */
     int64_t hello_at; /* the peer's last hello */
@@ -155,6 +174,7 @@ struct sentinel_failover {
     int64_t phase_at;
     int64_t epoch;
     bool is_forced;                 /* by SENTINEL FAILOVER: needs no election */
+    bool is_planned;                /* the primary has asked for it (handover.h) */
     bool may_lose_writes;           /* with FORCE: needs no proof of the data (fencing.h) */
     uint64_t term;                  /* the term that the replicas must promise (fencing.h); 0: none */
     struct sentinel_node *promoted; /* a data node, from FAILOVER_PROMOTE on */
@@ -170,7 +190,7 @@ struct sentinel_group {
     int64_t config_epoch;      /* of the failover that chose the primary; never decreases */
     struct sentinel_vote vote; /* our latest vote in this group */
     int64_t odown_at;          /* 0: not ODOWN */
-    int64_t candidacy_at;      /* odown_at plus jitter */
+    int64_t candidacy_at;      /* odown_at plus sentinel_election_delay_ms */
     int64_t attempt_at;        /* the last failover that we started or voted for, plus jitter */
     struct sentinel_failover failover;
     /* Why the last failover under this primary found no proof; may be empty. */
@@ -230,7 +250,8 @@ struct sentinel {
 
     int64_t now;
     int64_t tick_at;
-    int64_t tilt_at; /* when TILT began (entry.c); 0: not in TILT */
+    int64_t next_tick_at; /* see sentinel_schedule_tick */
+    int64_t tilt_at;      /* when TILT began (entry.c); 0: not in TILT */
     int64_t tilt_count;
     bool is_dirty;          /* the persistent state differs from the file */
     int64_t save_failed_at; /* 0: the last save has succeeded */
@@ -250,3 +271,8 @@ struct sentinel {
     char *peer_user;
     char *peer_pass;
 };
+
+/* Makes the next tick run at `at` or earlier, so that a failover does not wait for the regular tick. */
+static inline void sentinel_schedule_tick(struct sentinel *s, int64_t at) {
+    s->next_tick_at = MIN_OF(at, s->next_tick_at);
+}

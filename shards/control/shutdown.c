@@ -5,7 +5,8 @@
  *
  *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
- *   drain_tick     also waits while the AOF is being replaced, and checks that its files are still in `dir`
+ *   drain_tick     also waits, within the same time, until Basalt sentinels have replaced this primary (ADR 216);
+ *                  waits while the AOF is being replaced; and checks that its files are still in `dir`
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
  *
  * For example, SIGTERM reaches a primary that has `save 3600 1` and a replica that lags by 2 s. Writes pause, 2 s later
@@ -402,6 +403,26 @@ static void drain_end(struct server *server) {
         replication_end_drain(server);
 }
 
+/* Returns NULL if the replicas and the sentinels have done their part. Otherwise returns the warning for a shutdown
+ * that goes on regardless. `may_wait_out` is set if waiting can still help. */
+static const char *drain_find_shortfall(const struct server *server, bool *may_wait_out) {
+    enum replication_handover handover = replication_handover(server);
+    *may_wait_out = false;
+    if (!server->shutdown->draining->has_paused_writes || handover == REPLICATION_HANDOVER_DONE)
+        return NULL;
+    *may_wait_out = true;
+    if (!replication_is_drained(server))
+        return "Lagging replicas did not catch up within shutdown-timeout. Shutting down anyway, so they may "
+               "lack the last writes.";
+    if (handover == REPLICATION_HANDOVER_PREPARING || handover == REPLICATION_HANDOVER_RUNNING)
+        return "The sentinels did not replace this primary within shutdown-timeout. Shutting down anyway.";
+    *may_wait_out = false;
+    return handover == REPLICATION_HANDOVER_DECLINED
+               ? "No sentinel can replace this primary now; their logs give the reason after -handover. "
+                 "Shutting down anyway."
+               : NULL;
+}
+
 /* Starts the shutdown if the waiting requests have nothing left to wait for. `is_aof_checked` is true directly after
  * the check of drain_check_aof. */
 static void drain_tick(struct shard *shard, bool is_aof_checked) {
@@ -410,17 +431,16 @@ static void drain_tick(struct shard *shard, bool is_aof_checked) {
         drain_tick_rewrite(shard);
     if (server->shutdown->is_rewriting || must_wait_for_aof(server, server->shutdown->draining))
         return;
-    bool is_drained = !server->shutdown->draining->has_paused_writes || replication_is_drained(server);
-    if (!is_drained && io_fresh_ns(shard->io) < server->shutdown->drain_deadline_ns)
+    bool may_wait_longer;
+    const char *shortfall = drain_find_shortfall(server, &may_wait_longer);
+    if (may_wait_longer && io_fresh_ns(shard->io) < server->shutdown->drain_deadline_ns)
         return;
     if (!is_aof_checked && must_check_aof(server, server->shutdown->draining)) {
         drain_check_aof(shard);
         return;
     }
-    if (!is_drained)
-        logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Lagging replicas did not catch up within shutdown-timeout. Shutting down anyway, so they "
-                   "may lack the last writes.");
+    if (shortfall != NULL)
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s", shortfall);
     for (struct stop *stop = server->shutdown->draining; stop != NULL; stop = stop->next) {
         if (!atomic_load(&server->is_stopping))
             stop_begin(shard, stop);
@@ -447,6 +467,8 @@ void shutdown_describe(const struct server *server, struct buf *text) {
 const char *shutdown_cancel(struct shard *shard) {
     if (!rdb_save_can_abort_stop(shard->server))
         return "ERR It is too late to abort the shutdown: the final snapshot is in its last step.";
+    if (replication_handover(shard->server) == REPLICATION_HANDOVER_RUNNING)
+        return "ERR It is too late to abort the shutdown: the sentinels are replacing this primary.";
     struct stop *stop = shard->server->shutdown->draining;
     bool is_canceled = server_cancel_stop_signal(shard->server) || stop != NULL;
     if (stop != NULL) {

@@ -132,7 +132,7 @@ static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
         [GATE_HOLD] = WAIT(ANY),
         [GATE_KEYS_MOVING] = WAIT(WRITES),
     },
-    [GATE_FOR_EXPIRY] = {[GATE_LOADING] = WAIT(ANY), WAIT_FOR_CLIENT_PAUSE(ANY)},
+    [GATE_FOR_EXPIRY] = {[GATE_LOADING] = WAIT(ANY), [GATE_HANDOVER] = WAIT(ANY), WAIT_FOR_CLIENT_PAUSE(ANY)},
 };
 #undef WAIT
 #undef REFUSE
@@ -161,7 +161,8 @@ enum { FAULT_SHIFT = 24, FAULT_MAX = 0xff, BACKPRESSURE_SHIFT = 32, STREAM_SHIFT
 
 #define FLAG_REASONS                                                                                         \
     (GATE_BIT(GATE_LOADING) | GATE_BIT(GATE_SUPERSEDED) | GATE_BIT(GATE_SNAPSHOT_ERROR) |                    \
-     GATE_BIT(GATE_SNAPSHOT_STALL) | GATE_BIT(GATE_AOF_STALL) | GATE_BIT(GATE_PROMOTION))
+     GATE_BIT(GATE_SNAPSHOT_STALL) | GATE_BIT(GATE_AOF_STALL) | GATE_BIT(GATE_PROMOTION) |                   \
+     GATE_BIT(GATE_HANDOVER))
 
 _Static_assert((int)GATE_REASON_COUNT <= FAULT_SHIFT, "the flags end before the AOF's error");
 _Static_assert((int)ERR_COUNT <= FAULT_MAX, "the AOF's error fits in its field");

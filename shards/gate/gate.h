@@ -42,6 +42,7 @@ enum gate_reason {
     GATE_BACKPRESSURE,  /* C: a buffer for the disk is full, or a shutdown or failover would lose writes */
     GATE_STREAM_PAUSED, /* C: nothing may be added to the replication stream, not even a PUBLISH */
     GATE_PROMOTION,     /* F: a promoted replica has writes left to apply; only with GATE_STREAM_PAUSED */
+    GATE_HANDOVER,      /* F: this primary waits to be replaced; only with GATE_STREAM_PAUSED */
     GATE_PAUSE_WRITES,  /* S: CLIENT PAUSE WRITE */
     GATE_PAUSE_ALL,     /* S: CLIENT PAUSE ALL */
     GATE_HOLD,          /* S: a transaction is about to change the rules of admission */

@@ -67,8 +67,17 @@ static int64_t env_now_ms(ATTR_UNUSED void *ctx) {
     return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
 }
 
+/* Makes this iteration of the event loop run the tick, after it has handled all input. */
+static void tick_soon_if_wanted(const struct sentinel_host *host) {
+    struct shard *shard = host->server->shards[0];
+    if (sentinel_wants_tick(host->sentinel))
+        shard->next_tick_ns = shard->next_removal_ns = io_now_ns(shard->io);
+}
+
 static void on_link_data(void *link, struct bytes data) {
+    const struct sentinel_host *host = sentinel_link_ctx(link);
     sentinel_link_receive(link, data);
+    tick_soon_if_wanted(host);
 }
 
 static void on_link_end(void *link) {
@@ -280,11 +289,12 @@ int64_t sentinel_host_tick(struct sentinel_host *host) {
 void sentinel_host_execute(struct exec *x) {
     const struct shard *shard = x->host;
     const struct sentinel_host *host = shard->server->sentinel;
-    if (host)
-        sentinel_command(host->sentinel,
-                         &(struct sentinel_request){x->command->id, x->argc, x->argv, x->out});
-    else
+    if (!host) {
         resp_errorf(x->out, "ERR The sentinel is shutting down");
+        return;
+    }
+    sentinel_command(host->sentinel, &(struct sentinel_request){x->command->id, x->argc, x->argv, x->out});
+    tick_soon_if_wanted(host);
 }
 
 void sentinel_host_put_info(const struct sentinel_host *host, struct buf *text) {

@@ -329,7 +329,7 @@ static void step_sentinel(struct world *w, struct host *h) {
         start_host(h);
     }
     h->has_voted_now = false;
-    if (w->now >= h->tick_at)
+    if (w->now >= h->tick_at || sentinel_wants_tick(h->sentinel))
         h->tick_at = w->now + sentinel_tick(h->sentinel);
     const struct sentinel_group *group = h->sentinel->groups[0];
     int port = sentinel_group_current_primary(group)->address.port;

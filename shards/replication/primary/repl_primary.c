@@ -321,6 +321,18 @@ bool repl_primary_is_drained(const struct server *server) {
     return !has_replica_behind(primary, is_merged ? history->backlog.write_end : INT64_MAX);
 }
 
+bool repl_primary_has_drained_replica(const struct server *server) {
+    const struct repl_history *history = server->repl.history;
+    if (history->merged_round < server->repl.primary->drain_round)
+        return false;
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        const struct repl_replica *replica = &session->replica;
+        if (replica->state == REPL_STATE_ONLINE && replica->ack.applied >= history->backlog.write_end)
+            return true;
+    }
+    return false;
+}
+
 void repl_primary_end_drain(struct server *server) {
     must(server->repl.primary->drain_round != 0);
     server->repl.primary->drain_round = 0;

@@ -55,3 +55,6 @@ void repl_primary_end_drain(struct server *server);
 
 /* True when every online replica has acknowledged every write. */
 bool repl_primary_is_drained(const struct server *server);
+
+/* True when at least one replica has acknowledged every write. Only while writes are paused. */
+bool repl_primary_has_drained_replica(const struct server *server);

@@ -438,7 +438,9 @@ void repl_role__run(struct shard *shard) {
         return;
     if (role->failover == REPL_FAILOVER_WAITING && !advance_failover(shard))
         return;
-    run_link(shard, history->is_following && !history->is_stopped && role->failover != REPL_FAILOVER_WAITING);
+    run_link(shard, history->is_following && !history->is_stopped &&
+                        role->failover != REPL_FAILOVER_WAITING &&
+                        role->handover == REPL_HANDOVER_NONE); /* I2 of repl_handover.c */
     if (role->state == REPL_ROLE_STEADY || replica->is_obsolete ||
         (role->has_own_id && replica->state != REPLICA_LINK_DOWN))
         return;

@@ -21,6 +21,15 @@ enum repl_failover {
     REPL_FAILOVER_IN_PROGRESS, /* this server is a replica, and asks the target to become the primary */
 };
 
+/* repl_handover.c describes the states. */
+enum repl_handover {
+    REPL_HANDOVER_NONE,
+    REPL_HANDOVER_DRAINING,
+    REPL_HANDOVER_REQUESTED,
+    REPL_HANDOVER_CLOSING,
+    REPL_HANDOVER_DONE,
+};
+
 /* server->repl.role. The address of the wanted primary is in struct replica. Times are those of repl_now_ms. */
 struct repl_role {
     enum repl_role_state state;
@@ -33,6 +42,9 @@ struct repl_role {
     int64_t failover_deadline_ms; /* 0: none */
     int64_t failover_offset;      /* that the target must reach before the demotion; -1: not known yet */
     bool is_failover_forced;
+
+    enum repl_handover handover;
+    int64_t handover_offset; /* the end of the stream when REPL_HANDOVER_REQUESTED began */
 
     struct repl_acceptor *acceptor;
 };

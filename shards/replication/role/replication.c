@@ -26,6 +26,7 @@
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
 #include "shards/replication/role/repl_acceptor.h"
+#include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/repl_role.h"
 
 #include <inttypes.h>
@@ -174,6 +175,8 @@ void replication_run(struct shard *shard) {
         repl_acceptor__run(shard);
         report_health(shard->server);
         serve_replicas(shard);
+        if (UNLIKELY(shard->server->repl.role->handover != REPL_HANDOVER_NONE))
+            repl_handover__run(shard);
     }
     outbox_notify(shard);
 }
@@ -184,6 +187,7 @@ bool replication_begin_drain(struct shard *shard) {
     if (!repl_primary_has_online_replica(shard->server) && replica_apply_is_idle(shard->server->repl.replica))
         return false;
     repl_primary_begin_drain(shard);
+    repl_handover__begin(shard);
     return true;
 }
 
@@ -191,7 +195,12 @@ bool replication_is_drained(const struct server *server) {
     return replica_apply_is_idle(server->repl.replica) && repl_primary_is_drained(server);
 }
 
+enum replication_handover replication_handover(const struct server *server) {
+    return repl_handover__progress(server);
+}
+
 void replication_end_drain(struct server *server) {
+    repl_handover__end(server);
     repl_primary_end_drain(server);
 }
 
@@ -202,6 +211,7 @@ void replication_stop(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     history->is_stopped = true;
     role->is_paused = false;
+    repl_handover__end(shard->server);
     repl_role__end_failover(shard, "the server is shutting down");
     replica->is_obsolete = true;
     repl_wake(shard);
@@ -290,6 +300,7 @@ void replication_describe(const struct server *server, struct buf *text) {
     };
     unsigned index = 0;
     repl_acceptor__describe(server, text);
+    repl_handover__describe(server, text);
     if (config_replication(server->config)->min_replicas_to_write != 0 &&
         config_replication(server->config)->min_replicas_max_lag != 0)
         buf_printf(text, "min_slaves_good_slaves:%d\r\n", atomic_load(&server->good_replicas));

@@ -67,12 +67,24 @@ void replication_note_flush(struct shard *shard, int db);
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);
 
-/* Pauses writes so that the replicas can catch up. Returns false, and does nothing, if none is online and this server
- * is not applying writes of its own primary. */
+/* Pauses writes so that the replicas can catch up, and begins a handover if Basalt sentinels monitor this primary.
+ * Returns false, and does nothing, if no replica is online and this server is not applying writes of its own
+ * primary. */
 bool replication_begin_drain(struct shard *shard);
 
 /* True when every online replica has acknowledged every write, and the data matches the offset. */
 bool replication_is_drained(const struct server *server);
+
+enum replication_handover {
+    REPLICATION_HANDOVER_NONE,      /* there is no sentinel to ask, or no replica to promote */
+    REPLICATION_HANDOVER_PREPARING, /* no replica has the last write yet */
+    REPLICATION_HANDOVER_RUNNING, /* the sentinels may promote a replica at any moment, so writes must not resume */
+    REPLICATION_HANDOVER_DECLINED, /* every sentinel has declined the request, or has gone */
+    REPLICATION_HANDOVER_DONE,     /* this server is a replica of its successor */
+};
+
+/* The progress of the handover that replication_begin_drain has begun. */
+enum replication_handover replication_handover(const struct server *server);
 
 /* Makes the final snapshot, which starts now, record its position in the stream. Writes must be paused. */
 void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
@@ -84,7 +96,7 @@ void replication_save_state(struct server *server);
  * thread at start-up, while the server is still loading; runs the event loop. */
 void replication_restore(struct shard *shard, struct bytes state);
 
-/* Resumes writes. */
+/* Ends the handover, if any, and resumes writes. */
 void replication_end_drain(struct server *server);
 
 /* Disconnects the replicas and runs the event loop until no work is outstanding. On shard 0's own thread. */

@@ -135,6 +135,7 @@ def test_basalt_data_nodes_fail_over_and_rejoin(site, program):
     assert best.client().pipeline("INCR a", "WAIT 2 0") == [2, 2]
     assert (old("GET", "a"), other("GET", "a")) == (b"2", b"2")
     assert "replicaof 127" not in best.file.read_text()
+    assert best("CONFIG", "SET", "shutdown-on-sigterm", "now") == "OK"  # no handover
     assert best.terminate() == 0 and best.start().info()["role"] == "master"
 
 

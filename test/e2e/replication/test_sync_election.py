@@ -318,11 +318,11 @@ def test_a_primary_that_restarts_empty_is_replaced_and_empties_no_replica(site, 
 
 
 def test_a_group_continues_after_a_clean_restart_of_all_nodes(site):
-    *nodes, _ = deploy(site, *[["appendonly yes"]] * 2)
+    *nodes, sentinel = deploy(site, *[["appendonly yes"]] * 2)
     assert increment(nodes[0]) == 1
-    for node in nodes:
+    for node in sentinel, *nodes:
         assert node.terminate() == 0
-    for node in nodes:
+    for node in *nodes, sentinel:
         node.start()
     assert increment(nodes[0]) == 2
 

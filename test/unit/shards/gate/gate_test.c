@@ -114,6 +114,7 @@ static void set_state(enum gate_reason reason, bool is_on) {
     case GATE_AOF_STALL:
     case GATE_BACKPRESSURE:
     case GATE_STREAM_PAUSED:
+    case GATE_HANDOVER:
     case GATE_PROMOTION: gate_set(server, reason, is_on); break;
     case GATE_DEMOTED:
     case GATE_REPLICA: shard->engine.is_replica = is_on; break;

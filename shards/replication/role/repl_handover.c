@@ -1,0 +1,127 @@
+/* repl_handover.c: the primary's side of a handover; cluster/sentinel/handover.c has the other side.
+ *
+ * A primary cannot promote a replica behind the back of its sentinels, and has neither their addresses nor their
+ * password. So it only asks, through the connections that the sentinels keep to it:
+ *
+ *   NONE           a shutdown pauses writes, and SENTINEL_HANDOVER_CHANNEL has a subscriber
+ *   -> DRAINING    a replica acknowledges the last write; INFO shows the end of the stream; a message says so
+ *   -> REQUESTED   the sentinels promote a replica that has that offset, and send REPLICAOF to this server
+ *   -> CLOSING     the clients are disconnected, so that they ask a sentinel for the primary again
+ *   -> DONE        the shutdown goes on
+ *
+ * The shutdown also goes on when the channel has no subscriber left, and after shutdown-timeout.
+ *
+ *   I1  Writes stay paused in every state but NONE, so the successor has every write.
+ *   I2  The former primary does not connect to its successor. A full sync could replace the data that it must save.
+ *   I3  Active expiry waits too. A node that had more of the stream than the successor would need a full sync. */
+#include "shards/replication/role/repl_handover.h"
+
+#include "cluster/sentinel/sentinel.h"
+#include "shards/gate/gate.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/primary/repl_primary.h"
+#include "shards/replication/role/repl_role.h"
+#include "shards/request/scatter_gather.h"
+
+#include <inttypes.h>
+
+static bool has_willing_sentinel(const struct server *server) {
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (pubsub_has_channel(server->shards[i], BYTES_LIT(SENTINEL_HANDOVER_CHANNEL)))
+            return true;
+    return false;
+}
+
+void repl_handover__begin(struct shard *shard) {
+    struct server *server = shard->server;
+    struct repl_role *role = server->repl.role;
+    if (server->gossip != NULL || atomic_load(&server->is_replica) || role->state != REPL_ROLE_STEADY ||
+        !has_willing_sentinel(server))
+        return;
+    role->handover = REPL_HANDOVER_DRAINING;
+    gate_close(server, GATE_HANDOVER); /* I3 */
+}
+
+void repl_handover__end(struct server *server) {
+    server->repl.role->handover = REPL_HANDOVER_NONE;
+    gate_open(server, GATE_HANDOVER);
+}
+
+static void announce_request(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    (void)pubsub_deliver(shard, TOPIC_CHANNELS, BYTES_LIT(SENTINEL_HANDOVER_CHANNEL), BYTES_LIT("stopping"));
+}
+
+static void on_request_announced(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                                 ATTR_UNUSED struct resp_out *out) {
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+               "Asking the sentinels to promote a replica before shutting down. Writes stay paused until "
+               "then, for at most shutdown-timeout. SHUTDOWN NOW skips this.");
+}
+
+static void request_handover(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {.collect = announce_request,
+                                                  .finish = on_request_announced};
+    struct repl_role *role = shard->server->repl.role;
+    role->handover = REPL_HANDOVER_REQUESTED;
+    role->handover_offset = shard->server->repl.history->backlog.end;
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+/* A client that has sent SHUTDOWN stays, because it takes the end of its connection for the end of the server. */
+static void close_clients(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
+        if (conn->client_class != CONFIG_CLASS_REPLICA && conn->close_reason == CONN_OPEN &&
+            strcmp(conn->activity.last_command, "shutdown") != 0)
+            conn_close(conn, CONN_CLOSED_BY_KILL);
+    }
+}
+
+static void on_clients_closed(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                              ATTR_UNUSED struct resp_out *out) {
+    struct repl_role *role = shard->server->repl.role;
+    if (role->handover == REPL_HANDOVER_CLOSING)
+        role->handover = REPL_HANDOVER_DONE;
+}
+
+static void complete_handover(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {
+        .collect = close_clients, .finish = on_clients_closed, .needs_thread = true};
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+               "The handover is complete. Disconnecting the clients.");
+    shard->server->repl.role->handover = REPL_HANDOVER_CLOSING;
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+void repl_handover__run(struct shard *shard) {
+    const struct server *server = shard->server;
+    const struct repl_role *role = server->repl.role;
+    if (role->handover > REPL_HANDOVER_REQUESTED || role->state != REPL_ROLE_STEADY)
+        return;
+    if (atomic_load(&server->is_replica))
+        complete_handover(shard);
+    else if (role->handover == REPL_HANDOVER_DRAINING && repl_primary_has_drained_replica(server))
+        request_handover(shard);
+}
+
+enum replication_handover repl_handover__progress(const struct server *server) {
+    switch (server->repl.role->handover) {
+    case REPL_HANDOVER_NONE: return REPLICATION_HANDOVER_NONE;
+    case REPL_HANDOVER_DRAINING:
+        return repl_primary_has_online_replica(server) && has_willing_sentinel(server)
+                   ? REPLICATION_HANDOVER_PREPARING
+                   : REPLICATION_HANDOVER_NONE;
+    case REPL_HANDOVER_REQUESTED:
+        return atomic_load(&server->is_replica) || has_willing_sentinel(server)
+                   ? REPLICATION_HANDOVER_RUNNING
+                   : REPLICATION_HANDOVER_DECLINED;
+    case REPL_HANDOVER_CLOSING: return REPLICATION_HANDOVER_RUNNING;
+    case REPL_HANDOVER_DONE: break;
+    }
+    return REPLICATION_HANDOVER_DONE;
+}
+
+void repl_handover__describe(const struct server *server, struct buf *text) {
+    if (server->repl.role->handover == REPL_HANDOVER_REQUESTED && !atomic_load(&server->is_replica))
+        buf_printf(text, "handover_offset:%" PRId64 "\r\n", server->repl.role->handover_offset);
+}

@@ -1,0 +1,215 @@
+"""A primary that is stopped has Basalt's sentinels replace it first (ADR 216). Redis and Valkey only wait for their replicas.
+
+Every timer is far longer than a test may wait. A failover or an exit that a test sees is therefore caused by the handover.
+"""
+
+import contextlib
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from support.resp import Closed, Error, info_dict
+from support.sentinel import FAST, PEER, Deployment
+from support.wait import suspend, wait_until
+
+NEVER_MS = 600000
+CHANNEL = "__sentinel__:handover"
+SYNC = ["min-replicas-to-ack 1", f"min-replicas-ack-timeout {NEVER_MS}"]
+
+
+@pytest.fixture
+def site():
+    deployment = Deployment()
+    yield deployment
+    deployment.stop()
+
+
+def ask(node, *command):
+    """Repeats a harmless command if a sentinel disconnects the client."""
+    while True:
+        with contextlib.suppress(Closed, ConnectionResetError):
+            return node(*command)
+
+
+def state(node):
+    return info_dict(ask(node, "INFO"))
+
+
+def deploy(site, *lines_of_each, common=(), sentinels=({"quorum": 1},)):
+    """Returns the data nodes."""
+    nodes = [site.add_data("shards 2", "shutdown-timeout 600", "repl-ping-replica-period 600", "repl-timeout 6000", *common, *lines, program=None)
+             for lines in lines_of_each]
+    for options in sentinels:
+        sentinel = site.add_sentinel(f"sentinel down-after-milliseconds m {NEVER_MS}", **options)
+        assert sentinel("SENTINEL", "SET", "m", "failover-timeout", NEVER_MS) == "OK"
+        assert sentinel("SENTINEL", "DEBUG", "tilt-trigger", NEVER_MS, "election-timeout", NEVER_MS) == "OK"
+    site.wait_for_discovery()
+    if "min-replicas-to-ack 1" in common:
+        wait_until(lambda: all(state(node).get("member_replicas") == str(len(nodes) - 1) for node in nodes))
+    basalt_count = sum(options.get("program") is None for options in sentinels)
+    wait_until(lambda: nodes[0]("PUBSUB", "NUMSUB", CHANNEL)[1] == basalt_count)
+    for sentinel in site.sentinels:
+        assert sentinel("SENTINEL", "DEBUG", "ping-period", NEVER_MS, "info-period", NEVER_MS) == "OK"
+    return nodes
+
+
+def named_port(sentinel):
+    return int(sentinel("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m")[1])
+
+
+def count_up(client, key):
+    """Returns the last value that was acknowledged."""
+    last = 0
+    with contextlib.suppress(Closed, OSError):
+        while not isinstance(reply := client("INCR", key), Error):
+            last = reply
+    return last
+
+
+@pytest.mark.parametrize("common", [[], SYNC], ids=["asynchronous", "synchronous"])
+def test_sigterm_hands_over_without_a_loss_and_the_old_primary_rejoins(site, common):
+    """Only the first sentinel can lead, because the quorum of the others is out of reach. It needs a vote of theirs."""
+    old, new, other = deploy(site, ["appendonly yes"], [], ["replica-priority 0"], common=common,
+                             sentinels=[{}, {"quorum": 9}, {"quorum": 9, "program": PEER}])
+    wait_until(lambda: old("SET", "ready", 1) == "OK")
+    keys = ["a", "b"]
+    with ThreadPoolExecutor() as threads:
+        writers = [threads.submit(count_up, old.client(), key) for key in keys]
+        wait_until(lambda: None not in old("MGET", *keys))
+        old.process.terminate()
+        assert old.wait_for_exit() == 0
+    assert named_port(site.sentinels[0]) == new.port
+    wait_until(lambda: ask(new, "SET", "ready", 2) == "OK")
+    assert all(int(ask(new, "GET", key)) >= writer.result() > 0 for key, writer in zip(keys, writers))
+    assert "The handover is complete" in old.log_since_start() and "+odown" not in site.sentinels[0].log_since_start()
+    wait_until(lambda: all(named_port(sentinel) == new.port for sentinel in site.sentinels))
+    assert state(old.start())["master_port"] == str(new.port)
+    wait_until(lambda: ask(old, "GET", "ready") == ask(other, "GET", "ready") == b"2")
+
+
+def test_clients_are_sent_away_before_the_final_save_but_not_the_caller(site):
+    """The save fails, so the server stays, and only the handover can have closed the connections."""
+    old, new = deploy(site, [], [])
+    original = old.file.read_text()
+    (old.data_dir / "dump.rdb").unlink(missing_ok=True)
+    (old.data_dir / "dump.rdb").mkdir()
+    idle, blocked, subscriber, caller = (old.client() for _ in range(4))
+    assert idle("PING") == "PONG" and subscriber("SUBSCRIBE", "news")[2] == 1
+    blocked.send("BLPOP", "queue", 0)
+    wait_until(lambda: "cmd=blpop" in old("CLIENT", "LIST").decode())
+    assert caller("SHUTDOWN", "SAVE") == "ERR Errors trying to SHUTDOWN. Check logs."
+    assert idle.is_closed() and subscriber.is_closed()
+    with contextlib.suppress(Closed, ConnectionResetError):
+        assert blocked.read().code == "UNBLOCKED"
+    assert blocked.is_closed()
+    assert ask(new, "SET", "a", 1) == "OK" and ask(old, "SET", "a", 2).code == "READONLY"
+    wait_until(lambda: ask(old, "GET", "a") == b"1")
+
+    old.kill()  # with its old file it starts as a primary, and the sentinel makes it a replica
+    (old.data_dir / "dump.rdb").rmdir()
+    old.file.write_text(original)
+    assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
+    old.start()
+    wait_until(lambda: ask(old, "GET", "a") == b"1")
+
+
+def test_a_preferred_replica_that_lacks_a_write_is_neither_promoted_nor_awaited(site):
+    old, frozen, cut_off, current = deploy(site, [], ["replica-priority 1"], ["replica-priority 2"], [])
+    suspend(frozen.process)
+    assert cut_off("CONFIG", "SET", "masterauth", "wrong") == "OK" and cut_off("CLIENT", "KILL", "TYPE", "master") == 1
+    wait_until(lambda: state(old)["connected_slaves"] == "2")
+    assert old("SET", "a", 1) == "OK"
+    old.process.terminate()
+    assert old.wait_for_exit() == 0
+    frozen.process.send_signal(signal.SIGCONT)
+    assert named_port(site.sentinels[0]) == current.port and ask(current, "GET", "a") == b"1"
+
+
+def test_the_handover_waits_for_the_only_replica_and_can_be_aborted_meanwhile(site):
+    """The pause of writes holds up the sentinel's next hello, and with it the sentinel's connection."""
+    old, new = deploy(site, [], [])
+    suspend(new.process)
+    assert old("SET", "a", 1) == "OK"
+    old.process.terminate()
+    wait_until(lambda: "shutdown_in_milliseconds" in state(old))
+    assert old("SHUTDOWN", "ABORT") == "OK" and old("SET", "a", 2) == "OK"
+    old.process.terminate()
+    wait_until(lambda: int(site.sentinels[0].master()["link-pending-commands"]) > 2)
+    new.process.send_signal(signal.SIGCONT)
+    assert old.wait_for_exit() == 0
+    assert named_port(site.sentinels[0]) == new.port and ask(new, "GET", "a") == b"2"
+
+
+@pytest.mark.parametrize("obstacle, reason", [("priority", "no eligible replica has"), ("majority", "too few sentinels"),
+                                              ("proof", "no eligible replica can prove")])
+def test_a_sentinel_that_cannot_fail_over_declines_and_is_ready_again_later(site, obstacle, reason):
+    old, new, third = deploy(site, ["appendonly yes"], [f"replica-priority {int(obstacle != 'priority')}"], ["replica-priority 0"],
+                             common=SYNC * (obstacle == "proof"), sentinels=[{"quorum": 1}] * (1 + (obstacle == "majority")))
+    sentinel = site.sentinels[0]
+    if obstacle != "priority":
+        (third if obstacle == "proof" else site.sentinels[1]).kill()
+    if obstacle == "majority":
+        wait_until(lambda: "disconnected" in sentinel.members("SENTINELS")[0]["flags"])
+    old.process.terminate()
+    assert old.wait_for_exit() == 0 and "No sentinel can replace this primary now" in old.log_since_start()
+    assert f"#{reason}" in sentinel.log_since_start() and "+try-failover" not in sentinel.log_since_start()
+    assert sentinel("SENTINEL", "DEBUG", *FAST) == "OK"
+    assert state(old.start())["role"] == "master"
+    wait_until(lambda: old("PUBSUB", "NUMSUB", CHANNEL)[1] == 1)
+
+
+@pytest.mark.parametrize("end", ["now", "timeout", "sentinel-stops"])
+def test_the_wait_for_a_silent_sentinel_can_be_ended_but_not_aborted(site, end):
+    old, _ = deploy(site, [], [])
+    suspend(site.sentinels[0].process)
+    if end == "timeout":
+        assert old("CONFIG", "SET", "shutdown-timeout", 1) == "OK"
+    old.process.terminate()
+    if end != "timeout":
+        wait_until(lambda: "handover_offset" in state(old))
+        old.process.terminate()
+        assert old("SHUTDOWN", "ABORT").startswith("ERR It is too late to abort")
+    if end == "now":
+        old.client().send("SHUTDOWN", "NOW")
+    elif end == "sentinel-stops":
+        site.sentinels[0].kill()
+    assert old.wait_for_exit() == 0
+    assert ("within shutdown-timeout. Shutting down anyway" in old.log_since_start()) == (end == "timeout")
+    if end != "sentinel-stops":
+        site.sentinels[0].kill()
+
+
+def test_stock_sentinels_and_pattern_subscribers_are_not_asked(site):
+    old, _ = deploy(site, [], [], sentinels=[{"quorum": 1, "program": PEER}])
+    assert old.client()("PSUBSCRIBE", "*")[2] == 1
+    old.process.terminate()
+    assert old.wait_for_exit() == 0 and "Asking the sentinels" not in old.log_since_start()
+
+
+def test_a_message_from_a_client_is_no_request(site):
+    old, _ = deploy(site, [], [])
+    assert old("PUBLISH", CHANNEL, "stopping") == 1
+    hellos = old.client()
+    assert hellos("SUBSCRIBE", "__sentinel__:hello")[2] == 1
+    for _ in range(3):  # a sentinel sends no hello while it checks or follows a request
+        assert hellos.read()[0] == b"message"
+    assert "handover" not in site.sentinels[0].log_since_start() and named_port(site.sentinels[0]) == old.port
+
+
+def test_a_replica_that_is_stopping_too_is_not_promoted(site):
+    """The replica's shutdown waits for a frozen replica of its own."""
+    old, middle = deploy(site, [], [])
+    leaf = site.add_data("shards 1", f"replicaof 127.0.0.1 {middle.port}", program=None)
+    wait_until(lambda: "state=online" in state(middle).get("slave0", ""))
+    suspend(leaf.process)
+    sentinel = site.sentinels[0]
+    assert sentinel("SENTINEL", "DEBUG", "publish-period", NEVER_MS) == "OK"  # a hello would wait for the replica's pause
+    wait_until(lambda: all(node["link-pending-commands"] == "0" for node in [sentinel.master(), *sentinel.members("REPLICAS")]))
+    assert old.client().pipeline("SET a 1", "WAIT 1 0") == ["OK", 1]
+    middle.process.terminate()
+    wait_until(lambda: state(middle)["health_status"] == "shutting-down")
+    old.process.terminate()
+    wait_until(lambda: "#no eligible replica has" in sentinel.log_since_start())
+    leaf.kill()
+    assert old.wait_for_exit() == 0 and middle.wait_for_exit() == 0
