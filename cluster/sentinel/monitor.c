@@ -92,9 +92,11 @@ static void maintain_links(struct sentinel_node *node) {
     if (maintain_link(node, link,
                       link->unanswered_at && s->now - link->unanswered_at > node->group->down_after_ms / 2))
         node->info_sent_at = node->hello_sent_at = 0;
+    /* No hello passes through a node that hands over, and it would take a closed subscription for a refusal. */
     if (subscription &&
         maintain_link(node, subscription,
-                      s->now - subscription->input_at > SILENT_HELLO_PERIODS * s->timing.hello_ms))
+                      node->handover != HANDOVER_ACCEPTED &&
+                          s->now - subscription->input_at > SILENT_HELLO_PERIODS * s->timing.hello_ms))
         sentinel_hello_subscribe(node);
 }
 

@@ -43,7 +43,8 @@ def deploy(site, *lines_of_each, common=(), sentinels=({"quorum": 1},)):
     for options in sentinels:
         sentinel = site.add_sentinel(f"sentinel down-after-milliseconds m {NEVER_MS}", **options)
         assert sentinel("SENTINEL", "SET", "m", "failover-timeout", NEVER_MS) == "OK"
-        assert sentinel("SENTINEL", "DEBUG", "tilt-trigger", NEVER_MS, "election-timeout", NEVER_MS) == "OK"
+        assert sentinel("SENTINEL", "DEBUG", "tilt-trigger", NEVER_MS, "election-timeout", NEVER_MS,
+                        "min-link-reconnect-period", NEVER_MS) == "OK"
     site.wait_for_discovery()
     if "min-replicas-to-ack 1" in common:
         wait_until(lambda: all(state(node).get("member_replicas") == str(len(nodes) - 1) for node in nodes))
