@@ -65,7 +65,7 @@ AREAS = {
     "aof": "unit/persist/aof unit/shards/durability unit/shards/recovery stress/commit_group e2e/persistence/test_aof "
            "e2e/persistence/test_tools e2e/persistence/test_wait",
     "crashes": "crash/ sim/crash sim/power",
-    "replication": "unit/*/replication sim/replica stress/replication model/ e2e/replication/test_[!s] "
+    "replication": "unit/*/replication sim/replica sim/group stress/replication model/ e2e/replication/test_[!s] "
                    "e2e/replication/test_shard_streams e2e/replication/test_stream_size e2e/replication/test_sync_per_shard",
     "sentinel": "unit/cluster/acceptor sim/sentinel model/ e2e/replication/test_sentinel e2e/replication/test_sync_election",
     "cluster": "sim/cluster compat/scripts/cluster e2e/cluster",

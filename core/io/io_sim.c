@@ -144,10 +144,14 @@ static int64_t file_op_due(const struct sim_io *s, const struct sim_file_op *f) 
 }
 
 /* The earliest time at which a poll of this io finds something (I2). */
-static int64_t io_due(const struct sim_io *s) {
-    int64_t at = io_reaped__waiting(&s->reaped) > 0 ? 0 : SIM_NEVER;
-    LINK_FOR_EACH (const struct io_stream, stream, &s->streams, link)
-        at = MIN_OF(at, stream_due(s, stream));
+static int64_t io_due(struct sim_io *s) {
+    if (!s->is_due_known) {
+        s->streams_due_ns = SIM_NEVER;
+        LINK_FOR_EACH (const struct io_stream, stream, &s->streams, link)
+            s->streams_due_ns = MIN_OF(s->streams_due_ns, stream_due(s, stream));
+        s->is_due_known = true;
+    }
+    int64_t at = io_reaped__waiting(&s->reaped) > 0 ? 0 : s->streams_due_ns;
     LINK_FOR_EACH (const struct sim_listener, l, &s->listeners, link)
         at = MIN_OF(at, listener_due(l));
     LINK_FOR_EACH (const struct sim_file_op, f, &s->file_ops, link)
@@ -157,7 +161,11 @@ static int64_t io_due(const struct sim_io *s) {
 
 /* ---- the scheduler ---- */
 
-static int64_t runnable_at(const struct sim_io *s) {
+int64_t io_sim_due_ns(struct io *io) {
+    return io_due(sim_io_of(io));
+}
+
+static int64_t runnable_at(struct sim_io *s) {
     if (s->is_awake)
         return 0;
     return MIN_OF(io_due(s), s->sleeps_until_ns);
@@ -165,7 +173,7 @@ static int64_t runnable_at(const struct sim_io *s) {
 
 struct io *io_sim_step(struct io_sim *sim) {
     int64_t first = SIM_NEVER;
-    LINK_FOR_EACH (const struct sim_io, s, &sim->ios, link)
+    LINK_FOR_EACH (struct sim_io, s, &sim->ios, link)
         first = MIN_OF(first, runnable_at(s));
     if (first == SIM_NEVER)
         return NULL;
@@ -297,6 +305,7 @@ static unsigned sim_poll(struct io *io, int64_t timeout_ns) {
     io->iteration++;
     io->syscalls++;
     poll_streams(s);
+    s->is_due_known = false;
     LINK_FOR_EACH (struct sim_listener, l, &s->listeners, link)
         poll_listener(s, l);
     poll_files(s);
@@ -354,28 +363,29 @@ static enum err sim_stream_start(struct io *io, struct io_stream *stream) {
     if (!io_sim__fd_object(s->sim, stream->fd, SIM_FD_END))
         return ERR_INVALID;
     link_push_back(&s->streams, &stream->link); /* I1 */
+    io_sim_net__watch(end_of(s, stream), &s->is_due_known);
     return ERR_OK;
 }
 
 static void sim_stream_pause_or_resume(struct io *io, struct io_stream *stream) {
-    (void)io;
     (void)stream; /* wants_bytes looks at the flag */
+    sim_io_of(io)->is_due_known = false;
 }
 
 static void sim_stream_send(struct io *io, struct io_stream *stream) {
-    (void)io;
     stream->flags |= SIM_PREPARED;
+    sim_io_of(io)->is_due_known = false;
 }
 
 static bool sim_stream_detach(struct io *io, struct io_stream *stream) {
-    (void)io;
     link_remove(&stream->link); /* I1 */
+    io_sim_net__watch(end_of(sim_io_of(io), stream), NULL);
     return true;
 }
 
 static void sim_stream_close(struct io *io, struct io_stream *stream) {
-    (void)io;
     (void)stream; /* the next poll looks at the flag */
+    sim_io_of(io)->is_due_known = false;
 }
 
 static void sim_file_submit(struct io *io, struct io_file_op *op) {

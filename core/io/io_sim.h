@@ -47,6 +47,9 @@ void io_sim_jump_wall(struct io_sim *sim, int64_t ms);
  * in its last poll. If none is runnable, first advances the clock until one is. NULL if none ever will be. */
 struct io *io_sim_step(struct io_sim *sim);
 
+/* For a driver with its own scheduler: the earliest time at which a poll of the io sends or finds an event. */
+int64_t io_sim_due_ns(struct io *io);
+
 /* Simulates a process crash: frees the io, its streams and its file operations without calling handlers. Connections
  * are reset or, if `silent` is set (power loss), stop responding.
  *
@@ -83,6 +86,20 @@ void io_sim_partition(struct io_sim *sim, int fd, bool is_partitioned);
 
 /* The next `count` accepts fail with this errno. */
 void io_sim_fail_accepts(struct io_sim *sim, unsigned count, int errno_value);
+
+/* ---- hosts ---- */
+
+/* A listener or a connection's end belongs to the host that was current when it was opened. Initially that is host 0.
+ * All hosts share one space of ports. */
+enum { IO_SIM_HOSTS_MAX = 32 };
+
+void io_sim_use_host(struct io_sim *sim, unsigned host);
+
+/* Like io_sim_partition, for all present and future connections between two hosts. */
+void io_sim_partition_hosts(struct io_sim *sim, unsigned a, unsigned b, bool is_partitioned);
+
+/* Closes the host's listeners and resets its connections. Call io_sim_kill on its ios first. */
+void io_sim_close_host(struct io_sim *sim, unsigned host);
 
 /* ---- disks ---- */
 

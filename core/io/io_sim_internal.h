@@ -33,6 +33,8 @@ struct io_sim {
     struct DYNARRAY(struct sim_disk *) disks; /* by node; NULL for a node that has not used its disk */
     unsigned accepts_to_fail;
     int accept_errno;
+    unsigned host;                          /* see io_sim_use_host */
+    uint32_t unreachable[IO_SIM_HOSTS_MAX]; /* by host: one bit for each host that it is partitioned from */
 };
 
 struct sim_io {
@@ -46,6 +48,8 @@ struct sim_io {
     struct io_reaped reaped;
     bool is_awake; /* io_wake was called, or the last poll would not have slept */
     int64_t sleeps_until_ns;
+    bool is_due_known; /* streams_due_ns is valid: no stream and no connection has changed since */
+    int64_t streams_due_ns;
 };
 
 /* ---- io_sim.c ---- */
@@ -71,6 +75,9 @@ ssize_t io_sim_net__read(struct io_sim *sim, struct sim_endpoint *end, void *to,
 void io_sim_net__close(struct io_sim *sim, struct sim_endpoint *end);
 void io_sim_net__reset(struct io_sim *sim, struct sim_endpoint *end);
 void io_sim_net__partition(struct sim_endpoint *end, bool is_partitioned);
+
+/* Makes every change of the connection clear `*flag`, until the end is closed. NULL ends that. */
+void io_sim_net__watch(struct sim_endpoint *end, bool *flag);
 
 /* Drops all unread input, including what is still on its way. */
 void io_sim_net__discard_input(struct sim_endpoint *end);

@@ -40,11 +40,14 @@ struct sim_endpoint {
     struct sim_conn *conn;
     struct sim_endpoint *other;
     int fd;
+    unsigned host;
     bool is_open;
+    bool *watched; /* see io_sim_net__watch */
 };
 
 struct sim_conn {
     struct sim_endpoint ends[2];
+    const struct io_sim *sim;
     struct link link; /* in its port's queue, until accepted */
     int64_t arrives_ns;
     bool is_partitioned;
@@ -55,6 +58,7 @@ struct sim_port {
     struct link queue; /* connections that are not yet accepted (struct sim_conn) */
     int port;
     int fd;
+    unsigned host;
 };
 
 /* ---- setup and teardown ---- */
@@ -70,13 +74,30 @@ static size_t window_bytes(const struct io_sim *sim) {
     return sim->options.net_window_bytes ? sim->options.net_window_bytes : WINDOW_DEFAULT;
 }
 
-static void init_end(struct sim_conn *conn, unsigned index) {
+static bool is_cut(const struct sim_conn *conn) {
+    return conn->is_partitioned || (conn->sim->unreachable[conn->ends[0].host] >> conn->ends[1].host & 1);
+}
+
+static void note_change(const struct sim_conn *conn) {
+    for (size_t i = 0; i < COUNT_OF(conn->ends); i++)
+        if (conn->ends[i].watched != NULL)
+            *conn->ends[i].watched = false;
+}
+
+void io_sim_net__watch(struct sim_endpoint *end, bool *flag) {
+    note_change(end->conn);
+    end->watched = flag;
+    note_change(end->conn);
+}
+
+static void init_end(struct sim_conn *conn, unsigned index, unsigned host) {
     struct sim_endpoint *end = &conn->ends[index];
     *end = (struct sim_endpoint){
         .in = {.finished_ns = SIM_NEVER, .reset_ns = SIM_NEVER},
         .conn = conn,
         .other = &conn->ends[1 - index],
         .fd = -1,
+        .host = host,
         .is_open = true,
     };
     link_init_head(&end->in.chunks);
@@ -109,6 +130,7 @@ int io_sim_listen(struct io_sim *sim, int port) {
         return -1;
     struct sim_port *p = mem_zalloc_uncounted(sizeof *p);
     p->port = port;
+    p->host = sim->host;
     link_init_head(&p->queue);
     link_push_back(&sim->ports, &p->link);
     p->fd = io_sim__take_fd(sim, SIM_FD_LISTENER, p);
@@ -128,8 +150,9 @@ int io_sim_connect(struct io_sim *sim, int port) {
     if (!p)
         return -1;
     struct sim_conn *conn = mem_zalloc_uncounted(sizeof *conn);
-    init_end(conn, 0);
-    init_end(conn, 1);
+    conn->sim = sim;
+    init_end(conn, 0, sim->host);
+    init_end(conn, 1, p->host);
     conn->arrives_ns = sim->now_ns + random_delay(sim);
     link_push_back(&p->queue, &conn->link);
     conn->ends[0].fd = io_sim__take_fd(sim, SIM_FD_END, &conn->ends[0]);
@@ -166,13 +189,14 @@ static size_t random_part(struct io_sim *sim, size_t len) {
 
 /* True if a write fails immediately. A partitioned connection reports no errors. */
 static bool is_dead(const struct io_sim *sim, const struct sim_endpoint *end) {
-    return !end->conn->is_partitioned && (end->in.reset_ns <= sim->now_ns || !end->other->is_open ||
-                                          end->other->in.finished_ns != SIM_NEVER);
+    return !is_cut(end->conn) && (end->in.reset_ns <= sim->now_ns || !end->other->is_open ||
+                                  end->other->in.finished_ns != SIM_NEVER);
 }
 
 ssize_t io_sim_net__write(struct io_sim *sim, struct sim_endpoint *end, struct bytes data) {
     if (is_dead(sim, end))
         return IO_SIM_RESET;
+    note_change(end->conn);
     struct sim_pipe *channel = &end->other->in;
     size_t space = window_bytes(sim) - channel->bytes;
     size_t len = MIN_OF(data.len, space);
@@ -190,7 +214,7 @@ ssize_t io_sim_net__write(struct io_sim *sim, struct sim_endpoint *end, struct b
 
 ssize_t io_sim_net__read(struct io_sim *sim, struct sim_endpoint *end, void *to, size_t len) {
     struct sim_pipe *channel = &end->in;
-    if (end->conn->is_partitioned)
+    if (is_cut(end->conn))
         return IO_SIM_NOTHING;
     if (channel->reset_ns <= sim->now_ns)
         return IO_SIM_RESET;
@@ -211,14 +235,16 @@ ssize_t io_sim_net__read(struct io_sim *sim, struct sim_endpoint *end, void *to,
             mem_free(chunk);
         }
     }
-    if (done > 0)
+    if (done > 0) {
+        note_change(end->conn);
         return (ssize_t)done;
+    }
     return channel->bytes == 0 && channel->finished_ns <= sim->now_ns ? 0 : IO_SIM_NOTHING;
 }
 
 int64_t io_sim_net__readable_at(const struct sim_endpoint *end) {
     const struct sim_pipe *channel = &end->in;
-    if (end->conn->is_partitioned)
+    if (is_cut(end->conn))
         return SIM_NEVER;
     const struct sim_chunk *first = LINK_FIRST(struct sim_chunk, &channel->chunks, link);
     return MIN_OF(first != NULL ? first->arrives_ns : channel->finished_ns, channel->reset_ns);
@@ -227,7 +253,7 @@ int64_t io_sim_net__readable_at(const struct sim_endpoint *end) {
 int64_t io_sim_net__writable_at(const struct io_sim *sim, const struct sim_endpoint *end) {
     if (is_dead(sim, end) || end->other->in.bytes < window_bytes(sim))
         return 0;
-    return end->conn->is_partitioned ? SIM_NEVER : end->in.reset_ns;
+    return is_cut(end->conn) ? SIM_NEVER : end->in.reset_ns;
 }
 
 /* ---- closing ---- */
@@ -236,10 +262,12 @@ static void finish(struct io_sim *sim, struct sim_endpoint *end) {
     struct sim_pipe *channel = &end->other->in;
     if (channel->finished_ns == SIM_NEVER)
         channel->finished_ns = arrival(sim, channel);
+    note_change(end->conn);
 }
 
 static void close_end(struct io_sim *sim, struct sim_endpoint *end) {
     end->is_open = false;
+    io_sim_net__watch(end, NULL);
     if (end->fd >= 0)
         io_sim__free_fd(sim, end->fd);
     /* A connection not yet accepted stays in the listen queue. */
@@ -248,6 +276,7 @@ static void close_end(struct io_sim *sim, struct sim_endpoint *end) {
 
 void io_sim_net__discard_input(struct sim_endpoint *end) {
     drop_chunks(&end->in);
+    note_change(end->conn);
 }
 
 void io_sim_net__close(struct io_sim *sim, struct sim_endpoint *end) {
@@ -265,6 +294,7 @@ void io_sim_net__reset(struct io_sim *sim, struct sim_endpoint *end) {
 
 void io_sim_net__partition(struct sim_endpoint *end, bool is_partitioned) {
     end->conn->is_partitioned = is_partitioned;
+    note_change(end->conn);
 }
 
 /* ---- the client's functions ---- */
@@ -301,6 +331,31 @@ void io_sim_reset(struct io_sim *sim, int fd) {
 
 void io_sim_partition(struct io_sim *sim, int fd, bool is_partitioned) {
     io_sim_net__partition(get_end(sim, fd), is_partitioned);
+}
+
+/* ---- hosts ---- */
+
+void io_sim_use_host(struct io_sim *sim, unsigned host) {
+    must(host < IO_SIM_HOSTS_MAX);
+    sim->host = host;
+}
+
+void io_sim_partition_hosts(struct io_sim *sim, unsigned a, unsigned b, bool is_partitioned) {
+    sim->unreachable[a] = (sim->unreachable[a] & ~(1U << b)) | (unsigned)is_partitioned << b;
+    sim->unreachable[b] = (sim->unreachable[b] & ~(1U << a)) | (unsigned)is_partitioned << a;
+    LINK_FOR_EACH (struct sim_io, s, &sim->ios, link)
+        s->is_due_known = false;
+}
+
+void io_sim_close_host(struct io_sim *sim, unsigned host) {
+    for (int fd = IO_SIM_FD_BASE; fd < IO_SIM_FD_BASE + (int)sim->fds.count; fd++) {
+        struct sim_endpoint *end = io_sim__fd_object(sim, fd, SIM_FD_END);
+        struct sim_port *port = io_sim__fd_object(sim, fd, SIM_FD_LISTENER);
+        if (end != NULL && end->host == host)
+            io_sim_net__reset(sim, end);
+        if (port != NULL && port->host == host)
+            close_port(sim, port);
+    }
 }
 
 void io_sim_net__free_all(struct io_sim *sim) {

@@ -97,9 +97,10 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     mem_free(check);
 }
 
-/* A simulation has no worker, and nobody else touches its disk. */
+/* An offline tool has no worker. In a simulation, nobody else touches the disk. */
 static bool can_check(const struct server *server) {
-    return server->background_workers[BACKGROUND_FILES] != NULL && !atomic_load(&server->is_stopping);
+    return server->background_workers[BACKGROUND_FILES] != NULL && server->sim == NULL &&
+           !atomic_load(&server->is_stopping);
 }
 
 static void check_start(struct shard *shard, void (*done)(struct shard *shard)) {

@@ -35,10 +35,12 @@ bool loading_is_due(const struct shard *shard) {
            (now_ns >= own->earliest_end_ns && sequencer_has_work(&shard->sequencer));
 }
 
-/* This thread's CPU time. Unlike the monotonic clock, it stands still while the thread is preempted. */
-static int64_t thread_cpu_ns(void) {
+/* This thread's CPU time. Unlike the monotonic clock, it stands still while the thread is preempted. A
+ * simulation must not depend on it. */
+static int64_t thread_cpu_ns(const struct shard *shard) {
     struct timespec t = {0};
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+    if (shard->server->sim == NULL)
+        (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
     return (int64_t)t.tv_sec * NS_PER_S + t.tv_nsec;
 }
 
@@ -51,9 +53,9 @@ static uint64_t count_work(const struct shard *shard) {
 static void serve_between_slices(struct shard *shard) {
     struct loading_thread *own = &shard->server->loading->threads[shard->index];
     uint64_t work = count_work(shard);
-    int64_t begun_ns = thread_cpu_ns();
+    int64_t begun_ns = thread_cpu_ns(shard);
     shard_run_loop_once(shard, false);
-    int64_t ns = thread_cpu_ns() - begun_ns, now_ns = io_fresh_ns(shard->io);
+    int64_t ns = thread_cpu_ns(shard) - begun_ns, now_ns = io_fresh_ns(shard->io);
     own->earliest_end_ns = now_ns + MIN_OF(ns, SLICE_MAX_NS);
     own->slice_end_ns = count_work(shard) != work || ns > SLICE_NS ? own->earliest_end_ns : now_ns + SLICE_NS;
 }

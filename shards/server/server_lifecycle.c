@@ -550,8 +550,8 @@ int server_run(struct server *server, int parent_fd) {
     return server_progress_of(server)->failed || server->has_failed ? 1 : 0;
 }
 
-void server_use_simulator(struct server *server, struct io_sim *sim) {
+void server_use_simulator(struct server *server, struct io_sim *sim, unsigned disk) {
     server->backend = IO_SIM;
     server->sim = sim;
-    server->fs = io_sim_fs(sim, 0);
+    server->fs = io_sim_fs(sim, disk);
 }

@@ -5,9 +5,9 @@
  * loses power. See seeds.h for usage. */
 #include "core/io/io_backend.h"
 #include "core/io/io_sim_internal.h"
+#include "shards/recovery/loading.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/primary/repl_primary_state.h"
-#include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/injected_bugs.h"
 #include "test/sim/harness/seeds.h"
@@ -55,17 +55,18 @@ static void ask(struct run *run, const struct node *node, const char *command, s
 static struct node_options draw_replica(struct run *run) {
     return (struct node_options){.shards = 1 + (unsigned)rng_below(&run->h.rng, 4),
                                  .is_visiting_on = !one_in(run, 4),
-                                 .is_replica = true};
+                                 .is_replica = true,
+                                 .disk = 1};
 }
 
 static void add_other(struct run *run) {
     struct harness *h = &run->h;
     run->other_options = draw_replica(run);
     run->other_options.is_other = true;
+    run->other_options.disk = 2;
     run->other_options.is_chained = one_in(run, 2);
     must(node_open(&run->other, h->sim, &h->sched, &run->other_options));
-    replica_load_adopt_history(run->other.server, h->node.server->repl.history->id, 0, 0);
-    STEP_UNTIL(run, link_of(&run->other)->state == REPLICA_LINK_UP);
+    harness_await_sync(h, &run->other);
 }
 
 static void set_up(struct run *run, bool has_aof) {
@@ -168,9 +169,10 @@ static void promote(struct run *run, const struct node *node, enum ledger_promis
     workload_ledger_check(&run->h, run->ledger, node->port, promise);
 }
 
-/* A full sync would fail, because it needs real threads and files. */
+/* The other replica must continue with a partial resync. */
 static void follow(struct run *run, const struct node *node, const struct node *primary) {
     struct buf ours = {0}, theirs = {0};
+    int64_t loaded_ms = node->server->loading->started_ms;
     if (!run->other_options.is_chained)
         ask(run, node, primary == &run->other ? "REPLICAOF 127.0.0.1 7002" : "REPLICAOF 127.0.0.1 7001",
             NULL);
@@ -178,6 +180,8 @@ static void follow(struct run *run, const struct node *node, const struct node *
     ask(run, primary, "WAIT 1 0", NULL);
     STEP_UNTIL(run, strcmp(node->server->repl.history->id, primary->server->repl.history->id) == 0 &&
                         offset_of(node) == offset_of(primary) && node_is_quiet(node));
+    if (node->server->loading->started_ms != loaded_ms)
+        harness_fail(&run->h, "the other replica has needed a full sync");
     ask(run, primary, "DEBUG DIGEST", &theirs);
     ask(run, node, "DEBUG DIGEST", &ours);
     if (!bytes_equal(buf_bytes(&ours), buf_bytes(&theirs)))

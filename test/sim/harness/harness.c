@@ -4,11 +4,7 @@
 #include "core/base/mem.h"
 #include "core/value/str.h"
 #include "shards/recovery/recovery_internal.h"
-#include "shards/replication/history/repl_history.h"
-#include "shards/replication/history/repl_wake.h"
-#include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_wait.h"
-#include "shards/replication/replica/replica_load.h"
 #include "test/unit/content_digest.h"
 
 #include <stdarg.h>
@@ -16,7 +12,7 @@
 #include <stdlib.h>
 
 static const uint64_t HARNESS_ALONE_NS_MAX = 50000;
-enum { HARNESS_CATCH_UP_STEPS = 200000 };
+enum { HARNESS_CATCH_UP_STEPS = 200000, HARNESS_SYNC_STEPS = 1000000 };
 
 void harness_fail(struct harness *h, const char *what, ...) {
     char text[1024];
@@ -246,18 +242,17 @@ uint64_t harness_digest(const struct harness *h) {
     return harness_digest_of(h->node.server);
 }
 
-/* Both servers start with the same empty history, because loading a full sync needs real threads and files. */
-void harness_add_replica(struct harness *h, const struct node_options *options) {
-    static const char id[] = "0123456789012345678901234567890123456789";
-    struct repl_history *history = h->node.server->repl.history;
-    struct repl_primary *primary = h->node.server->repl.primary;
-    must(options->is_replica && node_open(&h->replica, h->sim, &h->sched, options));
-    replica_load_adopt_history(h->node.server, id, 0, 0);
-    replica_load_adopt_history(h->replica.server, id, 0, 0);
-    primary->last_replica_ms = repl_now_ms(h->node.server->shards[0]);
-    primary->urgent_round = 1; /* turns the logs on */
-    while (history->merged_round == 0)
+void harness_await_sync(struct harness *h, const struct node *replica) {
+    for (unsigned i = 0; !atomic_load(&replica->server->is_link_up) && !h->has_failed; i++) {
         harness_step_server(h);
+        if (i == HARNESS_SYNC_STEPS)
+            harness_fail(h, "the full sync does not end");
+    }
+}
+
+void harness_add_replica(struct harness *h, const struct node_options *options) {
+    must(options->is_replica && node_open(&h->replica, h->sim, &h->sched, options));
+    harness_await_sync(h, &h->replica);
 }
 
 void harness_finish_replica(struct harness *h) {

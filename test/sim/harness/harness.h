@@ -132,8 +132,11 @@ void harness_check_traffic(struct harness *harness);
 /* Creates the simulator and the server; returns false if the server cannot start. */
 bool harness_open(struct harness *harness, uint64_t seed, const struct node_options *options);
 
-/* Starts a second server that replicates the first, which must still be empty. */
+/* Starts a second server that replicates the first, and waits for its full sync. */
 void harness_add_replica(struct harness *harness, const struct node_options *options);
+
+/* Steps only the servers until the replica's link is up. */
+void harness_await_sync(struct harness *harness, const struct node *replica);
 
 /* Waits until the replica has caught up, compares the data, and requests its shutdown. The clients must be done. */
 void harness_finish_replica(struct harness *harness);

@@ -20,6 +20,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/recovery/recovery.h"
+#include "shards/replication/role/replication.h"
 #include "shards/runtime/inbox.h"
 #include "shards/server/event_loop.h"
 #include "shards/server/server_hooks.h"
@@ -55,8 +56,10 @@ static void node_task(void *ctx) {
     struct shard *shard = ctx;
     baton_claim(&shard->baton);
     mem_use_heap(shard->engine.heap);
-    while (!atomic_load(&shard->server->is_stopping))
+    while (!atomic_load(&shard->server->is_stopping)) {
         event_loop_run_once(shard, true);
+        replication_load(shard);
+    }
     server_end_shard(shard);
 }
 
@@ -71,9 +74,9 @@ static void node_configure(struct config *config, const struct node_options *opt
     config_aof_mut(config)->auto_aof_rewrite_percentage = 0;
     config_security_mut(config)->enable_debug_command = PROTECTED_ACTION_YES;
     config_replication_mut(config)->repl_backlog_size = INT32_MAX;
+    config_replication_mut(config)->repl_diskless_sync_delay = 0;
     struct buf error = {0};
-    must(config_put(config, config_id_of("save"), BYTES_LIT(""),
-                    &error)); /* saving needs real threads and files */
+    must(config_put(config, config_id_of("save"), BYTES_LIT(""), &error));
     if (options->is_replica) {
         struct buf address = {0};
         buf_printf(&address, "127.0.0.1 %d", options->is_chained ? NODE_REPLICA_PORT : NODE_PORT);
@@ -118,13 +121,13 @@ static void node_open_shards(struct node *node, unsigned tick_us) {
 bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
                const struct node_options *options) {
     char why[256] = "";
-    *node = (struct node){.sim = sim, .sched = sched};
+    *node = (struct node){.sim = sim, .sched = sched, .disk = options->disk};
     node->port = options->is_other ? NODE_OTHER_PORT : options->is_replica ? NODE_REPLICA_PORT : NODE_PORT;
     node_configure(&node->config, options);
     sched_use(sched);
     node->server = server_new(&node->config, "sim", why, sizeof why);
     must(node->server != NULL);
-    server_use_simulator(node->server, sim);
+    server_use_simulator(node->server, sim, node->disk);
     node->server->ticks_per_us = 1e9; /* real durations must not influence a run */
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
     node_open_shards(node, options->tick_us);
@@ -257,7 +260,7 @@ void node_kill(struct node *node, bool is_power_cut) {
     record->next = crashed_servers;
     crashed_servers = record;
     if (is_power_cut)
-        io_sim_power_cut(node->sim, 0);
+        io_sim_power_cut(node->sim, node->disk);
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         io_sim_kill(node->server->shards[i]->io, is_power_cut);
         sched_remove(node->sched, &node->server->shards[i]->thread);

@@ -14,6 +14,7 @@ struct node_options {
     bool is_other;   /* a second replica, on NODE_OTHER_PORT */
     bool is_chained; /* it replicates the first replica instead */
     bool is_cluster; /* cluster-enabled, without a bus: the workload installs the views */
+    unsigned disk;   /* of io_sim_fs */
     bool has_aof;
     enum appendfsync appendfsync;
     bool is_ticking_fast; /* hz 500 and continuous AOF rewrites */
@@ -26,6 +27,7 @@ struct node {
     struct config config;
     struct server *server;
     int port;
+    unsigned disk;
     int listen_fd;
     bool is_up;
 };

@@ -1,0 +1,126 @@
+/* deployment.h: the nodes of a run, set up as HIGH_AVAILABILITY.md says, and what an operator can see of them.
+ *
+ * A *group* is a primary and its replicas, with min-replicas-to-ack 1. Everything here goes through commands, files and
+ * signals, so it does not depend on the server's structures. */
+#pragma once
+
+#include "test/sim/group/client.h"
+
+enum { GROUPS_MAX = 2, GROUP_NODES_MAX = 4, SENTINELS_MAX = 3, NODE_ID_SIZE = 41, POLL_MS = 250 };
+
+/* What a row of a table needs; all bits must be present in deployment.traits. */
+enum trait {
+    TRAIT_SENTINEL = 1 << 0,
+    TRAIT_CLUSTER = 1 << 1,
+    TRAIT_TWO_GROUPS = 1 << 2,
+    TRAIT_THIRD_VOTER =
+        1 << 3,           /* the cluster also has a primary without replicas and keys, which only votes */
+    TRAIT_FILES = 1 << 4, /* a clean restart keeps the data */
+    TRAIT_AOF = 1 << 5,
+    TRAIT_FSYNC_ALWAYS = 1 << 6,
+};
+
+struct node {
+    struct machine *machine;
+    struct group *group; /* NULL for a sentinel and the third voter */
+    bool is_deployed;    /* otherwise it is a spare machine */
+    bool is_held;        /* the operator has stopped it, so nothing else starts it */
+    bool is_amnesic;     /* it has lost data in this round, and cannot vouch until it has caught up */
+};
+
+struct group {
+    char name[8]; /* for the sentinels */
+    struct node *nodes[GROUP_NODES_MAX];
+    struct node *primary; /* as last seen */
+};
+
+struct deployment {
+    uint64_t seed;
+    unsigned traits;
+    struct node nodes[MACHINES_MAX];
+    unsigned node_count;
+    struct group groups[GROUPS_MAX];
+    unsigned group_count;
+    struct node *sentinels[SENTINELS_MAX];
+    unsigned sentinel_count;
+    struct buf settings; /* the configuration lines that all data nodes share */
+    struct buf story;    /* the steps and faults so far, for the report of a failure */
+    char problem[512];   /* why the last check was not met */
+    bool has_failed;
+};
+
+extern struct deployment deployment;
+
+/* Polls `condition` until it holds or `seconds` have passed, and stores the outcome in `is_met`. */
+#define POLL(is_met, seconds, condition)                                                                     \
+    for (int64_t until_ms = simulation_now_ms() + (seconds) * 1000;                                          \
+         !((is_met) = (condition)) && simulation_now_ms() < until_ms;)                                       \
+    thread_sleep_ms(POLL_MS)
+
+#define EACH_NODE(each)                                                                                      \
+    for (struct node *each = deployment.nodes; each < deployment.nodes + deployment.node_count; each++)      \
+        if (each->is_deployed)
+
+/* Prints the seed and the story, and ends the run. */
+_Noreturn void deployment_fail(const char *format, ...) ATTR_PRINTF(1, 2);
+
+/* Adds to the story and the log. */
+void deployment_tell(const char *format, ...) ATTR_PRINTF(1, 2);
+
+/* Sets deployment.problem, and returns false. */
+bool deployment_note(const char *format, ...) ATTR_PRINTF(1, 2);
+
+bool deployment_has(unsigned traits);
+
+/* Starts and connects all nodes. `persistence` has their configuration lines for it. */
+void deployment_start(unsigned traits, const char *persistence);
+
+/* True if every group has one primary, which all its replicas follow, and all nodes and sentinels agree on that. */
+bool deployment_is_whole(void);
+
+/* True if the nodes of each group have equal data. */
+bool deployment_has_converged(void);
+
+/* ---- groups ---- */
+
+unsigned group_size(const struct group *group);
+
+/* Waits for a primary that has a replica's acknowledgement, and returns it. After some time, it returns the last one. */
+struct node *group_find_primary(struct group *group);
+
+/* Returns a deployed node other than the last known primary. */
+struct node *group_pick_replica(const struct group *group);
+
+/* True if the group has one primary, which all its replicas follow, and all of them know the roster. */
+bool group_is_whole(struct group *group);
+
+/* Deploys a machine with an empty disk as a replica. Does not wait for its sync. */
+void group_add(struct group *group, struct node *node);
+
+/* Stops a node for good, and tells the sentinels or the other cluster nodes. */
+void group_remove(struct node *node);
+
+/* Asks for a failover with SENTINEL FAILOVER or CLUSTER FAILOVER. `option` may be empty. */
+bool group_fail_over(struct group *group, const char *option);
+
+/* ---- nodes ---- */
+
+/* Starts the node's process, unless it is running, held or without power. */
+void node_start(struct node *node);
+
+/* Holds the node, sends SIGTERM and waits for the exit. */
+void node_stop(struct node *node);
+
+/* Ends the hold and starts the node. */
+void node_release(struct node *node);
+
+bool node_follows(const struct node *node, const struct node *primary);
+
+/* Sends REPLICAOF or CLUSTER REPLICATE. Returns false if that fails. */
+bool node_replicate(const struct node *node, const struct node *primary);
+
+/* True if the cluster node lists the slot as its own. */
+bool node_owns_slot(const struct node *node, unsigned slot);
+
+/* Returns false if the cluster node does not answer. */
+bool node_read_id(const struct node *node, char id_out[NODE_ID_SIZE]);

@@ -1,0 +1,102 @@
+/* faults.c: what can go wrong during a step. To add a fault, write a function and add a row to the table at the end.
+ *
+ * A fault that takes data from a node sets its is_amnesic. A group with two such nodes need not recover by itself. */
+#include "test/sim/group/round.h"
+
+static void crash(struct node *victim, int64_t ms) {
+    victim->is_amnesic = true;
+    machine_kill(victim->machine);
+    thread_sleep_ms(random_one_in(2) ? ms : ms / 100);
+    node_start(victim);
+}
+
+static void cut_power(struct node *victim, int64_t ms) {
+    victim->is_amnesic = true;
+    machine_set_power(victim->machine, false);
+    thread_sleep_ms(ms);
+    machine_set_power(victim->machine, true);
+    node_start(victim);
+}
+
+/* With appendfsync always, no node loses an acknowledged write, so none counts as amnesic. */
+static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
+    EACH_NODE(node) {
+        machine_set_power(node->machine, false);
+    }
+    thread_sleep_ms(ms);
+    for (unsigned i = 0; i < deployment.node_count; i++) {
+        machine_set_power(deployment.nodes[i].machine, true);
+        node_start(&deployment.nodes[i]);
+        thread_sleep_ms(random_scale(1, 300));
+    }
+}
+
+static void restart(struct node *victim, int64_t ms) {
+    if (victim->is_held)
+        return;
+    node_stop(victim);
+    thread_sleep_ms(random_one_in(2) ? ms : ms / 100);
+    node_release(victim);
+}
+
+static void pause_process(struct node *victim, int64_t ms) {
+    victim->machine->is_paused = victim->machine->is_running;
+    thread_sleep_ms(ms);
+    victim->machine->is_paused = false;
+}
+
+/* Separates the machines whose bit is set in `side` from the others. Clients still reach all. */
+static void partition(uint32_t side, int64_t ms) {
+    for (int is_cut = 1; is_cut >= 0; is_cut--) {
+        for (unsigned a = 0; a < deployment.node_count; a++)
+            for (unsigned b = 0; b < a; b++)
+                if ((side >> a & 1) != (side >> b & 1))
+                    machine_cut(deployment.nodes[a].machine, deployment.nodes[b].machine, is_cut);
+        thread_sleep_ms(is_cut ? ms : 0);
+    }
+}
+
+static void isolate(struct node *victim, int64_t ms) {
+    partition(1U << (victim - deployment.nodes), ms);
+}
+
+static void split_network(ATTR_UNUSED struct node *victim, int64_t ms) {
+    uint32_t side = random_below(1U << deployment.node_count);
+    simulation_log("one side has the hosts of the bits %#x", side << 1);
+    partition(side, ms);
+}
+
+static void cut_one_link(struct node *victim, int64_t ms) {
+    struct machine *other = deployment.nodes[random_below(deployment.node_count)].machine;
+    if (other == victim->machine)
+        return;
+    simulation_log("%d cannot reach %d", victim->machine->port, other->port);
+    machine_cut(victim->machine, other, true);
+    thread_sleep_ms(ms);
+    machine_cut(victim->machine, other, false);
+}
+
+static void drop_links(struct node *victim, ATTR_UNUSED int64_t ms) {
+    (void)order(victim->machine, "CLIENT KILL TYPE replica");
+    (void)order(victim->machine, "CLIENT KILL TYPE master");
+}
+
+/* Another operator asks for a failover, and does not know of the step. */
+static void fail_over_meanwhile(struct node *victim, ATTR_UNUSED int64_t ms) {
+    if (victim->group != NULL)
+        (void)group_fail_over(victim->group, "");
+}
+
+const struct fault faults[] = {
+    {.name = "crash", .run = crash},
+    {.name = "power-cut", .run = cut_power},
+    {.name = "power-cut-of-all", .run = cut_all_power, .needs = TRAIT_FSYNC_ALWAYS, .known_bug = ALWAYS},
+    {.name = "restart", .run = restart},
+    {.name = "pause", .run = pause_process},
+    {.name = "isolation", .run = isolate},
+    {.name = "split", .run = split_network},
+    {.name = "cut-link", .run = cut_one_link},
+    {.name = "dropped-links", .run = drop_links},
+    {.name = "failover", .run = fail_over_meanwhile},
+    {0},
+};

@@ -1,0 +1,36 @@
+/* round.h: the tables of operator steps and faults. A *round* runs one step, overlapped with up to two faults. */
+#pragma once
+
+#include "test/sim/group/writers.h"
+
+struct round {
+    unsigned tag;        /* the hash tag that gets most writes, and whose slot a migration moves */
+    struct group *group; /* the group that has this tag */
+    struct group *other; /* the other group, or the same if there is only one */
+    bool has_faults;
+    unsigned faults_left; /* that have not begun */
+    bool may_stay_down;   /* the guide does not promise that the groups recover without help */
+};
+
+enum when { NEVER, WITH_FAULTS, ALWAYS };
+
+struct step {
+    const char *name;
+    void (*run)(struct round *round);
+    unsigned needs;      /* enum trait */
+    unsigned excludes;   /* enum trait */
+    enum when gives_up;  /* the guide says that the step gives up the guarantee */
+    enum when known_bug; /* the server still fails then, so only SIM_KNOWN_BUGS tries it */
+};
+
+struct fault {
+    const char *name;
+    /* Returns when the fault has ended, after about `ms`. */
+    void (*run)(struct node *victim, int64_t ms);
+    unsigned needs;      /* enum trait */
+    enum when known_bug; /* as for a step */
+};
+
+/* Each ends with a row without a name. */
+extern const struct step steps[];
+extern const struct fault faults[];

@@ -1,0 +1,230 @@
+/* group_sim.c: the whole life of replicated groups, with real server processes (ADR 210).
+ *
+ * A run deploys groups under Sentinel or as a cluster, and plays a few rounds while clients write. Each round runs an
+ * operator's step (group/steps.c), overlapped with faults (group/faults.c). When these have ended:
+ *
+ *   1. Every key must accept writes within WRITABLE_S, and the groups must become whole, unless the guide says that
+ *      they need help. The run then ends.
+ *   2. The nodes of a group must reach equal data.
+ *   3. That data must have every acknowledged write, and no write twice.
+ *
+ * See seeds.h for usage, and README.md for the environment variables. */
+#include "core/base/time_units.h"
+#include "test/sim/group/round.h"
+#include "test/sim/harness/seeds.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum { ROUNDS = 4, FAULTS_MAX = 2, WRITABLE_S = 30, WHOLE_S = 60, CONVERGED_S = 10, DRAWS_MAX = 1000 };
+
+static const struct layout {
+    const char *name;
+    unsigned traits;
+    enum when known_bug;
+} layouts[] = {
+    {"sentinel", TRAIT_SENTINEL, NEVER},
+    {"sentinel-with-two-groups", TRAIT_SENTINEL | TRAIT_TWO_GROUPS, NEVER},
+    {"cluster", TRAIT_CLUSTER | TRAIT_TWO_GROUPS | TRAIT_THIRD_VOTER, NEVER},
+    {"cluster-of-two", TRAIT_CLUSTER | TRAIT_TWO_GROUPS, ALWAYS},
+};
+
+static const struct persistence {
+    const char *name;
+    unsigned traits;
+    const char *lines;
+} persistences[] = {
+    {"always", TRAIT_FILES | TRAIT_AOF | TRAIT_FSYNC_ALWAYS, "save \"\"\nappendonly yes\nappendfsync always"},
+    {"everysec", TRAIT_FILES | TRAIT_AOF, "save \"\"\nappendonly yes\nappendfsync everysec"},
+    {"snapshots", TRAIT_FILES, "save 3600 1"},
+    {"none", 0, "save \"\""},
+};
+
+/* ---- choosing rows ---- */
+
+/* True if the environment variable is not set, or has the name in its list, which commas separate. */
+static bool is_selected(const char *variable, const char *name) {
+    char list[256], item[64];
+    if (getenv(variable) == NULL)
+        return true;
+    snprintf(list, sizeof list, ",%s,", getenv(variable));
+    snprintf(item, sizeof item, ",%s,", name);
+    return strstr(list, item) != NULL;
+}
+
+static bool applies(enum when when, bool has_faults) {
+    return when == ALWAYS || (when == WITH_FAULTS && has_faults);
+}
+
+static bool is_avoided(enum when known_bug, bool has_faults) {
+    return applies(known_bug, has_faults) && getenv("SIM_KNOWN_BUGS") == NULL;
+}
+
+/* Returns the first row if the selection has none that fits. */
+static const struct step *choose_step(void) {
+    unsigned count = 0;
+    while (steps[count].name != NULL)
+        count++;
+    for (unsigned i = 0; i < DRAWS_MAX; i++) {
+        const struct step *step = &steps[random_below(count)];
+        if (deployment_has(step->needs) && (deployment.traits & step->excludes) == 0 &&
+            is_selected("SIM_STEPS", step->name) && !is_avoided(step->known_bug, false))
+            return step;
+    }
+    return &steps[0];
+}
+
+/* Returns NULL if the selection has no row that fits. */
+static const struct fault *choose_fault(void) {
+    unsigned count = 0;
+    while (faults[count].name != NULL)
+        count++;
+    for (unsigned i = 0; i < DRAWS_MAX; i++) {
+        const struct fault *fault = &faults[random_below(count)];
+        if (deployment_has(fault->needs) && is_selected("SIM_FAULTS", fault->name) &&
+            !is_avoided(fault->known_bug, true))
+            return fault;
+    }
+    return NULL;
+}
+
+/* Mostly returns a primary, because few of the other faults have an effect. */
+static struct node *choose_victim(const struct round *round) {
+    const struct group *group = random_one_in(2) ? round->group : round->other;
+    if (!random_one_in(3))
+        return group->primary;
+    if (deployment.sentinel_count != 0 && random_one_in(3))
+        return deployment.sentinels[random_below(deployment.sentinel_count)];
+    return group_pick_replica(group);
+}
+
+/* ---- a round ---- */
+
+/* The moments that matter are short, and a server logs a line at most of them. So half of the faults follow a line. */
+static void await_moment(void) {
+    int64_t until_ns = simulation_now_ns() + 5 * (int64_t)NS_PER_S;
+    if (random_one_in(2)) {
+        thread_sleep_ns(random_scale(NS_PER_MS, 4 * (int64_t)NS_PER_S));
+        return;
+    }
+    uint64_t line = simulation.log_lines + (uint64_t)random_scale(1, 32);
+    while (simulation.log_lines < line && simulation_now_ns() < until_ns)
+        thread_wait_for_event(&simulation.log_lines, until_ns);
+    thread_sleep_ns(random_scale(10 * NS_PER_US, 4 * NS_PER_MS));
+}
+
+static void *run_fault(void *ctx) {
+    struct round *round = ctx;
+    const struct fault *fault = choose_fault();
+    if (fault == NULL)
+        return NULL;
+    await_moment();
+    struct node *victim = choose_victim(round);
+    int64_t ms = random_one_in(3) ? random_scale(20, 2000) : 2000 + random_below(4000);
+    deployment_tell("  fault %s: %d%s, %lld ms", fault->name, victim->machine->port,
+                    victim->group != NULL && victim == victim->group->primary ? " (primary)" : "",
+                    (long long)ms);
+    writers_hurry(round->tag);
+    struct thread *next = round->faults_left-- > 1 ? thread_start(run_fault, ctx) : NULL;
+    fault->run(victim, ms);
+    simulation_log("the fault %s of %d has ended", fault->name, victim->machine->port);
+    if (next != NULL)
+        thread_join(next);
+    return NULL;
+}
+
+/* With min-replicas-to-ack 1, a failover needs every replica, so a group survives one node that has lost data. */
+static bool has_too_many_amnesics(void) {
+    unsigned counts[GROUPS_MAX] = {0};
+    for (const struct node *node = deployment.nodes; node < deployment.nodes + deployment.node_count; node++)
+        if (node->is_amnesic && node->group != NULL && ++counts[node->group - deployment.groups] > 1)
+            return true;
+    return false;
+}
+
+/* Returns false if the groups stay down, which the guide allows. */
+static bool check_recovery(bool may_stay_down) {
+    int64_t since_ms = simulation_now_ms();
+    bool is_met;
+    POLL(is_met, WRITABLE_S, writers_have_written(since_ms));
+    if (is_met)
+        POLL(is_met, WHOLE_S, deployment_is_whole());
+    if (!is_met && !may_stay_down)
+        deployment_fail("no recovery: %s", deployment.problem);
+    if (!is_met) {
+        deployment_tell("the guide allows this outage: %s", deployment.problem);
+        return false;
+    }
+    writers_pause();
+    POLL(is_met, CONVERGED_S, deployment_is_whole() && deployment_has_converged() && writers_check());
+    if (!is_met && !may_stay_down)
+        deployment_fail("no convergence: %s", deployment.problem);
+    writers_resume();
+    for (unsigned i = 0; i < deployment.node_count; i++)
+        deployment.nodes[i].is_amnesic = false;
+    return is_met;
+}
+
+static struct round plan_round(const struct step *step) {
+    struct round round = {.tag = random_below(TAGS)};
+    unsigned index = round.tag % deployment.group_count;
+    if (deployment_has(TRAIT_CLUSTER))
+        index = !node_owns_slot(deployment.groups[0].primary, writers_slot(round.tag));
+    round.group = &deployment.groups[index];
+    round.other = &deployment.groups[(index + 1) % deployment.group_count];
+    round.has_faults = !is_avoided(step->known_bug, true) && (step == &steps[0] || !random_one_in(6));
+    round.faults_left = round.has_faults ? 1 + random_below(FAULTS_MAX) : 0;
+    round.may_stay_down = round.has_faults && step->gives_up != NEVER;
+    return round;
+}
+
+static bool play_round(void) {
+    const struct step *step = choose_step();
+    struct round round = plan_round(step);
+    deployment_tell("step %s: group %s, primary %d", step->name, round.group->name,
+                    round.group->primary->machine->port);
+    writers_hurry(round.tag);
+    thread_sleep_ms(random_scale(50, 400));
+    if (applies(step->gives_up, round.has_faults))
+        writers_expect_loss();
+    const struct thread *fault = round.has_faults ? thread_start(run_fault, &round) : NULL;
+    step->run(&round);
+    if (fault != NULL)
+        thread_join(fault);
+    EACH_NODE(node) {
+        if (!node->machine->is_running)
+            deployment_fail("%d has exited with status %d", node->machine->port, node->machine->exit_status);
+    }
+    thread_sleep_ms(POLL_MS);
+    return check_recovery(round.may_stay_down || has_too_many_amnesics());
+}
+
+static void *operate(ATTR_UNUSED void *ctx) {
+    const struct layout *layout;
+    const struct persistence *persistence;
+    unsigned draws = 0;
+    do {
+        must(draws++ < DRAWS_MAX);
+        layout = &layouts[random_below(COUNT_OF(layouts))];
+        persistence = &persistences[random_below(COUNT_OF(persistences))];
+    } while (!is_selected("SIM_LAYOUTS", layout->name) || is_avoided(layout->known_bug, true) ||
+             !is_selected("SIM_PERSISTENCE", persistence->name));
+    deployment_tell("layout %s, persistence %s", layout->name, persistence->name);
+    deployment_start(layout->traits | persistence->traits, persistence->lines);
+    writers_start();
+    bool is_up = check_recovery(false);
+    for (unsigned i = 0; i < ROUNDS && is_up; i++)
+        is_up = play_round();
+    return NULL;
+}
+
+static bool group_one(uint64_t seed) {
+    deployment.seed = seed;
+    simulation_run(seed, operate, NULL);
+    return !deployment.has_failed;
+}
+
+int main(int argc, char **argv) {
+    return seeds_main(argc, argv,
+                      &(struct seeds_options){.one = group_one, .count = 30, .per_child = 1, .leaks = true});
+}
