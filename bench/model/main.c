@@ -101,7 +101,7 @@ static struct server *open_server(struct config *config, struct io_sim *sim) {
     if (opened == NULL || !logger_open(&opened->logger, config))
         fail(bytes_cstr(why));
     opened->logger.fd = STDERR_FILENO;
-    server_use_simulator(opened, sim);
+    server_use_simulator(opened, sim, 0);
     opened->ticks_per_us = 1000;
     for (unsigned i = 0; i < opened->shard_count; i++) {
         struct shard *shard = opened->shards[i];

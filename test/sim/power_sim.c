@@ -122,7 +122,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
                                                    : APPENDFSYNC_EVERYSEC;
     run->server = server_new(run->config, "sim", why, sizeof why);
     must(run->server != NULL);
-    server_use_simulator(run->server, run->sim);
+    server_use_simulator(run->server, run->sim, 0);
     run->server->logger = (struct logger){.fd = getenv("POWER_LOG") ? 1 : -1};
     for (unsigned i = 0; i < shards; i++) {
         server_set_up_shard(run->server->shards[i]);
