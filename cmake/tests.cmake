@@ -62,6 +62,9 @@ function(test_program source label seconds)
     set(arguments "")
     if(label STREQUAL sim)
         set(arguments ${BASALT_SIM_SEEDS})
+        if(arguments AND name STREQUAL "sim/group_sim") # one of its seeds costs as much as ten of the others
+            set(arguments 5)
+        endif()
     elseif(label STREQUAL corpus)
         string(REGEX REPLACE "([a-z_]+)_fuzz\\.c$" "corpus/\\1/*" pattern ${source})
         file(GLOB arguments CONFIGURE_DEPENDS ${pattern})
@@ -169,7 +172,11 @@ if(BASALT_YIELD)
         endif()
         # The quick tier runs only the first seeds.
         cmake_path(GET source STEM stem)
-        add_test(NAME sim/${stem}_quick COMMAND sim_${stem} 10)
+        set(seeds 10)
+        if(stem STREQUAL group_sim)
+            set(seeds 2)
+        endif()
+        add_test(NAME sim/${stem}_quick COMMAND sim_${stem} ${seeds})
         set_tests_properties(sim/${stem}_quick PROPERTIES LABELS quick TIMEOUT 600)
     endforeach()
     # Seeds that have found rare faults.
@@ -188,7 +195,7 @@ set(first_seeds
     injected_3=8 injected_4=13 injected_5=18 injected_6=21 injected_9=152 injected_12=33 injected_13=44 injected_15=102
     injected_17=718 injected_18=56 injected_29=43 injected_51=57
     injected_20=50 injected_22=12 injected_23=12 injected_26=52 injected_28=14 injected_42=329 injected_43=37 injected_48=16
-    injected_50=22 cluster_injected_7=40 cluster_injected_8=83 cluster_injected_9=11
+    injected_50=22 injected_57=6 cluster_injected_7=40 cluster_injected_8=83 cluster_injected_9=11
     sentinel_injected_4=24 sentinel_injected_7=11 sentinel_injected_8=29 sentinel_injected_9=24 sentinel_injected_10=36)
 
 # injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
@@ -204,12 +211,14 @@ endfunction()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55) # these take seconds to find
-    foreach(bug RANGE 1 56)
+    foreach(bug RANGE 1 57)
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52)
             set(program crash_sim)
         elseif(bug GREATER 40 AND bug LESS 51)
             set(program replica_sim)
+        elseif(bug GREATER 56)
+            set(program group_sim)
         endif()
         if(bug EQUAL 10 OR bug EQUAL 11) # only the history checker knows the order in which clients blocked
             continue()

@@ -212,6 +212,8 @@ static void seize_term(struct acceptor *w, unsigned steps) {
 static void force_promotion(struct acceptor *w, bool is_data_intact) {
     struct acceptor_record prior = w->self = evidence(w);
     seize_term(w, FORCED_STEPS);
+    if (w->facts.injects_own_term_counts)
+        w->self.promised = w->self.term;
     if (is_data_intact)
         w->prior = prior;
 }
@@ -363,6 +365,8 @@ static void update_primary(struct acceptor *w) {
  * membership. */
 static const char *check_claim(const struct acceptor *w, const struct acceptor_record *call, int index,
                                bool is_deposing) {
+    if (is_deposing && w->facts.injects_any_claim_deposes)
+        return NULL;
     if (index >= 0 && is_present(w, (unsigned)index) && !is_fenced(&w->self))
         return "it has the ID of a replica that is connected";
     if (is_deposing && has_replicas(w))

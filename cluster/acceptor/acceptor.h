@@ -21,6 +21,8 @@ struct acceptor_facts {
     bool is_link_up;
     enum acceptor_data data;
     int64_t offset;
+    /* Only a simulator sets these (shards/runtime/injected_bugs.h). */
+    bool injects_own_term_counts, injects_any_claim_deposes;
 };
 
 /* What a replica was told in its handshake. All zeros for one that sent no record. */

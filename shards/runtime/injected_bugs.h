@@ -66,7 +66,9 @@ enum injected {
     INJECTED_IGNORE_SKIPPED,    /* 53: an attempt that has skipped a command succeeds */
     INJECTED_NO_KEPT_LOCK,      /* 54: a long command locks another key than its own */
     INJECTED_UNORDERED_FIRST, /* 55: a write that has waited unordered runs before those that are logged earlier */
-    INJECTED_NO_RESTART_WAIT, /* 56: the next command of a pipeline overtakes a long read */
+    INJECTED_NO_RESTART_WAIT,   /* 56: the next command of a pipeline overtakes a long read */
+    INJECTED_OWN_TERM_COUNTS,   /* 57: the term of a forced promotion is evidence of data at once */
+    INJECTED_ANY_CLAIM_DEPOSES, /* 58: a caller's later term deposes a primary, even if it is another group's */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

@@ -226,5 +226,5 @@ static bool group_one(uint64_t seed) {
 
 int main(int argc, char **argv) {
     return seeds_main(argc, argv,
-                      &(struct seeds_options){.one = group_one, .count = 30, .per_child = 1, .leaks = true});
+                      &(struct seeds_options){.one = group_one, .count = 20, .per_child = 1, .leaks = true});
 }

@@ -23,6 +23,7 @@
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/runtime/injected_bugs.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -101,6 +102,8 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
         .is_link_up = replica->state == REPLICA_LINK_UP,
         .data = classify_data(server),
         .offset = server->repl.history->backlog.end,
+        .injects_own_term_counts = INJECTED(OWN_TERM_COUNTS),
+        .injects_any_claim_deposes = INJECTED(ANY_CLAIM_DEPOSES),
     };
 }
 

@@ -175,12 +175,12 @@ bool group_is_whole(struct group *group) {
         if (node->group != group)
             continue;
         const char *info = ask(node->machine, "INFO replication");
-        int64_t roster = reply_number(info, "witness_replicas:");
+        int64_t members = reply_number(info, "member_replicas:");
         if (node != group->primary && !info_follows(info, group->primary))
             return deployment_note("%d does not follow %d", node->machine->port,
                                    group->primary->machine->port);
-        if (roster != group_size(group) - 1)
-            return deployment_note("%d has %d replicas in its roster", node->machine->port, (int)roster);
+        if (members != group_size(group) - 1)
+            return deployment_note("%d has %d member replicas", node->machine->port, (int)members);
     }
     return true;
 }

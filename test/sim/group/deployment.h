@@ -85,13 +85,13 @@ bool deployment_has_converged(void);
 
 unsigned group_size(const struct group *group);
 
-/* Waits for a primary that has a replica's acknowledgement, and returns it. After some time, it returns the last one. */
+/* Waits for a primary that a replica acknowledges, and returns it. After a timeout, returns the last known one. */
 struct node *group_find_primary(struct group *group);
 
 /* Returns a deployed node other than the last known primary. */
 struct node *group_pick_replica(const struct group *group);
 
-/* True if the group has one primary, which all its replicas follow, and all of them know the roster. */
+/* True if the group has one primary, which all its replicas follow, and all of them know the members. */
 bool group_is_whole(struct group *group);
 
 /* Deploys a machine with an empty disk as a replica. Does not wait for its sync. */
