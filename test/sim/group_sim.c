@@ -100,17 +100,17 @@ static struct node *choose_victim(const struct round *round) {
 
 /* ---- a round ---- */
 
-/* The moments that matter are short, and a server logs a line at most of them. So half of the faults follow a line. */
+/* The moments that matter are short, and a server logs a line at most of them. So most faults follow a line. */
 static void await_moment(void) {
     int64_t until_ns = simulation_now_ns() + 5 * (int64_t)NS_PER_S;
-    if (random_one_in(2)) {
+    if (random_one_in(3)) {
         thread_sleep_ns(random_scale(NS_PER_MS, 4 * (int64_t)NS_PER_S));
         return;
     }
     uint64_t line = simulation.log_lines + (uint64_t)random_scale(1, 32);
     while (simulation.log_lines < line && simulation_now_ns() < until_ns)
         thread_wait_for_event(&simulation.log_lines, until_ns);
-    thread_sleep_ns(random_scale(10 * NS_PER_US, 4 * NS_PER_MS));
+    thread_sleep_ns(random_below((unsigned)random_scale(NS_PER_MS, 64 * NS_PER_MS)));
 }
 
 static void *run_fault(void *ctx) {
@@ -118,13 +118,17 @@ static void *run_fault(void *ctx) {
     const struct fault *fault = choose_fault();
     if (fault == NULL)
         return NULL;
-    await_moment();
+    if (round->has_had_fault && random_one_in(2))
+        thread_sleep_ms(random_scale(1, 500)); /* so that the two overlap */
+    else
+        await_moment();
     struct node *victim = choose_victim(round);
-    int64_t ms = random_one_in(3) ? random_scale(20, 2000) : 2000 + random_below(4000);
+    int64_t ms = random_one_in(2) ? random_scale(60, 2000) : 2000 + random_below(4000);
     deployment_tell("  fault %s: %d%s, %lld ms", fault->name, victim->machine->port,
                     victim->group != NULL && victim == victim->group->primary ? " (primary)" : "",
                     (long long)ms);
     writers_hurry(round->tag);
+    round->has_had_fault = true;
     struct thread *next = round->faults_left-- > 1 ? thread_start(run_fault, ctx) : NULL;
     fault->run(victim, ms);
     simulation_log("the fault %s of %d has ended", fault->name, victim->machine->port);
@@ -133,13 +137,20 @@ static void *run_fault(void *ctx) {
     return NULL;
 }
 
-/* With min-replicas-to-ack 1, a failover needs every replica, so a group survives one node that has lost data. */
-static bool has_too_many_amnesics(void) {
+void round_await_faults(const struct round *round) {
+    if (round->faults != NULL)
+        thread_join(round->faults);
+}
+
+/* With min-replicas-to-ack 1, a failover needs every replica, so a group survives only one node that has lost data. */
+bool round_may_stay_down(const struct round *round) {
     unsigned counts[GROUPS_MAX] = {0};
+    for (unsigned i = 0; i < GROUPS_MAX; i++)
+        counts[i] = deployment.groups[i].has_had_visitor;
     for (const struct node *node = deployment.nodes; node < deployment.nodes + deployment.node_count; node++)
         if (node->is_amnesic && node->group != NULL && ++counts[node->group - deployment.groups] > 1)
             return true;
-    return false;
+    return round->may_stay_down;
 }
 
 /* Returns false if the groups stay down, which the guide allows. */
@@ -162,6 +173,8 @@ static bool check_recovery(bool may_stay_down) {
     writers_resume();
     for (unsigned i = 0; i < deployment.node_count; i++)
         deployment.nodes[i].is_amnesic = false;
+    for (unsigned i = 0; i < GROUPS_MAX; i++)
+        deployment.groups[i].has_had_visitor = false;
     return is_met;
 }
 
@@ -172,9 +185,9 @@ static struct round plan_round(const struct step *step) {
         index = !node_owns_slot(deployment.groups[0].primary, writers_slot(round.tag));
     round.group = &deployment.groups[index];
     round.other = &deployment.groups[(index + 1) % deployment.group_count];
-    round.has_faults = !is_avoided(step->known_bug, true) && (step == &steps[0] || !random_one_in(6));
-    round.faults_left = round.has_faults ? 1 + random_below(FAULTS_MAX) : 0;
-    round.may_stay_down = round.has_faults && step->gives_up != NEVER;
+    bool has_faults = !is_avoided(step->known_bug, true) && (step == &steps[0] || !random_one_in(6));
+    round.faults_left = has_faults ? 1 + random_below(FAULTS_MAX) : 0;
+    round.may_stay_down = has_faults && step->gives_up != NEVER;
     return round;
 }
 
@@ -185,18 +198,18 @@ static bool play_round(void) {
                     round.group->primary->machine->port);
     writers_hurry(round.tag);
     thread_sleep_ms(random_scale(50, 400));
-    if (applies(step->gives_up, round.has_faults))
+    if (applies(step->gives_up, round.faults_left != 0))
         writers_expect_loss();
-    const struct thread *fault = round.has_faults ? thread_start(run_fault, &round) : NULL;
+    if (round.faults_left != 0)
+        round.faults = thread_start(run_fault, &round);
     step->run(&round);
-    if (fault != NULL)
-        thread_join(fault);
+    round_await_faults(&round);
     EACH_NODE(node) {
         if (!node->machine->is_running)
             deployment_fail("%d has exited with status %d", node->machine->port, node->machine->exit_status);
     }
     thread_sleep_ms(POLL_MS);
-    return check_recovery(round.may_stay_down || has_too_many_amnesics());
+    return check_recovery(round_may_stay_down(&round));
 }
 
 static void *operate(ATTR_UNUSED void *ctx) {

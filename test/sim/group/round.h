@@ -4,13 +4,20 @@
 #include "test/sim/group/writers.h"
 
 struct round {
-    unsigned tag;        /* the hash tag that gets most writes, and whose slot a migration moves */
-    struct group *group; /* the group that has this tag */
-    struct group *other; /* the other group, or the same if there is only one */
-    bool has_faults;
-    unsigned faults_left; /* that have not begun */
-    bool may_stay_down;   /* the guide does not promise that the groups recover without help */
+    unsigned tag;                /* the hash tag that gets most writes, and whose slot a migration moves */
+    struct group *group;         /* the group that has this tag */
+    struct group *other;         /* the other group, or the same if there is only one */
+    const struct thread *faults; /* runs them; NULL if the round has none */
+    unsigned faults_left;        /* that have not begun */
+    bool has_had_fault;
+    bool may_stay_down; /* the guide does not promise that the groups recover without help */
 };
+
+/* Returns when the faults have ended. */
+void round_await_faults(const struct round *round);
+
+/* True if the round has may_stay_down, or a group has had two amnesic nodes. */
+bool round_may_stay_down(const struct round *round);
 
 enum when { NEVER, WITH_FAULTS, ALWAYS };
 

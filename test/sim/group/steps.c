@@ -6,9 +6,11 @@
  * node sets its is_amnesic. */
 #include "test/sim/group/round.h"
 
+#include "core/base/min_max.h"
+
 #include <stdio.h>
 
-enum { PATIENCE_S = 30 };
+enum { PATIENCE_S = 30, IMPORTS_MAX = 8 };
 
 static void linger(void) {
     thread_sleep_ms(random_scale(50, 4000));
@@ -54,19 +56,34 @@ static void force_failover(struct round *round) {
                           deployment_has(TRAIT_CLUSTER) && random_one_in(2) ? "TAKEOVER" : "FORCE");
 }
 
+/* After a change of roles by hand, a restart would return to the roles in the configuration files. */
+static void save_roles(struct group *group) {
+    (void)await_whole(group);
+    EACH_NODE(node) {
+        if (node->group == group)
+            insist(node, "CONFIG REWRITE");
+    }
+}
+
+/* The guide recommends this only without sentinels. The other replicas stay chained until a sentinel moves them. */
 static void exchange_roles(struct round *round) {
+    round->may_stay_down = round->faults != NULL;
     (void)order(round->group->primary->machine, "FAILOVER TIMEOUT 2000");
+    thread_sleep_ms(POLL_MS);
+    save_roles(round->group);
 }
 
 static void abort_exchange(struct round *round) {
-    exchange_roles(round);
+    (void)order(round->group->primary->machine, "FAILOVER TIMEOUT 2000");
     thread_sleep_ns(random_scale(10000, 10000000));
     (void)order(round->group->primary->machine, "FAILOVER ABORT");
+    save_roles(round->group);
 }
 
 static void point_at_primary(struct node *node) {
     bool is_done;
     POLL(is_done, PATIENCE_S, node_replicate(node, group_find_primary(node->group)));
+    insist(node, "CONFIG REWRITE");
 }
 
 /* Either the operator or a sentinel corrects the mistake. */
@@ -96,6 +113,7 @@ static void promote_by_hand(struct round *round) {
         if (node->group == round->group && node != chosen)
             (void)order(node->machine, "REPLICAOF 127.0.0.1 %d", chosen->machine->port);
     }
+    save_roles(round->group);
 }
 
 static void order_sentinels(const char *verb, const struct group *group) {
@@ -107,16 +125,20 @@ static void order_sentinels(const char *verb, const struct group *group) {
 static void visit_other_group(struct round *round) {
     struct node *replica = group_pick_replica(round->group);
     bool is_done;
-    replica->is_amnesic = true;
-    round->may_stay_down = round->has_faults;
+    replica->is_amnesic = round->other->has_had_visitor = true;
+    if (random_one_in(2) && group_fail_over(round->other, "")) { /* so that it has had more elections */
+        thread_sleep_ms(1000);
+        (void)await_whole(round->other);
+    }
     (void)node_replicate(replica, round->other->primary);
     linger();
     point_at_primary(replica);
     thread_sleep_ms(1500);
     order_sentinels("RESET", round->other); /* otherwise they would take the replica back */
+    round_await_faults(round);
     int64_t since_ms = simulation_now_ms();
     POLL(is_done, PATIENCE_S, writers_have_written(since_ms));
-    if (!is_done && !round->may_stay_down)
+    if (!is_done && !round_may_stay_down(round))
         deployment_fail("a replica that has visited another group stops the writes: %s", deployment.problem);
     if (node_follows(replica, group_find_primary(round->group)) || replica == round->group->primary)
         return;
@@ -197,7 +219,7 @@ static void restart_each(struct round *round, bool keeps_files) {
         restart_node(node, keeps_files);
         if (!await_link(node))
             return;
-        node->is_amnesic &= round->has_faults;
+        node->is_amnesic &= round->faults != NULL;
     }
     if (deployment_has(TRAIT_CLUSTER) && group_fail_over(round->group, ""))
         thread_sleep_ms(1000);
@@ -270,15 +292,25 @@ static void save_and_rewrite(struct round *round) {
 
 /* ---- resharding ---- */
 
-static void import_slot(struct round *round) {
-    const struct node *target = round->other->primary;
-    unsigned slot = writers_slot(round->tag);
-    bool is_done;
+/* Returns false if the import does not end by itself. */
+static bool run_import(const struct node *target, unsigned slot) {
+    int64_t until_ms = simulation_now_ms() + PATIENCE_S * 1000;
     if (!order(target->machine, "CLUSTER MIGRATION IMPORT %u %u", slot, slot))
-        return;
-    POLL(is_done, PATIENCE_S, reply_number(ask(target->machine, "CLUSTER INFO"), "active_tasks:") == 0);
-    if (!is_done)
-        (void)order(target->machine, "CLUSTER MIGRATION CANCEL ALL");
+        return false;
+    for (int64_t pause_ms = 10; simulation_now_ms() < until_ms; pause_ms = MIN_OF(2 * pause_ms, POLL_MS)) {
+        thread_sleep_ms(pause_ms);
+        if (reply_number(ask(target->machine, "CLUSTER INFO"), "active_tasks:") == 0)
+            return true;
+    }
+    (void)order(target->machine, "CLUSTER MIGRATION CANCEL ALL");
+    return false;
+}
+
+/* An import takes only milliseconds, so the slot moves back and forth until a fault begins. */
+static void import_slot(struct round *round) {
+    for (unsigned i = 0; i < (round->faults != NULL ? IMPORTS_MAX : 1) && !round->has_had_fault; i++)
+        if (!run_import((i % 2 == 0 ? round->other : round->group)->primary, writers_slot(round->tag)))
+            return;
 }
 
 static void import_and_cancel(struct round *round) {
