@@ -42,6 +42,7 @@ PYTEST_WORKERS = str(min(int(JOBS) + 4, 8))
 COMMAND_SECONDS_MAX = 3600
 FUZZ_SECONDS = 60  # per target
 SOAK_SEEDS = 3000  # per simulator
+SOAK_COSTS = {"sim_group_sim": 5}  # a simulator with slow seeds runs that many times fewer
 SOAK_MINUTES = "10"
 TSAN_E2E_TESTS = [f"test/e2e/{name}.py" for name in (
     "clients/test_reply_limits", "clients/test_turns", "memory/test_expiry_pace", "persistence/test_skip_unloadable",
@@ -435,7 +436,8 @@ def stage_soak_sim(tier, tally):
     programs = [f"sim_{source.stem}" for source in sorted(ROOT.glob("test/sim/*.c"))]
     build("dev", tier, " ".join(programs))
     with ThreadPoolExecutor(int(JOBS)) as pool:
-        statuses = list(pool.map(lambda name: call(f"build/dev/test/{name}", str(SOAK_SEEDS), seed(), check=False), programs))
+        statuses = list(pool.map(lambda name: call(f"build/dev/test/{name}", str(SOAK_SEEDS // SOAK_COSTS.get(name, 1)), seed(), check=False),
+                                 programs))
     failed = [name for name, status in zip(programs, statuses) if status != 0]
     tally.add(len(programs) - len(failed), len(failed))
     if failed:

@@ -353,7 +353,7 @@ static void update_primary(struct acceptor *w) {
         advance_candidacy(w);
         return;
     }
-    if (has_replicas(w)) /* I9 */
+    if (has_replicas(w) && !w->facts.injects_any_claim_deposes) /* I9 */
         w->superseded_until_ms = 0;
     announce_changes(w);
     complete_changes(w);

@@ -25,6 +25,8 @@ struct io_sim_options {
     /* The time from io_file_submit to its completion is uniform in this range; default 20 us to 2 ms. */
     int64_t disk_delay_min_ns;
     int64_t disk_delay_max_ns;
+    /* Sees all data as it is sent, with the hosts of the two ends. May be NULL. */
+    void (*on_send)(unsigned from_host, unsigned to_host, struct bytes data);
 };
 
 /* Creates a simulator; release it with io_sim_free. Copies options. */

@@ -200,6 +200,8 @@ ssize_t io_sim_net__write(struct io_sim *sim, struct sim_endpoint *end, struct b
     struct sim_pipe *channel = &end->other->in;
     size_t space = window_bytes(sim) - channel->bytes;
     size_t len = MIN_OF(data.len, space);
+    if (sim->options.on_send != NULL)
+        sim->options.on_send(end->host, end->other->host, bytes_of(data.ptr, len));
     for (size_t done = 0; done < len;) {
         size_t part = random_part(sim, len - done);
         struct sim_chunk *chunk = mem_alloc_uncounted(sizeof *chunk + part);

@@ -9,7 +9,7 @@
  *   3. That data must have every acknowledged write, and no write twice.
  *
  * See seeds.h for usage, and README.md for the environment variables. */
-#include "core/base/time_units.h"
+#include "test/sim/group/moment.h"
 #include "test/sim/group/round.h"
 #include "test/sim/harness/seeds.h"
 
@@ -100,35 +100,24 @@ static struct node *choose_victim(const struct round *round) {
 
 /* ---- a round ---- */
 
-/* The moments that matter are short, and a server logs a line at most of them. So most faults follow a line. */
-static void await_moment(void) {
-    int64_t until_ns = simulation_now_ns() + 5 * (int64_t)NS_PER_S;
-    if (random_one_in(3)) {
-        thread_sleep_ns(random_scale(NS_PER_MS, 4 * (int64_t)NS_PER_S));
-        return;
-    }
-    uint64_t line = simulation.log_lines + (uint64_t)random_scale(1, 32);
-    while (simulation.log_lines < line && simulation_now_ns() < until_ns)
-        thread_wait_for_event(&simulation.log_lines, until_ns);
-    thread_sleep_ns(random_below((unsigned)random_scale(NS_PER_MS, 64 * NS_PER_MS)));
-}
-
 static void *run_fault(void *ctx) {
     struct round *round = ctx;
     const struct fault *fault = choose_fault();
     if (fault == NULL)
         return NULL;
-    if (round->has_had_fault && random_one_in(2))
-        thread_sleep_ms(random_scale(1, 500)); /* so that the two overlap */
+    struct node *victim = NULL;
+    if (round->fault_ms != 0 && !random_one_in(3))
+        thread_sleep_ms(random_scale(1, round->fault_ms)); /* so that the two overlap */
     else
-        await_moment();
-    struct node *victim = choose_victim(round);
-    int64_t ms = random_one_in(2) ? random_scale(60, 2000) : 2000 + random_below(4000);
+        victim = moment_await();
+    if (victim == NULL)
+        victim = choose_victim(round);
+    int64_t ms = random_one_in(2) ? 60 + random_below(1500) : 2000 + random_below(4000);
     deployment_tell("  fault %s: %d%s, %lld ms", fault->name, victim->machine->port,
                     victim->group != NULL && victim == victim->group->primary ? " (primary)" : "",
                     (long long)ms);
     writers_hurry(round->tag);
-    round->has_had_fault = true;
+    round->fault_ms = ms;
     struct thread *next = round->faults_left-- > 1 ? thread_start(run_fault, ctx) : NULL;
     fault->run(victim, ms);
     simulation_log("the fault %s of %d has ended", fault->name, victim->machine->port);
@@ -186,7 +175,7 @@ static struct round plan_round(const struct step *step) {
     round.group = &deployment.groups[index];
     round.other = &deployment.groups[(index + 1) % deployment.group_count];
     bool has_faults = !is_avoided(step->known_bug, true) && (step == &steps[0] || !random_one_in(6));
-    round.faults_left = has_faults ? 1 + random_below(FAULTS_MAX) : 0;
+    round.faults_left = !has_faults ? 0 : random_one_in(3) ? 1 : FAULTS_MAX;
     round.may_stay_down = has_faults && step->gives_up != NEVER;
     return round;
 }
@@ -196,6 +185,7 @@ static bool play_round(void) {
     struct round round = plan_round(step);
     deployment_tell("step %s: group %s, primary %d", step->name, round.group->name,
                     round.group->primary->machine->port);
+    moment_forget_words();
     writers_hurry(round.tag);
     thread_sleep_ms(random_scale(50, 400));
     if (applies(step->gives_up, round.faults_left != 0))
@@ -233,7 +223,7 @@ static void *operate(ATTR_UNUSED void *ctx) {
 
 static bool group_one(uint64_t seed) {
     deployment.seed = seed;
-    simulation_run(seed, operate, NULL);
+    simulation_run(seed, operate, moment_on_send);
     return !deployment.has_failed;
 }
 

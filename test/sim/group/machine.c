@@ -188,7 +188,8 @@ static void scheduler_step(void) {
     }
 }
 
-void simulation_run(uint64_t seed, void *(*run)(void *ctx), void *ctx) {
+void simulation_run(uint64_t seed, void *(*run)(void *ctx),
+                    void (*on_send)(unsigned from_host, unsigned to_host, struct bytes data)) {
     must(simulation.sim == NULL);
     rng_init(&simulation.rng, seed ^ 0x6409);
     simulation.is_logging = getenv("SIM_LOG") != NULL;
@@ -197,9 +198,10 @@ void simulation_run(uint64_t seed, void *(*run)(void *ctx), void *ctx) {
                                                          .wall_start_ms = MS_PER_S,
                                                          .net_whole = true,
                                                          .net_delay_min_ns = delay_ns / 8,
-                                                         .net_delay_max_ns = delay_ns});
+                                                         .net_delay_max_ns = delay_ns,
+                                                         .on_send = on_send});
     scheduler.preempt_one_in = (unsigned)random_scale(500, 50000);
-    const struct thread *first = thread_start(run, ctx);
+    const struct thread *first = thread_start(run, NULL);
     while (first->coro != NULL && !scheduler.is_stopped)
         scheduler_step();
 }

@@ -1,0 +1,13 @@
+/* moment.h: chooses when a fault begins. */
+#pragma once
+
+#include "test/sim/group/deployment.h"
+
+/* Blocks until a random moment in the next few seconds. Returns the node that the moment concerns, or NULL. */
+struct node *moment_await(void);
+
+/* Call it shortly before a step, so that the messages of that step count as new. */
+void moment_forget_words(void);
+
+/* For io_sim_options.on_send. */
+void moment_on_send(unsigned from_host, unsigned to_host, struct bytes data);
