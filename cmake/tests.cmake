@@ -195,7 +195,7 @@ set(first_seeds
     injected_3=8 injected_4=13 injected_5=18 injected_6=21 injected_9=152 injected_12=33 injected_13=44 injected_15=102
     injected_17=718 injected_18=56 injected_29=43 injected_51=57
     injected_20=50 injected_22=12 injected_23=12 injected_26=52 injected_28=14 injected_42=329 injected_43=37 injected_48=16
-    injected_50=22 injected_57=6 cluster_injected_7=40 cluster_injected_8=83 cluster_injected_9=11
+    injected_50=22 cluster_injected_7=40 cluster_injected_8=83 cluster_injected_9=11
     sentinel_injected_4=24 sentinel_injected_7=11 sentinel_injected_8=29 sentinel_injected_9=24 sentinel_injected_10=36)
 
 # injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
@@ -229,6 +229,9 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
         endif()
         injected_test(injected_${bug} ${label} ${program} ${bug} 3000)
     endforeach()
+    # Without these filters, the search takes about ten times as many seeds.
+    set_tests_properties(sim/injected_57 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel;SIM_STEPS=detach-replica")
+    set_tests_properties(sim/injected_58 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel-with-two-groups;SIM_STEPS=visit-other-group")
 endif()
 
 # The same for test/sim/sync_group.h. The last two bugs need faults that are rare in cluster_sim.
