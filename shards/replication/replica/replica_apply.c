@@ -39,7 +39,6 @@ void replica_apply__begin(struct shard *shard) {
     conn->db = server->repl.history->backlog.db;
     snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica->host, replica->port);
     replica->conn = shard->primary_conn = conn;
-    replica->is_halted = false;
     replica->stream.may_skip = may_skip_failure;
     replica->stream.ctx = shard;
     replica->stream.engine = &shard->engine;
@@ -86,11 +85,11 @@ bool replica_apply__can_route(struct shard *shard) {
     const struct server *server = shard->server;
     const struct replica *replica = server->repl.replica;
     if (replica->conn == NULL || replica->stream.is_starved || replica->stream.is_corrupt ||
-        replica->is_halted || replica->has_lost_round || replica_rounds__are_started(replica->rounds) ||
+        replica->fault != REPLICA_FAULT_NONE || replica_rounds__are_started(replica->rounds) ||
         !reply_has_capacity(replica->conn) || turn_awaits_owner(shard, replica->conn))
         return false;
     return replica->state == REPLICA_LINK_PROMOTING ||
-           (replica->state == REPLICA_LINK_UP && !replica->is_obsolete &&
+           (replica->state == REPLICA_LINK_UP && replica->target == REPLICA_TARGET_CURRENT &&
             !writer_hold_has(shard, WRITER_HOLD_PRIMARY) &&
             server->repl.history->offset_hold == REPL_OFFSET_FREE && rdb_save_can_stop(server) &&
             gate_check(shard, GATE_FOR_PRIMARY, CMD_WRITE, NULL) == GATE_RUN);
@@ -158,12 +157,12 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     } else if (request->command != NULL && request->command->id == COMMAND_CLUSTER_SETSLOT) {
         answer(conn, BYTES_LIT("+OK\r\n")); /* from Valkey; as in Redis, a replica tracks no open slots */
     } else if (!replica_policy__is_supported(request->command, request->argc)) {
-        replica->is_halted =
-            config_replication(shard->engine.config)->propagation_error_behavior != PROPAGATION_ERROR_IGNORE;
+        if (config_replication(shard->engine.config)->propagation_error_behavior != PROPAGATION_ERROR_IGNORE)
+            replica_set_fault(replica, REPLICA_FAULT_COMMAND);
         multi_mark_aborted(conn);
         answer(conn, BYTES_LIT("-ERR unknown command, or not supported in a replication stream\r\n"));
     } else if (selects_missing_db(shard, request)) {
-        replica->is_halted = true;
+        replica_set_fault(replica, REPLICA_FAULT_COMMAND);
         answer(conn, BYTES_LIT("-ERR DB index is out of range\r\n"));
     } else if (!shard->server->hooks->route_replicated(conn, request)) {
         return false;
@@ -172,7 +171,8 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     }
     if (shard_conn_of(conn)->is_queueing)
         kind = REPL_COMMAND_QUEUED;
-    repl_stream_note_routed(&replica->stream, request, replica->is_halted ? REPL_COMMAND_FATAL : kind);
+    repl_stream_note_routed(&replica->stream, request,
+                            replica->fault == REPLICA_FAULT_COMMAND ? REPL_COMMAND_FATAL : kind);
     return true;
 }
 
@@ -189,7 +189,7 @@ static void route_input(struct shard *shard) {
         shard->host.on_prefetch(replica->conn, window);
         replica->conn->activity.last_ms = shard->host.now_ms;
         for (int i = 0; i < window->count; i++)
-            if (replica->is_halted || !route_one(shard, &window->requests[i]) ||
+            if (replica->fault != REPLICA_FAULT_NONE || !route_one(shard, &window->requests[i]) ||
                 (turn_is_timed(replica->conn, &window->requests[i]) &&
                  !turn_may_continue(shard, replica->conn)))
                 return;

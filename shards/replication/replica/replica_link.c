@@ -2,12 +2,7 @@
  *
  * A link can break at any moment, while its commands are still running on other shards or its snapshot is being loaded.
  * The next PSYNC must nevertheless name exactly the data that is here. So a link is not down when its socket closes,
- * but only when all its work has ended. `enter_state` asserts these transitions:
- *
- *   DOWN -> HANDSHAKE -> SYNC -> UP          full sync
- *           HANDSHAKE ---------> UP          partial resync
- *   DOWN -> PROMOTING                        no socket: a promotion applies the unapplied writes
- *   any state but DOWN -> CLOSING -> DOWN
+ * but only when all its work has ended. replica_state.c has the transitions.
  *
  * Example: the link breaks at offset 1,000, while commands of 300 bytes are on their way to other shards. It stays
  * CLOSING until they have been answered and the offset is 1,300. The next link then asks for byte 1,301.
@@ -15,8 +10,7 @@
  *   I1  Socket callbacks only buffer, because they also run inside a busy script.
  *   I2  A link is DOWN only when all its work has finished.
  *   I3  After a failed command the data matches no offset, since later commands may have run. The history is dropped.
- *   I4  Failures that can repeat delay the next link, so that the primary does not take snapshots in a loop.
- *   I5  There is a socket exactly in the states HANDSHAKE, SYNC and UP. */
+ *   I4  Failures that can repeat delay the next link, so that the primary does not take snapshots in a loop. */
 #include "shards/replication/replica/replica_link.h"
 
 #include "core/base/mem.h"
@@ -63,23 +57,6 @@ enum {
         10 * MS_PER_S, /* a link that lasts this long was not dropped for lagging during its load */
 };
 
-static void enter_state(struct replica *replica, enum replica_link_state state) {
-    static const unsigned next_states[] = {
-        [REPLICA_LINK_DOWN] = 1u << REPLICA_LINK_HANDSHAKE | 1u << REPLICA_LINK_PROMOTING,
-        [REPLICA_LINK_HANDSHAKE] =
-            1u << REPLICA_LINK_SYNC | 1u << REPLICA_LINK_UP | 1u << REPLICA_LINK_CLOSING,
-        [REPLICA_LINK_SYNC] = 1u << REPLICA_LINK_UP | 1u << REPLICA_LINK_CLOSING,
-        [REPLICA_LINK_UP] = 1u << REPLICA_LINK_CLOSING,
-        [REPLICA_LINK_PROMOTING] = 1u << REPLICA_LINK_CLOSING,
-        [REPLICA_LINK_CLOSING] = 1u << REPLICA_LINK_DOWN,
-    };
-    bool needs_socket =
-        state == REPLICA_LINK_HANDSHAKE || state == REPLICA_LINK_SYNC || state == REPLICA_LINK_UP;
-    must(next_states[replica->state] & 1u << state);
-    must((replica->socket != NULL) == needs_socket); /* I5 */
-    replica->state = state;
-}
-
 /* True from the last byte of the RDB file until it is loaded. */
 static bool is_buffering(const struct replica *replica) {
     return replica->state == REPLICA_LINK_SYNC && replica->handshake.state == REPL_HANDSHAKE_DONE;
@@ -101,7 +78,7 @@ static uint64_t buffer_limit(const struct server *server) {
     uint64_t large = hard != 0 ? hard : UINT64_MAX, file_bytes = (uint64_t)replica->handshake.read_bytes;
     uint64_t small = MAX_OF(file_bytes, replica->old_data_bytes) / BUFFER_DATA_DIVISOR;
     small = MAX_OF(small, TRANSFER_READ_AHEAD_BYTES);
-    return replica->needs_large_buffer || large < small ? large : small;
+    return replica->buffer == REPLICA_BUFFER_LARGE || large < small ? large : small;
 }
 
 static bool is_input_full(const struct server *server) {
@@ -117,6 +94,11 @@ static void note_buffered(struct replica *replica) {
     replica->buffered_peak_bytes = MAX_OF(replica->buffered_peak_bytes, bytes);
 }
 
+static void note_buffer_full(struct replica *replica) {
+    if (replica->buffer == REPLICA_BUFFER_SMALL)
+        replica_set_buffer(replica, REPLICA_BUFFER_FILLED);
+}
+
 static void on_data(void *ctx, struct bytes data) {
     struct shard *shard = ctx;
     struct replica *replica = shard->server->repl.replica;
@@ -126,7 +108,8 @@ static void on_data(void *ctx, struct bytes data) {
     note_buffered(replica);
     if (is_input_full(shard->server)) {
         outbound_set_paused(replica->socket, true);
-        replica->has_filled_buffer |= is_buffering(replica);
+        if (is_buffering(replica))
+            note_buffer_full(replica);
     }
     if (replica->state != REPLICA_LINK_UP)
         outbound_limit_receive(replica->socket, TRANSFER_RECEIVE_BYTES);
@@ -134,7 +117,7 @@ static void on_data(void *ctx, struct bytes data) {
 
 static void on_end(void *ctx) {
     const struct shard *shard = ctx;
-    shard->server->repl.replica->is_input_ended = true;
+    replica_set_input(shard->server->repl.replica, REPLICA_INPUT_ENDED);
 }
 
 void replica_link_init(struct shard *shard, const struct replica_events *events) {
@@ -166,7 +149,7 @@ void replica_link_deinit(struct shard *shard) {
 }
 
 bool replica_link_has_failed(const struct replica *replica) {
-    return replica->is_stopped || replica->stream.error[0] != '\0' ||
+    return replica->target == REPLICA_TARGET_STOPPED || replica->stream.error[0] != '\0' ||
            (replica->state == REPLICA_LINK_DOWN && replica->failures != 0);
 }
 
@@ -208,8 +191,8 @@ static enum repl_streams_use choose_streams(const struct server *server) {
 static bool is_attempt_due(const struct shard *shard) {
     const struct replica *replica = shard->server->repl.replica;
     return replica->state == REPLICA_LINK_DOWN && rdb_save_can_stop(shard->server) &&
-           replica->host[0] != '\0' && !replica->is_stopped && repl_now_ms(shard) >= replica->connect_at_ms &&
-           !gate_is_loading(shard->server);
+           replica->host[0] != '\0' && replica->target != REPLICA_TARGET_STOPPED &&
+           repl_now_ms(shard) >= replica->connect_at_ms && !gate_is_loading(shard->server);
 }
 
 bool replica_link_connect(struct shard *shard) {
@@ -257,8 +240,7 @@ void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_opt
                                config_flushes_before_sync(config);
     repl_handshake_init(&replica->handshake, options, &out);
     send_data(replica, &out);
-    enter_state(replica, REPLICA_LINK_HANDSHAKE);
-    replica->is_input_ended = replica->has_filled_buffer = replica->has_failed_sync = false;
+    replica_set_state(replica, REPLICA_LINK_HANDSHAKE);
     replica->last_input_ms = replica->last_ack_ms = repl_now_ms(shard);
 }
 
@@ -266,7 +248,7 @@ static int64_t backoff_ms_max(const struct replica *replica) {
     return MAX_OF(replica->sync_ms * BACKOFF_SYNCS, BACKOFF_MS_MAX);
 }
 
-/* Like enter_state, and notes how long the last state has lasted. */
+/* Like replica_set_state, and notes how long the last state has lasted. */
 static void enter_timed_state(struct shard *shard, enum replica_link_state state) {
     struct replica *replica = shard->server->repl.replica;
     int64_t now_ms = repl_now_ms(shard), lasted_ms = now_ms - replica->state_since_ms;
@@ -275,8 +257,10 @@ static void enter_timed_state(struct shard *shard, enum replica_link_state state
     if (replica->state == REPLICA_LINK_UP && lasted_ms >= backoff_ms_max(replica))
         replica->failures = 0;
     if (replica->state == REPLICA_LINK_UP)
-        replica->needs_large_buffer = replica->has_filled_buffer && lasted_ms < BUFFER_TRIAL_MS;
-    enter_state(replica, state);
+        replica_set_buffer(replica, replica->buffer != REPLICA_BUFFER_SMALL && lasted_ms < BUFFER_TRIAL_MS
+                                        ? REPLICA_BUFFER_LARGE
+                                        : REPLICA_BUFFER_SMALL);
+    replica_set_state(replica, state);
     replica->state_since_ms = now_ms;
 }
 
@@ -342,19 +326,22 @@ static void finish_closing(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
     bool has_failed = replica->stream.error[0] != '\0';
-    replica->is_stopped = has_failed && config_replication(server->config)->propagation_error_behavior ==
-                                            PROPAGATION_ERROR_STOP;
+    bool may_repeat = has_failed || replica->stream.is_corrupt || replica->fault == REPLICA_FAULT_SYNC ||
+                      replica->fault == REPLICA_FAULT_MALFORMED_ROUND;
     if (has_failed) {
-        replica->has_diverged = true;
+        replica_set_data(replica, replica_is_emptied(replica) ? REPLICA_DATA_LOST : REPLICA_DATA_DIVERGED);
         server->repl.history->counters.apply_errors++;
         replica_link__report(shard, replica->stream.error);
         exit_if_configured(server);
     }
-    if (replica->is_stopped)
+    if (has_failed && replica->target == REPLICA_TARGET_CURRENT &&
+        config_replication(server->config)->propagation_error_behavior == PROPAGATION_ERROR_STOP) {
+        replica_set_target(replica, REPLICA_TARGET_STOPPED);
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Replication has stopped. Remove the cause, then repeat %s to start a full sync.",
                    server->gossip ? "CLUSTER REPLICATE" : "REPLICAOF");
-    else if (!replica->is_obsolete && (has_failed || replica->stream.is_corrupt || replica->has_failed_sync))
+    }
+    if (may_repeat && replica->target == REPLICA_TARGET_CURRENT)
         back_off(shard);
     if (has_failed || replica->stream.is_corrupt) { /* I3 */
         shard->as_replica->events->on_history_lost(shard, "this server needs a full sync itself");
@@ -365,14 +352,14 @@ static void finish_closing(struct shard *shard) {
         keep_unapplied(replica, server->repl.history->backlog.end);
     if (replica->streams != NULL)
         free_streams(replica);
-    replica->has_stream_start = replica->has_lost_round = false;
+    replica->has_stream_start = false;
     replica->merged_end = 0;
     if (replica->conn != NULL)
         replica_apply__end(shard);
     repl_handshake_deinit(&replica->handshake);
     repl_stream_deinit(&replica->stream);
     repl_stream_init(&replica->stream);
-    enter_state(replica, REPLICA_LINK_DOWN);
+    replica_set_state(replica, REPLICA_LINK_DOWN);
     server->save->awaits_unapplied = false;
     rdb_save_start_pending(shard);
 }
@@ -386,8 +373,7 @@ void replica_link_apply_unapplied(struct shard *shard) {
                replica_unapplied_view(&replica->unapplied).len, shard->server->repl.history->backlog.end);
     repl_stream_feed(&replica->stream, replica_unapplied_view(&replica->unapplied));
     replica_unapplied_clear(&replica->unapplied);
-    enter_state(replica, REPLICA_LINK_PROMOTING);
-    replica->has_failed_sync = false;
+    replica_set_state(replica, REPLICA_LINK_PROMOTING);
     replica_apply__begin(shard);
     repl_wake(shard);
 }
@@ -395,7 +381,7 @@ void replica_link_apply_unapplied(struct shard *shard) {
 static void maintain_promotion(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     if (replica->stream.is_starved || replica->stream.is_corrupt || replica->stream.error[0] != '\0') {
-        enter_state(replica, REPLICA_LINK_CLOSING);
+        replica_set_state(replica, REPLICA_LINK_CLOSING);
         shard->primary_conn = NULL;
     } else if (replica_apply__can_route(shard)) {
         repl_wake(shard);
@@ -464,13 +450,15 @@ static void handle_event(struct shard *shard, enum repl_event event) {
             events->on_history_changed(shard, "the replication ID has changed");
         }
         memcpy(server->repl.history->id, h->id, sizeof h->id);
+        replica_set_buffer(replica, REPLICA_BUFFER_SMALL);
         begin_stream(shard, "Partial resynchronization");
         break;
     case REPL_EVENT_FULL_SYNC:
         events->on_psync_accepted(shard, true);
         enter_timed_state(shard, REPLICA_LINK_SYNC);
-        replica->needs_large_buffer &=
-            strcmp(h->id, server->repl.history->id) == 0; /* or lagging is not the cause */
+        /* With another ID, lagging is not the cause of this full sync. */
+        if (replica->buffer == REPLICA_BUFFER_FILLED || strcmp(h->id, server->repl.history->id) != 0)
+            replica_set_buffer(replica, REPLICA_BUFFER_SMALL);
         replica->old_data_bytes = eviction_published_bytes(server);
         replica_load__begin(shard);
         break;
@@ -575,7 +563,7 @@ static const char *find_fault(const struct server *server, const char *objection
         return "closed by CLIENT KILL";
     if (objection != NULL)
         return objection;
-    if (replica->has_lost_round)
+    if (replica->fault == REPLICA_FAULT_INCOMPLETE_ROUND || replica->fault == REPLICA_FAULT_MALFORMED_ROUND)
         return replica_streams__find_error(replica->streams, text) ? text
                                                                    : "a round does not match its descriptor";
     if (replica->load != NULL && replica_load__awaits_blocks(replica->load) &&
@@ -586,10 +574,10 @@ static const char *find_fault(const struct server *server, const char *objection
         (!replica->stream.is_starved || replica->rounds != NULL))
         return NULL;
     /* A primary that loses a stream closes the link, so the stream's error may be the cause. */
-    if ((replica->state == REPLICA_LINK_UP || replica->is_input_ended) && replica->streams != NULL &&
-        replica_streams__find_error(replica->streams, text))
+    if ((replica->state == REPLICA_LINK_UP || replica->input == REPLICA_INPUT_ENDED) &&
+        replica->streams != NULL && replica_streams__find_error(replica->streams, text))
         return text;
-    if (replica->is_input_ended)
+    if (replica->input == REPLICA_INPUT_ENDED)
         return replica->handshake.state != REPL_HANDSHAKE_PING ? "connection lost"
                : outbound_was_connected(replica->socket)
                    ? "closed without a reply; check the port and tls-replication"
@@ -607,7 +595,8 @@ static void limit_streams(struct shard *shard) {
     uint64_t bytes = !is_up       ? buffer_limit(shard->server)
                      : is_current ? STREAMS_READ_AHEAD_BYTES
                                   : 2 * READ_AHEAD_BYTES;
-    replica->has_filled_buffer |= replica_streams__limit(shard, replica->streams, bytes) && !is_up;
+    if (replica_streams__limit(shard, replica->streams, bytes) && !is_up)
+        note_buffer_full(replica);
     note_buffered(replica);
 }
 
@@ -637,7 +626,7 @@ bool replica_link_maintain(struct shard *shard, const char *objection) {
 void replica_link_receive(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     bool is_saving = !rdb_save_can_stop(shard->server); /* a final save needs the unapplied writes */
-    if (replica->is_obsolete || (is_saving && replica->has_stream_start))
+    if (replica->target == REPLICA_TARGET_CHANGED || (is_saving && replica->has_stream_start))
         close_link(shard, NULL);
     read_handshake(shard);
     enum replica_load_result result = replica->load ? replica_load__run(shard) : REPLICA_LOAD_PENDING;
@@ -656,8 +645,8 @@ void replica_link_settle(struct shard *shard) {
     if (replica->state == REPLICA_LINK_CLOSING && replica->load == NULL && replica_apply_is_idle(replica) &&
         (replica->streams == NULL || replica_streams__are_stopped(replica->streams)))
         finish_closing(shard);
-    if (replica->state == REPLICA_LINK_DOWN && replica->is_obsolete) {
-        replica->is_obsolete = replica->is_stopped = false;
+    if (replica->state == REPLICA_LINK_DOWN && replica->target == REPLICA_TARGET_CHANGED) {
+        replica_set_target(replica, REPLICA_TARGET_CURRENT);
         replica->connect_at_ms = replica->failures = 0;
         replica->error[0] = '\0';
     }

@@ -110,7 +110,7 @@ static void fail(struct shard *shard, struct replica_load *load, const char *wha
     snprintf(text, sizeof text, "full sync failed: %s: %s", what, why);
     if (atomic_exchange(&load->is_canceled, true))
         return;
-    shard->server->repl.replica->has_failed_sync = true;
+    replica_set_fault(shard->server->repl.replica, REPLICA_FAULT_SYNC);
     replica_link__report(shard, text);
     repl_wake(shard);
 }
@@ -443,7 +443,7 @@ bool replica_load_is_loading(const struct replica_load *load) {
 }
 
 void replica_load_resume_persistence(struct shard *shard) {
-    bool is_emptied = shard->server->repl.replica->is_emptied;
+    bool is_emptied = replica_is_emptied(shard->server->repl.replica);
     rdb_save_set_hold(shard, is_emptied ? RDB_SAVE_HOLD_EMPTIED : RDB_SAVE_HOLD_NONE);
     if (!is_emptied) /* I5 */
         aof_toggle_resume(shard);
@@ -462,7 +462,7 @@ static void end_loading(struct shard *shard, struct replica_load *load) {
     if (load->is_accepted && load->slot_task.len != 0)
         server->hooks->follow_slot_task(shard, buf_bytes(&load->slot_task));
     if (load->must_flush && !load->is_accepted) {
-        server->repl.replica->has_diverged = true;
+        replica_set_data(server->repl.replica, REPLICA_DATA_LOST);
         logger_log(
             &server->logger, LOGLEVEL_WARNING,
             "The old data has been freed. Its files are kept until a full sync succeeds or this server "
@@ -481,7 +481,9 @@ static void on_drained(struct shard *shard, struct drain *drain) {
 
 static void begin_flush(struct shard *shard, struct replica_load *load) {
     struct server *server = shard->server;
-    server->repl.replica->is_emptied = true;
+    struct replica *replica = server->repl.replica;
+    replica_set_data(replica,
+                     replica->data == REPLICA_DATA_INTACT ? REPLICA_DATA_FLUSHED : REPLICA_DATA_LOST);
     shard->as_replica->events->on_history_lost(shard, "a full sync replaces this server's data");
     server->repl.history->backlog = (struct repl_backlog){0}; /* sentinels prefer the highest offset */
     load->step = STEP_DRAIN;
@@ -610,7 +612,7 @@ static void after_check(struct shard *shard, struct replica_load *load) {
 void replica_load_adopt_history(struct server *server, const char *id, int64_t offset, int db) {
     struct replica *replica = server->repl.replica;
     repl_history_adopt(server->repl.history, id, offset, db);
-    replica->has_diverged = replica->is_emptied = false;
+    replica_set_data(replica, REPLICA_DATA_INTACT);
     replica_unapplied_clear(&replica->unapplied);
 }
 
@@ -664,7 +666,7 @@ static enum replica_load_result finish(struct replica_load *load) {
 static bool is_abandoned(const struct replica *replica) {
     return replica->state == REPLICA_LINK_CLOSING &&
            (replica->handshake.state != REPL_HANDSHAKE_DONE || replica_load__awaits_blocks(replica->load) ||
-            (replica->is_obsolete && !replica->load->must_flush));
+            (replica->target == REPLICA_TARGET_CHANGED && !replica->load->must_flush));
 }
 
 enum replica_load_result replica_load__run(struct shard *shard) {

@@ -20,7 +20,7 @@ bool replica_load__is_full(const struct replica_load *load);
  * pending, replica->load is NULL afterwards. */
 enum replica_load_result replica_load__run(struct shard *shard);
 
-/* Lets saves and the AOF continue after a load or a promotion, except while replica->is_emptied. */
+/* Lets saves and the AOF continue after a load or a promotion, except while replica_is_emptied. */
 void replica_load_resume_persistence(struct shard *shard);
 
 /* True while the shards are decoding the file. */

@@ -524,9 +524,10 @@ void replica_rounds__collect(struct shard *shard) {
         repl_stream_insert(&replica->stream, buf_bytes(&rounds->merged));
         replica->merged_end = rounds->offset + rounds->bytes;
     } else {
-        replica->has_lost_round = true;
-        replica->has_failed_sync |= rounds->check == REPLICA_CHECK_MALFORMED;
-        replica->has_stream_start &= rounds->check == REPLICA_CHECK_INCOMPLETE;
+        bool is_incomplete = rounds->check == REPLICA_CHECK_INCOMPLETE;
+        replica_set_fault(replica,
+                          is_incomplete ? REPLICA_FAULT_INCOMPLETE_ROUND : REPLICA_FAULT_MALFORMED_ROUND);
+        replica->has_stream_start &= is_incomplete;
     }
     for (unsigned i = 0; i < rounds->parts.count; i++)
         shard->server->repl.history->counters.input_bytes += rounds->parts.items[i].bytes;

@@ -28,7 +28,7 @@ bool replica_rounds__are_started(const struct replica_rounds *rounds);
 int64_t replica_rounds_bytes(const struct replica_rounds *rounds);
 
 /* If replica->rounds have ended, frees them and advances the offset, or leaves their commands or their error in
- * replica->stream, or sets replica->has_lost_round. */
+ * replica->stream, or sets replica->fault. */
 void replica_rounds__collect(struct shard *shard);
 
 /* ---- every shard's own thread ---- */

@@ -37,7 +37,8 @@ struct replica_shard {
     struct replica_rounds *coordinated; /* the rounds that this shard coordinates, or NULL */
 };
 
-/* replica_link.c has the transitions. */
+/* replica_state.c has the transitions of the following states, and asserts them. */
+
 enum replica_link_state {
     REPLICA_LINK_DOWN,
     REPLICA_LINK_HANDSHAKE,
@@ -47,27 +48,65 @@ enum replica_link_state {
     REPLICA_LINK_PROMOTING, /* no socket: a promotion applies the unapplied writes */
 };
 
+/* Whether the link may follow the primary in replica->host. */
+enum replica_target {
+    REPLICA_TARGET_CURRENT,
+    REPLICA_TARGET_CHANGED, /* the role has named a primary, or none, so the link must close first */
+    REPLICA_TARGET_STOPPED, /* by propagation-error-behavior stop: only REPLICAOF reconnects */
+};
+
+/* What has happened to the data since the last full sync or promotion. */
+enum replica_data {
+    REPLICA_DATA_INTACT,
+    REPLICA_DATA_DIVERGED, /* a command has failed */
+    REPLICA_DATA_FLUSHED,  /* it was freed for the full sync that is being loaded */
+    REPLICA_DATA_LOST,     /* it was freed, and a command or a full sync has failed */
+};
+
+/* Whether more can arrive on this link. */
+enum replica_input {
+    REPLICA_INPUT_OPEN,
+    REPLICA_INPUT_ENDED,
+};
+
+/* Why this link can apply nothing more. */
+enum replica_fault {
+    REPLICA_FAULT_NONE,
+    REPLICA_FAULT_SYNC,             /* the full sync has failed, for a reason that may well persist */
+    REPLICA_FAULT_COMMAND,          /* an unsupported command was reached */
+    REPLICA_FAULT_INCOMPLETE_ROUND, /* a shard stream has ended before it had its part of a round */
+    REPLICA_FAULT_MALFORMED_ROUND,  /* the records of a round are invalid, so no later ones are used */
+};
+
+/* How much of the stream may wait while a full sync is loaded. */
+enum replica_buffer {
+    REPLICA_BUFFER_SMALL,
+    REPLICA_BUFFER_FILLED, /* the small buffer has been full on this link */
+    REPLICA_BUFFER_LARGE,  /* such a link has ended soon afterwards, too far behind to resume */
+};
+
 /* server->repl.replica: the link to this server's primary. It belongs to the holder of shard 0's baton. Times are those
  * of repl_now_ms. */
 struct replica {
-    /* The role sets these three. */
+    /* The role sets these two, and then the target REPLICA_TARGET_CHANGED. */
     char host[RESOLVER_HOST_SIZE]; /* of the wanted primary or FAILOVER target; empty: none */
     int port;
-    bool is_obsolete; /* the wanted primary has changed, so the link must close; cleared once it is down */
 
+    /* Only the functions below change these. */
     enum replica_link_state state;
+    enum replica_target target;
+    enum replica_data data;
+    enum replica_input input;
+    enum replica_fault fault;
+    enum replica_buffer buffer;
+
     struct outbound_set sockets;
     struct outbound *socket; /* NULL unless the state is HANDSHAKE, SYNC or UP */
     struct resolver resolver;
     char ip[INET6_ADDRSTRLEN]; /* of the primary on this link */
     struct repl_handshake handshake;
     struct repl_stream stream;
-    bool is_input_ended;
-    bool is_stopped;             /* propagation-error-behavior stop: only REPLICAOF reconnects */
-    bool has_diverged;           /* from a failed command until a full sync or a promotion */
-    bool is_emptied;             /* the data was freed for a full sync; until one succeeds, or a promotion */
-    bool has_failed_sync;        /* on this link, for a reason that may well persist */
-    unsigned failures;           /* consecutive links that ended so, or with a failed command (ADR 143) */
+    unsigned failures;           /* consecutive links that ended with a fault that may repeat (ADR 143) */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
     int64_t down_since_ms;  /* 0: it has never been up */
@@ -79,15 +118,12 @@ struct replica {
     struct replica_load *load; /* the full sync in progress, or NULL */
     size_t buffered_peak_bytes; /* of replica_link_buffered_bytes */
     uint64_t old_data_bytes;    /* used memory when the full sync began */
-    bool has_filled_buffer;     /* on this link */
-    bool needs_large_buffer;    /* the last link ended soon after that, too far behind to resume */
 
     /* Shard streams (ADR 149). */
     struct replica_streams *streams; /* of this link, or NULL */
     struct replica_rounds *rounds;   /* whose descriptors have been read, until they are applied; or NULL */
     unsigned last_coordinator;
     int64_t rounds_bytes_max; /* of the rounds that are applied together, unless there is only one */
-    bool has_lost_round;      /* one cannot be applied, so the link must close */
     bool has_stream_start;    /* whatever the streams hold follows the offset, or `merged_end` */
     int64_t merged_end;       /* of the last rounds that were merged into `stream` */
     struct replica_unapplied unapplied; /* what the last link's streams had received beyond the offset */
@@ -95,5 +131,20 @@ struct replica {
     /* The primary as a client without a socket. */
     struct conn *conn;
     struct conn_host conn_host;
-    bool is_halted; /* an unsupported command was reached */
 };
+
+/* Each of these asserts that the transition is allowed. */
+void replica_set_state(struct replica *replica, enum replica_link_state state);
+void replica_set_target(struct replica *replica, enum replica_target target);
+void replica_set_data(struct replica *replica, enum replica_data data);
+void replica_set_input(struct replica *replica, enum replica_input input);
+void replica_set_fault(struct replica *replica, enum replica_fault fault);
+void replica_set_buffer(struct replica *replica, enum replica_buffer buffer);
+
+static inline bool replica_has_diverged(const struct replica *replica) {
+    return replica->data == REPLICA_DATA_DIVERGED || replica->data == REPLICA_DATA_LOST;
+}
+
+static inline bool replica_is_emptied(const struct replica *replica) {
+    return replica->data == REPLICA_DATA_FLUSHED || replica->data == REPLICA_DATA_LOST;
+}

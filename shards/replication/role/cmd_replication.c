@@ -139,7 +139,8 @@ static void reply_replica_role(const struct server *server, struct resp_out *out
     resp_bulk_cstr(out, "slave");
     resp_bulk_cstr(out, replica->host);
     resp_int(out, replica->port);
-    resp_bulk_cstr(out, states[replica->is_obsolete ? REPLICA_LINK_DOWN : replica->state]);
+    resp_bulk_cstr(out,
+                   states[replica->target == REPLICA_TARGET_CHANGED ? REPLICA_LINK_DOWN : replica->state]);
     resp_int(out, atomic_load(&server->is_link_up) ? server->repl.history->backlog.end : -1);
 }
 

@@ -84,7 +84,7 @@ static enum acceptor_data classify_data(const struct server *server) {
     const struct replica *replica = server->repl.replica;
     if (!atomic_load(&server->is_replica))
         return ACCEPTOR_DATA_INTACT;
-    if (!server->repl.history->is_active || replica->has_diverged || replica->is_emptied ||
+    if (!server->repl.history->is_active || replica->data != REPLICA_DATA_INTACT ||
         replica->stream.error[0] != '\0')
         return ACCEPTOR_DATA_LOST;
     return replica->load != NULL ? ACCEPTOR_DATA_SYNCING : ACCEPTOR_DATA_INTACT;

@@ -117,7 +117,7 @@ void repl_role__set(struct shard *shard, const char *host, int port) {
     hold_writes(shard);
     snprintf(replica->host, sizeof replica->host, "%s", host);
     replica->port = port;
-    replica->is_obsolete = true;
+    replica_set_target(replica, REPLICA_TARGET_CHANGED);
     atomic_store(&shard->server->is_link_up, false);
     if (host[0] == '\0' && (replica->streams != NULL || !replica_unapplied_is_empty(&replica->unapplied)))
         gate_close(shard->server, GATE_PROMOTION); /* I3 */
@@ -245,11 +245,11 @@ static void promote(struct shard *shard) {
         return;
     }
     begin_change(shard);
-    replica->has_diverged = false;
-    if (replica->is_emptied) {
+    bool was_emptied = replica_is_emptied(replica);
+    replica_set_data(replica, REPLICA_DATA_INTACT);
+    if (was_emptied) {
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                    "Becoming a primary without the data that was freed for a full sync");
-        replica->is_emptied = false;
         replica_load_resume_persistence(shard);
     }
     history->is_following = history->backlog.has_db = false;
@@ -441,7 +441,7 @@ void repl_role__run(struct shard *shard) {
     run_link(shard, history->is_following && !history->is_stopped &&
                         role->failover != REPL_FAILOVER_WAITING &&
                         role->handover == REPL_HANDOVER_NONE); /* I2 of repl_handover.c */
-    if (role->state == REPL_ROLE_STEADY || replica->is_obsolete ||
+    if (role->state == REPL_ROLE_STEADY || replica->target == REPLICA_TARGET_CHANGED ||
         (role->has_own_id && replica->state != REPLICA_LINK_DOWN))
         return;
     bool is_failover = role->is_paused || role->failover != REPL_FAILOVER_NONE;

@@ -39,7 +39,7 @@ static void report_health(struct server *server) {
     const struct replica *replica = server->repl.replica;
     /* Data from the replica's own files, or from its time as a primary, may be of any age. */
     bool has_synced = replica->state == REPLICA_LINK_UP || replica->down_since_ms != 0;
-    health_set(server, HEALTH_DIVERGED, is_replica && replica->has_diverged);
+    health_set(server, HEALTH_DIVERGED, is_replica && replica_has_diverged(replica));
     health_set(server, HEALTH_SYNCING,
                is_replica && (!has_synced || replica->load != NULL || !server->repl.history->is_active));
     health_set(server, HEALTH_LINK_DOWN, is_replica && !atomic_load(&server->is_link_up));
@@ -213,7 +213,7 @@ void replication_stop(struct shard *shard) {
     role->is_paused = false;
     repl_handover__end(shard->server);
     repl_role__end_failover(shard, "the server is shutting down");
-    replica->is_obsolete = true;
+    replica_set_target(replica, REPLICA_TARGET_CHANGED);
     repl_wake(shard);
     SHARD_WAIT_UNTIL(shard, replica->state == REPLICA_LINK_DOWN && role->state == REPL_ROLE_STEADY &&
                                 replica->resolver.pending == 0 && link_is_empty(&replica->sockets.all));
@@ -228,8 +228,7 @@ void replication_stop(struct shard *shard) {
 /* ---- commands and INFO ---- */
 
 bool replication_admit_promotion(const struct server *server, struct resp_out *out) {
-    if (!server->repl.replica->is_emptied || !server->repl.replica->has_diverged ||
-        config_flushes_before_sync(server->config))
+    if (server->repl.replica->data != REPLICA_DATA_LOST || config_flushes_before_sync(server->config))
         return true;
     resp_errorf(out, "ERR A failed full sync has emptied this replica. Restart it to load its old data, or "
                      "set repl-diskless-load to flushdb to promote it empty.");
@@ -368,10 +367,10 @@ void replication_describe_link(const struct server *server, struct buf *text) {
         int64_t down_ms = is_connected ? replica->last_ack_ms : replica->down_since_ms;
         buf_printf(text, "master_link_down_since_seconds:%" PRId64 "\r\n",
                    down_ms ? (now_ms - down_ms) / MS_PER_S : -1);
-        buf_printf(text, "master_link_stopped:%d\r\n", replica->is_stopped);
+        buf_printf(text, "master_link_stopped:%d\r\n", replica->target == REPLICA_TARGET_STOPPED);
         describe_error(is_connected ? health.text : replica->error, text);
-        bool is_waiting =
-            replica->state == REPLICA_LINK_DOWN && !replica->is_stopped && now_ms < replica->connect_at_ms;
+        bool is_waiting = replica->state == REPLICA_LINK_DOWN && replica->target != REPLICA_TARGET_STOPPED &&
+                          now_ms < replica->connect_at_ms;
         buf_printf(text, "master_link_failures:%u\r\nmaster_link_retry_in_seconds:%" PRId64 "\r\n",
                    replica->failures,
                    is_waiting ? (replica->connect_at_ms - now_ms + MS_PER_S - 1) / MS_PER_S : -1);

@@ -23,10 +23,11 @@ struct replication_progress replication_progress(const struct shard *shard) {
     const struct replica *replica = shard->server->repl.replica;
     const struct repl_history *history = shard->server->repl.history;
     return (struct replication_progress){
-        .has_role = role->is_paused
-                        ? history->is_following && role->state != REPL_ROLE_CHANGING && !replica->is_obsolete
-                        : role->state == REPL_ROLE_STEADY,
-        .is_complete = history->is_active && !replica->has_diverged && !gate_is_loading(shard->server),
+        .has_role = role->is_paused ? history->is_following && role->state != REPL_ROLE_CHANGING &&
+                                          replica->target != REPLICA_TARGET_CHANGED
+                                    : role->state == REPL_ROLE_STEADY,
+        .is_complete =
+            history->is_active && !replica_has_diverged(replica) && !gate_is_loading(shard->server),
         .offset = history->backlog.end,
         .link_idle_ms = replica->state == REPLICA_LINK_UP ? repl_now_ms(shard) - replica->last_input_ms : -1,
     };
