@@ -393,12 +393,22 @@ uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is
 
 /* ---- commands ---- */
 
+/* True if the command reads or writes no data. The channel of SPUBLISH is not a key, although it has a slot. */
+static bool uses_no_data(const struct command *command) {
+    return (command->flags & CMD_PUBSUB) || (command->scope != SCOPE_ALL && command->keyspec_count == 0 &&
+                                             !command_has(command, TRAIT_FINDS_KEYS));
+}
+
+/* True for the subcommands of FUNCTION that read or change the libraries, which count as unknown keys. */
+static bool uses_libraries(const struct command *command) {
+    return command->group == GROUP_SCRIPTING && command->scope == SCOPE_NODE;
+}
+
 /* Sets commit->hashes to the keys that the request may access. */
 static void collect_hashes(struct shard *shard, const struct request *r) {
     struct commit *commit = shard->commit;
-    if (r->multi == NULL && r->command->scope != SCOPE_ALL && r->command->keyspec_count == 0 &&
-        !command_has(r->command, TRAIT_FINDS_KEYS))
-        commit->hash_count = 0;
+    if (r->multi == NULL && uses_no_data(r->command))
+        commit->hash_count = uses_libraries(r->command) ? ANY_KEY : 0;
     else if (r->command->scope == SCOPE_ALL || request_has_undeclared_keys(shard, r))
         commit->hash_count = ANY_KEY;
     else
@@ -425,8 +435,8 @@ static uint64_t lsn_for_read(const struct shard *shard) {
     return lsn;
 }
 
-/* Makes later reads of the command's keys wait for `lsn`. A write without keys, such as FUNCTION LOAD, may show in any
- * reply, so all reads wait for it. */
+/* Makes later reads of the command's keys wait for `lsn`. A write without keys may show in any reply, so all
+ * reads wait for it. */
 static void track_command(struct shard *shard, const struct request *r, uint64_t lsn) {
     const struct commit *commit = shard->commit;
     if (commit->hash_count > COMMIT_HASHES_MAX ||

@@ -204,15 +204,18 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
 
 /* Refuses reads too on a stale replica or a superseded primary, and looks up scripts only in those states. A script
  * that could not start is refused here, because on its shard even that error might have to wait for replicas
- * (commit.h). */
+ * (commit.h). A stale replica answers CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT, as in Redis. A superseded primary
+ * refuses them like scripts, because a tool would conclude from its answer that a slot has no keys to move. */
 static bool admission_stale(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
     if (LIKELY(!admission_gate_refuses(shard, CMD_STALE, 0, NULL)))
         return true;
     if (admission_gate_refuses(shard, CMD_STALE, admission_find_flags(shard, conn, request).of_all, error))
         return false;
-    return !command_has(request->command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA | TRAIT_CALLS_FUNCTION) ||
-           !gate_refuses(shard, GATE_FOR_SCRIPT, CMD_STALE, error);
+    const struct command *command = request->command;
+    bool reads_data = command_has(command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA | TRAIT_CALLS_FUNCTION) ||
+                      (command->scope == SCOPE_ALL && !(command->flags & CMD_ADMIN));
+    return !reads_data || !gate_refuses(shard, GATE_FOR_SCRIPT, CMD_STALE, error);
 }
 
 bool admission_check_server(struct shard *shard, struct conn *conn, const struct conn_request *request,

@@ -439,11 +439,21 @@ static bool route_changes_routing(const struct request *r) {
     return false;
 }
 
-/* SCOPE_NODE: sends the command to shard 0. One that changes routing stops all shards instead, so that no command that
- * was routed under the old rules follows it. */
+/* True if a client changes data that all shards read, the function libraries, while replies wait for writes. */
+static bool route_writes_shared_data(const struct shard *shard, const struct request *r) {
+    return shard->has_lsns && (r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY);
+}
+
+/* SCOPE_NODE: sends the command to shard 0. Two kinds of command stop all shards instead. One that changes routing does
+ * so that no command that was routed under the old rules follows it. One that writes shared data does so that it gets
+ * an LSN on every shard, which that shard's later reads wait for (commit.h). */
 ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, struct request *r) {
     if (shard->server->shard_count > 1 && !gate_is_loading(shard->server) && route_changes_routing(r)) {
         r->flags |= REQUEST_HOLDS_CLIENTS;
+        route_planned(shard, conn, r);
+        return;
+    }
+    if (shard->server->shard_count > 1 && route_writes_shared_data(shard, r)) {
         route_planned(shard, conn, r);
         return;
     }

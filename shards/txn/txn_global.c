@@ -449,7 +449,7 @@ static void txn_global_count(struct shard *shard, const struct txn_global *txn) 
     enum global_stop_cause cause = GLOBAL_STOP_ADMIN;
     if (txn->request.multi != NULL)
         cause = GLOBAL_STOP_MULTI;
-    else if (command->group == GROUP_SCRIPTING)
+    else if (command->group == GROUP_SCRIPTING && command->scope != SCOPE_NODE)
         cause = GLOBAL_STOP_SCRIPT;
     else if (command_has(command, TRAIT_KEY_PATTERNS))
         cause = GLOBAL_STOP_SORT;

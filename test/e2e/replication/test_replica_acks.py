@@ -16,16 +16,16 @@ SHARD_COUNTS = pytest.mark.parametrize("shards", [1, 4, 16])
 ARGS = DEBUG | {"min-replicas-ack-timeout": 600000, "repl-diskless-sync-delay": 0, "hz": 100, "save": ""}
 
 
-def attach(server, port=7000):
-    return RawReplica(server, announces=("listening-port", port, "capa", "psync2"))
+def attach(server, port=7000, options=()):
+    return RawReplica(server, announces=("listening-port", port, "capa", "psync2"), options=options)
 
 
-def start(new_server, shards=4, replicas=1, args=None):
+def start(new_server, shards=4, replicas=1, args=None, options=()):
     """A primary with a key `old`, an idle client, and replicas that acknowledge only when told to."""
     server = new_server(shards=shards, args=ARGS | (args or {}))
     client = server.client()
     client("SET", "old", 1)
-    raws = [attach(server, 7000 + i) for i in range(replicas)]
+    raws = [attach(server, 7000 + i, options) for i in range(replicas)]
     client("CONFIG", "SET", "min-replicas-to-ack", replicas)
     wait_for_info(client, "replication", "repl_acking_replicas", replicas)
     return server, client, *raws
@@ -114,6 +114,31 @@ def test_commands_that_reply_later_or_have_no_keys_wait_too(new_server, shards):
         assert writer.is_silent(0.002) and reader.is_silent(0.002)
         release(raw, client)
         assert writer.reply() == expected
+
+
+def library(result):
+    return f"#!lua name=lib\nredis.register_function{{function_name='f', callback=function() return {result} end, flags={{'no-writes'}}}}"
+
+
+LIBRARY_READS = [*(f"FCALL_RO f 1 {keys_of(shard, 4)[0]}" for shard in range(4)), "FCALL_RO f 2 a b", "FCALL f 0", "FUNCTION LIST WITHCODE",
+                 "FUNCTION DUMP"]
+INDEX_READS = ["FT._LIST", "FT.INFO idx", "FT.SEARCH idx *", "FT.AGGREGATE alias *", "FT.TAGVALS idx t"]
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_the_reads_of_every_shard_wait_for_a_change_of_what_the_shards_share(new_server, shards):
+    server, client, raw = start(new_server, shards, args={"repl-redis-modules": "search"}, options=("capa", "rdb-channel-repl"))
+    changes = [(("FUNCTION", "LOAD", library(1)), LIBRARY_READS), (("FUNCTION", "LOAD", "REPLACE", library(2)), LIBRARY_READS),
+               (("FUNCTION", "DELETE", "lib"), LIBRARY_READS), (("FT.CREATE", "idx", "SCHEMA", "t", "TAG"), INDEX_READS),
+               (("FT.ALIASADD", "alias", "idx"), INDEX_READS), (("FT.DROPINDEX", "idx"), INDEX_READS)]
+    for words, reads in changes:
+        writer = server.client()
+        writer.send(*words)
+        wait_until(lambda: info(client, "held_replies") != "0")
+        readers = [send_held(server, client, line) for line in reads]
+        assert [line for line, reader in zip(reads, readers) if not reader.is_silent(0.001)] == []
+        release(raw, client)
+        assert writer.reply() in ("OK", b"lib") and not any(is_unconfirmed(reader.reply()) for reader in readers)
 
 
 def test_redirections_do_not_wait(new_server):

@@ -428,6 +428,17 @@ def test_a_cluster_replica_refuses_without_a_proof_beside_stock_voters(new_serve
     assert not any("extension" in node.server.log() for node in voters)
 
 
+def test_a_superseded_primary_counts_no_keys_but_delivers_messages(new_server):
+    """With a single primary there are no voters, so no failover ends this state."""
+    old, replica = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 600000})
+    wait_for_membership(old, replica)
+    old.server.kill()
+    client = old.server.start().client()
+    wait_until(lambda: isinstance(client("PING"), Error) and b"cluster_state:ok" in client("CLUSTER", "INFO"))
+    assert [client.do(line).code for line in ("CLUSTER COUNTKEYSINSLOT 1", "CLUSTER GETKEYSINSLOT 1 1")] == ["MASTERDOWN"] * 2
+    assert client.pipeline("SPUBLISH channel hello", "PUBLISH channel hello") == [0, 0]
+
+
 def test_a_takeover_counts_once_a_replica_follows_it(new_server):
     old, new = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
     wait_for_membership(old, new)
