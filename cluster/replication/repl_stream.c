@@ -142,6 +142,28 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s) {
     return bytes;
 }
 
+void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *out) {
+    struct resp_parser parser;
+    char number[NUM_INT_TEXT_MAX];
+    size_t end = out->len, digits = num_from_int(number, db);
+    bool is_in_multi = false;
+    resp_parser_init(&parser);
+    buf_printf(out, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%d\r\n", digits, db);
+    for (struct bytes rest = repl_stream_unapplied(s), text;
+         rest.len != 0 && rest.ptr[0] == '*' && (text = take_command(&parser, &rest)).len != 0 &&
+         !repl_descriptor_matches(parser.argc, parser.argv);) {
+        struct bytes name = parser.argv[0];
+        if (bytes_is_word(name, "ping") || bytes_is_word(name, "replconf"))
+            continue;
+        buf_put_bytes(out, text);
+        is_in_multi = bytes_is_word(name, "multi") || (is_in_multi && !bytes_is_word(name, "exec"));
+        if (!is_in_multi && !bytes_is_word(name, "select"))
+            end = out->len;
+    }
+    out->len = end;
+    resp_parser_deinit(&parser);
+}
+
 void repl_stream_remove_db(struct buf *commands, int db) {
     struct resp_parser parser;
     struct buf kept = {0};

@@ -82,6 +82,10 @@ bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct
  * counts as its round. Parses the unread input. */
 int64_t repl_stream_received_bytes(const struct repl_stream *s);
 
+/* Appends the whole transactions of the input that has not been applied, up to the first descriptor, as a standard
+ * stream that begins by selecting `db`. Appends nothing if they have no write. */
+void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *out);
+
 /* Removes the commands with keys that run in `db` from `commands`, a standard stream that begins with a SELECT. */
 void repl_stream_remove_db(struct buf *commands, int db);
 

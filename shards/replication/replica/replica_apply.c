@@ -131,7 +131,7 @@ static bool take_descriptor(struct shard *shard, const struct conn_request *requ
         (descriptor.count != 0 ? !replica_rounds__add(shard, &descriptor) : replica->rounds != NULL))
         return false;
     if (descriptor.count == 0) {
-        replica->has_stream_start = shard->server->save->awaits_unapplied = true;
+        replica->has_stream_start = true;
         replica_unapplied_clear(&replica->unapplied);
     }
     (void)repl_stream_drop(&replica->stream, request);

@@ -13,6 +13,8 @@
  *   I4  Failures that can repeat delay the next link, so that the primary does not take snapshots in a loop. */
 #include "shards/replication/replica/replica_link.h"
 
+#include "cluster/replication/repl_cut.h"
+#include "cluster/replication/repl_merge.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -34,6 +36,7 @@
 #include "shards/replication/replica/replica_route.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
+#include "shards/runtime/injected_bugs.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -85,7 +88,7 @@ static bool is_input_full(const struct server *server) {
     const struct replica *replica = server->repl.replica;
     size_t bytes = repl_stream_unread(&replica->stream).len;
     if (replica->state != REPLICA_LINK_SYNC)
-        return bytes >= READ_AHEAD_BYTES;
+        return bytes >= READ_AHEAD_BYTES && replica->input != REPLICA_INPUT_DRAINING;
     return bytes >= (is_buffering(replica) ? buffer_limit(server) : TRANSFER_READ_AHEAD_BYTES);
 }
 
@@ -190,7 +193,7 @@ static enum repl_streams_use choose_streams(const struct server *server) {
 
 static bool is_attempt_due(const struct shard *shard) {
     const struct replica *replica = shard->server->repl.replica;
-    return replica->state == REPLICA_LINK_DOWN && rdb_save_can_stop(shard->server) &&
+    return replica->state == REPLICA_LINK_DOWN && !atomic_load(&shard->server->save->has_final) &&
            replica->host[0] != '\0' && replica->target != REPLICA_TARGET_STOPPED &&
            repl_now_ms(shard) >= replica->connect_at_ms && !gate_is_loading(shard->server);
 }
@@ -312,13 +315,48 @@ static void free_streams(struct replica *replica) {
 }
 
 /* Rounds that were merged into the link's input come first, as far as they have not been applied. */
-static void keep_unapplied(struct replica *replica, int64_t offset) {
-    struct buf commands = {0};
+static void copy_from_streams(const struct server *server, struct bytes *records, struct buf *out) {
+    const struct replica *replica = server->repl.replica;
+    int64_t offset = server->repl.history->backlog.end;
+    unsigned count = replica_streams_count(replica->streams);
     if (offset < replica->merged_end)
-        buf_put(&commands, repl_stream_unapplied(&replica->stream).ptr,
-                (size_t)(replica->merged_end - offset));
-    replica_streams__merge_rest(replica->streams, &commands);
-    replica_unapplied_take(&replica->unapplied, &commands, offset);
+        buf_put(out, repl_stream_unapplied(&replica->stream).ptr, (size_t)(replica->merged_end - offset));
+    if (!INJECTED(NO_CUT))
+        repl_cut(records, count);
+    (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
+}
+
+/* The link's input directly follows the offset, unless a round was lost. It may repeat unapplied writes of an earlier
+ * link, whose other writes then follow it. */
+static void copy_from_link(const struct server *server, struct buf *out) {
+    const struct replica *replica = server->repl.replica;
+    struct buf earlier = {0};
+    size_t first = out->len, start = 0;
+    if (replica->conn != NULL && replica->fault == REPLICA_FAULT_NONE)
+        repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
+    buf_put_bytes(&earlier, replica_unapplied_view(&replica->unapplied));
+    if (earlier.len != 0 && out->len != first)
+        repl_stream_subtract(&earlier, &start, bytes_of(out->ptr + first, out->len - first));
+    if (earlier.len != 0)
+        buf_put(out, earlier.ptr + start, earlier.len - start);
+    buf_deinit(&earlier);
+}
+
+void replica_link_copy_received(const struct server *server, struct bytes *records, struct buf *out) {
+    if (server->repl.replica->has_stream_start)
+        copy_from_streams(server, records, out);
+    else
+        copy_from_link(server, out);
+}
+
+static void keep_unapplied(struct server *server) {
+    struct replica *replica = server->repl.replica;
+    struct bytes records[SHARDS_MAX];
+    struct buf commands = {0};
+    if (replica->has_stream_start)
+        replica_streams__view_rest(replica->streams, records);
+    replica_link_copy_received(server, records, &commands);
+    replica_unapplied_take(&replica->unapplied, &commands, server->repl.history->backlog.end);
 }
 
 /* I2 */
@@ -348,8 +386,8 @@ static void finish_closing(struct shard *shard) {
         server_make_id(server->repl.history->id);
         replica_unapplied_clear(&replica->unapplied);
     }
-    if (replica->has_stream_start && server->repl.history->is_active)
-        keep_unapplied(replica, server->repl.history->backlog.end);
+    if (replica->conn != NULL && server->repl.history->is_active)
+        keep_unapplied(server);
     if (replica->streams != NULL)
         free_streams(replica);
     replica->has_stream_start = false;
@@ -430,6 +468,7 @@ static void begin_stream(struct shard *shard, const char *how) {
     replica->fsynced_offset = replica->acked_offset = -1;
     replica->fsyncing_epoch = 0;
     replica_apply__begin(shard);
+    server->save->awaits_unapplied = true;
     atomic_store(&server->is_link_up, true);
     logger_log(&server->logger, LOGLEVEL_NOTICE, "%s with primary %s:%d succeeded at offset %" PRId64, how,
                replica->host, replica->port, server->repl.history->backlog.end);
@@ -611,7 +650,7 @@ bool replica_link_maintain(struct shard *shard, const char *objection) {
         close_link(shard, fault);
         return false;
     }
-    if (!replica->stream.is_starved)
+    if (!replica->stream.is_starved && replica->input != REPLICA_INPUT_DRAINING)
         replica->last_input_ms = now_ms; /* the primary is not the one that is late */
     if (replica->stream.is_starved || !is_input_full(shard->server))
         outbound_set_paused(replica->socket, false);
@@ -623,11 +662,28 @@ bool replica_link_maintain(struct shard *shard, const char *objection) {
     return is_ack_due;
 }
 
+/* A replica that is far behind has stopped reading, so writes that the primary has acknowledged may wait in the socket.
+ * If shard streams carry the writes, those are drained instead, after the link has closed. */
+static void drain_and_close(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    int64_t now_ms = repl_now_ms(shard);
+    if (replica->state == REPLICA_LINK_UP && replica->input == REPLICA_INPUT_OPEN &&
+        !replica->has_stream_start && is_input_full(shard->server)) {
+        replica_set_input(replica, REPLICA_INPUT_DRAINING);
+        replica->draining_since_ms = replica->last_input_ms = now_ms;
+    }
+    if (replica->input != REPLICA_INPUT_DRAINING ||
+        now_ms - replica->last_input_ms >= REPLICA_DRAIN_QUIET_MS ||
+        now_ms - replica->draining_since_ms >= REPLICA_DRAIN_MS_MAX)
+        close_link(shard, NULL);
+}
+
 void replica_link_receive(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     bool is_saving = !rdb_save_can_stop(shard->server); /* a final save needs the unapplied writes */
-    if (replica->target == REPLICA_TARGET_CHANGED || (is_saving && replica->has_stream_start))
-        close_link(shard, NULL);
+    if (replica->target == REPLICA_TARGET_CHANGED || replica->input == REPLICA_INPUT_DRAINING ||
+        (is_saving && replica->state == REPLICA_LINK_UP))
+        drain_and_close(shard);
     read_handshake(shard);
     enum replica_load_result result = replica->load ? replica_load__run(shard) : REPLICA_LOAD_PENDING;
     if (result == REPLICA_LOAD_FAILED)

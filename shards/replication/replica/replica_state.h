@@ -8,6 +8,10 @@
 #include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
 
+/* A connection that must close first receives what is on its way. A primary that has died has closed it, and a live one
+ * closes its streams when the link closes. One that hangs or is cut off has nothing on its way for long. */
+enum { REPLICA_DRAIN_QUIET_MS = 20, REPLICA_DRAIN_MS_MAX = 1000 };
+
 /* What the link reports to the role. A replica may have replicas of its own, and a FAILOVER may be waiting for the
  * link; this layer knows neither. All calls but on_records are made on shard 0. */
 struct replica_events {
@@ -66,6 +70,7 @@ enum replica_data {
 /* Whether more can arrive on this link. */
 enum replica_input {
     REPLICA_INPUT_OPEN,
+    REPLICA_INPUT_DRAINING, /* the link must close, and first receives what is on its way */
     REPLICA_INPUT_ENDED,
 };
 
@@ -109,9 +114,10 @@ struct replica {
     unsigned failures;           /* consecutive links that ended with a fault that may repeat (ADR 143) */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
-    int64_t down_since_ms;  /* 0: it has never been up */
-    int64_t state_since_ms; /* of state SYNC or UP */
-    int64_t sync_ms;        /* duration of the last full sync, or attempt at one */
+    int64_t draining_since_ms; /* of REPLICA_INPUT_DRAINING */
+    int64_t down_since_ms;     /* 0: it has never been up */
+    int64_t state_since_ms;    /* of state SYNC or UP */
+    int64_t sync_ms;           /* duration of the last full sync, or attempt at one */
     int64_t acked_offset, fsynced_offset, fsyncing_offset;
     int64_t loaded_offset;     /* of this link's full sync, which the AOF rewrite after it fsyncs; -1: none */
     uint64_t fsyncing_epoch;   /* the AOF marker that covers fsyncing_offset; 0: none */
@@ -126,7 +132,7 @@ struct replica {
     int64_t rounds_bytes_max; /* of the rounds that are applied together, unless there is only one */
     bool has_stream_start;    /* whatever the streams hold follows the offset, or `merged_end` */
     int64_t merged_end;       /* of the last rounds that were merged into `stream` */
-    struct replica_unapplied unapplied; /* what the last link's streams had received beyond the offset */
+    struct replica_unapplied unapplied; /* what the last link had received beyond the offset */
 
     /* The primary as a client without a socket. */
     struct conn *conn;

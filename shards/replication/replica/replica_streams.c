@@ -6,23 +6,16 @@
  *   I3  the `line` of the stream in `failed` no longer changes. */
 #include "shards/replication/replica/replica_streams.h"
 
-#include "cluster/replication/repl_cut.h"
-#include "cluster/replication/repl_merge.h"
 #include "core/base/mem.h"
 #include "core/config/sections/replication.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_blocks.h"
 #include "shards/replication/replica/replica_state.h"
-#include "shards/runtime/injected_bugs.h"
 
 #include <stdio.h>
 
 enum {
     BLOCK_BYTES = 64 << 10, /* the shared count is in whole blocks, and a stream with less is never paused */
-    /* A primary that has died has closed its streams, and a live one does when the link closes. One that hangs or is
-     * cut off has nothing on its way for long. */
-    DRAIN_QUIET_MS = 20,
-    DRAIN_MS_MAX = 1000,
     LOW_WATER_BYTES = 32 << 10,
     LOW_WATER_MS = 20,
 };
@@ -126,11 +119,11 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
     int64_t quiet_ms = now_ms - stream->last_input_ms;
     if (quiet_ms / MS_PER_S > config_replication(stream->host->engine.config)->repl_timeout)
         replica_streams__fail(stream, "no data within repl-timeout");
-    if (quiet_ms >= DRAIN_MS_MAX &&
+    if (quiet_ms >= REPLICA_DRAIN_MS_MAX &&
         atomic_load(&stream->set->failed) != NULL) /* the link waits for the round */
         replica_streams__fail(stream, "closed");
-    if (stream->stop_ms != 0 &&
-        (!stream->set->must_drain || quiet_ms >= DRAIN_QUIET_MS || now_ms - stream->stop_ms >= DRAIN_MS_MAX))
+    if (stream->stop_ms != 0 && (!stream->set->must_drain || quiet_ms >= REPLICA_DRAIN_QUIET_MS ||
+                                 now_ms - stream->stop_ms >= REPLICA_DRAIN_MS_MAX))
         replica_streams__fail(stream, "closed");
 }
 
@@ -285,13 +278,9 @@ bool replica_streams__are_stopped(const struct replica_streams *set) {
     return set->open_count == 0;
 }
 
-void replica_streams__merge_rest(const struct replica_streams *set, struct buf *out) {
-    struct bytes records[SHARDS_MAX];
+void replica_streams__view_rest(const struct replica_streams *set, struct bytes *records_out) {
     for (unsigned i = 0; i < set->count; i++)
-        records[i] = repl_frames_records(&set->streams[i].frames);
-    if (!INJECTED(NO_CUT))
-        repl_cut(records, set->count);
-    (void)repl_merge(repl_sink_of_buf(out), records, set->count, REPL_DB_UNKNOWN);
+        records_out[i] = repl_frames_records(&set->streams[i].frames);
 }
 
 void replica_streams__free(struct replica_streams *set) {

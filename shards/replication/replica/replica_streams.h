@@ -66,8 +66,8 @@ void replica_streams__stop(struct shard *shard, struct replica_streams *set, boo
 /* True once all hosts have closed their streams. Shard 0 then owns those that replica_rounds.h does not use. */
 bool replica_streams__are_stopped(const struct replica_streams *set);
 
-/* Appends the standard stream for the records that were not taken, as far as repl_cut.h keeps them. */
-void replica_streams__merge_rest(const struct replica_streams *set, struct buf *out);
+/* Writes, per stream, a view of the records that were not taken. Requires replica_streams__are_stopped. */
+void replica_streams__view_rest(const struct replica_streams *set, struct bytes *records_out);
 
 /* Requires replica_streams__are_stopped. */
 void replica_streams__free(struct replica_streams *set);

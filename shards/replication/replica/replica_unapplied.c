@@ -10,7 +10,6 @@ struct bytes replica_unapplied_view(const struct replica_unapplied *unapplied) {
 }
 
 void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *commands, int64_t offset) {
-    must(replica_unapplied_is_empty(unapplied));
     replica_unapplied_clear(unapplied);
     *unapplied = (struct replica_unapplied){.commands = *commands, .offset = offset};
     buf_init(commands);

@@ -11,6 +11,9 @@
  * bytes of the stream, and applying them would leave the data at no offset. The replica keeps them instead. If it is
  * promoted, it applies them under its new replication ID. If it resumes, they arrive again.
  *
+ * A replica that is behind on a standard stream, for example because it waits for its search indexes, keeps the rest of
+ * the link's input in the same way.
+ *
  *   I1  The commands are a standard stream of whole transactions.
  *   I2  They hold no write of the history up to `offset`, so none is applied twice.
  *
@@ -35,7 +38,7 @@ static inline bool replica_unapplied_is_empty(const struct replica_unapplied *un
 /* A view of the commands. */
 struct bytes replica_unapplied_view(const struct replica_unapplied *unapplied);
 
-/* Takes `commands`, which follow the data at `offset`. There must be none yet. */
+/* Takes `commands`, which follow the data at `offset`. They replace any earlier ones. */
 void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *commands, int64_t offset);
 
 /* Forgets all commands, and frees their memory. */

@@ -119,7 +119,8 @@ void repl_role__set(struct shard *shard, const char *host, int port) {
     replica->port = port;
     replica_set_target(replica, REPLICA_TARGET_CHANGED);
     atomic_store(&shard->server->is_link_up, false);
-    if (host[0] == '\0' && (replica->streams != NULL || !replica_unapplied_is_empty(&replica->unapplied)))
+    if (host[0] == '\0' && (replica->streams != NULL || repl_stream_unapplied(&replica->stream).len != 0 ||
+                            !replica_unapplied_is_empty(&replica->unapplied)))
         gate_close(shard->server, GATE_PROMOTION); /* I3 */
     if (host[0] == '\0')
         repl_commit_lead(shard);

@@ -117,7 +117,9 @@ void replication_note_flush(struct shard *shard, int db) {
 int64_t replication_next_ns(const struct shard *shard) {
     int64_t at_ns = repl_round_next_ns(shard), poll_ns = io_now_ns(shard->io) + POLL_NS;
     bool is_pacing = shard->index == 0 && shard->server->repl.primary->is_pacing;
-    bool must_poll = shard->as_primary->has_unsent || shard->as_replica->stopping_streams != 0 || is_pacing;
+    bool is_draining = shard->index == 0 && shard->server->repl.replica->input == REPLICA_INPUT_DRAINING;
+    bool must_poll =
+        shard->as_primary->has_unsent || shard->as_replica->stopping_streams != 0 || is_pacing || is_draining;
     return must_poll ? MIN_OF(poll_ns, at_ns) : at_ns;
 }
 

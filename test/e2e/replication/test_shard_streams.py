@@ -302,6 +302,38 @@ def test_a_server_that_reports_its_promotion_shows_the_unapplied_writes(proxied,
     assert replies[3][0] == b"master" and replies[-1] in ([b"1"] * 4, [[b"1"] * 4])
 
 
+def hold_back(primary, replica):
+    """Stops the replica's stream as an indexing backlog does, and then writes on the primary. Database 1 is selected before."""
+    assert primary.pipeline("SELECT 1", "SET first 1", "WAIT 1 0") == ["OK", "OK", 1]
+    assert replica.pipeline("SELECT 1", "CLIENT PAUSE 600000 WRITE") == ["OK", "OK"]
+    assert primary.pipeline(*(("INCR", key) for key in KEYS), "MULTI", *(("INCR", key) for key in KEYS), "EXEC")[-1] == [2] * 4
+
+
+def wait_until_received(replica, primary):
+    primary("WAIT", 1, 1)
+    offset = int(info(primary, "master_repl_offset"))
+    wait_until(lambda: int(info(replica, "slave_read_repl_offset")) >= offset)
+
+
+@pytest.mark.parametrize("event", ["promotion", "lost link", "restart"])
+def test_a_replica_that_is_behind_on_the_standard_stream_keeps_what_it_has_received(node, event):
+    """A Redis 8.8 replica would have applied the writes when they arrived."""
+    primary = node(repl_shard_streams="no")
+    replica = follow(node(3, save="900 1"), primary, streams=0)
+    hold_back(primary, replica)
+    wait_until_received(replica, primary)
+    if event == "lost link":  # the partial resync brings the writes again
+        assert replica("CLIENT", "KILL", "TYPE", "master") == 1
+        wait_until(lambda: syncs(primary) == (1, 1) and info(replica, "master_link_status") == "up")
+        wait_until_received(replica, primary)
+    primary.server.kill()
+    if event == "restart":
+        assert replica.server.terminate() == 0
+        replica = connect(replica.server.start())
+    assert replica.pipeline("REPLICAOF NO ONE", "CLIENT UNPAUSE", "SELECT 1") == ["OK"] * 3
+    assert counts_of(replica, KEYS) == [2] * 4
+
+
 @pytest.mark.parametrize("is_complete", [False, True])
 def test_the_unapplied_writes_last_as_long_as_the_old_data(proxied, node, is_complete):
     primary, proxy, replica = proxied
