@@ -1,9 +1,11 @@
 /* aof_repl_state.c: the file .NAME.replication holds the opaque state, followed by a CRC64.
  *
- * It is written in place, without a temporary file. A torn file fails its checksum, which only costs a full sync. */
+ * A shutdown writes it in place, without a temporary file. A torn file fails its checksum, which only costs a full
+ * sync. */
 #include "persist/aof/aof_repl_state.h"
 
 #include "core/base/digest/crc64.h"
+#include "core/io/atomic_file.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -50,21 +52,55 @@ enum err aof_repl_state_write(const struct manifest_location *location, struct b
     return e == ERR_OK ? io_fs_sync_dir(location->fs, location->dir) : e;
 }
 
-void aof_repl_state_take(const struct manifest_location *location, struct buf *state_out) {
+/* The seed differs from that of `checksum`, so a size is never taken for the number of a frame. */
+static uint64_t checksum_with_ends(const struct aof_repl_state_ends *ends, struct bytes state) {
+    return crc64_feed(crc64_feed(1, state.ptr, state.len), ends->segments,
+                      ends->count * sizeof *ends->segments);
+}
+
+enum err aof_repl_state_replace(const struct manifest_location *location,
+                                const struct aof_repl_state_ends *ends, struct buf *state) {
+    char path[MANIFEST_PATH_MAX], temporary[MANIFEST_PATH_MAX + sizeof ".tmp"];
+    uint64_t crc = checksum_with_ends(ends, buf_bytes(state));
+    make_path(location, path);
+    snprintf(temporary, sizeof temporary, "%s.tmp", path);
+    buf_put(state, &crc, sizeof crc);
+    struct atomic_file file = {.fs = location->fs, .path = path, .temporary = temporary};
+    return atomic_file_replace(&file, buf_bytes(state));
+}
+
+enum err aof_repl_state_remove(const struct manifest_location *location) {
     char path[MANIFEST_PATH_MAX];
-    uint64_t size = 0, crc;
+    make_path(location, path);
+    enum err e = io_fs_unlink(location->fs, path);
+    if (e == ERR_NOTFOUND)
+        return ERR_OK;
+    return e == ERR_OK ? atomic_file_sync_parent(location->fs, path) : e;
+}
+
+static bool is_valid_state(const struct manifest_location *location, const struct aof_repl_state_ends *ends,
+                           struct bytes state) {
+    uint64_t stored, crc;
+    memcpy(&stored, state.ptr + state.len, sizeof stored);
+    return (checksum(location, state, &crc) == ERR_OK && crc == stored) ||
+           checksum_with_ends(ends, state) == stored;
+}
+
+void aof_repl_state_take(const struct manifest_location *location, const struct aof_repl_state_ends *ends,
+                         struct buf *state_out) {
+    char path[MANIFEST_PATH_MAX];
+    uint64_t size = 0;
     size_t got = 0;
     int fd;
     make_path(location, path);
     if (io_fs_open(location->fs, path, O_RDONLY, 0, &fd) != ERR_OK)
         return;
-    bool is_read = io_fs_size(location->fs, fd, &size) == ERR_OK && size > sizeof crc &&
+    bool is_read = io_fs_size(location->fs, fd, &size) == ERR_OK && size > sizeof(uint64_t) &&
                    io_fs_read(location->fs, fd, buf_room(state_out, size), size, 0, &got) == ERR_OK &&
                    got == size;
     io_fs_close(location->fs, fd);
-    state_out->len = is_read ? got - sizeof crc : 0;
-    if (io_fs_unlink(location->fs, path) != ERR_OK || !is_read ||
-        checksum(location, buf_bytes(state_out), &crc) != ERR_OK ||
-        memcmp(state_out->ptr + state_out->len, &crc, sizeof crc) != 0)
+    state_out->len = is_read ? got - sizeof(uint64_t) : 0;
+    if (aof_repl_state_remove(location) != ERR_OK || !is_read ||
+        !is_valid_state(location, ends, buf_bytes(state_out)))
         buf_deinit(state_out);
 }

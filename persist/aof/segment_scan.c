@@ -159,3 +159,9 @@ const struct segment_marker *segment_scan_find_marker(const struct segment_scan 
     }
     return low ? &s->markers[low - 1] : NULL;
 }
+
+uint64_t segment_scan_last_write(const struct segment_scan *scan, uint64_t seq) {
+    for (size_t i = scan->marker_count; i-- > 0 && scan->markers[i].seq >= seq;)
+        seq -= scan->markers[i].seq == seq;
+    return seq;
+}

@@ -89,8 +89,9 @@ void aof__drain(struct aof *aof) {
     }
 }
 
-/* Asks shard 0 for another epoch marker (aof_epoch.c). Call it for every frame other than a marker. */
+/* Asks shard 0 for another epoch marker (aof_epoch.c). Call it after every frame other than a marker. */
 static void mark_dirty(struct aof *aof) {
+    aof->write_seq = aof->last_seq;
     if (aof->is_dirty)
         return;
     aof->is_dirty = true;
@@ -150,6 +151,13 @@ static struct segment_frame txn_part_frame(const struct aof *aof, uint64_t txn_i
         .txn_id = txn_id,
         .participants = *participants,
     };
+}
+
+struct aof_repl_state_end aof_end_of_writes(const struct shard *shard) {
+    const struct aof *aof = shard->aof;
+    uint64_t earlier = aof->writer.base_seq; /* the frames of earlier segments */
+    return (struct aof_repl_state_end){aof->writer.id,
+                                       aof->write_seq > earlier ? aof->write_seq - earlier : 0};
 }
 
 /* ---- reservations ---- */

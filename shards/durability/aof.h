@@ -16,6 +16,7 @@
 #include "core/base/bytes.h"
 #include "core/base/err.h"
 #include "core/base/shard_set.h"
+#include "persist/aof/aof_repl_state.h"
 #include "persist/aof/aof_writer.h"
 #include "shards/runtime/request.h"
 
@@ -111,10 +112,11 @@ struct aof_options {
     int fd;                 /* taken */
     struct tail_entry tail; /* taken */
     struct io_fs *fs;
-    uint64_t id;     /* of the segment, as in the manifest */
-    uint64_t offset; /* where the next frame goes */
-    uint64_t seq;    /* of the segment's last frame */
-    uint64_t epoch;  /* the last epoch that is durable in all segments */
+    uint64_t id;        /* of the segment, as in the manifest */
+    uint64_t offset;    /* where the next frame goes */
+    uint64_t seq;       /* of the segment's last frame */
+    uint64_t write_seq; /* of its last frame that is not a marker */
+    uint64_t epoch;     /* the last epoch that is durable in all segments */
     enum aof_sync sync;
 };
 
@@ -127,6 +129,9 @@ void aof_write(struct shard *shard);
 
 /* True when the shard's own thread must write or fsync soon. */
 bool aof_needs_flush(const struct shard *shard);
+
+/* Where the shard's writes so far end in the current segment. They need not have reached the file. */
+struct aof_repl_state_end aof_end_of_writes(const struct shard *shard);
 
 /* Returns the deadline of a delayed flush on the io_now_ns clock, or INT64_MAX. */
 int64_t aof_next_ns(const struct shard *shard);

@@ -178,6 +178,7 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     aof->shard = shard;
     aof->sync = options->sync;
     aof->last_seq = aof->acked = options->seq;
+    aof->write_seq = options->write_seq;
     link_init_head(&aof->queue);
     aof_writer_open(&aof->writer, &writer);
     aof->covered_ns = io_fresh_ns(shard->io);

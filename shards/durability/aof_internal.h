@@ -28,6 +28,7 @@ struct aof {
     struct link queue;   /* struct aof_reservation (I1) */
     size_t queued_bytes; /* memory of the queued frames that were not reserved */
     uint64_t last_seq;   /* number of the last frame or reservation */
+    uint64_t write_seq;  /* number of the last one that is not a marker */
     size_t seen;         /* bytes of pending effects that have an LSN */
     int seen_db;         /* the database selected after those bytes */
     bool is_own_frame;   /* the running command gets its own frame */

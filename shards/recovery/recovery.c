@@ -454,6 +454,7 @@ static void recovery_open_aof(struct recovery *r, struct shard *shard) {
         .id = s->reader.header.id,
         .offset = s->tail.end,
         .seq = s->tail.seq,
+        .write_seq = segment_scan_last_write(&s->scan, s->tail.seq),
         .epoch = r->settled,
         .sync = r->sync,
     };
@@ -692,11 +693,20 @@ static void recovery_barrier(struct recovery *r, struct shard *shard) {
         pthread_barrier_wait(&r->barrier);
 }
 
+static void recovery_take_repl_state(struct recovery *r) {
+    struct aof_repl_state_ends ends = {.count = r->generation->shard_count};
+    for (unsigned k = 0; k < ends.count; k++)
+        ends.segments[k] = (struct aof_repl_state_end){
+            r->generation->segments[k].id,
+            segment_scan_last_write(&r->segments[k].scan, r->segments[k].tail.seq)};
+    aof_repl_state_take(&r->location, &ends, &r->repl_state);
+}
+
 /* Chooses and prepares the next step, on shard 0. CONFIG SET works during loading, so the appendfsync policy is read
  * once for all shards; the next marker applies any later change. */
 static void recovery_advance(struct recovery *r) {
     if (r->is_startup && r->step == STEP_TRUNCATE && r->generations_done + 1 == r->manifest.count)
-        aof_repl_state_take(&r->location, &r->repl_state);
+        recovery_take_repl_state(r);
     r->step = recovery_next(r);
     if (r->step == STEP_RDB_LOAD)
         recovery__rdb_begin(r);

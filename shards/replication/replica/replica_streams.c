@@ -175,6 +175,11 @@ void replica_streams_run(struct shard *shard) {
         run_stream(shard, stream);
 }
 
+void replica_streams_copy_rest(const struct shard *shard, struct buf *records) {
+    LINK_FOR_EACH_SAFE (struct replica_stream, stream, &shard->as_replica->streams, link)
+        buf_put_bytes(&records[stream - stream->set->streams], repl_frames_records(&stream->frames));
+}
+
 static void on_open(struct shard *shard, struct message *message) {
     link_push_back(&shard->as_replica->streams, &CONTAINER_OF(message, struct replica_stream, open)->link);
     repl_wake(shard);

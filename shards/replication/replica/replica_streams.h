@@ -82,5 +82,8 @@ struct buf replica_streams__take(struct replica_stream *stream, size_t bytes);
 /* Ends one of the shard's streams because of its contents. */
 void replica_streams__fail(struct replica_stream *stream, const char *reason);
 
+/* Copies the records that were not taken from each of the shard's streams, to the buffer with the stream's index. */
+void replica_streams_copy_rest(const struct shard *shard, struct buf *records);
+
 /* Connects, resumes and closes the shard's streams. On its own thread. */
 void replica_streams_run(struct shard *shard);

@@ -28,6 +28,7 @@
 #include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/repl_state_file.h"
 
 #include <inttypes.h>
 
@@ -76,6 +77,11 @@ void replication_configure(struct shard *shard) {
 
 void replication_tick(struct shard *shard) {
     repl_commit_tick(shard);
+}
+
+void replication_save_unapplied(struct shard *shard) {
+    if (shard->index == 0)
+        repl_state_file__update(shard);
 }
 
 bool replication_flush(struct shard *shard, bool is_in_request) {
@@ -221,7 +227,7 @@ void replication_stop(struct shard *shard) {
                                 replica->resolver.pending == 0 && link_is_empty(&replica->sockets.all));
     repl_primary_drop_all(shard, NULL);
     SHARD_WAIT_UNTIL(shard, link_is_empty(&primary->rounds) && primary->sync_count == 0 &&
-                                primary->sender_count == 0);
+                                primary->sender_count == 0 && !repl_state_file__is_busy(shard->server));
     repl_acceptor__stop(shard);
     primary->may_save_state = history->is_active && aof_rewrite_is_aof_loadable(shard->server);
     history->is_active = false; /* no more rounds; the logs stay on for replication_save_state */

@@ -1,13 +1,12 @@
 /* replication_restart.c: carries the position in the stream across a clean restart.
  *
  * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
- * A replica's unapplied writes go with it.
+ * A replica's unapplied writes go with it. repl_state_file.c also saves those while the replica runs.
  *
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
  *   I3  its logs are on before any key can change or expire. */
 #include "core/config/sections/aof.h"
-#include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "persist/aof/aof_repl_state.h"
 #include "shards/durability/aof_state.h"
@@ -19,22 +18,12 @@
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/replica/replica_apply.h"
-#include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/repl_state_file.h"
 #include "shards/replication/role/replication.h"
 
 #include <inttypes.h>
-
-/* Saved with the AOF, and followed by the bytes of the unapplied writes and of the backlog. */
-struct saved_state {
-    int64_t format; /* sizeof(struct saved_state) */
-    char id[RUN_ID_CHARS];
-    int64_t start;
-    int64_t db;
-    uint64_t unapplied_bytes;
-    int64_t level_end[REPL_LEVEL_COUNT], excluded_end[REPL_LEVEL_COUNT];
-};
 
 /* ---- the final RDB file ---- */
 
@@ -100,15 +89,8 @@ void replication_save_state(struct server *server) {
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config_replication(config)->repl_backlog_size);
     struct bytes unapplied = replica_unapplied_view(&server->repl.replica->unapplied);
-    struct saved_state state = {
-        .format = sizeof state, .start = backlog->start, .db = backlog->db, .unapplied_bytes = unapplied.len};
-    memcpy(state.id, history->id, sizeof state.id);
-    memcpy(state.level_end, backlog->level_end, sizeof state.level_end);
-    memcpy(state.excluded_end, backlog->excluded_end, sizeof state.excluded_end);
     struct buf data = {0};
-    buf_put(&data, &state, sizeof state);
-    buf_put_bytes(&data, unapplied);
-    (void)repl_backlog_read(backlog, backlog->start, SIZE_MAX, &data);
+    repl_state_file__encode(server, backlog->start, unapplied, &data);
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};
     enum err e = aof_repl_state_write(&location, buf_bytes(&data));
@@ -121,51 +103,17 @@ void replication_save_state(struct server *server) {
 
 /* ---- starting ---- */
 
-static bool adopt(struct server *server, const char *id, int64_t offset, int64_t db) {
-    if (id[0] == '\0' || offset < 0 || offset > INT64_MAX / 2 || db < 0 ||
-        db >= config_process(server->config)->databases)
-        return false;
-    replica_load_adopt_history(server, id, offset, (int)db);
-    return true;
-}
-
-static void adopt_unapplied(struct server *server, struct bytes saved) {
-    struct buf commands = {0};
-    buf_put_bytes(&commands, saved);
-    replica_unapplied_take(&server->repl.replica->unapplied, &commands, server->repl.history->backlog.end);
-}
-
-static bool adopt_state(struct server *server, struct bytes data) {
-    struct repl_backlog *backlog = &server->repl.history->backlog;
-    struct saved_state state;
-    if (data.len < sizeof state)
-        return false;
-    memcpy(&state, data.ptr, sizeof state);
-    data = bytes_of(data.ptr + sizeof state, data.len - sizeof state);
-    if (state.format != sizeof state || state.unapplied_bytes > data.len ||
-        !adopt(server, state.id, state.start, state.db))
-        return false;
-    repl_backlog_append(backlog,
-                        bytes_of(data.ptr + state.unapplied_bytes, data.len - state.unapplied_bytes));
-    adopt_unapplied(server, bytes_of(data.ptr, state.unapplied_bytes));
-    backlog->write_end = backlog->end;
-    memcpy(backlog->level_end, state.level_end, sizeof state.level_end);
-    memcpy(backlog->excluded_end, state.excluded_end, sizeof state.excluded_end);
-    return true;
-}
-
 static bool adopt_fields(struct server *server, const struct loading *saved) {
-    if (!saved->has_repl_offset || !adopt(server, saved->repl_id, saved->repl_offset, saved->repl_db))
-        return false;
-    adopt_unapplied(server, buf_bytes(&saved->repl_unapplied));
-    return true;
+    return saved->has_repl_offset &&
+           repl_state_file__adopt_position(server, saved->repl_id, saved->repl_offset, saved->repl_db,
+                                           buf_bytes(&saved->repl_unapplied));
 }
 
 void replication_restore(struct shard *shard, struct bytes state) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
-    if (!adopt_state(server, state) && !adopt_fields(server, server->loading))
+    if (!repl_state_file__adopt(server, state) && !adopt_fields(server, server->loading))
         return;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,
                history->backlog.end);

@@ -394,6 +394,55 @@ def test_the_unapplied_writes_survive_a_clean_restart(proxied, node, persistence
     assert counts_of(connect(replica.server.start(args={"replicaof": ["no", "one"]})), KEYS) == [1] * 4
 
 
+def saved_state(replica):
+    with contextlib.suppress(FileNotFoundError):
+        return (replica.server.data_dir / "appendonlydir/.appendonly.aof.replication").read_bytes()
+    return b""
+
+
+def hold_unapplied(proxied, node, streams="yes"):
+    """Returns a replica with an AOF. Each key of KEYS is 1 there, and 2 in the unapplied writes that it has saved."""
+    primary, proxy, _ = proxied
+    replica = follow(node(3, appendonly="yes", appendfsync="always", repl_shard_streams=streams), primary, proxy.port, 0 if streams == "no" else None)
+    wait_until(lambda: info(replica, "aof_rewrite_in_progress") == info(replica, "aof_rewrite_scheduled") == "0")
+    assert primary.pipeline(*(("INCR", key) for key in KEYS), "WAIT 1 0") == [1] * 5
+    wait_until(lambda: saved_state(replica) == b"")
+    if streams == "yes":
+        proxy.edits[LINK] = lambda data: b""
+    else:
+        assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
+    assert [primary("INCRBY", key, 1) for key in KEYS] == [2] * 4
+    wait_until(lambda: saved_state(replica).count(b"INCRBY") == 4)
+    return replica
+
+
+@pytest.mark.parametrize("streams, role", [("yes", "primary"), ("yes", "replica"), ("no", "primary")])
+def test_the_unapplied_writes_survive_a_crash_with_the_aof(proxied, node, streams, role):
+    """A Redis 8.8 replica would have written them to its AOF when they arrived."""
+    replica = hold_unapplied(proxied, node, streams)
+    proxied[0].server.kill()
+    replica.server.kill()
+    if role == "replica":  # it saves them again, also for other segments
+        replica = connect(replica.server.start(shards=2, args={"replicaof": ["127.0.0.1", 1]}))
+        assert counts_of(replica, KEYS) == [1] * 4
+        wait_until(lambda: saved_state(replica))
+        replica.server.kill()
+    replica = connect(replica.server.start(args={"replicaof": ["no", "one"]}))
+    assert counts_of(replica, KEYS) == [2] * 4
+
+
+def test_saved_writes_that_have_been_applied_since_are_not_applied_again(proxied, node):
+    primary, proxy, _ = proxied
+    replica = hold_unapplied(proxied, node)
+    state = saved_state(replica)
+    proxy.edits.clear()
+    proxy.cut(LINK)
+    wait_until(lambda: counts_of(replica, KEYS) == [2] * 4 and saved_state(replica) == b"")
+    replica.server.kill()
+    (replica.server.data_dir / "appendonlydir/.appendonly.aof.replication").write_bytes(state)
+    assert counts_of(connect(replica.server.start()), KEYS) == [2] * 4 and syncs(primary) == (1, 1)
+
+
 @pytest.mark.parametrize("options, timeout", [(["NOW"], 10), ([], 0)], ids=["now", "no timeout"])
 def test_a_shutdown_that_waits_for_no_replica_saves_the_unapplied_writes(proxied, node, options, timeout):
     """A Redis 8.8 replica would have applied these writes when they arrived."""
