@@ -63,13 +63,14 @@ add_layer(cluster       USES ${engine} core/acl core/handlers core/script net pe
 
 # The layers of shards/, from the bottom up (shards/README.md).
 set(host ${engine} core/acl core/log core/os net cluster)
-set(feature ${host} core/handlers core/search shards/runtime shards/suspend shards/stats shards/request)
+set(feature ${host} core/handlers core/search shards/runtime shards/suspend shards/stats shards/commit/state shards/request)
 set(durability persist/rdb persist/aof shards/durability)
 set(script_store core/script shards/script_store)
 add_layer(shards/runtime      USES ${host})
 add_layer(shards/suspend      USES ${host} shards/runtime)
 add_layer(shards/stats        USES ${host} shards/runtime)
-add_layer(shards/request      USES ${host} core/handlers shards/runtime shards/suspend shards/stats)
+add_layer(shards/commit/state USES ${host} shards/runtime shards/suspend shards/stats)
+add_layer(shards/request      USES ${host} core/handlers shards/runtime shards/suspend shards/stats shards/commit/state)
 add_layer(shards/gate         USES ${feature})
 list(APPEND feature shards/gate)
 add_layer(shards/slots        USES ${feature})
@@ -80,14 +81,15 @@ add_layer(shards/call         USES ${feature} shards/pubsub)
 list(APPEND feature shards/call)
 add_layer(shards/memory       USES ${feature})
 add_layer(shards/durability   USES ${feature} ${script_store} shards/memory persist/rdb persist/aof)
+add_layer(shards/commit/command USES ${feature} ${durability})
 add_layer(shards/health       USES ${feature} ${durability})
 list(APPEND feature shards/health)
 add_layer(shards/recovery     USES ${feature} ${script_store} shards/memory ${durability})
-add_layer(shards/blocking     USES ${feature} shards/memory ${durability})
+add_layer(shards/blocking     USES ${feature} shards/memory ${durability} shards/commit/command)
 add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
 add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl
-                                   core/script)
-add_layer(shards/search       USES ${feature} shards/memory ${durability} shards/acl)
+                                   shards/commit/command core/script)
+add_layer(shards/search       USES ${feature} shards/memory ${durability} shards/commit/command shards/acl)
 # The layers of shards/replication. The primary's side and the replica's side cannot include each other.
 add_layer(shards/replication/history USES ${host} shards/runtime)
 set(side ${feature} ${script_store} shards/memory ${durability} shards/replication/history)
@@ -117,7 +119,7 @@ add_layer(shards/metrics      USES ${feature} shards/memory ${durability} shards
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
                                    shards/route shards/sentinel shards/admin ${replication} persist/tools
-                                   shards/migration shards/metrics shards/search EXCEPT main.c)
+                                   shards/migration shards/metrics shards/search shards/commit/command EXCEPT main.c)
 
 include(cmake/command_index.cmake)
 # A fused multiply-add rounds differently, and only some CPUs have it. Stored vectors must be the same on all.

@@ -117,7 +117,7 @@ UNCOUNTED_MEMORY = [
     (r"shards/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
     (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
-    (r"shards/(runtime/(batch|request)|request/(deferred|fanout|pending_replies)|pubsub/notify)\.c", "requests and replies in transit"),
+    (r"shards/(runtime/(batch|request)|request/(deferred|fanout)|commit/state/pending_replies|pubsub/notify)\.c", "requests and replies in transit"),
     (r"shards/admin/info\.c", "the figures of each database are a reply in transit, so INFO evicts nothing"),
     (r"persist/aof/aof_writer\.c", "the AOF's buffer, as in Redis"),
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
@@ -169,7 +169,7 @@ def rule_server_fs(tree):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: use server->fs"
 
 
-REPL_LOG_USERS = ("shards/replication/", "shards/request/effect_log.h", "shards/runtime/features.def")
+REPL_LOG_USERS = ("shards/replication/", "shards/commit/state/effect_log.h", "shards/runtime/features.def")
 
 
 def rule_effect_log(tree):
@@ -177,7 +177,24 @@ def rule_effect_log(tree):
     for source in tree:
         if source.is_c and source.path.startswith("shards/") and not source.path.startswith(REPL_LOG_USERS):
             for match in re.finditer(r"\brepl_log\w*", source.text):
-                yield source.path, source.line_of(match.start()), f"{match[0]}: use shards/request/effect_log.h"
+                yield source.path, source.line_of(match.start()), f"{match[0]}: use shards/commit/state/effect_log.h"
+
+
+COMMIT_STATE = re.compile(r"\bshards?(?:\[\w+\])?->(?:commit|pending_replies)->|\bcommit_(?:use_lsn|raise)\b")
+COMMIT_CONDITION = re.compile(r"\bcommit_(?:set_\w+|get_limit|abandon|reserve|note_(?:newest|unkeyed|effect))\b")
+COMMIT_CONDITION_OWNERS = ("shards/durability/aof", "shards/replication/primary/")
+
+
+def rule_commit_state(tree):
+    """Only shards/commit looks inside the commit rule's state, and only the AOF and the primary report to it."""
+    for source in tree:
+        if not source.is_c or not source.path.startswith("shards/") or source.path.startswith("shards/commit/"):
+            continue
+        for match in COMMIT_STATE.finditer(source.code):
+            yield source.path, source.line_of(match.start()), "the state of the commit rule is private: use shards/commit"
+        if not source.path.startswith(COMMIT_CONDITION_OWNERS):
+            for match in COMMIT_CONDITION.finditer(source.code):
+                yield source.path, source.line_of(match.start()), f"{match[0]} is for a condition's owner: use shards/commit/command"
 
 
 # The number of fields of each central struct, and its header. A count may only fall.
@@ -212,5 +229,5 @@ def rule_struct_fields(tree):
             yield path, sources[path].line_of(match.start()), f"struct {name} has {count} fields; the limit is {limit}: {advice}"
 
 
-RULES = [rule_server_fs, rule_effect_log, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
+RULES = [rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_directory_size, rule_directory_cycles, rule_module_cycles, rule_table_reach]

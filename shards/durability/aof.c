@@ -21,9 +21,9 @@
 
 #include "core/base/mem.h"
 #include "core/config/sections/aof.h"
+#include "shards/commit/state/commit.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
-#include "shards/durability/commit.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/fsync_delay.h"
 #include "shards/gate/gate.h"
@@ -287,7 +287,7 @@ void aof_append_marker(struct shard *shard, uint64_t epoch, uint64_t settled, en
      * commits like a transaction part. */
     bool begins_always = sync == AOF_SYNC_ALWAYS && aof->sync != AOF_SYNC_ALWAYS;
     if (begins_always)
-        commit_track_write_all(shard, commit_fill(shard, commit_reserve(shard, true), 0, true));
+        commit_track_write_all(shard, commit_note_newest(shard->commit, commit_reserve(shard, true), false));
     aof__put_marker(aof, epoch, settled);
     if (begins_always)
         aof->always_seq = aof->last_seq;

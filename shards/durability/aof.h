@@ -40,8 +40,8 @@ bool aof_is_failing(const struct shard *shard);
  * disabled. Under everysec and no, reads do not wait while the AOF is failing. */
 bool aof_must_wait(const struct shard *shard, bool is_write);
 
-/* commit.c calls these before and after a command. A write that `is_part` of a transaction, or has a reservation, gets
- * its own frame. aof_end follows the assignment of the command's LSN. */
+/* commit_command.c calls these before and after a command. A write that `is_part` of a transaction, or has a
+ * reservation, gets its own frame. aof_end follows the assignment of the command's LSN. */
 void aof_begin(struct shard *shard, bool is_part);
 void aof_end(struct shard *shard, const struct request *request);
 

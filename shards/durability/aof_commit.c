@@ -3,10 +3,10 @@
  * The writer counts frames, but replies wait for LSNs. This file translates: if frames 7 and 8 end at the LSNs 21 and
  * 25, and frame 7 has been written, the limit of COMMIT_AOF becomes 21.
  *   I1  frame_cuts holds the LSN at which each frame after `acked` ends, reserved frames included. */
+#include "shards/commit/state/commit.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
-#include "shards/durability/commit.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/gate/gate.h"
 #include "shards/runtime/server.h"

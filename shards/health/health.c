@@ -5,11 +5,11 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/replication.h"
+#include "shards/commit/state/effect_log.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
-#include "shards/request/effect_log.h"
 #include "shards/runtime/server.h"
 
 static const struct health rows[HEALTH_REASON_COUNT] = {

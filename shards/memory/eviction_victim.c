@@ -13,9 +13,10 @@
 #include "core/exec/hidden_slots.h"
 #include "core/exec/key_view.h"
 #include "core/value/hash_names.h"
+#include "shards/commit/state/commit.h"
+#include "shards/commit/state/effect_log.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_model.h"
-#include "shards/request/effect_log.h"
 #include "shards/runtime/server.h"
 
 #define VICTIM_LAZY_FREE_SCORE UINT64_MAX
@@ -141,7 +142,7 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
     struct key_view kv = {.x = &x, .key = entry_key(victim->entry), .hash = victim->hash, .db = victim->db};
     effect_put_implicit_del(&kv);
     if (shard->has_lsns)
-        shard->server->hooks->note_eviction(shard, victim->hash);
+        commit_note_eviction(shard, victim->hash);
     exec_event(&kv, EVENT_EVICTED, "evicted");
     exec_ready(&kv);
     engine->stats.evicted++;

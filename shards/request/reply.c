@@ -1,43 +1,19 @@
-/* reply.c: fills reply positions, holds uncommitted replies and resumes suspended connections.
+/* reply.c: fills reply positions, and holds uncommitted replies.
  *
- * A connection suspended for too many commands in flight goes on the resume list once half of them have replied.
- * Only the event loop resumes parsing, because this code may run during a visit.
- *
- * The total size of outstanding replies is limited too, using an estimate: a larger reply raises it at once, and
- * each smaller one lowers it by an eighth. */
+ * The total size of outstanding replies is limited (reply_limit.h), using an estimate: a larger reply raises it at
+ * once, and each smaller one lowers it by an eighth. */
 #include "shards/request/reply.h"
 
 #include "core/base/min_max.h"
+#include "shards/commit/state/pending_replies.h"
 #include "shards/request/fanout.h"
-#include "shards/request/pending_replies.h"
 #include "shards/runtime/shard.h"
-#include "shards/suspend/conn_suspend.h"
 
 /* Updates the estimate of the connection's reply size with the largest of `count` replies. A group of eight or more
  * replaces the estimate. */
 static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
     uint32_t guess = count < 8 ? conn->reply_bytes_estimate - conn->reply_bytes_estimate / 8 * count : 0;
     conn->reply_bytes_estimate = (uint32_t)CLAMP(bytes, guess, UINT32_MAX);
-}
-
-/* True if the commands before the wait position have been answered, or have run if that is enough
- * (run_wait_position). */
-static inline bool reply_has_reached_wait_position(const struct conn *conn) {
-    return LIKELY(!conn_is_before_wait_position(conn)) ||
-           (conn->wait_position == shard_conn_of(conn)->route.run_wait_position &&
-            reply_order_is_filled(&conn->order, conn->wait_position - 1));
-}
-
-ATTR_LINK_INLINE bool reply_has_capacity(const struct conn *conn) {
-    uint64_t outstanding = reply_order_outstanding(&conn->order);
-    return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && reply_has_reached_wait_position(conn) &&
-                                outstanding * conn->reply_bytes_estimate < REPLY_IN_FLIGHT_BYTES);
-}
-
-void reply_check_resume(struct conn *conn) {
-    if (conn->is_blocked && !conn->close_asap &&
-        reply_order_outstanding(&conn->order) <= REPLY_IN_FLIGHT_MAX / 2 && reply_has_capacity(conn))
-        conn_resume_soon(conn);
 }
 
 void reply_group_end(const struct reply_group *group) {

@@ -24,12 +24,9 @@
 #include "core/base/min_max.h"
 #include "net/conn.h"
 #include "shards/runtime/request.h"
+#include "shards/suspend/reply_limit.h"
 
-enum {
-    REPLY_IN_FLIGHT_MAX = 1024,       /* the most outstanding commands per connection */
-    REPLY_IN_FLIGHT_BYTES = 32 << 20, /* the most estimated bytes of outstanding commands or their replies */
-    REPLY_SCRATCH_KEEP_BYTES = 64 * 1024,
-};
+enum { REPLY_SCRATCH_KEEP_BYTES = 64 * 1024 };
 
 struct shard;
 
@@ -55,12 +52,6 @@ static inline void reply_group_put(struct reply_group *group, uint64_t position,
 
 /* Releases the group's replies for sending. This may free the connection. */
 void reply_group_end(const struct reply_group *group);
-
-/* True if the in-flight limits and the wait position (conn.h) allow the connection another command. */
-bool reply_has_capacity(const struct conn *conn);
-
-/* Schedules a suspended connection to resume if it is not paused and is well below its in-flight limit. */
-void reply_check_resume(struct conn *conn);
 
 /* What a reply depends on: an LSN of shard `from`, or 0 for nothing. */
 struct reply_source {

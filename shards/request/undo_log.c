@@ -11,7 +11,7 @@
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 #include "core/value/entry_undo.h"
-#include "shards/request/effect_log.h"
+#include "shards/commit/state/effect_log.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/monitor.h"

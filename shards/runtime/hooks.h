@@ -11,6 +11,7 @@
 struct command;
 struct conn;
 struct conn_request;
+struct outbox;
 struct rdb_file_info;
 struct request;
 struct server;
@@ -25,9 +26,10 @@ struct hooks {
     void (*collect_replication)(struct shard *shard);
     /* Restores the saved replication state at start-up; see replication_restore. */
     void (*restore_replication)(struct shard *shard, struct bytes state);
-    /* Make replies wait for earlier writes and evictions; see commit_await_all and commit_note_eviction. */
+    /* Makes a reply wait for earlier writes; see commit_await_all. */
     uint64_t (*await_all)(struct shard *shard, const struct request *request);
-    void (*note_eviction)(struct shard *shard, uint64_t hash);
+    /* Called before a multicast with cross-shard writes is sent; see commit_attach_group. */
+    void (*attach_commit_group)(struct outbox *outbox);
     /* Read the cluster's shared secret, and claim slots; see gossip_host_secret and gossip_host_claim_slots. */
     void (*get_cluster_secret)(struct server *server, char *secret_out);
     bool (*claim_slots)(struct server *server, const struct slot_set *slots);

@@ -3,7 +3,6 @@
 
 #include "core/base/mem.h"
 #include "shards/runtime/batch.h"
-#include "shards/runtime/commit_group.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
@@ -110,16 +109,6 @@ void outbox_add_callback(struct shard *shard, unsigned to, struct callback *call
     outbox_note_part(&shard->outbox, to, flags & REQUEST_MAY_WRITE);
 }
 
-/* Gives each batch with cross-shard writes its place in one commit group, so that the writes of one push commit
- * together. */
-static void outbox_attach_commit_group(struct outbox *outbox) {
-    struct commit_group *group = commit_group_new(&outbox->writing);
-    unsigned rank = 0;
-    for (unsigned to = shard_set_next(&outbox->writing, 0); to < SHARDS_MAX;
-         to = shard_set_next(&outbox->writing, to + 1))
-        outbox->to[to]->commit_member = commit_group_member(group, rank++);
-}
-
 static int64_t outbox_now_ns(const struct shard *shard) {
     return shard->outbox.is_timestamping ? io_fresh_ns(shard->io) : 0;
 }
@@ -177,7 +166,7 @@ void outbox_push(struct shard *shard) {
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
         unordered.words[w] &= ~ordered.words[w];
     if (shard->has_lsns && !shard_set_is_empty(&writing))
-        outbox_attach_commit_group(outbox);
+        shard->server->hooks->attach_commit_group(outbox);
     outbox_end_batches(shard);
     int64_t now_ns = outbox_now_ns(shard);
     for (unsigned to = shard_set_next(&unordered, 0); to < SHARDS_MAX;

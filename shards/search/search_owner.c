@@ -13,7 +13,7 @@
 #include "core/config/sections/cluster.h"
 #include "core/exec/hidden_slots.h"
 #include "core/search/catalog/search_catalog.h"
-#include "shards/durability/commit.h"
+#include "shards/commit/command/commit_command.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"

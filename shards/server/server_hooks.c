@@ -1,7 +1,7 @@
 /* server_hooks.c: connects the features to the callbacks of the runtime (hooks.h) and of connections (conn_host). */
 #include "shards/server/server_hooks.h"
 #include "shards/acl/acl_enforce.h"
-#include "shards/durability/commit.h"
+#include "shards/commit/command/commit_command.h"
 
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
@@ -71,7 +71,7 @@ const struct hooks *server_hooks(void) {
     static const struct hooks hooks = {
         .publish_to_cluster = gossip_host_publish,
         .await_all = commit_await_all,
-        .note_eviction = commit_note_eviction,
+        .attach_commit_group = commit_attach_group,
         .run_loop_once = event_loop_run_once,
         .get_cluster_secret = gossip_host_secret,
         .follow_slot_task = migration_follow_task,

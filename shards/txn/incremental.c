@@ -16,6 +16,7 @@
 #include "core/base/mem.h"
 #include "core/io/io.h"
 #include "core/resp/resp_write.h"
+#include "shards/commit/command/commit_command.h"
 #include "shards/gate/gate_request.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/injected_bugs.h"
@@ -123,7 +124,7 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     /* The command takes effect now, so it takes its LSN now. Later, a failed AOF or a demotion would not hold its
      * reply. */
     if (shard->has_lsns)
-        p->deferred->lsn = shard->server->hooks->await_all(shard, &p->deferred->request);
+        p->deferred->lsn = commit_await_all(shard, &p->deferred->request);
     p->waiter.on_ready = incremental_on_key;
     p->waiter.use = incremental_can_resume(p) ? LOCK_USE_READ : LOCK_USE_REARRANGE;
     p->hash = keyhash_hash(x->argv[1], shard->engine.hash_seed);

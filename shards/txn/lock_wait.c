@@ -8,7 +8,7 @@
 #include "core/base/mem.h"
 #include "core/command/command.h"
 #include "core/exec/exec.h"
-#include "shards/durability/effect_reservation.h"
+#include "shards/commit/command/effect_reservation.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/memory/output_limit.h"

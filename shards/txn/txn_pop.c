@@ -8,7 +8,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "shards/durability/commit.h"
+#include "shards/commit/command/commit_command.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/injected_bugs.h"

@@ -6,7 +6,7 @@
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "net/conn.h"
-#include "shards/request/pending_replies.h"
+#include "shards/commit/state/pending_replies.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/inbox.h"
 #include "shards/runtime/shard.h"

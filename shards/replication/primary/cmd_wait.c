@@ -9,9 +9,9 @@
 #include "core/handlers/cmd.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
+#include "shards/commit/state/effect_log.h"
 #include "shards/durability/aof_epoch.h"
 #include "shards/replication/primary/repl_wait.h"
-#include "shards/request/effect_log.h"
 #include "shards/runtime/server.h"
 
 /* Returns an already validated integer argument of the blocked command. */

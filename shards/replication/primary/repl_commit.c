@@ -22,7 +22,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/config/sections/replication.h"
-#include "shards/durability/commit.h"
+#include "shards/commit/state/commit.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"

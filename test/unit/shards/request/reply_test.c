@@ -1,7 +1,7 @@
 /* A reply may reach its coordinator after the news that its shard no longer waits for replicas. */
 #include "shards/request/reply.h"
 
-#include "shards/request/pending_replies.h"
+#include "shards/commit/state/pending_replies.h"
 #include "test/unit/shards/aof_fixture.h"
 
 enum { ABANDONED = 20 | LSN_IS_REPLICATED };

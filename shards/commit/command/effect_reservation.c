@@ -1,8 +1,8 @@
 /* effect_reservation.c: applies each step of a reservation to the AOF and the replication log, and gives it an LSN. */
-#include "shards/durability/effect_reservation.h"
+#include "shards/commit/command/effect_reservation.h"
 
+#include "shards/commit/command/commit_command.h"
 #include "shards/durability/aof.h"
-#include "shards/durability/commit.h"
 #include "shards/runtime/injected_bugs.h"
 
 /* Ends the current AOF frame first, so that the reserved LSN is above the LSNs of all earlier frames and is covered by

@@ -12,7 +12,7 @@
  * the baton of `shard`, which is the one that made the reservation unless stated otherwise. */
 #pragma once
 
-#include "shards/request/effect_log.h"
+#include "shards/commit/state/effect_log.h"
 #include "shards/runtime/shard.h"
 
 /* Reserves the place of a request that has to wait for key locks on this shard. */

@@ -1,5 +1,5 @@
-/* commit.c: holds back each reply until the writes that it reveals are safe. Read this file first, then aof.c for the
- * order of the AOF and snapshot.c for snapshots.
+/* commit.c: holds back each reply until the writes that it reveals are safe. Read this file first, then
+ * commit_command.c for what a command waits for, and aof.c for the order of the AOF.
  *
  * The problem. A command changes memory at once, but its effect reaches the AOF and the replicas later. If the reply
  * left first, a crash could undo a write that a client has seen. That also holds for a read which returns another
@@ -48,27 +48,16 @@
  *   I4  `abandoned` is stored before `committed` passes it, and loaded after. Otherwise a coordinator could see an
  *       abandoned LSN as committed and acknowledge it.
  *   I5  committed[1] <= committed[0]: an effect counts as replicated only once it is stored. */
-#include "shards/durability/commit.h"
+#include "shards/commit/state/commit.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "shards/durability/aof.h"
-#include "shards/durability/aof_state.h"
-#include "shards/request/request_keys.h"
+#include "shards/runtime/batch.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
-enum {
-    LAST_WRITES = 32768,             /* entries of last_write; a power of two */
-    ANY_KEY = COMMIT_HASHES_MAX + 1, /* a hash_count that means: the command may access any key */
-};
-
-static inline void raise_to(uint64_t *value, uint64_t at_least) {
-    if (at_least > *value)
-        *value = at_least;
-}
-
-void commit_init(struct commit *commit, unsigned shard_count) {
+void commit_init(struct commit *commit, unsigned shard_count, const atomic_bool *is_aof_lost) {
+    commit->is_aof_lost = is_aof_lost;
     commit->lsn = 2;
     commit->alarm_ns = INT64_MAX;
     commit->stored_limit = UINT64_MAX;
@@ -94,23 +83,10 @@ uint64_t commit_cut(struct shard *shard) {
     return commit->lsn - 1;
 }
 
-/* Records an effect at the even `lsn`. Returns `lsn` with the level bit set if the effect changes data. */
-static inline uint64_t note_newest(struct commit *commit, uint64_t lsn, bool is_data) {
-    raise_to(&commit->newest[0], lsn);
-    if (is_data)
-        raise_to(&commit->newest[LSN_IS_REPLICATED], lsn | LSN_IS_REPLICATED);
-    return lsn | is_data;
-}
-
-static inline uint64_t use_lsn(struct commit *commit) {
-    commit->is_lsn_used = true;
-    return commit->lsn;
-}
-
 uint64_t commit_reserve(struct shard *shard, bool is_part) {
     struct commit *commit = shard->commit;
     (void)commit_cut(shard);
-    uint64_t lsn = use_lsn(commit);
+    uint64_t lsn = commit_use_lsn(commit);
     (void)commit_cut(shard);
     is_part &= shard->aof != NULL || !INJECTED(NO_STREAM_GROUP);
     if (is_part && MIN_OF(commit->limits[COMMIT_AOF], commit->limits[COMMIT_STREAMS]) != UINT64_MAX)
@@ -138,7 +114,7 @@ static struct pending_progress load_progress(const struct commit *commit) {
 
 /* An AOF that is given up after a failed fsync commits its remaining frames without writing them. */
 static bool is_aof_lost(const struct shard *shard) {
-    return atomic_load_explicit(&shard->server->aof->is_lost, memory_order_relaxed);
+    return atomic_load_explicit(shard->commit->is_aof_lost, memory_order_relaxed);
 }
 
 void commit_poll(struct shard *shard, unsigned from) {
@@ -195,7 +171,7 @@ static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     uint64_t stored =
         commit_queue_limit(&commit->groups, MIN_OF(limits[COMMIT_AOF], limits[COMMIT_STREAMS]), notify);
     advance(shard, 0, stored, notify);
-    raise_to(&stored, atomic_load_explicit(&commit->committed[0], memory_order_relaxed));
+    commit_raise(&stored, atomic_load_explicit(&commit->committed[0], memory_order_relaxed));
     commit->stored_limit = stored;
     advance(shard, LSN_IS_REPLICATED, MIN_OF(stored, MIN_OF(limits[COMMIT_MERGED], limits[COMMIT_REPLICAS])),
             notify);
@@ -259,6 +235,13 @@ void commit_set_quiet(struct shard *shard, bool is_quiet) {
     shard->commit->is_quiet = is_quiet;
 }
 
+void commit_attach_group(struct outbox *outbox) {
+    struct commit_group *group = commit_group_new(&outbox->writing);
+    unsigned rank = 0;
+    SHARD_SET_FOR_EACH (to, &outbox->writing)
+        outbox->to[to]->commit_member = commit_group_member(group, rank++);
+}
+
 void commit_begin_group(struct shard *shard, struct commit_member *member) {
     commit_queue_begin(&shard->commit->groups, member);
     if (shard->commit->limits[COMMIT_STREAMS] != UINT64_MAX)
@@ -271,42 +254,15 @@ void commit_end_group(struct shard *shard) {
     update_commit_state(shard, &notify); /* a busy script in the batch may have stored the parts already */
 }
 
-/* ---- what a reply waits for ---- */
-
-/* True if a reply must wait until its effect is stored. `is_in_aof`: the command has written to the AOF. The exceptions
- * are those of aof_must_wait. */
-static inline bool needs_store(const struct shard *shard, bool is_in_aof) {
-    return shard->aof == NULL || aof_must_wait(shard, is_in_aof) ||
-           (shard->commit->limits[COMMIT_STREAMS] != UINT64_MAX && !aof_is_failing(shard));
-}
-
-/* Returns the LSN that a read must wait for if it has seen the effect at `lsn`, or 0 if it need not wait. */
-static inline uint64_t wait_for_seen(const struct shard *shard, uint64_t lsn) {
-    const struct commit *commit = shard->commit;
-    if ((lsn & LSN_IS_REPLICATED) && lsn > commit->limits[COMMIT_REPLICAS] && !INJECTED(NO_READ_ACK_WAIT))
-        return lsn;
-    bool must_wait = lsn > commit->stored_limit && needs_store(shard, false) && !INJECTED(NO_READ_WAIT);
-    return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;
-}
-
-/* Returns the LSN that the command which produced the effect at `lsn` must wait for, or 0. Unlike a read, it also waits
- * for COMMIT_MERGED. */
-static inline uint64_t wait_for_own(const struct shard *shard, uint64_t lsn, bool is_in_aof) {
-    const struct commit *commit = shard->commit;
-    if ((lsn & LSN_IS_REPLICATED) &&
-        lsn > MIN_OF(commit->limits[COMMIT_MERGED], commit->limits[COMMIT_REPLICAS]))
-        return lsn;
-    bool must_wait = lsn > commit->stored_limit && needs_store(shard, is_in_aof);
-    return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;
-}
+/* ---- the last writes ---- */
 
 void commit_track_write(struct shard *shard, uint64_t hash, uint64_t lsn) {
     struct commit *commit = shard->commit;
     if (lsn == 0)
         return;
     if (UNLIKELY(commit->last_write == NULL))
-        commit->last_write = mem_zalloc(LAST_WRITES * sizeof *commit->last_write);
-    uint64_t *last = &commit->last_write[hash & (LAST_WRITES - 1)];
+        commit->last_write = mem_zalloc(COMMIT_LAST_WRITES * sizeof *commit->last_write);
+    uint64_t *last = &commit->last_write[hash & (COMMIT_LAST_WRITES - 1)];
     /* No entry is later than the newest LSN, so the common case avoids a load that would miss the cache. */
     if (LIKELY(lsn >= commit->lsn) &&
         ((lsn & LSN_IS_REPLICATED) || commit->limits[COMMIT_REPLICAS] == UINT64_MAX))
@@ -317,59 +273,15 @@ void commit_track_write(struct shard *shard, uint64_t hash, uint64_t lsn) {
 }
 
 void commit_track_write_all(struct shard *shard, uint64_t lsn) {
-    raise_to(&shard->commit->floor[lsn & LSN_IS_REPLICATED], lsn);
-}
-
-/* Applies wait_for_seen to one LSN of each level, and combines the results. */
-static inline uint64_t wait_for_both(const struct shard *shard, const uint64_t lsns[2]) {
-    return lsn_later(wait_for_seen(shard, lsns[0]), wait_for_seen(shard, lsns[LSN_IS_REPLICATED]));
-}
-
-uint64_t commit_read_lsn(const struct shard *shard, uint64_t hash) {
-    const struct commit *commit = shard->commit;
-    if (commit->newest[0] <= MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
-        return 0;
-    uint64_t last = commit->last_write != NULL ? commit->last_write[hash & (LAST_WRITES - 1)] : 0;
-    return lsn_later(wait_for_seen(shard, last), wait_for_both(shard, commit->floor));
-}
-
-uint64_t commit_read_all_lsn(const struct shard *shard) {
-    return wait_for_both(shard, shard->commit->newest);
-}
-
-uint64_t commit_await(struct shard *shard, const struct request *r, uint64_t lsn) {
-    /* On a replica, the primary's commands wait only until they are stored, because a promotion waits for their
-     * replies. The commands of a slot import keep their level: the slots move only once the replicas have the keys. */
-    if (UNLIKELY(r->flags & REQUEST_FROM_PRIMARY) && shard->engine.is_replica)
-        lsn = wait_for_own(shard, lsn & ~(uint64_t)LSN_IS_REPLICATED, request_may_write(r));
-    if (lsn != 0 && r->to.coordinator != shard->index) {
-        shard_set_add(&shard->commit->to_notify[lsn & LSN_IS_REPLICATED], r->to.coordinator);
-        raise_to(&shard->commit->notify_lsn[r->to.coordinator][lsn & LSN_IS_REPLICATED], lsn);
-    }
-    return lsn;
-}
-
-static inline bool has_reserved_lsn(const struct shard *shard) {
-    return shard->reservation != NULL && shard->reservation->lsn != 0;
-}
-
-/* A write that is still running has no LSN yet. `own` is the one that end_effects will give to its effects. */
-uint64_t commit_await_all(struct shard *shard, const struct request *r) {
-    struct commit *commit = shard->commit;
-    uint64_t lsn = commit_read_all_lsn(shard);
-    bool is_logged = commit->is_running && shard->aof != NULL && aof_has_new_effects(shard);
-    if ((is_logged || commit->effects != 0) && !commit->is_part && (r->command->flags & CMD_WRITE)) {
-        uint64_t own = has_reserved_lsn(shard) ? shard->reservation->lsn : use_lsn(commit);
-        lsn = lsn_later(lsn, wait_for_own(shard, own | LSN_IS_REPLICATED, is_logged));
-    }
-    return commit_await(shard, r, lsn);
+    commit_raise(&shard->commit->floor[lsn & LSN_IS_REPLICATED], lsn);
 }
 
 /* ---- effects ---- */
 
 void commit_note_unkeyed(struct shard *shard, enum commit_effect effect) {
     struct commit *commit = shard->commit;
-    commit_track_write_all(shard, note_newest(commit, use_lsn(commit), effect == COMMIT_EFFECT_DATA));
+    commit_track_write_all(shard,
+                           commit_note_newest(commit, commit_use_lsn(commit), effect == COMMIT_EFFECT_DATA));
 }
 
 void commit_note_effect(struct shard *shard, enum commit_effect effect) {
@@ -384,116 +296,5 @@ void commit_note_effect(struct shard *shard, enum commit_effect effect) {
 void commit_note_eviction(struct shard *shard, uint64_t hash) {
     struct commit *commit = shard->commit;
     if (commit->limits[COMMIT_REPLICAS] != UINT64_MAX)
-        commit_track_write(shard, hash, note_newest(commit, use_lsn(commit), true));
-}
-
-uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is_in_aof) {
-    return wait_for_own(shard, note_newest(shard->commit, lsn, effects & COMMIT_EFFECT_DATA), is_in_aof);
-}
-
-/* ---- commands ---- */
-
-/* True if the command reads or writes no data. The channel of SPUBLISH is not a key, although it has a slot. */
-static bool uses_no_data(const struct command *command) {
-    return (command->flags & CMD_PUBSUB) || (command->scope != SCOPE_ALL && command->keyspec_count == 0 &&
-                                             !command_has(command, TRAIT_FINDS_KEYS));
-}
-
-/* True for the subcommands of FUNCTION that read or change the libraries, which count as unknown keys. */
-static bool uses_libraries(const struct command *command) {
-    return command->group == GROUP_SCRIPTING && command->scope == SCOPE_NODE;
-}
-
-/* Sets commit->hashes to the keys that the request may access. */
-static void collect_hashes(struct shard *shard, const struct request *r) {
-    struct commit *commit = shard->commit;
-    if (r->multi == NULL && uses_no_data(r->command))
-        commit->hash_count = uses_libraries(r->command) ? ANY_KEY : 0;
-    else if (r->command->scope == SCOPE_ALL || request_has_undeclared_keys(shard, r))
-        commit->hash_count = ANY_KEY;
-    else
-        commit->hash_count = request_key_hashes(shard, r, commit->hashes, COMMIT_HASHES_MAX);
-}
-
-void commit_begin(struct shard *shard, const struct request *r) {
-    struct commit *commit = shard->commit;
-    commit->is_running = true;
-    commit->is_part = request_is_txn_part(r) && request_may_write(r);
-    if (UNLIKELY(r->multi != NULL)) /* EXEC frees its commands */
-        collect_hashes(shard, r);
-    if (shard->aof != NULL)
-        aof_begin(shard, commit->is_part);
-}
-
-static uint64_t lsn_for_read(const struct shard *shard) {
-    const struct commit *commit = shard->commit;
-    if (commit->hash_count > COMMIT_HASHES_MAX)
-        return commit_read_all_lsn(shard);
-    uint64_t lsn = 0;
-    for (unsigned i = 0; i < commit->hash_count; i++)
-        lsn = lsn_later(lsn, commit_read_lsn(shard, commit->hashes[i]));
-    return lsn;
-}
-
-/* Makes later reads of the command's keys wait for `lsn`. A write without keys may show in any reply, so all
- * reads wait for it. */
-static void track_command(struct shard *shard, const struct request *r, uint64_t lsn) {
-    const struct commit *commit = shard->commit;
-    if (commit->hash_count > COMMIT_HASHES_MAX ||
-        (commit->hash_count == 0 && request_may_write(r) && r->command->scope != SCOPE_SUBSCRIBERS)) {
-        commit_track_write_all(shard, lsn);
-        return;
-    }
-    for (unsigned i = 0; i < commit->hash_count; i++)
-        commit_track_write(shard, commit->hashes[i], lsn);
-}
-
-/* Gives the command's effects their LSN. Returns what its reply must wait for because of them, or 0. */
-static inline uint64_t end_effects(struct shard *shard, const struct request *r, bool *is_data_out) {
-    struct commit *commit = shard->commit;
-    bool is_reserved = has_reserved_lsn(shard), is_part = commit->is_part;
-    bool is_logged = shard->aof != NULL && aof_has_new_effects(shard);
-    bool is_in_aof = is_logged && request_may_write(r);
-    uint8_t effects = commit->effects;
-    commit->is_running = commit->is_part = false;
-    commit->effects = 0;
-    /* A transaction part always counts as data, because only one part of a FLUSHALL has an effect for replicas. */
-    *is_data_out = (effects & COMMIT_EFFECT_DATA) || is_part || (is_in_aof && !commit->is_replicated);
-    uint64_t lsn = 0;
-    if (UNLIKELY(is_reserved))
-        lsn = shard->reservation->lsn;
-    else if (UNLIKELY(is_part))
-        lsn = commit_reserve(shard, true);
-    else if (effects != 0 || is_logged)
-        lsn = use_lsn(commit);
-    if (shard->aof != NULL)
-        aof_end(shard, r);
-    if (lsn == 0)
-        return 0;
-    lsn = note_newest(commit, lsn, *is_data_out);
-    bool is_only_message = !*is_data_out && !is_logged && !is_reserved;
-    if (UNLIKELY(is_only_message) && commit->limits[COMMIT_STREAMS] == UINT64_MAX)
-        return 0;
-    return wait_for_own(shard, lsn, is_in_aof);
-}
-
-uint64_t commit_end(struct shard *shard, const struct request *r) {
-    struct commit *commit = shard->commit;
-    bool is_data, has_begun = commit->is_running;
-    uint64_t own = end_effects(shard, r, &is_data), lsn = own;
-    if (own == 0 && commit->newest[0] <= MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
-        return 0;
-    if (LIKELY(r->command->scope == SCOPE_KEY && r->hash != 0 && r->multi == NULL)) {
-        commit->hash_count = 1;
-        commit->hashes[0] = r->hash;
-    } else if (r->multi == NULL) {
-        collect_hashes(shard, r);
-    } else if (!has_begun) {
-        commit->hash_count = ANY_KEY;
-    }
-    if (!is_data || own == 0 || has_reserved_lsn(shard))
-        lsn = lsn_later(own, lsn_for_read(shard));
-    if (own != 0)
-        track_command(shard, r, own);
-    return commit_await(shard, r, lsn);
+        commit_track_write(shard, hash, commit_note_newest(commit, commit_use_lsn(commit), true));
 }

@@ -3,13 +3,13 @@
  *   I1  LSNs within a queue almost always ascend, because a shard's replies arrive in order. A deferred reply can be
  *       slightly out of order. Only the head is released, so such a reply may leave late but never early.
  *   I2  The entries that have a noticed_ms precede those that have none, in ascending order. */
-#include "shards/request/pending_replies.h"
+#include "shards/commit/state/pending_replies.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "shards/request/reply.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
+#include "shards/suspend/reply_limit.h"
 
 enum { EXTENDED_BYTES_MAX = 512 }; /* keeps the limit on positions a limit on memory */
 
@@ -85,8 +85,8 @@ const char *pending_replies_note_unconfirmed(struct shard *shard) {
 
 /* Releases the queue's entries before `end`. Unless `error` is NULL, it replaces their replies. Per-connection work is
  * done once for consecutive replies. */
-static void release(struct shard *shard, struct pending_source *source, unsigned level, uint64_t end,
-                    const char *error) {
+static void release_replies(struct shard *shard, struct pending_source *source, unsigned level, uint64_t end,
+                            const char *error) {
     struct pending_reply_queue *q = &source->queues[level];
     uint64_t abandoned = level == LSN_IS_REPLICATED ? source->progress.abandoned : 0;
     while (q->head < end) {
@@ -118,7 +118,7 @@ void pending_replies_commit(struct shard *shard, unsigned from, const struct pen
         uint64_t end = q->head;
         while (end != q->tail && entry_at(q, end)->lsn <= *committed) /* I1 */
             end++;
-        release(shard, source, level, end, is_lost ? aof_error : NULL);
+        release_replies(shard, source, level, end, is_lost ? aof_error : NULL);
     }
 }
 
@@ -126,7 +126,7 @@ void pending_replies_fail_all(struct shard *shard) {
     for (unsigned from = 0; from < shard->server->shard_count; from++) {
         struct pending_source *source = &shard->pending_replies->from[from];
         for (unsigned level = 0; level < 2; level++)
-            release(shard, source, level, source->queues[level].tail, aof_error);
+            release_replies(shard, source, level, source->queues[level].tail, aof_error);
     }
 }
 
@@ -139,7 +139,7 @@ void pending_replies_expire(struct shard *shard, int64_t now_ms, int64_t timeout
         uint64_t end = q->head;
         while (end != q->tail && now_ms - entry_at(q, end)->noticed_ms >= timeout_ms)
             end++;
-        release(shard, source, LSN_IS_REPLICATED, end, replica_error);
+        release_replies(shard, source, LSN_IS_REPLICATED, end, replica_error);
         if (end != q->tail) /* I1 */
             pending_replies_commit(shard, from, &source->progress, false);
     }

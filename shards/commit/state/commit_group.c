@@ -12,7 +12,7 @@
  *
  * The graph has no cycle because shards see common groups in one order. A commit propagates through successors without
  * waiting for their shards, so a chain of groups costs one notification per shard rather than one round trip each. */
-#include "shards/runtime/commit_group.h"
+#include "shards/commit/state/commit_group.h"
 
 #include "core/base/mem.h"
 #include "shards/runtime/injected_bugs.h"

@@ -5,7 +5,7 @@
  * *holds* the reply in its reply position (reply_order.h) until S reports that this LSN is committed.
  *
  * There is one FIFO queue per source shard and level (see LSN_IS_REPLICATED). The limits on a connection's commands in
- * flight (reply.h) bound the queues.
+ * flight (reply_limit.h) bound the queues.
  *
  * The caller holds the coordinator's baton. */
 #pragma once

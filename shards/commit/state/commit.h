@@ -8,15 +8,18 @@
  * LSNs never restart, and rise in the order in which requests arrived. A cut (commit_cut) ends the current LSN, for
  * example at the end of an AOF frame. All commands between two cuts share one LSN.
  *
+ * The AOF and replication report their progress here. The code that runs commands uses commit_command.h.
+ *
  * Thread: the holder of the shard's baton. Functions work without shard->has_lsns unless stated otherwise. */
 #pragma once
 
-#include "shards/request/pending_replies.h"
-#include "shards/runtime/commit_group.h"
+#include "shards/commit/state/commit_group.h"
+#include "shards/commit/state/pending_replies.h"
 #include "shards/runtime/request.h"
 
 #include <stdatomic.h>
 
+struct outbox;
 struct shard;
 
 /* What a reply can wait for. An effect is *stored* once COMMIT_AOF and COMMIT_STREAMS are met. A part of a cross-shard
@@ -38,9 +41,13 @@ enum commit_effect {
     COMMIT_EFFECT_DATA = 2,       /* a change that a client has asked for */
 };
 
-enum { COMMIT_HASHES_MAX = 64 };
+enum {
+    COMMIT_HASHES_MAX = 64,
+    COMMIT_LAST_WRITES = 32768, /* entries of last_write; a power of two */
+};
 
-/* Fields are private. Arrays of two are indexed by LSN_IS_REPLICATED. The invariants are in commit.c. */
+/* Fields are private to shards/commit. Arrays of two are indexed by LSN_IS_REPLICATED. The invariants are in
+ * commit.c. */
 struct commit {
     /* Coordinators read these fields from their own threads (I4). */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t committed[2];
@@ -60,15 +67,17 @@ struct commit {
     uint64_t limits[COMMIT_CONDITION_COUNT]; /* see commit_set_limit */
     int64_t alarm_ns;                        /* see commit_set_alarm */
     void (*on_alarm)(struct shard *shard, int64_t now_ns);
-    struct commit_queue groups;    /* cross-shard transactions that have not committed */
-    struct shard_set to_notify[2]; /* coordinators that hold replies of this shard */
-    uint64_t (*notify_lsn)[2];     /* per coordinator: the highest LSN of its held replies */
+    const atomic_bool *is_aof_lost; /* see commit_init */
+    struct commit_queue groups;     /* cross-shard transactions that have not committed */
+    struct shard_set to_notify[2];  /* coordinators that hold replies of this shard */
+    uint64_t (*notify_lsn)[2];      /* per coordinator: the highest LSN of its held replies */
     /* The key hashes of the running command. A count above COMMIT_HASHES_MAX means that it may access any key. */
     unsigned hash_count;
     uint64_t hashes[COMMIT_HASHES_MAX];
 };
 
-void commit_init(struct commit *commit, unsigned shard_count);
+/* Borrows `is_aof_lost`. While that is true, replies that are committed become errors, because the AOF lacks them. */
+void commit_init(struct commit *commit, unsigned shard_count, const atomic_bool *is_aof_lost);
 void commit_deinit(struct commit *commit);
 
 /* ---- conditions ---- */
@@ -119,17 +128,35 @@ static inline uint64_t commit_stored_lsn(const struct commit *commit) {
     return commit->stored_limit;
 }
 
-/* ---- commands ---- */
+/* ---- effects ---- */
+
+static inline void commit_raise(uint64_t *lsn, uint64_t at_least) {
+    if (at_least > *lsn)
+        *lsn = at_least;
+}
+
+/* Returns the LSN for an effect that is produced now. */
+static inline uint64_t commit_use_lsn(struct commit *commit) {
+    commit->is_lsn_used = true;
+    return commit->lsn;
+}
+
+/* Records an effect at the even `lsn`. Returns `lsn` with the level bit set if the effect changes data. */
+static inline uint64_t commit_note_newest(struct commit *commit, uint64_t lsn, bool is_data) {
+    commit_raise(&commit->newest[0], lsn);
+    if (is_data)
+        commit_raise(&commit->newest[LSN_IS_REPLICATED], lsn | LSN_IS_REPLICATED);
+    return lsn | is_data;
+}
+
+/* Gives each of the outbox's batches with cross-shard writes its place in one commit group, so that the writes of one
+ * push commit together. */
+void commit_attach_group(struct outbox *outbox);
 
 /* Call before and after a batch that holds parts of cross-shard write transactions. Takes `member`. A replica keeps or
  * drops such a batch whole (repl_cut.h), so with shard streams all its commands wait for the group. */
 void commit_begin_group(struct shard *shard, struct commit_member *member);
 void commit_end_group(struct shard *shard);
-
-/* Call before and after each command if shard->has_lsns; the command itself may change that. commit_end returns the LSN
- * that the reply must wait for, or 0, and has requested a notice for it. */
-void commit_begin(struct shard *shard, const struct request *request);
-uint64_t commit_end(struct shard *shard, const struct request *request);
 
 /* Call for each effect that replicas get. */
 void commit_note_effect(struct shard *shard, enum commit_effect effect);
@@ -145,28 +172,11 @@ void commit_note_eviction(struct shard *shard, uint64_t hash);
  * this shard's part of a transaction in the open commit group. */
 uint64_t commit_reserve(struct shard *shard, bool is_part);
 
-/* Reports that the effects of the reserved `lsn` are complete. Returns the LSN that their reply must wait for, or 0.
- * `effects` holds flags of enum commit_effect. `is_in_aof`: some of the effects went to this shard's AOF. */
-uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is_in_aof);
-
-/* ---- what a reply waits for ---- */
-
 /* Makes later reads of the key with this hash wait for `lsn`. Does nothing if `lsn` is 0. */
 void commit_track_write(struct shard *shard, uint64_t hash, uint64_t lsn);
 
-/* Returns the LSN that a read of this key must wait for, or 0. */
-uint64_t commit_read_lsn(const struct shard *shard, uint64_t hash);
-
-/* Like commit_track_write and commit_read_lsn, for a write or a read that may touch any key. */
+/* Like commit_track_write, for a write that may touch any key. */
 void commit_track_write_all(struct shard *shard, uint64_t lsn);
-uint64_t commit_read_all_lsn(const struct shard *shard);
-
-/* Arranges that the coordinator of `request` gets a notice when `lsn`, which may be 0, is committed. Returns the LSN to
- * send with the reply. Call it before any limit changes. */
-uint64_t commit_await(struct shard *shard, const struct request *request, uint64_t lsn) ATTR_MUST_USE;
-
-/* Like commit_await, for a reply that may depend on any write so far, including the effects of the running command. */
-uint64_t commit_await_all(struct shard *shard, const struct request *request) ATTR_MUST_USE;
 
 /* On a coordinator: learns what shard `from` has committed, ahead of its notice, and releases those replies. */
 void commit_poll(struct shard *shard, unsigned from);
