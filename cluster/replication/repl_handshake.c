@@ -242,7 +242,7 @@ static enum repl_event on_header(struct repl_handshake *h, struct bytes line, AT
     struct bytes mark = line, size = line;
     if (h->has_blocks)
         return on_block_range(h, line);
-    h->has_blocks = h->streams >= REPL_STREAMS_STORE_BLOCKS && bytes_is_word(line, "$BLOCKS");
+    h->has_blocks = h->streams != REPL_STREAMS_UNUSED && bytes_is_word(line, "$BLOCKS");
     if (h->has_blocks)
         return REPL_EVENT_MORE;
     if (take_prefix(&mark, "$EOF:") && mark.len == sizeof h->mark)

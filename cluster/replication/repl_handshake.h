@@ -32,9 +32,8 @@ enum repl_handshake_state {
 /* The argument of REPLCONF SHARD-STREAMS. */
 enum repl_streams_use {
     REPL_STREAMS_UNUSED,
-    REPL_STREAMS_RECORDS,
-    REPL_STREAMS_STORE_BLOCKS,  /* also those of the RDB file; each stream is read independently */
-    REPL_STREAMS_DECODE_BLOCKS, /* a stream may not be read until a block of another is complete */
+    REPL_STREAMS_STORE_BLOCKS = 2, /* those of the RDB file; each stream is read independently */
+    REPL_STREAMS_DECODE_BLOCKS,    /* a stream may not be read until a block of another is complete */
 };
 
 enum repl_event {

@@ -65,8 +65,9 @@ static void step_stream(struct rig *rig) {
 static struct buf run(const uint8_t *data, size_t size, size_t piece) {
     struct rig rig = {0};
     repl_handshake_init(&rig.handshake,
-                        &(struct repl_handshake_options){
-                            .id = "id", .streams = size % 2 ? REPL_STREAMS_RECORDS : REPL_STREAMS_UNUSED},
+                        &(struct repl_handshake_options){.id = "id",
+                                                         .streams = size % 2 ? REPL_STREAMS_STORE_BLOCKS
+                                                                             : REPL_STREAMS_UNUSED},
                         &rig.requests);
     repl_stream_init(&rig.stream);
     rig.stream.may_skip = may_skip;

@@ -103,8 +103,14 @@ void repl_initial_transfer__send_blocks(struct shard *shard) {
 
 static void on_ref_released(struct shard *shard, struct message *message) {
     struct repl_senders *set = CONTAINER_OF(message, struct repl_sender, ref_message)->set;
-    if (--set->ref_count == 0)
-        set->session->on_released(shard, set->session);
+    if (--set->ref_count != 0)
+        return;
+    repl_backlog_release(&set->gap);
+    repl_wake(shard);
+}
+
+bool repl_initial_transfer__has_gap(const struct repl_senders *senders) {
+    return senders != NULL && senders->ref_count != 0;
 }
 
 /* I3 */
@@ -117,14 +123,13 @@ static void release_ref(struct shard *shard, struct repl_sender *sender) {
 /* Each part becomes one frame, so the numbers of the held frames are known in advance. */
 void repl_initial_transfer__share_gap(struct shard *shard, struct repl_session *session) {
     struct repl_senders *set = session->senders;
-    set->gap = session->replica.gap =
-        repl_backlog_retain(&shard->server->repl.history->backlog, session->replica.offset);
-    if (set->gap.count == 0)
+    struct repl_backlog *backlog = &shard->server->repl.history->backlog;
+    session->replica.gap = repl_backlog_retain(backlog, session->replica.offset);
+    if (session->replica.gap.count == 0)
         return;
+    set->gap = repl_backlog_retain(backlog, session->replica.offset);
     set->first_phase = SENDER_GAP;
-    set->session = session;
     set->ref_count = set->count;
-    session->is_referenced = true;
     for (size_t i = 0; i < set->gap.count; i++) {
         const struct repl_held_round *round = set->gap.rounds[i];
         for (const struct repl_held_part *part = round->parts; part < round->parts + round->count; part++) {

@@ -2,8 +2,7 @@
  * (ADR 152).
  *
  * This *initial transfer* is the shard's blocks of a snapshot, as they are made, or its records in the gap of a partial
- * resync. The session owns the gap, and each sender holds a reference to it while it reads. The session's `on_released`
- * is called when the reference count has fallen to 0. */
+ * resync. The senders hold their own references to the rounds of the gap, so they may outlive their session. */
 #pragma once
 
 #include <stdint.h>
@@ -24,3 +23,6 @@ void repl_initial_transfer__expect_blocks(struct repl_senders *senders);
 void repl_initial_transfer__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
                                       uint64_t block_end);
 void repl_initial_transfer__end_blocks(struct shard *shard);
+
+/* True while some of the senders, which may be NULL, have not sent all of their gap. On shard 0. */
+bool repl_initial_transfer__has_gap(const struct repl_senders *senders);

@@ -18,6 +18,7 @@
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
+#include "shards/replication/primary/repl_initial_transfer.h"
 #include "shards/replication/primary/repl_link.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
@@ -117,7 +118,6 @@ void repl_primary_attach(struct shard *shard, struct repl_session *session) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
-    session->on_released = repl_sync__note_released;
     if (!history->is_active)
         repl_primary__activate(shard);
     primary->last_replica_ms = repl_now_ms(shard);
@@ -217,7 +217,8 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
         repl_primary_drop(shard, session, fault);
         return;
     }
-    if (!session->is_referenced && session->replica.gap_described >= session->replica.gap.count)
+    if (!repl_initial_transfer__has_gap(session->senders) &&
+        session->replica.gap_described >= session->replica.gap.count)
         repl_backlog_release(&session->replica.gap);
     if (session->is_sending) /* I2 */
         return;

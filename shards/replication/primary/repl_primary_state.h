@@ -61,11 +61,7 @@ struct repl_session {
     bool may_count;  /* towards min-replicas-to-ack, as far as elections are concerned; the role sets it */
     struct buf out;  /* not yet sent to `home` */
     bool is_sending; /* see struct repl_link */
-    bool is_dropped; /* no longer listed; freed once it is neither reading nor referenced */
-    /* The session's senders may read replica.gap. When the last has stopped, on_released is called
-     * (repl_initial_transfer.h). */
-    bool is_referenced;
-    void (*on_released)(struct shard *shard, struct repl_session *session);
+    bool is_dropped; /* no longer listed; freed once it is no longer reading */
     int64_t soft_limit_since_ms;
 
     struct repl_sync *sync; /* the full sync that it takes part in, or NULL */

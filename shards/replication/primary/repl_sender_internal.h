@@ -52,8 +52,7 @@ struct repl_senders {
     int64_t first_offset; /* where that round has ended; -1: not known yet */
 
     enum sender_phase first_phase;
-    struct repl_session *session; /* owns `gap` */
-    unsigned ref_count;           /* the senders that may still read `gap` */
+    unsigned ref_count; /* the senders that may still read `gap` */
     struct repl_round_refs gap;
 
     _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;

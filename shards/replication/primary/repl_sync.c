@@ -118,7 +118,7 @@ static void leave_sync(struct shard *shard, struct repl_session *session) {
 }
 
 void repl_sync__free_session(struct shard *shard, struct repl_session *session) {
-    if (session->is_reading || session->is_referenced)
+    if (session->is_reading)
         return;
     if (session->sync != NULL)
         leave_sync(shard, session);
@@ -141,13 +141,6 @@ static void end_block_transfer(struct shard *shard, struct repl_session *session
     repl_replica_end_block_transfer(&session->replica, sync->blocks_offset, bytes, buf_bytes(&sync->rest),
                                     &session->out);
     end_transfer(shard, session);
-}
-
-void repl_sync__note_released(struct shard *shard, struct repl_session *session) {
-    session->is_referenced = false;
-    if (session->is_dropped)
-        repl_sync__free_session(shard, session);
-    repl_wake(shard);
 }
 
 static void on_sync_file_read(struct shard *shard, struct background_io *io) {
@@ -412,7 +405,7 @@ static void on_opened(struct shard *shard, struct background_io *io) {
 /* ---- starting ---- */
 
 static bool accepts_blocks(const struct repl_session *session) {
-    return repl_sender__is_waiting(session) && repl_sender__use(session) >= REPL_STREAMS_STORE_BLOCKS;
+    return repl_sender__is_waiting(session);
 }
 
 static bool can_join(const struct repl_session *session, const struct repl_session *first) {

@@ -23,8 +23,5 @@ void repl_sync__read(struct shard *shard, struct repl_session *session);
 /* The replica has closed its connection. Delays the next full sync if it may have rejected this one. */
 void repl_sync__note_closed(struct shard *shard, const struct repl_session *session);
 
-/* The handler for repl_session.on_released. */
-void repl_sync__note_released(struct shard *shard, struct repl_session *session);
-
-/* Frees a dropped session, as soon as no read and none of its senders refer to it. */
+/* Frees a dropped session, as soon as no read refers to it. */
 void repl_sync__free_session(struct shard *shard, struct repl_session *session);

@@ -214,8 +214,7 @@ struct replica_streams *replica_streams__open(struct shard *shard, const struct 
         stream->set = set;
         stream->host = shard->server->shards[i % shard->server->shard_count];
         stream->frames.id = repl_frames_id(bytes_cstr(handshake->token), i);
-        stream->frames.on_block =
-            handshake->streams >= REPL_STREAMS_STORE_BLOCKS ? replica_blocks__add : NULL;
+        stream->frames.on_block = replica_blocks__add;
         stream->frames.ctx = &stream->snapshot;
         replica_blocks__init_queue(&stream->snapshot, &set->snapshot, stream->host);
         stream->sockets = (struct outbound_set){.io = stream->host->io,

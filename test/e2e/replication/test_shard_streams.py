@@ -302,38 +302,6 @@ def test_a_server_that_reports_its_promotion_shows_the_unapplied_writes(proxied,
     assert replies[3][0] == b"master" and replies[-1] in ([b"1"] * 4, [[b"1"] * 4])
 
 
-def hold_back(primary, replica):
-    """Stops the replica's stream as an indexing backlog does, and then writes on the primary. Database 1 is selected before."""
-    assert primary.pipeline("SELECT 1", "SET first 1", "WAIT 1 0") == ["OK", "OK", 1]
-    assert replica.pipeline("SELECT 1", "CLIENT PAUSE 600000 WRITE") == ["OK", "OK"]
-    assert primary.pipeline(*(("INCR", key) for key in KEYS), "MULTI", *(("INCR", key) for key in KEYS), "EXEC")[-1] == [2] * 4
-
-
-def wait_until_received(replica, primary):
-    primary("WAIT", 1, 1)
-    offset = int(info(primary, "master_repl_offset"))
-    wait_until(lambda: int(info(replica, "slave_read_repl_offset")) >= offset)
-
-
-@pytest.mark.parametrize("event", ["promotion", "lost link", "restart"])
-def test_a_replica_that_is_behind_on_the_standard_stream_keeps_what_it_has_received(node, event):
-    """A Redis 8.8 replica would have applied the writes when they arrived."""
-    primary = node(repl_shard_streams="no")
-    replica = follow(node(3, save="900 1"), primary, streams=0)
-    hold_back(primary, replica)
-    wait_until_received(replica, primary)
-    if event == "lost link":  # the partial resync brings the writes again
-        assert replica("CLIENT", "KILL", "TYPE", "master") == 1
-        wait_until(lambda: syncs(primary) == (1, 1) and info(replica, "master_link_status") == "up")
-        wait_until_received(replica, primary)
-    primary.server.kill()
-    if event == "restart":
-        assert replica.server.terminate() == 0
-        replica = connect(replica.server.start())
-    assert replica.pipeline("REPLICAOF NO ONE", "CLIENT UNPAUSE", "SELECT 1") == ["OK"] * 3
-    assert counts_of(replica, KEYS) == [2] * 4
-
-
 @pytest.mark.parametrize("is_complete", [False, True])
 def test_the_unapplied_writes_last_as_long_as_the_old_data(proxied, node, is_complete):
     primary, proxy, replica = proxied
@@ -392,55 +360,6 @@ def test_the_unapplied_writes_survive_a_clean_restart(proxied, node, persistence
     assert counts_of(replica, [*KEYS, "brief"]) == [1, 1, 1, 1, 0 if is_alive else 1]
     assert replica.server.terminate() == 0
     assert counts_of(connect(replica.server.start(args={"replicaof": ["no", "one"]})), KEYS) == [1] * 4
-
-
-def saved_state(replica):
-    with contextlib.suppress(FileNotFoundError):
-        return (replica.server.data_dir / "appendonlydir/.appendonly.aof.replication").read_bytes()
-    return b""
-
-
-def hold_unapplied(proxied, node, streams="yes"):
-    """Returns a replica with an AOF. Each key of KEYS is 1 there, and 2 in the unapplied writes that it has saved."""
-    primary, proxy, _ = proxied
-    replica = follow(node(3, appendonly="yes", appendfsync="always", repl_shard_streams=streams), primary, proxy.port, 0 if streams == "no" else None)
-    wait_until(lambda: info(replica, "aof_rewrite_in_progress") == info(replica, "aof_rewrite_scheduled") == "0")
-    assert primary.pipeline(*(("INCR", key) for key in KEYS), "WAIT 1 0") == [1] * 5
-    wait_until(lambda: saved_state(replica) == b"")
-    if streams == "yes":
-        proxy.edits[LINK] = lambda data: b""
-    else:
-        assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
-    assert [primary("INCRBY", key, 1) for key in KEYS] == [2] * 4
-    wait_until(lambda: saved_state(replica).count(b"INCRBY") == 4)
-    return replica
-
-
-@pytest.mark.parametrize("streams, role", [("yes", "primary"), ("yes", "replica"), ("no", "primary")])
-def test_the_unapplied_writes_survive_a_crash_with_the_aof(proxied, node, streams, role):
-    """A Redis 8.8 replica would have written them to its AOF when they arrived."""
-    replica = hold_unapplied(proxied, node, streams)
-    proxied[0].server.kill()
-    replica.server.kill()
-    if role == "replica":  # it saves them again, also for other segments
-        replica = connect(replica.server.start(shards=2, args={"replicaof": ["127.0.0.1", 1]}))
-        assert counts_of(replica, KEYS) == [1] * 4
-        wait_until(lambda: saved_state(replica))
-        replica.server.kill()
-    replica = connect(replica.server.start(args={"replicaof": ["no", "one"]}))
-    assert counts_of(replica, KEYS) == [2] * 4
-
-
-def test_saved_writes_that_have_been_applied_since_are_not_applied_again(proxied, node):
-    primary, proxy, _ = proxied
-    replica = hold_unapplied(proxied, node)
-    state = saved_state(replica)
-    proxy.edits.clear()
-    proxy.cut(LINK)
-    wait_until(lambda: counts_of(replica, KEYS) == [2] * 4 and saved_state(replica) == b"")
-    replica.server.kill()
-    (replica.server.data_dir / "appendonlydir/.appendonly.aof.replication").write_bytes(state)
-    assert counts_of(connect(replica.server.start()), KEYS) == [2] * 4 and syncs(primary) == (1, 1)
 
 
 @pytest.mark.parametrize("options, timeout", [(["NOW"], 10), ([], 0)], ids=["now", "no timeout"])
@@ -585,8 +504,8 @@ def test_a_stream_needs_the_token_and_the_user_of_its_link(node):
                (token, 0, "other", "any")]
     assert [join(*arguments) for arguments in refused] == ["ERR no link waits for this stream"] * len(refused)
     assert [join(token, 0), join(token, 0)] == ["OK", "ERR no link waits for this stream"]
-    assert link("REPLCONF", "shard-streams", 1) == "ERR not all shard streams are connected"
-    assert join(token, 1) == link("REPLCONF", "shard-streams", 1) == "OK"
+    assert link("REPLCONF", "shard-streams", 2) == "ERR not all shard streams are connected"
+    assert join(token, 1) == link("REPLCONF", "shard-streams", 2) == "OK"
     link.close()
     assert link.server.clients[-1].is_closed()
 
@@ -613,7 +532,7 @@ def test_ordinary_clients_cannot_misuse_the_options(node):
     join = ("REPLCONF", "stream", token, "index", 0)
     assert isinstance(client.pipeline("MULTI", join, "EXEC")[-1][0], Error)
     assert isinstance(client("EVAL", "return redis.call(unpack(ARGV))", 0, *join), Error)
-    assert isinstance(client.do("REPLCONF ROUND 10 0 0 0 10"), Error) and isinstance(client.do("REPLCONF shard-streams 1"), Error)
+    assert isinstance(client.do("REPLCONF ROUND 10 0 0 0 10"), Error) and isinstance(client.do("REPLCONF shard-streams 2"), Error)
     for before in (["SUBSCRIBE a"], ["MONITOR"], ["CLIENT TRACKING on BCAST"], ["CLIENT REPLY OFF"], ["WATCH a", "MSET a 1 b 2", "KEYS *"],
                    ["BLPOP list 0.01"]):
         other = client.server.client(resp=3)
