@@ -48,6 +48,7 @@ enum {
     BACKOFF_MS_MAX = 60 * MS_PER_S,
     BACKOFF_SYNCS = 10, /* the delay may also grow to this multiple of a full sync's duration */
     ACK_MS = 1000,
+    DRAIN_QUIET_POLLS = 4,
     READ_AHEAD_BYTES = 4 << 20,
     /* While a shard of the primary is busy, the others write up to 64 MiB that no round refers to yet. */
     STREAMS_READ_AHEAD_BYTES = 128 << 20,
@@ -107,6 +108,7 @@ static void on_data(void *ctx, struct bytes data) {
     struct replica *replica = shard->server->repl.replica;
     repl_stream_feed(&replica->stream, data); /* I1 */
     replica->last_input_ms = repl_now_ms(shard);
+    replica->quiet_polls = 0;
     shard->server->repl.history->counters.input_bytes += data.len;
     note_buffered(replica);
     if (is_input_full(shard->server)) {
@@ -671,9 +673,12 @@ static void drain_and_close(struct shard *shard) {
         !replica->has_stream_start && is_input_full(shard->server)) {
         replica_set_input(replica, REPLICA_INPUT_DRAINING);
         replica->draining_since_ms = replica->last_input_ms = now_ms;
+        replica->quiet_polls = 0;
     }
-    if (replica->input != REPLICA_INPUT_DRAINING ||
-        now_ms - replica->last_input_ms >= REPLICA_DRAIN_QUIET_MS ||
+    /* Silence counts only if the socket has been polled meanwhile, which a stall of this thread prevents. */
+    bool is_quiet = ++replica->quiet_polls > DRAIN_QUIET_POLLS &&
+                    now_ms - replica->last_input_ms >= REPLICA_DRAIN_QUIET_MS;
+    if (replica->input != REPLICA_INPUT_DRAINING || is_quiet ||
         now_ms - replica->draining_since_ms >= REPLICA_DRAIN_MS_MAX)
         close_link(shard, NULL);
 }

@@ -115,6 +115,7 @@ struct replica {
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
     int64_t draining_since_ms; /* of REPLICA_INPUT_DRAINING */
+    unsigned quiet_polls;      /* while draining: the iterations since the last input */
     int64_t down_since_ms;     /* 0: it has never been up */
     int64_t state_since_ms;    /* of state SYNC or UP */
     int64_t sync_ms;           /* duration of the last full sync, or attempt at one */

@@ -29,7 +29,7 @@ def test_a_promotion_receives_what_waits_in_the_socket(node):
     replica = follow(node(1), primary, streams=0)
     hold_back(primary, replica)
     assert primary("SET", "large", b"x" * (4 << 20)) == "OK"
-    wait_until_received(replica, primary)
+    wait_until(lambda: int(info(replica, "slave_read_repl_offset")) - int(info(replica, "slave_repl_offset")) >= 4 << 20)
     assert primary("SET", "last", 1) == "OK"
     wait_until(lambda: info(primary, "repl_link0").endswith("unsent_bytes=0"))
     assert replica.pipeline("REPLICAOF NO ONE", "CLIENT UNPAUSE", "GET last") == ["OK", "OK", b"1"]
