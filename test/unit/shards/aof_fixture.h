@@ -63,7 +63,7 @@ static inline bool fixture_start(struct aof_fixture *fixture, int shards) {
     cr_assert_lt(killed_count, COUNT_OF(killed_servers));
     killed_servers[killed_count].server = fixture->server;
     killed_servers[killed_count++].config = fixture->config;
-    server_use_simulator(fixture->server, fixture->sim);
+    server_use_simulator(fixture->server, fixture->sim, 0);
     fixture->server->logger = (struct logger){.fd = -1};
     for (int i = 0; i < shards; i++) {
         server_set_up_shard(fixture->server->shards[i]);
