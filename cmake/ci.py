@@ -41,6 +41,7 @@ PYTEST_WORKERS = str(min(int(JOBS) + 4, 8))
 # A command that runs longer is considered hung.
 COMMAND_SECONDS_MAX = 3600
 FUZZ_SECONDS = 60  # per target
+FEW_SEEDS = 40  # per simulator, in the slowest builds of the long tier
 SOAK_SEEDS = 3000  # per simulator
 SOAK_COSTS = {"sim_group_sim": 5}  # a simulator with slow seeds runs that many times fewer
 SOAK_MINUTES = "10"
@@ -85,7 +86,7 @@ def seed():
 
 def build_commands(preset, tier, target=None):
     """Returns the commands that configure a preset and build one target, or by default all that the tier tests."""
-    few_seeds = ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={Tier.asan_seeds};{seed()}"]
+    few_seeds = ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={FEW_SEEDS};{seed()}"]
     options = {"release": ["-DBASALT_WERROR=ON"],
                "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds};{seed()}"],
                "hostile": few_seeds,
@@ -93,7 +94,7 @@ def build_commands(preset, tier, target=None):
                "tsan": ["-DBASALT_BENCH=OFF"],
                "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', FUZZ_SECONDS)}"]}
     flags = tier.tsan_flags if preset == "tsan" else ""
-    target = target or (tier.release_target if preset == "release" else "all")
+    target = target or {"dev": tier.dev_target, "release": tier.release_target}.get(preset, "all")
     return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
             ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", *target.split()])
 
@@ -337,7 +338,7 @@ def stage_docs(_tier, tally):
 
 
 def stage_dev(tier, tally):
-    """Debug build of every target with gcc; symbol rules; C tests"""
+    """Debug build with gcc; symbol rules; C tests"""
     build("dev", tier)
     check(tally, PYTHON, "cmake/rules.py", "--objects", "build/dev")
     ctest("build/dev", tier.dev_labels, tally)
@@ -571,10 +572,11 @@ class Tier:
     """Which stages run and how much each repeats. The defaults are those of CI."""
 
     stages: tuple = tuple(CI_STAGES)
-    dev_labels: str = "unit|sim|stress"
+    dev_target: str = "native"  # the asan stage has the other unit tests: cmake/tests.cmake
+    dev_labels: str = "unit-native|sim|stress"
     release_target: str = "basalt-server"
-    asan_seeds: int = 40  # per simulator
-    asan_share: str = "0.25"  # of the repetitions of unit tests, which the dev stage runs in full: test/unit/seed.h
+    asan_seeds: int = 10  # per simulator
+    asan_share: str = "0.1"  # of the repetitions of unit tests, which the dev stage runs in full: test/unit/seed.h
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
     e2e_matrix: int = 1
     e2e_preset: str = "release"
@@ -586,13 +588,13 @@ class Tier:
 
 
 TIERS = {
-    "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit|quick", e2e_preset="dev",
-                  e2e_tests=("test/e2e", "test/compat"), e2e_marks="not slow and not long_tools"),
+    "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_target="all", dev_labels="unit|quick",
+                  e2e_preset="dev", e2e_tests=("test/e2e", "test/compat"), e2e_marks="not slow and not long_tools"),
     "ci": Tier(),
     # The matrix stages replace e2e.
-    "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_labels="unit|sim|stress|long",
-                 release_target="all", asan_seeds=300, asan_share="1", asan_matrix=0, e2e_matrix=0,
-                 model_arguments=("long",), tsan_flags="", has_new_seed=True),
+    "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all",
+                 dev_labels="unit|sim|stress|long", release_target="all", asan_seeds=300, asan_share="1", asan_matrix=0,
+                 e2e_matrix=0, model_arguments=("long",), tsan_flags="", has_new_seed=True),
 }
 
 

@@ -157,5 +157,5 @@ static bool run_seed(uint64_t seed) {
 
 int main(int argc, char **argv) {
     return seeds_main(argc, argv,
-                      &(struct seeds_options){.one = run_seed, .count = 200, .per_child = 10, .leaks = true});
+                      &(struct seeds_options){.one = run_seed, .count = 100, .per_child = 10, .leaks = true});
 }

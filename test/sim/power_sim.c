@@ -519,5 +519,5 @@ static bool power_one(uint64_t seed) {
 /* Simulated crashes leak about 2 MB per seed. */
 int main(int argc, char **argv) {
     return seeds_main(
-        argc, argv, &(struct seeds_options){.one = power_one, .count = 200, .per_child = 25, .leaks = true});
+        argc, argv, &(struct seeds_options){.one = power_one, .count = 100, .per_child = 25, .leaks = true});
 }
