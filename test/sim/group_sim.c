@@ -16,7 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { ROUNDS = 4, FAULTS_MAX = 2, WRITABLE_S = 30, WHOLE_S = 60, CONVERGED_S = 10, DRAWS_MAX = 1000 };
+enum { ROUNDS = 4, WRITABLE_S = 30, WHOLE_S = 60, CONVERGED_S = 10, DRAWS_MAX = 1000 };
 
 static const struct layout {
     const char *name;
@@ -100,29 +100,45 @@ static struct node *choose_victim(const struct round *round) {
 
 /* ---- a round ---- */
 
+struct planned_fault {
+    const struct fault *fault;
+    struct node *victim;
+    int64_t delay_ms, ms;
+};
+
+static struct planned_fault plan_fault(const struct round *round, struct node *victim) {
+    struct planned_fault plan = {.fault = choose_fault()};
+    plan.victim = victim != NULL ? victim : choose_victim(round);
+    plan.ms = random_one_in(2) ? 60 + random_below(1500) : 2000 + random_below(4000);
+    return plan;
+}
+
 static void *run_fault(void *ctx) {
-    struct round *round = ctx;
-    const struct fault *fault = choose_fault();
-    if (fault == NULL)
-        return NULL;
-    struct node *victim = NULL;
-    if (round->fault_ms != 0 && !random_one_in(3))
-        thread_sleep_ms(random_scale(1, round->fault_ms)); /* so that the two overlap */
-    else
-        victim = moment_await();
-    if (victim == NULL)
-        victim = choose_victim(round);
-    int64_t ms = random_one_in(2) ? 60 + random_below(1500) : 2000 + random_below(4000);
-    deployment_tell("  fault %s: %d%s, %lld ms", fault->name, victim->machine->port,
+    const struct planned_fault *plan = ctx;
+    const struct node *victim = plan->victim;
+    if (plan->delay_ms != 0)
+        thread_sleep_ms(plan->delay_ms);
+    deployment_tell("  fault %s: %d%s, %lld ms", plan->fault->name, victim->machine->port,
                     victim->group != NULL && victim == victim->group->primary ? " (primary)" : "",
-                    (long long)ms);
+                    (long long)plan->ms);
+    plan->fault->run(plan->victim, plan->ms);
+    simulation_log("the fault %s of %d has ended", plan->fault->name, victim->machine->port);
+    return NULL;
+}
+
+/* A second fault mostly begins while the first lasts. */
+static void *run_faults(void *ctx) {
+    struct round *round = ctx;
+    struct moment moment = moment_await();
+    struct planned_fault first = plan_fault(round, moment.first);
+    struct planned_fault second = plan_fault(round, random_one_in(4) ? NULL : moment.second);
+    second.delay_ms = random_scale(1, random_one_in(4) ? 2 * first.ms : first.ms);
+    round->has_had_fault = true;
     writers_hurry(round->tag);
-    round->fault_ms = ms;
-    struct thread *next = round->faults_left-- > 1 ? thread_start(run_fault, ctx) : NULL;
-    fault->run(victim, ms);
-    simulation_log("the fault %s of %d has ended", fault->name, victim->machine->port);
-    if (next != NULL)
-        thread_join(next);
+    const struct thread *other = random_one_in(3) ? NULL : thread_start(run_fault, &second);
+    (void)run_fault(&first);
+    if (other != NULL)
+        thread_join(other);
     return NULL;
 }
 
@@ -167,31 +183,31 @@ static bool check_recovery(bool may_stay_down) {
     return is_met;
 }
 
-static struct round plan_round(const struct step *step) {
+static struct round plan_round(void) {
     struct round round = {.tag = random_below(TAGS)};
     unsigned index = round.tag % deployment.group_count;
     if (deployment_has(TRAIT_CLUSTER))
         index = !node_owns_slot(deployment.groups[0].primary, writers_slot(round.tag));
     round.group = &deployment.groups[index];
     round.other = &deployment.groups[(index + 1) % deployment.group_count];
-    bool has_faults = !is_avoided(step->known_bug, true) && (step == &steps[0] || !random_one_in(6));
-    round.faults_left = !has_faults ? 0 : random_one_in(3) ? 1 : FAULTS_MAX;
-    round.may_stay_down = has_faults && step->gives_up != NEVER;
     return round;
 }
 
 static bool play_round(void) {
     const struct step *step = choose_step();
-    struct round round = plan_round(step);
+    struct round round = plan_round();
     deployment_tell("step %s: group %s, primary %d", step->name, round.group->name,
                     round.group->primary->machine->port);
     moment_forget_words();
     writers_hurry(round.tag);
     thread_sleep_ms(random_scale(50, 400));
-    if (applies(step->gives_up, round.faults_left != 0))
+    bool has_faults = !is_avoided(step->known_bug, true) && choose_fault() != NULL &&
+                      (step == &steps[0] || !random_one_in(6));
+    round.may_stay_down = has_faults && step->gives_up != NEVER;
+    if (applies(step->gives_up, has_faults))
         writers_expect_loss();
-    if (round.faults_left != 0)
-        round.faults = thread_start(run_fault, &round);
+    if (has_faults)
+        round.faults = thread_start(run_faults, &round);
     step->run(&round);
     round_await_faults(&round);
     EACH_NODE(node) {

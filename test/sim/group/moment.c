@@ -8,7 +8,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
-enum { WAIT_MS_MAX = 4000, LINES_MAX = 32, NEW_WORDS_MAX = 10 };
+enum { WAIT_MS_MAX = 4000, COUNT_MS_MAX = 1500, LINES_MAX = 32, NEW_WORDS_MAX = 16 };
 enum { WORD_BYTES_MIN = 3, SCANNED_BYTES = 96, WORD_BUCKETS = 1024 };
 
 static struct {
@@ -46,28 +46,26 @@ void moment_on_send(unsigned from_host, unsigned to_host, struct bytes data) {
 
 /* Returns false if the counter does not advance that far in time. */
 static bool await_count(const uint64_t *counter, uint64_t more) {
-    int64_t until_ns = simulation_now_ns() + (int64_t)WAIT_MS_MAX * NS_PER_MS;
+    int64_t until_ns = simulation_now_ns() + (int64_t)COUNT_MS_MAX * NS_PER_MS;
     uint64_t wanted = *counter + more;
     while (*counter < wanted && simulation_now_ns() < until_ns)
         thread_wait_for_event(counter, until_ns);
     return *counter >= wanted;
 }
 
-static struct node *await_time(void) {
+static struct moment await_time(void) {
     thread_sleep_ms(random_scale(1, WAIT_MS_MAX));
-    return NULL;
+    return (struct moment){0};
 }
 
-static struct node *await_log_line(void) {
+static struct moment await_log_line(void) {
     (void)await_count(&simulation.log_lines, (uint64_t)random_scale(1, LINES_MAX));
     thread_sleep_ns(random_scale(10 * NS_PER_US, 32 * NS_PER_MS));
-    return NULL;
+    return (struct moment){0};
 }
 
-static struct node *await_new_word(void) {
-    if (!await_count(&words.new_count, 1 + random_below(NEW_WORDS_MAX)))
-        return NULL;
-    unsigned host = random_one_in(3) ? words.from_host : words.to_host;
+/* Returns NULL for the third voter of a cluster, which has no replica and so must not fail. */
+static struct node *node_of_host(unsigned host) {
     EACH_NODE(node) {
         if (node->machine->host == host && (node->group != NULL || node->machine->is_sentinel))
             return node;
@@ -75,7 +73,14 @@ static struct node *await_new_word(void) {
     return NULL;
 }
 
-struct node *moment_await(void) {
-    static struct node *(*const ways[])(void) = {await_time, await_log_line, await_new_word};
+static struct moment await_new_word(void) {
+    if (!await_count(&words.new_count, 1 + random_below(NEW_WORDS_MAX)))
+        return (struct moment){0};
+    struct node *sender = node_of_host(words.from_host), *receiver = node_of_host(words.to_host);
+    return random_one_in(4) ? (struct moment){sender, receiver} : (struct moment){receiver, sender};
+}
+
+struct moment moment_await(void) {
+    static struct moment (*const ways[])(void) = {await_time, await_log_line, await_new_word, await_new_word};
     return ways[random_below(COUNT_OF(ways))]();
 }

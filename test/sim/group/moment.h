@@ -3,8 +3,13 @@
 
 #include "test/sim/group/deployment.h"
 
-/* Blocks until a random moment in the next few seconds. Returns the node that the moment concerns, or NULL. */
-struct node *moment_await(void);
+/* The two ends of a message that is in flight, in a random order. Each may be NULL. */
+struct moment {
+    struct node *first, *second;
+};
+
+/* Blocks until a random moment in the next few seconds. */
+struct moment moment_await(void);
 
 /* Call it shortly before a step, so that the messages of that step count as new. */
 void moment_forget_words(void);

@@ -8,9 +8,8 @@ struct round {
     struct group *group;         /* the group that has this tag */
     struct group *other;         /* the other group, or the same if there is only one */
     const struct thread *faults; /* runs them; NULL if the round has none */
-    unsigned faults_left;        /* that have not begun */
-    int64_t fault_ms;            /* the length of the fault that has begun last; 0: none has */
-    bool may_stay_down;          /* the guide does not promise that the groups recover without help */
+    bool has_had_fault;
+    bool may_stay_down; /* the guide does not promise that the groups recover without help */
 };
 
 /* Returns when the faults have ended. */

@@ -308,7 +308,7 @@ static bool run_import(const struct node *target, unsigned slot) {
 
 /* An import takes only milliseconds, so the slot moves back and forth until a fault begins. */
 static void import_slot(struct round *round) {
-    for (unsigned i = 0; i < (round->faults != NULL ? IMPORTS_MAX : 1) && round->fault_ms == 0; i++)
+    for (unsigned i = 0; i < (round->faults != NULL ? IMPORTS_MAX : 1) && !round->has_had_fault; i++)
         if (!run_import((i % 2 == 0 ? round->other : round->group)->primary, writers_slot(round->tag)))
             return;
 }
