@@ -40,7 +40,7 @@ RUNS = {
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
     "replication": f"replication/replication.py {ALL} --shards 0",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",
-    "sync_failover": f"compare/sync_failover.py {REDIS_ONLY} --groups 6",
+    **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},
     "model": f"model/model.py table --only {MODELLED} --shards 1 --shards 4 --shards 16 --shards 64 --write model",
 }
 

@@ -196,10 +196,18 @@ def block_replication():
 
 def block_failover():
     rows = {}
-    for case, faults, _, lost, _, downtime in data("sync_failover")["rows"]:
-        mode, server = case.split(", ")
-        rows.setdefault(f"{mode.capitalize()}: writes lost in {faults} faults", {})[server_of(server)] = lost
-        rows.setdefault(f"{mode.capitalize()}: median downtime, s", {})[server_of(server)] = value_of(downtime)
+    for mode in "Sentinel", "Cluster":
+        for label, faults, _, lost, _, median, *longest in data(f"{mode.lower()}_failover")["rows"]:
+            case, server = label.split(", ")
+            figures = {}
+            if case == "all faults":
+                figures = {f"writes lost in {faults} faults": lost, "median downtime, s": value_of(median)}
+            elif case == "kill" and mode == "Sentinel":
+                figures = {"median downtime after a kill, s": value_of(median)}
+            elif case == "planned stop":
+                figures = {f"median pause in {faults} planned stops, s": value_of(median), "longest of those pauses, s": value_of(longest[0])}
+            for title, figure in figures.items():
+                rows.setdefault(f"{mode}: {title}", {})[server_of(server)] = figure
     return comparison("Measurement", rows)
 
 

@@ -27,6 +27,7 @@ from support.wait import WAIT_SECONDS_MAX, let_time_pass, suspend
 DATA, SENTINEL = 6379, 26379
 REGISTERS, UNANSWERED, WAIT_SECONDS_MAX = 4, 2**63 - 1, 180
 FAULTS = ("kill", "pause", "partition", "partition from the electors", "restart")
+STOP = "planned stop"  # SIGTERM, while all links are up
 
 
 @dataclasses.dataclass
@@ -167,6 +168,10 @@ class Group:
 
     def inject(self, fault, host):
         """Returns the function that ends the fault."""
+        if fault == STOP:
+            process = self.processes.pop(host)
+            process.terminate()
+            return lambda: (process.wait(), self.start(host))
         if fault in ("kill", "restart"):
             self.kill(host)
             if fault == "kill":
@@ -206,17 +211,19 @@ class Group:
         return result.stdout if result.returncode else ""
 
     def fail_over(self, fault):
-        """One replica is cut off from the primary shortly before the fault, so that the two differ."""
+        """One replica is cut off from the primary shortly before any fault but STOP, so that the two differ."""
         old = self.wait_for("one primary", self.agreed_primary)
         self.round, self.history = self.round + 1, []
         writers = [Writer(self, self.outside, self.nodes), Writer(self, old, [old])]
         try:
             self.wait_for("an acknowledged write", lambda: any(txn.seen for txn in self.history))
             let_time_pass(random.random() / 2, "the partition comes at a random moment")
-            self.network.partition([old], [random.choice([host for host in self.nodes if host is not old])])
+            if fault != STOP:
+                self.network.partition([old], [random.choice([host for host in self.nodes if host is not old])])
             let_time_pass(0.1 + random.random() / 4, "the fault comes at a random moment")
+            signaled = time.monotonic_ns()
             repair = self.inject(fault, old)
-            began = time.monotonic_ns()
+            began = signaled if fault == STOP else time.monotonic_ns()
             if fault == "restart":
                 self.network.heal()
             resumed = self.wait_for("a successor", lambda: [txn.replied_ns for txn in self.history if txn.seen and txn.sent_ns > began
