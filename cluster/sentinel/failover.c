@@ -251,6 +251,11 @@ static void reconfigure(struct sentinel_group *group) {
     bool is_late = phase_age_ms(group) > group->failover_timeout_ms;
     bool is_complete = true;
     int64_t syncing = 0;
+    /* A fenced promotion is followed by CLIENT KILL, which would also end the handshake of a replica. That replica
+     * would retry only after a second, so wait for a report that shows that the command has run. */
+    if (group->failover.term != 0 && promoted->report.received_at <= group->failover.phase_at &&
+        phase_age_ms(group) <= group->sentinel->timing.ping_ms)
+        return;
     for (size_t i = 0; i < group->replicas.count; i++)
         syncing += track_reconf(group->replicas.items[i]);
     if (is_late)

@@ -78,9 +78,8 @@ void sentinel_replica_complete_change(struct sentinel_node *node) {
     struct sentinel_link *link = node->link;
     if (!link->socket)
         return;
-    /* Disconnected clients ask a sentinel for the primary again. This precedes the slow rewrite, because a replica that
-     * connects to a new primary meanwhile counts as a client too, and would retry only after a second. A node that
-     * hands over disconnects its clients itself, except one that has sent SHUTDOWN. */
+    /* Disconnected clients ask a sentinel for the primary again. A node that hands over disconnects its clients
+     * itself, except one that has sent SHUTDOWN. */
     if (node->handover != HANDOVER_ACCEPTED) {
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "normal"));
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "pubsub"));
