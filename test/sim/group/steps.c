@@ -136,6 +136,11 @@ static void visit_other_group(struct round *round) {
     thread_sleep_ms(1500);
     order_sentinels("RESET", round->other); /* otherwise they would take the replica back */
     round_await_faults(round);
+    EACH_NODE(node) { /* they have also forgotten any node that a failover has left behind */
+        if (node->group == round->other && deployment_has(TRAIT_SENTINEL) &&
+            !node_follows(node, group_find_primary(round->other)))
+            point_at_primary(node);
+    }
     int64_t since_ms = simulation_now_ms();
     POLL(is_done, PATIENCE_S, writers_have_written(since_ms));
     if (!is_done && !round_may_stay_down(round))
