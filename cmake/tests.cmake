@@ -67,8 +67,8 @@ function(test_program source labels seconds)
     set(arguments "")
     if(label STREQUAL sim)
         set(arguments ${BASALT_SIM_SEEDS})
-        if(arguments AND name STREQUAL "sim/group_sim") # one of its seeds costs as much as ten of the others
-            set(arguments 5)
+        if(arguments AND name STREQUAL "sim/group_sim") # a seed takes 4 s under ASan
+            set(arguments 2)
         endif()
     elseif(label STREQUAL corpus)
         string(REGEX REPLACE "([a-z_]+)_fuzz\\.c$" "corpus/\\1/*" pattern ${source})

@@ -121,6 +121,15 @@ static void order_sentinels(const char *verb, const struct group *group) {
         (void)order(deployment.sentinels[i]->machine, "SENTINEL %s %s", verb, group->name);
 }
 
+/* The sentinels of the visited group must forget the replica. Returns false if they have taken it back before. */
+static bool bring_back(struct node *replica, const struct group *visited) {
+    point_at_primary(replica);
+    thread_sleep_ms(1500);
+    order_sentinels("RESET", visited);
+    int64_t port = reply_number(ask(replica->machine, "INFO replication"), "master_port:");
+    return replica == group_find_primary(replica->group) || port == replica->group->primary->machine->port;
+}
+
 /* The own primary must go on accepting writes. If the replica then does not follow it, the guide has a remedy. */
 static void visit_other_group(struct round *round) {
     struct node *replica = group_pick_replica(round->group);
@@ -132,9 +141,7 @@ static void visit_other_group(struct round *round) {
     }
     (void)node_replicate(replica, round->other->primary);
     linger();
-    point_at_primary(replica);
-    thread_sleep_ms(1500);
-    order_sentinels("RESET", round->other); /* otherwise they would take the replica back */
+    POLL(is_done, PATIENCE_S, bring_back(replica, round->other));
     round_await_faults(round);
     EACH_NODE(node) { /* they have also forgotten any node that a failover has left behind */
         if (node->group == round->other && deployment_has(TRAIT_SENTINEL) &&
@@ -370,7 +377,7 @@ const struct step steps[] = {
     {"detach-replica",         detach_replica,            TRAIT_SENTINEL,  0,                NEVER,       NEVER},
     {"chain-replica",          chain_replica,             TRAIT_SENTINEL,  0,                NEVER,       NEVER},
     {"promote-by-hand",        promote_by_hand,           TRAIT_SENTINEL,  0,                ALWAYS,      NEVER},
-    {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, 0,               NEVER,       NEVER},
+    {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, 0,               NEVER,       WITH_FAULTS},
     {"raise-setting",          raise_and_lower_setting,   0,               0,                WITH_FAULTS, NEVER},
     {"setting-off-and-on",     turn_setting_off_and_on,   0,               0,                WITH_FAULTS, NEVER},
     {"add-or-remove-replica",  add_or_remove_replica,     0,               0,                NEVER,       WITH_FAULTS},
