@@ -252,6 +252,14 @@ static void restart_one_without_files(struct round *round) {
     restart_node(random_one_in(2) ? round->group->primary : group_pick_replica(round->group), false);
 }
 
+/* With NOW, the primary neither waits for its replicas nor hands over. */
+static void shut_primary_down(struct round *round) {
+    struct node *primary = round->group->primary;
+    primary->is_held = true;
+    (void)order(primary->machine, random_one_in(2) ? "SHUTDOWN" : "SHUTDOWN NOW");
+    restart_node(primary, true);
+}
+
 /* The replicas stop last, so that the primary can wait for them. */
 static void restart_all(struct round *round) {
     node_stop(round->group->primary);
@@ -385,6 +393,7 @@ const struct step steps[] = {
     {"upgrade",                upgrade,                   0,               0,                NEVER,       NEVER},
     {"upgrade-without-files",  upgrade_without_files,     TRAIT_SENTINEL,  0,                NEVER,       ALWAYS},
     {"restart-without-files",  restart_one_without_files, TRAIT_SENTINEL,  0,                NEVER,       NEVER},
+    {"shutdown",               shut_primary_down,         0,               0,                NEVER,       NEVER},
     {"restart-all",            restart_all,               TRAIT_FILES,     0,                NEVER,       NEVER},
     {"restore",                restore_backup,            TRAIT_SENTINEL,  TRAIT_TWO_GROUPS, NEVER,       WITH_FAULTS},
     {"save",                   save_and_rewrite,          TRAIT_FILES,     0,                NEVER,       NEVER},
