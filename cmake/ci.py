@@ -93,7 +93,7 @@ def build_commands(preset, tier, target=None):
                "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
                "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', FUZZ_SECONDS)}"]}
-    flags = tier.tsan_flags if preset == "tsan" else ""
+    flags = {"asan": tier.asan_flags, "tsan": tier.tsan_flags}.get(preset, "")
     target = target or {"dev": tier.dev_target, "release": tier.release_target}.get(preset, "all")
     return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
             ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", *target.split()])
@@ -302,7 +302,7 @@ def sanitizer_logs(preset):
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir()
     try:
-        yield {"ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1",
+        yield {"ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1:handle_sigill=1:handle_sigtrap=1",
                "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1"}
     finally:
         call("cmake/sanitizers/check_logs.sh", str(logs), quiet=True)
@@ -575,6 +575,8 @@ class Tier:
     dev_target: str = "native"  # the asan stage has the other unit tests: cmake/tests.cmake
     dev_labels: str = "unit-native|sim|stress"
     release_target: str = "basalt-server"
+    # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
+    asan_flags: str = "-fsanitize-undefined-trap-on-error"
     asan_seeds: int = 10  # per simulator
     asan_share: str = "0.1"  # of the repetitions of unit tests, which the dev stage runs in full: test/unit/seed.h
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
@@ -593,8 +595,8 @@ TIERS = {
     "ci": Tier(),
     # The matrix stages replace e2e.
     "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all",
-                 dev_labels="unit|sim|stress|long", release_target="all", asan_seeds=300, asan_share="1", asan_matrix=0,
-                 e2e_matrix=0, model_arguments=("long",), tsan_flags="", has_new_seed=True),
+                 dev_labels="unit|sim|stress|long", release_target="all", asan_flags="", asan_seeds=300, asan_share="1",
+                 asan_matrix=0, e2e_matrix=0, model_arguments=("long",), tsan_flags="", has_new_seed=True),
 }
 
 

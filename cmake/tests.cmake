@@ -14,8 +14,9 @@ set(BASALT_SIM_SEEDS "" CACHE STRING "Seeds per simulator under ctest; empty for
 # Two slow interceptors are off: Criterion calls __tls_get_addr for each assertion, and strstr often when it starts a test.
 set(sanitizer_logs ${CMAKE_BINARY_DIR}/sanitizer-logs)
 set(asan_savings intercept_tls_get_addr=0:intercept_strstr=0)
+set(asan_traps handle_sigill=1:handle_sigtrap=1) # in CI, a failed check of UBSan is a trap: cmake/ci.py
 set(sanitizer_env
-    "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1:${asan_savings}"
+    "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1:${asan_traps}:${asan_savings}"
     "UBSAN_OPTIONS=log_path=${sanitizer_logs}/ubsan:print_stacktrace=1"
     "TSAN_OPTIONS=log_path=${sanitizer_logs}/tsan:suppressions=${CMAKE_SOURCE_DIR}/cmake/sanitizers/tsan.supp")
 if(BASALT_SANITIZE)

@@ -157,12 +157,13 @@ def test_disconnect_with_pending_replies(server):
     assert server.client()("PING") == "PONG"
 
 
-def test_many_connections_at_once(server):
-    crowd = [server.client() for _ in range(300)]
+def test_many_connections_at_once(server, tiered):
+    count = tiered(40 if server.has_tls else 300, 300)  # a TLS handshake takes 30 ms under ASan
+    crowd = [server.client() for _ in range(count)]
     for i, client in enumerate(crowd):
         client.send("SET", f"k{i}", i)
-    assert [client.reply() for client in crowd] == ["OK"] * 300
-    assert crowd[0]("DBSIZE") == 300
+    assert [client.reply() for client in crowd] == ["OK"] * count
+    assert crowd[0]("DBSIZE") == count
 
 
 def test_replies_come_in_order_under_a_deep_pipeline(server):

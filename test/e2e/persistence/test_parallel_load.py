@@ -155,6 +155,7 @@ def fill_one_value(client, kind, size):
         client.pipeline(*[(kind, "a", *words(i)) for i in range(len(pieces))])
 
 
+@pytest.mark.axes("kind")
 @pytest.mark.parametrize("kind, shards, source", [
     ("string", 1, "basalt"), ("HSET", 4, "basalt"), ("RPUSH", 16, "redis"), ("compressed", 4, "redis"), ("ZADD", 4, "socket"),
     ("string", 16, "socket"), ("SADD", 1, "redis")])

@@ -93,6 +93,7 @@ def writes_for(primary):
 
 # ---- equal data ----
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer, setup", [pytest.param(None, "7 io_uring yes", marks=pytest.mark.smoke), (None, "1 epoll no"),
                                          *[(peer, "4 io_uring no") for peer in PEERS]])
 def test_random_writes_with_links_cut_at_random_bytes(node, peer, setup, seed, long):

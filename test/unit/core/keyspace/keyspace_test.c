@@ -283,8 +283,8 @@ static void run_model(uint64_t (*hash)(struct bytes, uint64_t), size_t universe,
 
 Test(keyspace, matches_model_with_good_hash) {
     uint64_t seed = test_seed();
-    run_model(NULL, 10, 20000, seed);
-    run_model(NULL, 300, 30000, seed);
+    run_model(NULL, 10, test_rounds(20000), seed);
+    run_model(NULL, 300, test_rounds(30000), seed);
     run_model(NULL, 20000, test_rounds(200000), seed);
 }
 

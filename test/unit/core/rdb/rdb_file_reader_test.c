@@ -23,7 +23,7 @@ struct share {
 };
 
 static size_t many_entries(void) {
-    return test_rounds(2500);
+    return 600 + test_rounds(1900); /* even the fewest exceed the read window */
 }
 
 static enum err read_bytes(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
