@@ -429,8 +429,9 @@ def test_a_cluster_replica_refuses_without_a_proof_beside_stock_voters(new_serve
 
 
 def test_a_superseded_primary_counts_no_keys_but_delivers_messages(new_server):
-    """With a single primary there are no voters, so no failover ends this state."""
-    old, replica = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 600000})
+    """The primary has crashed, and its replica may not replace it."""
+    old, replica = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 600000,
+                                                          "cluster-replica-no-failover": "yes"})
     wait_for_membership(old, replica)
     old.server.kill()
     client = old.server.start().client()

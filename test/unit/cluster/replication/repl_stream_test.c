@@ -84,3 +84,31 @@ Test(repl_stream, subtracting_removes_each_applied_write_once) {
         buf_deinit(&rest);
     }
 }
+
+Test(repl_stream, copying_the_writes_keeps_only_whole_transactions) {
+    static const char ping[] = "*1\r\n$4\r\nPING\r\n", torn[] = "*2\r\n$4\r\nINCR\r\n$1\r\n";
+    static const char descriptor[] =
+        "*5\r\n$8\r\nREPLCONF\r\n$5\r\nROUND\r\n$1\r\n0\r\n$1\r\n0\r\n$1\r\n0\r\n";
+    static const struct {
+        const char *before, *middle, *after, *expected;
+    } cases[] = {
+        {"a", ping, "1[bc]", "3a1[bc]"}, {"a[b", "", "c", "3a"},       {"a", torn, "", "3a"},
+        {"1", ping, "[a", ""},           {"a", descriptor, "b", "3a"},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct buf before = stream_of(cases[i].before), after = stream_of(cases[i].after);
+        struct buf expected = stream_of(cases[i].expected), copy = {0};
+        struct repl_stream stream;
+        repl_stream_init(&stream);
+        repl_stream_feed(&stream, buf_bytes(&before));
+        repl_stream_feed(&stream, bytes_cstr(cases[i].middle));
+        repl_stream_feed(&stream, buf_bytes(&after));
+        repl_stream_copy_writes(&stream, 3, &copy);
+        cr_assert(bytes_equal(buf_bytes(&copy), buf_bytes(&expected)), "case %zu", i);
+        repl_stream_deinit(&stream);
+        buf_deinit(&before);
+        buf_deinit(&after);
+        buf_deinit(&expected);
+        buf_deinit(&copy);
+    }
+}
