@@ -1,7 +1,7 @@
 """Runs the StatefulSets that Helm has rendered as local processes, doing what the kubelet and the cluster's DNS would.
 
 A pod has its own network, mount, PID and UTS namespaces, and a new address whenever it is created. Its read-only root has this
-machine's /usr and the server under test in place of the image. Commands, volumes, user, probes and the preStop hook come from
+machine's /usr and the server under test in place of the image. Commands, volumes, user and probes come from
 the manifests. Scheduling, resource limits, Services with an address and the restart after a failed probe are not modelled.
 """
 
@@ -39,7 +39,7 @@ class Pod:
         service = self.cluster.objects["Service", spec["serviceName"]]["spec"]
         assert service["clusterIP"] == "None" and service["publishNotReadyAddresses"], "else only ready pods have names"
         assert service["selector"].items() <= spec["template"]["metadata"]["labels"].items()
-        self.spec = spec["template"]["spec"]
+        self.spec, self.annotations = spec["template"]["spec"], spec["template"]["metadata"]["annotations"]
         (self.container,) = self.spec["containers"]
         for claim in spec.get("volumeClaimTemplates", []):
             self._fill(claim["metadata"]["name"], {})
@@ -56,8 +56,9 @@ class Pod:
         os.chown(directory, 0, group)
         directory.chmod(0o2770)
         files, mode = {}, 0o644
-        if source := volume.get("configMap"):
-            files = {key: text.encode() for key, text in self.cluster.objects["ConfigMap", source["name"]]["data"].items()}
+        if source := volume.get("downwardAPI"):
+            fields = {f"metadata.annotations['{key}']": text for key, text in self.annotations.items()}
+            files = {item["path"]: fields[item["fieldRef"]["fieldPath"]].encode() for item in source["items"]}
         if source := volume.get("secret"):
             files = {key: base64.b64decode(text) for key, text in self.cluster.objects["Secret", source["secretName"]]["data"].items()}
             mode = source["defaultMode"]
@@ -114,8 +115,6 @@ class Pod:
     def delete(self):
         """Stops the container in the orderly way unless it is dead, and removes the pod's address and name."""
         if self.process.poll() is None:
-            if hook := self.container.get("lifecycle"):
-                print(self.name, "preStop:", self.execute(*hook["preStop"]["exec"]["command"]))
             os.kill(self.pid(), signal.SIGTERM)
             self.process.wait(self.spec["terminationGracePeriodSeconds"])
         self.host.configure("link set eth0 down")

@@ -28,14 +28,16 @@ persistence:
   storageClass: ""  # the cluster's default
 
 server:
-  # Whole CPUs, with a shard on each. Requests equal limits.
-  cpus: 2
-  memory: 2Gi
-  maxmemory: ""  # three quarters of `memory`
+  # The limits, or else the requests, decide the number of shards and the default of `maxmemory`.
+  # Kubernetes requests the whole limit of a resource that has no request.
+  resources:
+    requests: {cpu: 500m}
+    limits: {cpu: 2, memory: 2Gi}
+  maxmemory: ""  # three quarters of the memory
   storage: 8Gi
-  # More lines for the configuration file. They are stored in a ConfigMap, so they must not hold passwords.
+  # More lines for the configuration file. They are stored in the pods' annotations, so they must not hold passwords.
   config: ""
-  # For the failover, the wait for replicas and the last writes to the disk.
+  # For the handover to a replica, which takes at most shutdown-timeout, and then the last writes to the disk.
   terminationGracePeriodSeconds: 120
   podAnnotations: {}
   podLabels: {}
@@ -53,8 +55,9 @@ sentinel:
   # This equals the servers' busy-reply-threshold. If commands can take that long, raise it, or lower the threshold in server.config.
   downAfterMilliseconds: 5000
   failoverTimeoutMilliseconds: 30000
-  cpus: 100m
-  memory: 128Mi
+  resources:
+    requests: {cpu: 100m}
+    limits: {memory: 128Mi}
   storage: 1Gi
   config: ""
   terminationGracePeriodSeconds: 30
@@ -64,6 +67,10 @@ sentinel:
   tolerations: []
   affinity: {}
   priorityClassName: ""
+
+# Before an upgrade changes anything, a pod runs `basalt-server --check-config` with the new image and configuration.
+configCheck:
+  enabled: true
 
 # With sentinels, evictions take one server and one sentinel at a time.
 podDisruptionBudget:

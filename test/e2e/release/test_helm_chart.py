@@ -1,4 +1,4 @@
-"""The Helm chart: what it renders, and its pods as local processes (support/pods.py). No test here uses Kubernetes."""
+"""The Helm chart: what it renders, and its pods as local processes (support/pods.py). helm_on_kubernetes.py uses a real cluster."""
 
 import base64
 import concurrent.futures
@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from support import network, tls
-from support.pods import Cluster
+from support.pods import Cluster, Pod
 from support.resp import Closed, Error, info_dict
 from support.server import ROOT, tool
 from support.wait import let_time_pass, wait_until
@@ -61,7 +61,8 @@ def test_lint(values):
 
 @needs_helm
 @pytest.mark.parametrize("values, reason", [
-    ({"server": {"cpus": 1.5}}, "cpus"), ({"server": {"cpus": "500m"}}, "cpus"), ({"server": {"memory": "2G"}}, "memory"),
+    ({"server": {"resources": {"limits": {"cpu": "two"}}}}, "cpu"), ({"server": {"resources": {"limits": {"memory": "2gb"}}}}, "memory"),
+    ({"server": {"resources": {"limit": {"cpu": 1}}}}, "limit"),
     ({"sentinel": {"count": 2}}, "count"), ({"replicas": 0}, "replicas"), ({"archtecture": "sentinel"}, "archtecture"),
     ({"tls": {"enabled": True}}, "needs tls.existingSecret"),
     ({"server": {"config": "hz 20\nRequirePass x"}}, "server.conf of auth.existingSecret"),
@@ -75,13 +76,12 @@ def test_wrong_values_are_refused(values, reason):
 @pytest.mark.parametrize("release", ["cache", "1.x", "r" * 53])
 def test_the_objects_fit_together(release):
     manifests = render(HA | {"auth": {"password": "hunter2"}, "serviceMonitor": {"enabled": True},
-                             "server": {"cpus": 4, "memory": "16Gi", "podLabels": {"team": "shop"}}}, release)
+                             "server": {"podLabels": {"team": "shop"}}}, release)
     assert "hunter2" not in str(manifests) and base64.b64decode(of_kind(manifests, "Secret")[0]["data"]["password"]) == b"hunter2"
     assert all(re.fullmatch("[a-z][a-z0-9-]{0,62}", item["metadata"]["name"]) for item in manifests)
     assert all(len(item["metadata"]["name"]) <= 52 for item in of_kind(manifests, "StatefulSet"))
     sentinel, server = pods = [item["spec"]["template"] for item in of_kind(manifests, "StatefulSet")]
-    assert server["spec"]["containers"][0]["resources"] == dict.fromkeys(("requests", "limits"), {"cpu": "4", "memory": "16Gi"})
-    assert "\nshards 4\nmaxmemory 12288mb\n" in of_kind(manifests, "ConfigMap")[1]["data"]["basalt.conf"]
+    pods += of_kind(manifests, "Pod")  # no budget or Service may select the configuration checks
 
     def selected(labels, items):
         return [item for item in items if labels.items() <= item["metadata"]["labels"].items()]
@@ -92,6 +92,42 @@ def test_the_objects_fit_together(release):
     scraped = selected(monitor["spec"]["selector"]["matchLabels"], of_kind(manifests, "Service"))
     assert [selected(service["spec"]["selector"], pods) for service in scraped] == [[sentinel], [server]]
     assert all(monitor["spec"]["endpoints"][0]["port"] in [port["name"] for port in service["spec"]["ports"]] for service in scraped)
+
+
+@needs_helm
+@pytest.mark.parametrize("resources, shards, maxmemory", [
+    ({}, 2, 1536 << 20),
+    ({"limits": {"cpu": "500m", "memory": "1.5Gi"}}, 1, 1152 << 20),
+    ({"requests": {"cpu": 1, "memory": "1Gi"}, "limits": {"cpu": 2.5, "memory": "4G"}}, 3, 3 * 10**9),
+    ({"requests": {"cpu": "4000m", "memory": "1Ti"}, "limits": None}, 4, 768 << 30),
+    (None, None, None),
+])
+def test_the_resources_decide_the_shards_and_maxmemory(resources, shards, maxmemory):
+    (server,) = of_kind(render({"server": {"resources": resources}}), "StatefulSet")
+    pod = server["spec"]["template"]
+    settings = dict(line.split(" ", 1) for line in pod["metadata"]["annotations"]["basalt/basalt.conf"].splitlines() if line)
+    assert [settings.get(name) for name in ("shards", "maxmemory")] == [value and str(value) for value in (shards, maxmemory)]
+    for kind, amounts in (resources or {}).items():
+        assert pod["spec"]["containers"][0]["resources"].get(kind) == amounts
+
+
+@needs_helm
+def test_the_settings_of_a_server_change_only_its_pods():
+    """An upgrade can fail between two objects. If another object held settings, a pod could start with half of them."""
+    values = HA | {"auth": {"password": "a"}, "configCheck": {"enabled": False}}
+    before = render(values)
+    after = render(values | {"server": {"config": "hz 20", "resources": {"limits": {"cpu": 8, "memory": "9Gi"}}}})
+    assert [(item["kind"], item["metadata"]["name"]) for item in after if item not in before] == [("StatefulSet", "cache-basalt-server")]
+
+
+@needs_helm
+@pytest.mark.parametrize("values, secrets", [({}, []), (SECURE, ["auth", "certificates"])])
+def test_the_configuration_check_needs_nothing_that_the_upgrade_creates(values, secrets):
+    checks = of_kind(render(HA | values), "Pod")
+    assert [check["metadata"]["annotations"]["helm.sh/hook"] for check in checks] == ["pre-upgrade"] * 2
+    for check in checks:
+        volumes = {volume["name"]: volume for volume in check["spec"]["volumes"]}
+        assert [volume["secret"]["secretName"] for volume in volumes.values() if "secret" in volume] == secrets and "emptyDir" in volumes["data"]
 
 
 # ---- the pods
@@ -219,6 +255,20 @@ def test_a_former_primary_returns_as_a_replica(install, values):
     eventually(lambda: release.key_counts() == [1001] * 3)
 
 
+@needs_helm
+@pytest.mark.parametrize("role, line", [("server", "maxmemory-polcy noeviction"), ("sentinel", "sentinel paralel-syncs mymaster 2")])
+def test_the_configuration_check_finds_a_wrong_directive(install, monkeypatch, role, line):
+    """The check's script runs in an idle pod of the role here, which has the same files."""
+    monkeypatch.setattr(Pod, "start", lambda _: None)
+    release = install(HA | SECURE)
+    pod = release.pods[role][0]
+    assert "\n0 wrong" in "\n" + pod.execute("sh", "/run/chart/check-config.sh")
+    release.apply(render(HA | SECURE | {role: {"config": line}}))
+    pod.create()
+    with pytest.raises(AssertionError, match="1 wrong"):
+        pod.execute("sh", "/run/chart/check-config.sh")
+
+
 def write_until(release, is_done):
     """Acts as a client that asks a sentinel after each error. Returns the numbers that were acknowledged."""
     acknowledged, number = set(), 0
@@ -254,7 +304,7 @@ def test_a_rolling_update_loses_no_write(install, values):
         finally:
             is_done = True
     assert len(writer.result()) > 100 and writer.result() <= set(release.ask(primary, "SMEMBERS", "numbers"))
-    assert not any("+odown" in (pod.directory / "log").read_text() for pod in release.sentinels), "the primary was not handed over"
+    assert any("+handover" in (pod.directory / "log").read_text() for pod in release.sentinels)
     assert b"4000" in release.ask(release.sentinels[0], "SENTINEL", "MASTER", "mymaster")
     assert ([release.ask(pod, "SENTINEL", "MYID") for pod in release.sentinels] == identities) == ("persistence" not in values)
 
@@ -279,7 +329,9 @@ def test_after_a_loss_of_all_pods_the_data_decides(install):
         for pod in replicas:
             await_log(pod, f"the primary {primary.hostname} is not serving")
 
+    replicas[0].execute("touch", "/data/force-start")  # it must not count at the next start
     restart_all_but_the_primary()
+    assert not any("force-start" in pod.log() for pod in replicas)
     replicas[0].delete()
     assert replicas[0].process.returncode == 143
     replicas[0].create()
@@ -331,20 +383,6 @@ def test_an_empty_primary_does_not_take_silence_for_the_absence_of_replicas(inst
     eventually(lambda: primary.passes("startup") or release.primary() not in (primary, None))
     (primary.directory / "data/dns").touch()
     assert release.settle() is not primary and release.key_counts() == [1000] * 3
-
-
-@needs_helm
-def test_writes_stay_paused_while_only_one_sentinel_knows_the_successor(install):
-    release = install(HA | OPEN)
-    primary = release.settle()
-    # Once the leader has finished, the news has not reached the others for a few more questions.
-    intercept(primary, "*sentinel-[12].*GET-MASTER* | *UNPAUSE", f"""
-        case "$*" in *UNPAUSE) touch /data/unpaused ;; *)
-            /usr/bin/redis-cli -h {release.sentinels[0].hostname} -p 26379 SENTINEL MASTER mymaster | grep -q {primary.name} || echo >>/data/late
-            [ "$(cat /data/late | wc -l)" -gt 8 ] || exec echo {primary.hostname}
-        esac""")
-    primary.delete()
-    assert release.primary() is not primary and not (primary.directory / "data/unpaused").exists()
 
 
 @needs_helm

@@ -6,7 +6,6 @@
 #   servers, sentinels            all host names; `sentinels` is empty for a standalone server, and the rest is unset
 #   group, majority               the primary's name in the sentinels; how many of them must agree
 #   failover_seconds              the time for a failover, and another attempt after a split vote
-#   handover_seconds              the time for replacing a primary that is to stop
 set -eu
 . /run/chart/settings.sh
 self=$(uname -n | cut -d . -f 1).$domain
@@ -32,31 +31,12 @@ ask() {
     with_password timeout 3 redis-cli $cli_options $address --raw "$@" 2>/dev/null || true
 }
 
-# ask_other_servers COMMAND...: prints the first line of each reply.
-ask_other_servers() {
-    for server in $servers; do
-        [ "$server" = "$self" ] || ask "$server" $server_port "$@" | sed -n 1p &
-    done
-    wait
-}
-
-here() {
-    ask 127.0.0.1 $server_port "$@"
-}
-
 # Prints the server that each sentinel takes for the primary.
 opinions() {
     for sentinel in $sentinels; do
         ask "$sentinel" $sentinel_port SENTINEL GET-MASTER-ADDR-BY-NAME "$group" | sed -n '/^[a-z0-9.-]\{1,\}$/p;q' &
     done
     wait
-}
-
-# Prints the primary, if a majority of the sentinels names the same.
-agreed_primary() {
-    opinions | sort | uniq -c | while read -r votes host; do
-        [ "$votes" -lt "$majority" ] || echo "$host"
-    done
 }
 
 # Writes any bytes as one word of a configuration file.

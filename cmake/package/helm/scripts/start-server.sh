@@ -3,6 +3,25 @@
 config=/run/basalt/basalt.conf
 force=/data/force-start
 
+# ask_other_servers COMMAND...: prints the first line of each reply.
+ask_other_servers() {
+    for server in $servers; do
+        [ "$server" = "$self" ] || ask "$server" $server_port "$@" | sed -n 1p &
+    done
+    wait
+}
+
+here() {
+    ask 127.0.0.1 $server_port "$@"
+}
+
+# Prints the primary, if a majority of the sentinels names the same.
+agreed_primary() {
+    opinions | sort | uniq -c | while read -r votes host; do
+        [ "$votes" -lt "$majority" ] || echo "$host"
+    done
+}
+
 has_data() {
     $is_persistent && [ -n "$(ls /data/*.rdb /data/*/*.manifest 2>/dev/null)" ]
 }
@@ -32,7 +51,7 @@ obstacle_as_primary() {
     elif [ -n "$roles" ] || echo "$flags" | grep -qx slave; then
         may_resume || echo "this was the primary, and the sentinels have not promoted a replica yet"
     elif $is_persistent && ! has_data && echo "$flags" | grep -q slave; then
-        echo "this was the primary, but its volume is empty; create $force in the pod that has the data"
+        echo "this was the primary, but its volume is empty; see \"A pod that waits\" in CONTAINERS.md"
     fi
 }
 
@@ -53,7 +72,7 @@ await_role() {
             obstacle=
         else
             # A replica that ran now could be promoted with old data or none.
-            obstacle="the primary $primary is not serving; if its data is lost, create $force"
+            obstacle="the primary $primary is not serving yet; its own log says why"
         fi
         [ -n "$obstacle" ] || break
         [ "$obstacle" = "$reported" ] || echo "Waiting: $obstacle."
@@ -69,6 +88,8 @@ allow_promotion_after_sync() {
     rm -f $force
 }
 
+# The file counts only if it is created during this wait. An older one says nothing about the data that this server has now.
+rm -f $force
 [ -z "$sentinels" ] || await_role
 (
     umask 077

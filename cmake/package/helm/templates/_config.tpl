@@ -1,15 +1,15 @@
-{{/* The files of a role's ConfigMap. The scripts add passwords, host names and roles to the configuration. */}}
+{{/* The files of a role's pods, as JSON. The scripts add passwords, host names and roles to the configuration. */}}
 {{- define "basalt.files" -}}
 {{- $ := first . -}}
 {{- $role := last . -}}
 {{- if regexMatch "(?im)^\\s*(requirepass|masterauth|primaryauth|tls-(client-)?key-file-pass|user\\s.*\\s>|sentinel\\s+(auth|sentinel)-pass)" (get $.Values $role).config -}}
-{{- fail (print $role ".config is stored in a ConfigMap: put lines with passwords into the key " $role ".conf of auth.existingSecret") -}}
+{{- fail (print $role ".config is visible to all who may list pods: put lines with passwords into the key " $role ".conf of auth.existingSecret") -}}
 {{- end -}}
-basalt.conf: |
-  {{- include "basalt.config" . | nindent 2 }}
-settings.sh: |
-  {{- include "basalt.settings" . | nindent 2 }}
-{{ ($.Files.Glob "scripts/*.sh").AsConfig }}
+{{- $files := dict "basalt.conf" (print (include "basalt.config" .) "\n") "settings.sh" (print (include "basalt.settings" .) "\n") -}}
+{{- range $path, $_ := $.Files.Glob (printf "scripts/{common,cli,check-config,start-%s}.sh" $role) -}}
+{{- $_ := set $files (base $path) ($.Files.Get $path) -}}
+{{- end -}}
+{{ toJson $files }}
 {{- end }}
 
 {{- define "basalt.config" -}}
@@ -32,8 +32,16 @@ tls-replication yes
 port {{ $port }}
 {{- end }}
 {{- if eq $role "server" }}
-shards {{ $.Values.server.cpus }}
-maxmemory {{ include "basalt.maxmemory" $.Values.server }}
+{{- with include "basalt.resource" (list $.Values.server "cpu") }}
+shards {{ . }}
+{{- end }}
+{{- if $.Values.server.maxmemory }}
+maxmemory {{ $.Values.server.maxmemory }}
+{{- else }}
+{{- with include "basalt.resource" (list $.Values.server "memory") }}
+maxmemory {{ div (mul . 3) 4 }}
+{{- end }}
+{{- end }}
 save ""
 appendonly {{ ternary "yes" "no" $.Values.persistence.enabled }}
 rdb-del-sync-files yes
@@ -65,7 +73,6 @@ group={{ .primaryName }}
 majority={{ div .count 2 | add1 }}
 failover_seconds={{ div (add .downAfterMilliseconds (mul 3 .failoverTimeoutMilliseconds)) 1000 }}
 {{- end }}
-handover_seconds={{ div $.Values.server.terminationGracePeriodSeconds 2 }}
 {{- else }}
 sentinels=
 {{- end }}

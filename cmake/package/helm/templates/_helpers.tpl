@@ -41,7 +41,40 @@ app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
 {{ .Values.auth.existingSecret | default (include "basalt.name" .) }}
 {{- end }}
 
-{{- define "basalt.maxmemory" -}}
-{{- $unit := get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (regexFind "[A-Z]i" .memory) -}}
-{{ .maxmemory | default (printf "%dmb" (div (mul (regexFind "[0-9]+" .memory | atoi) $unit 3) 4)) }}
+{{/* A Kubernetes quantity, such as 500m or 1.5Gi, rounded up to an integer. */}}
+{{- define "basalt.quantity" -}}
+{{- $units := dict "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $unit := regexFind "[A-Za-z]+$" (toString .) -}}
+{{ mulf (toString . | trimSuffix $unit | float64) (get $units $unit | default 1) | ceil | int64 }}
+{{- end }}
+
+{{/* Takes (list VALUES NAME). The limit of a resource, or else its request, as an integer. Empty if there is neither. */}}
+{{- define "basalt.resource" -}}
+{{- $resources := (first .).resources | default dict -}}
+{{- with get ($resources.limits | default dict) (last .) | default (get ($resources.requests | default dict) (last .)) -}}
+{{ include "basalt.quantity" . }}
+{{- end -}}
+{{- end }}
+
+{{/* Kubernetes refuses to change the volume claims of a StatefulSet, but only after Helm has applied the other objects. */}}
+{{- define "basalt.refuseVolumeChange" -}}
+{{- $ := first . -}}
+{{- $role := last . -}}
+{{- $name := print (include "basalt.name" $) "-" $role -}}
+{{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace $name -}}
+{{- $claim := .spec.volumeClaimTemplates | default list | first -}}
+{{- $changed := "" -}}
+{{- if ne (not $claim) (not $.Values.persistence.enabled) -}}
+{{- $changed = "persistence.enabled" -}}
+{{- else if $claim -}}
+{{- if ne ($claim.spec.storageClassName | default "") $.Values.persistence.storageClass -}}
+{{- $changed = "persistence.storageClass" -}}
+{{- else if ne (include "basalt.quantity" $claim.spec.resources.requests.storage) (include "basalt.quantity" (get $.Values $role).storage) -}}
+{{- $changed = print $role ".storage" -}}
+{{- end -}}
+{{- end -}}
+{{- if $changed -}}
+{{- fail (printf "%s cannot change while the StatefulSet %s exists. Nothing was changed. See \"Changing the volumes\" in docs/guides/CONTAINERS.md." $changed $name) -}}
+{{- end -}}
+{{- end -}}
 {{- end }}

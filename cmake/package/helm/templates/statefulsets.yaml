@@ -3,6 +3,7 @@
 {{- $this := list $ $role }}
 {{- $name := print (include "basalt.name" $) "-" $role }}
 {{- $values := get $.Values $role }}
+{{- include "basalt.refuseVolumeChange" $this }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -22,18 +23,13 @@ spec:
   template:
     metadata:
       labels: {{- merge (include "basalt.labels" $this | fromYaml) $values.podLabels | toYaml | nindent 8 }}
-      annotations: {{- merge (dict "checksum/config" (include "basalt.files" $this | sha256sum)) $values.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- include "basalt.annotations" $this | nindent 8 }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
       terminationGracePeriodSeconds: {{ $values.terminationGracePeriodSeconds }}
-      securityContext: {{ toJson $.Values.podSecurityContext }}
-      {{- range $key, $value := pick $values "nodeSelector" "tolerations" "priorityClassName" "affinity" }}
-      {{- if $value }}
-      {{ $key }}: {{ toJson $value }}
-      {{- end }}
-      {{- end }}
-      {{- if not $values.affinity }}
+      {{- include "basalt.pod" $this | nindent 6 }}
+      {{- if $values.affinity }}
+      affinity: {{ toJson $values.affinity }}
+      {{- else }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -43,26 +39,14 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "basalt.selector" $this | nindent 20 }}
       {{- end }}
-      {{- with $.Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
       containers:
         - name: {{ $role }}
-          image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
-          imagePullPolicy: {{ $.Values.image.pullPolicy }}
           command: [sh, /run/chart/start-{{ $role }}.sh]
-          env:
-            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-          securityContext: {{ toJson $.Values.securityContext }}
+          {{- include "basalt.container" $this | nindent 10 }}
           ports:
             - {name: redis, containerPort: {{ $set.port }}}
             - {name: metrics, containerPort: 9121}
-          resources:
-            requests: {cpu: {{ quote $values.cpus }}, memory: {{ $values.memory }}}
-            limits: {cpu: {{ quote $values.cpus }}, memory: {{ $values.memory }}}
+          resources: {{ $values.resources | default dict | toJson }}
           # Covers the script's wait for its role. /healthz answers while the data is loading, however long that takes.
           startupProbe:
             httpGet: {path: /healthz, port: metrics}
@@ -78,39 +62,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
-          {{- if and (eq $role "server") (hasKey $roles "sentinel") }}
-          lifecycle:
-            preStop:
-              exec:
-                command: [sh, /run/chart/hand-over.sh]
-          {{- end }}
-          volumeMounts:
-            - {name: data, mountPath: /data}
-            - {name: run, mountPath: /run/basalt}
-            - {name: chart, mountPath: /run/chart, readOnly: true}
-            {{- if $.Values.auth.enabled }}
-            - {name: auth, mountPath: /run/auth, readOnly: true}
-            {{- end }}
-            {{- if $.Values.tls.enabled }}
-            - {name: tls, mountPath: /run/tls, readOnly: true}
-            {{- end }}
-      volumes:
-        - name: run
-          emptyDir: {medium: Memory, sizeLimit: 16Mi}
-        - name: chart
-          configMap: {name: {{ $name }}}
-        {{- if $.Values.auth.enabled }}
-        - name: auth
-          secret: {secretName: {{ include "basalt.secret" $ | quote }}, defaultMode: 288}  # 0440
-        {{- end }}
-        {{- if $.Values.tls.enabled }}
-        - name: tls
-          secret: {secretName: {{ required "tls.enabled needs tls.existingSecret" $.Values.tls.existingSecret | quote }}, defaultMode: 288}
-        {{- end }}
-        {{- if not $.Values.persistence.enabled }}
-        - name: data
-          emptyDir: {}
-        {{- else }}
+  {{- if $.Values.persistence.enabled }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -121,5 +73,5 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ $values.storage }}}
-        {{- end }}
+  {{- end }}
 {{- end }}
