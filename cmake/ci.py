@@ -425,6 +425,13 @@ def stage_tools(tier, tally):
     pytest(tally, "test", "--matrix=1", marks="long_tools", env=servers("release", tier), may_skip=lambda *_: False)
 
 
+def stage_kubernetes(tier, tally):
+    """The Helm chart and the image on a real Kubernetes node"""
+    build("release", tier, "basalt-server")
+    pytest(tally, "test/e2e/release/helm_on_kubernetes.py", "-n0", "-rP", may_skip=lambda *_: False,
+           env={"BASALT_SERVER": str(ROOT / "build/release/basalt-server")})
+
+
 def stage_failpoints(tier, tally):
     """The failpoint tests with the other shard counts and backends"""
     env = servers("release", tier)
@@ -548,7 +555,8 @@ SCALED = "scaled and not injected and not long_tools"
 CI_STAGES = by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e, stage_spin, stage_asan, stage_tsan)
 STAGES = {
     **CI_STAGES,
-    **by_name(stage_fuzz, stage_clang, stage_tidy, stage_hostile, stage_tsan_e2e, stage_coverage, stage_tools),
+    **by_name(stage_fuzz, stage_clang, stage_tidy, stage_hostile, stage_tsan_e2e, stage_coverage, stage_tools,
+              stage_kubernetes),
     "matrix-data": pytest_stage("Persistence, replication and cluster tests in every configuration", *DATA_TESTS),
     "matrix-rest": pytest_stage("All other pytest cases in every configuration",
                                 "test", "--ignore=test/model", *(f"--ignore={path}" for path in DATA_TESTS)),

@@ -4,7 +4,7 @@
 #   client   only redis-cli
 #   package  also what cmake/package.sh needs
 #   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
-#   long     only the large tools that the long tier adds to those, such as Prometheus, Chromium and Helm
+#   long     only the large tools that the long tier adds to those, such as Prometheus, Chromium and Kubernetes
 #   aarch64  the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
 # Runs apt as root or through sudo. On other distributions, install the equivalent packages.
 # If a step fails, the script shows the tool's own output and stops.
@@ -21,16 +21,20 @@ packaging="dpkg-dev file patchelf"
 test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl
       python3-yaml python3-redis python3-celery python3-rq ruby-sidekiq"
-long="prometheus prometheus-redis-exporter chromium systemd buildah podman runc
+long="prometheus prometheus-redis-exporter chromium systemd buildah podman runc containernetworking-plugins
       clang-tidy-19 debootstrap eatmydata systemd-container"
 
 # Programs that Debian lacks, installed from conda-forge if micromamba is available. Each gets its own directory,
 # build/peers/PROGRAM, because some packages conflict. Columns: setup mode, program, package, version.
 conda_programs="
-test redis-server  redis-server    8.8.0
-test valkey-server valkey-server   9.1.0
-long actionlint    actionlint      1.7.12
-long helm          kubernetes-helm 4.2.0
+test redis-server  redis-server      8.8.0
+test valkey-server valkey-server     9.1.0
+long actionlint    actionlint        1.7.12
+long helm          kubernetes-helm   4.2.0
+long kubernetes    kubernetes-server 1.34.3
+long kubectl       kubernetes-client 1.34.3
+long etcd          etcd              3.4.16
+long coredns       coredns           1.8.4
 "
 
 mode=${1:-build}
@@ -97,8 +101,21 @@ oldest_redis() {
     rm -rf "$work"
 }
 
+# Debian's containerd is only unpacked, into build/peers. Installing it would start a service, or replace Docker's containerd.
+container_runtime() {
+    [ "$mode" = long ] && [ ! -d build/peers/containerd ] || return 0
+    work=$PWD/build/containerd.partial
+    rm -rf "$work"
+    mkdir -p "$work" build/peers
+    (cd "$work" && step "downloading containerd" apt-get -qq download containerd)
+    dpkg-deb --extract "$work"/*.deb "$work/files"
+    mv "$work/files/usr" build/peers/containerd
+    rm -rf "$work"
+}
+
 extras() {
     oldest_redis
+    container_runtime
     node_clients
     conda_forge
 }

@@ -48,10 +48,13 @@ def _switched(function, *args):
 
 
 class Host:
-    """One namespace, with the address `ip`."""
+    """One namespace, with the address `ip`. It is a new one, or that of the process `pid`."""
 
-    def __init__(self, ip):
+    def __init__(self, ip, pid=None):
         self.ip = ip
+        if pid:
+            self.fd = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
+            return
         with _switched(LIBC.unshare):
             self.fd = _open_current()
 

@@ -1,83 +1,25 @@
-"""The container image, built by buildah and run by podman. The conventions are those of the official image of Redis 8.8.
-
-The base is this machine's Debian release from debootstrap, kept in build/roots, and the packages are made from the server under
-test. With BASALT_IMAGE_SUITE=trixie, the base is that release and the Dockerfile compiles the server itself.
-"""
+"""The container image (support/image.py), run by podman. The conventions are those of the official image of Redis 8.8."""
 
 import contextlib
 import json
 import os
-import platform
-import shutil
-import subprocess
-import sys
-import tempfile
 from pathlib import Path
 
 import pytest
 
+from support import image
 from support.network import Network
 from support.resp import Client, Closed, info_dict
-from support.server import ROOT, program_under_test
 from support.wait import wait_until
 
-sys.path.append(str(ROOT / "cmake"))
-import portability  # noqa: E402
-
 pytestmark = [pytest.mark.long_tools,
-              pytest.mark.skipif(os.geteuid() != 0 or not all(map(shutil.which, ("buildah", "podman", "runc", "debootstrap"))),
-                                 reason="needs root, buildah, podman, runc and debootstrap: cmake/setup.sh long")]
-
-
-def run(*words, code=0, seconds=300, **options):
-    done = subprocess.run(list(map(str, words)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=seconds, **options)
-    assert code is None or done.returncode == code, done.stdout
-    return done.stdout.strip()
-
-
-class Engine:
-    """podman with a store of its own. A container's cgroups are below those of this process."""
-
-    def __init__(self, directory):
-        self.directory = directory
-        self.store = ["--root", directory / "store", "--runroot", directory / "run", "--cgroup-manager", "cgroupfs"]
-
-    def __call__(self, *words, **options):
-        return run("podman", *self.store, "--tmpdir", self.directory / "tmp", "--runtime", "runc", "--events-backend", "none", *words,
-                   env={**os.environ, "DISABLE_HC_SYSTEMD": "true"}, **options)
-
-    def import_base(self, suite):
-        root = ROOT / "build/roots" / f"image-{suite}"
-        root.parent.mkdir(exist_ok=True)
-        portability.prepare(root, suite)
-        # As in Debian's slim images.
-        (root / "etc/dpkg/dpkg.cfg.d/slim").write_text(
-            "path-exclude /usr/share/man/*\npath-exclude /usr/share/doc/*\npath-include /usr/share/doc/*/copyright\n")
-        run("tar", "-C", root, "--exclude=./src", "-cf", self.directory / "base.tar", ".")
-        self("import", self.directory / "base.tar", "localhost/base")
-
-    def build(self):
-        suite, options = os.environ.get("BASALT_IMAGE_SUITE"), []
-        self.import_base(suite or platform.freedesktop_os_release()["VERSION_CODENAME"])
-        if not suite:
-            packages = self.directory / "packages"
-            run("cpack", "-B", packages, cwd=Path(program_under_test()).parent, umask=0o022)
-            options = ["--build-context", f"packages={packages}"]
-        # Only Docker's format has HEALTHCHECK.
-        run("buildah", *self.store, "build", "--format", "docker", "--isolation", "chroot", "--build-arg", "BASE=localhost/base", *options,
-            "-f", "cmake/package/image/Dockerfile", "-t", "basalt", ".", cwd=ROOT, seconds=portability.BUILD_SECONDS_MAX)
+              pytest.mark.skipif(not image.can_build(), reason="needs root, buildah, podman, runc and debootstrap: cmake/setup.sh long")]
 
 
 @pytest.fixture(scope="module")
 def podman():
-    with tempfile.TemporaryDirectory(prefix="basalt-", dir="/var/tmp") as directory:  # podman limits the path's length
-        engine = Engine(Path(directory))
-        try:
-            engine.build()
-            yield engine
-        finally:
-            engine("rm", "--all", "--force", "--time", 0, code=None)
-            run("umount", f"{directory}/store/overlay", code=None)
+    with image.built() as engine:
+        yield engine
 
 
 class Container:
