@@ -40,7 +40,7 @@ static double time_round(struct repl_backlog *backlog, unsigned shard_count, str
         log_pipeline(logs, shard_count, rng, group);
     for (unsigned i = 0; i < shard_count; i++) {
         buf_init(&parts[i]);
-        buf_put_bytes(&parts[i], repl_log_take_records(&logs[i], false));
+        buf_put_span(&parts[i], repl_log_take_records(&logs[i], false));
         repl_log_deinit(&logs[i]);
     }
     uint64_t start_ns = thread_cpu_ns();

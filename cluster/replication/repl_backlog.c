@@ -82,10 +82,10 @@ static size_t count_held_before(const struct repl_backlog *backlog, int64_t offs
     return low;
 }
 
-static void view_parts(struct repl_round_records round, struct bytes *views) {
-    views[0] = BYTES_NONE;
+static void view_parts(struct repl_round_records round, struct buf_span *views) {
+    views[0] = buf_span_plain(BYTES_NONE);
     for (unsigned i = 0; i < round.count; i++)
-        views[i] = buf_bytes(&round.parts[i]);
+        views[i] = buf_span_all(&round.parts[i]);
 }
 
 static void free_parts(struct repl_round_records round) {
@@ -102,7 +102,7 @@ static void release_round(struct repl_held_round *round) {
 }
 
 static void merge_views(struct repl_backlog *backlog, int64_t start, const struct repl_extent *extent,
-                        const struct bytes *views, unsigned count) {
+                        const struct buf_span *views, unsigned count) {
     struct writer w = {backlog, start, start + extent->bytes};
     if (repl_merge_into((struct repl_sink){write_next, &w}, views, count, extent))
         return;
@@ -113,12 +113,12 @@ static void merge_views(struct repl_backlog *backlog, int64_t start, const struc
 }
 
 static void merge_held(struct repl_backlog *backlog, struct repl_held_range *held) {
-    struct bytes views[SHARDS_MAX];
+    struct buf_span views[SHARDS_MAX];
     if (held->round == NULL)
         return;
-    views[0] = BYTES_NONE;
+    views[0] = buf_span_plain(BYTES_NONE);
     for (unsigned i = 0; i < held->round->count; i++)
-        views[i] = buf_bytes(&held->round->parts[i].records);
+        views[i] = buf_span_all(&held->round->parts[i].records);
     merge_views(backlog, held->start, &held->round->extent, views, held->round->count);
     release_round(held->round);
     held->round = NULL;
@@ -136,7 +136,7 @@ static void end_round(struct repl_backlog *backlog, const struct repl_extent *ex
 }
 
 struct repl_extent repl_backlog_merge(struct repl_backlog *backlog, struct repl_round_records round) {
-    struct bytes views[SHARDS_MAX];
+    struct buf_span views[SHARDS_MAX];
     struct writer w = {backlog, backlog->end, INT64_MAX};
     view_parts(round, views);
     struct repl_extent extent =
@@ -152,7 +152,7 @@ void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records r
     int64_t start = backlog->end;
     end_round(backlog, extent, round.levels);
     if (round.count == 0 || extent->bytes < (int64_t)round.count * HELD_PART_BYTES_MIN) {
-        struct bytes views[SHARDS_MAX];
+        struct buf_span views[SHARDS_MAX];
         view_parts(round, views);
         merge_views(backlog, start, extent, views, round.count);
         free_parts(round);

@@ -11,11 +11,12 @@
 
 struct repl_descriptor_part {
     unsigned stream;
-    size_t bytes; /* not 0 */
+    size_t bytes; /* of the records' text; not 0 */
 };
 
 struct repl_descriptor {
     struct repl_extent extent;
+    size_t value_bytes; /* of the round's large values; only for statistics, and not part of the command */
     unsigned count;
     struct repl_descriptor_part parts[SHARDS_MAX];
 };

@@ -1,23 +1,41 @@
-/* repl_frames.c: payloads are received straight into one buffer, and count as records once their frame is verified. */
+/* repl_frames.c: writes frames, and receives their payloads straight into their final place.
+ *
+ *   I1  Records count only when their frame is verified. Their large values have then been verified too.
+ *   I2  The offsets of the waiting values ascend, and lie inside the frame of their records, as buf_ref.h requires. */
 #include "cluster/replication/repl_frames.h"
 
+#include "core/base/buf_ref_range.h"
 #include "core/base/digest/crc64.h"
 #include "core/base/min_max.h"
 
-enum { RECORDS_KEEP_BYTES = 256 << 10, TRUSTED_BYTES = 64 << 20 };
+enum { RECORDS_KEEP_BYTES = 256 << 10, TRUSTED_BYTES = 64 << 20, VALUE_GROWTH = 8 };
 
 uint64_t repl_frames_id(struct bytes token, unsigned index) {
     return crc64_feed(0, token.ptr, token.len) + index;
 }
 
-void repl_frames_put_line(struct repl_frame_writer *writer, struct bytes records, struct buf *to) {
-    segment_put_line(to, writer->id, &(struct segment_frame){.kind = SEGMENT_EFFECTS, .seq = ++writer->seq},
-                     records);
+void repl_frames_put_head(struct repl_frame_writer *writer, struct buf_span records, struct buf *to) {
+    struct segment_frame frame = {.kind = SEGMENT_EFFECTS};
+    for (struct buf_ref_range r = buf_ref_range_of(records); r.first != r.end; r.first++) {
+        frame.seq = ++writer->seq;
+        frame.known = (uint64_t)(records.source->ptr + r.first->at - records.text.ptr);
+        dcheck(frame.known != 0); /* a header precedes the value */
+        segment_put_line(to, writer->id, &frame, r.first->data);
+        buf_put_ref(to, r.first->blob, r.first->data);
+    }
+    frame.seq = ++writer->seq;
+    frame.known = 0;
+    segment_put_line(to, writer->id, &frame, records.text);
 }
 
-void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to) {
-    repl_frames_put_line(writer, records, to);
-    buf_put_bytes(to, records);
+void repl_frames_put(struct repl_frame_writer *writer, struct buf_span records, struct buf *to) {
+    repl_frames_put_head(writer, records, to);
+    buf_put_bytes(to, records.text);
+}
+
+size_t repl_frames_count(struct buf_span records) {
+    struct buf_ref_range values = buf_ref_range_of(records);
+    return 1 + (values.first != values.end ? (size_t)(values.end - values.first) : 0);
 }
 
 void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, uint64_t block_end,
@@ -43,12 +61,28 @@ uint64_t repl_frames_range_sum(uint64_t offset, uint64_t bytes) {
 }
 
 void repl_frames_deinit(struct repl_frame_reader *reader) {
+    for (size_t i = 0; i < reader->values.count; i++)
+        blob_release(reader->values.items[i].blob);
+    DYNARRAY_DEINIT(&reader->values);
     buf_deinit(&reader->block);
     buf_deinit(&reader->records);
 }
 
-static struct bytes view(const struct repl_frame_reader *reader, size_t from, size_t end) {
-    return from == end ? BYTES_LIT("") : bytes_of(reader->records.ptr + from, end - from);
+static struct buf_span view(const struct repl_frame_reader *reader, size_t from, size_t end) {
+    return from == end ? buf_span_plain(BYTES_LIT(""))
+                       : buf_span_in(&reader->records, bytes_of(reader->records.ptr + from, end - from));
+}
+
+static struct buf_ref *last_value(const struct repl_frame_reader *reader) {
+    return &reader->values.items[reader->values.count - 1];
+}
+
+/* I2 */
+static bool is_valid_effects(const struct repl_frame_reader *reader, const struct segment_frame *frame) {
+    uint64_t end = frame->known != 0 ? frame->known : frame->payload_bytes;
+    return frame->kind == SEGMENT_EFFECTS && frame->payload_bytes <= INT64_MAX &&
+           (frame->known == 0 || frame->payload_bytes != 0) &&
+           (reader->values.count == 0 || last_value(reader)->at < end);
 }
 
 static bool is_valid_block(const struct repl_frame_reader *reader, const struct segment_frame *frame) {
@@ -70,17 +104,21 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
         segment_parse_frame(bytes_of(reader->line, reader->line_bytes), &frame, &line_bytes);
     if (result == SEGMENT_MORE)
         return used;
-    if (result == SEGMENT_BAD || (frame.kind != SEGMENT_EFFECTS && !is_valid_block(reader, &frame))) {
+    if (result == SEGMENT_BAD || (!is_valid_effects(reader, &frame) && !is_valid_block(reader, &frame))) {
         reader->error = "a frame is malformed";
         return used;
     }
-    reader->is_block = frame.kind == SEGMENT_PART;
-    if (reader->is_block) {
+    reader->kind = frame.kind == SEGMENT_PART ? REPL_FRAME_BLOCK
+                   : frame.known != 0         ? REPL_FRAME_VALUE
+                                              : REPL_FRAME_RECORDS;
+    if (reader->kind == REPL_FRAME_VALUE)
+        DYNARRAY_PUSH(&reader->values, (struct buf_ref){.at = frame.known});
+    if (reader->kind == REPL_FRAME_BLOCK) {
         reader->block_offset = frame.txn_id;
         reader->block_end = frame.participants.words[0];
         buf_reserve(&reader->block, frame.payload_bytes);
     }
-    uint64_t seq = reader->is_block ? ++reader->block_seq : ++reader->seq;
+    uint64_t seq = reader->kind == REPL_FRAME_BLOCK ? ++reader->block_seq : ++reader->seq;
     if (frame.seq != seq)
         reader->error = frame.seq < seq ? "a frame is repeated" : "a frame is missing";
     reader->line_bytes = line_bytes;
@@ -89,36 +127,77 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
     return line_bytes - before;
 }
 
+/* The announced length is trusted only so far. A longer value grows with the bytes that have arrived. */
+static void add_to_value(struct repl_frame_reader *reader, struct bytes data) {
+    struct buf_ref *value = last_value(reader);
+    size_t needed = value->data.len + data.len;
+    if (value->blob == NULL || blob_capacity(value->blob) < needed) {
+        size_t trusted = MAX_OF(needed * VALUE_GROWTH, TRUSTED_BYTES);
+        size_t bytes = MIN_OF(value->data.len + reader->missing_bytes, trusted);
+        struct blob *blob = value->blob != NULL ? blob_try_resize(value->blob, bytes) : blob_try_new(bytes);
+        if (blob == NULL) {
+            reader->error = "a value does not fit in memory";
+            return;
+        }
+        value->blob = blob;
+    }
+    memcpy(value->blob->data + value->data.len, data.ptr, data.len);
+    value->data = bytes_of(value->blob->data, needed);
+    reader->value_bytes += data.len;
+}
+
 /* Growing step by step would copy a large payload several times. The announced length is trusted only so far. */
-static size_t read_frame_payload(struct repl_frame_reader *reader, struct bytes data) {
-    if (!reader->is_block && data.len > reader->records.cap - reader->records.len)
+static void add_to_records(struct repl_frame_reader *reader, struct bytes data) {
+    if (data.len > reader->records.cap - reader->records.len)
         (void)buf_room(&reader->records, MIN_OF(reader->missing_bytes, TRUSTED_BYTES));
-    size_t used = MIN_OF(data.len, reader->missing_bytes);
-    buf_put(reader->is_block ? &reader->block : &reader->records, data.ptr, used);
-    reader->missing_bytes -= used;
-    return used;
+    buf_put_bytes(&reader->records, data);
+}
+
+static size_t read_frame_payload(struct repl_frame_reader *reader, struct bytes data) {
+    data.len = MIN_OF(data.len, reader->missing_bytes);
+    switch (reader->kind) {
+    case REPL_FRAME_RECORDS: add_to_records(reader, data); break;
+    case REPL_FRAME_VALUE: add_to_value(reader, data); break;
+    case REPL_FRAME_BLOCK: buf_put_bytes(&reader->block, data); break;
+    }
+    reader->missing_bytes -= data.len;
+    return data.len;
+}
+
+/* I1 */
+static void accept_records(struct repl_frame_reader *reader) {
+    for (size_t i = 0; i < reader->values.count; i++) {
+        struct buf_ref value = reader->values.items[i];
+        value.at += reader->verified;
+        buf_ref_insert(&reader->records, value);
+    }
+    reader->values.count = reader->value_bytes = 0;
+    reader->verified = reader->records.len;
 }
 
 static void end_frame(struct repl_frame_reader *reader) {
-    struct bytes payload =
-        reader->is_block ? buf_bytes(&reader->block) : view(reader, reader->verified, reader->records.len);
+    struct bytes payload = reader->kind == REPL_FRAME_BLOCK ? buf_bytes(&reader->block)
+                           : reader->kind == REPL_FRAME_VALUE
+                               ? last_value(reader)->data
+                               : view(reader, reader->verified, reader->records.len).text;
     if (!segment_verify(reader->id, bytes_of(reader->line, reader->line_bytes), payload)) {
         reader->error = "a frame is damaged, or belongs to another stream";
-    } else if (reader->is_block) {
+    } else if (reader->kind == REPL_FRAME_BLOCK) {
         reader->on_block(reader->ctx, reader->block_offset, reader->block_end, reader->block);
         buf_init(&reader->block);
-    } else {
-        reader->verified = reader->records.len;
+    } else if (reader->kind == REPL_FRAME_RECORDS) {
+        accept_records(reader);
     }
     reader->has_line = false;
     reader->line_bytes = 0;
 }
 
 void repl_frames_feed(struct repl_frame_reader *reader, struct bytes data) {
-    if (reader->taken > reader->records.len / 2) { /* moving the rest more often would take quadratic time */
-        buf_consume(&reader->records, reader->taken);
+    /* Moving the rest more often would take quadratic time. */
+    if (reader->taken_size > buf_size(&reader->records) / 2) {
+        buf_ref_consume(&reader->records, reader->taken);
         reader->verified -= reader->taken;
-        reader->taken = 0;
+        reader->taken = reader->taken_size = 0;
     }
     while (data.len != 0 && reader->error == NULL) {
         size_t used = reader->has_line ? read_frame_payload(reader, data) : read_line(reader, data);
@@ -128,12 +207,12 @@ void repl_frames_feed(struct repl_frame_reader *reader, struct bytes data) {
     }
 }
 
-struct bytes repl_frames_records(const struct repl_frame_reader *reader) {
+struct buf_span repl_frames_records(const struct repl_frame_reader *reader) {
     return view(reader, reader->taken, reader->verified);
 }
 
 size_t repl_frames_buffered_bytes(const struct repl_frame_reader *reader) {
-    return reader->records.len - reader->taken;
+    return buf_size(&reader->records) - reader->taken_size + reader->value_bytes;
 }
 
 /* Records that fill most of the buffer leave with it, and the rest is copied instead. */
@@ -143,19 +222,20 @@ struct buf repl_frames_take(struct repl_frame_reader *reader, size_t bytes) {
     if (reader->taken == 0 && bytes > reader->records.cap / 2) {
         struct buf rest = {0};
         buf_reserve(&rest, MIN_OF(reader->records.cap, RECORDS_KEEP_BYTES));
-        buf_put_bytes(&rest, view(reader, bytes, reader->records.len));
+        buf_put_span(&rest, view(reader, bytes, reader->records.len));
         part = reader->records;
-        part.len = bytes;
+        buf_truncate(&part, bytes);
         reader->records = rest;
         reader->verified -= bytes;
         return part;
     }
     buf_reserve(&part, bytes);
-    buf_put_bytes(&part, view(reader, reader->taken, reader->taken + bytes));
+    buf_put_span(&part, view(reader, reader->taken, reader->taken + bytes));
     reader->taken += bytes;
+    reader->taken_size += buf_size(&part);
     if (reader->taken == reader->records.len) {
         buf_clear(&reader->records, RECORDS_KEEP_BYTES);
-        reader->taken = reader->verified = 0;
+        reader->taken = reader->taken_size = reader->verified = 0;
     }
     return part;
 }

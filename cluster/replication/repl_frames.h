@@ -1,9 +1,15 @@
 /* repl_frames.h: the framing of a shard stream (docs/internals/FORMATS.md, "Shard streams").
  *
  * The frames are those of an AOF segment. They are numbered, and their checksums are seeded with the stream's ID, so
- * a damaged, repeated, missing or foreign frame is detected. Owner: one thread at a time. */
+ * a damaged, repeated, missing or foreign frame is detected.
+ *
+ * Each large value (repl_record.h) travels in a *value frame* of its own, before the frame with the text of its
+ * records. So the writer only passes on a reference, and the reader receives the value into a blob that a key can
+ * store. Owner: one thread at a time. */
 #pragma once
 
+#include "core/base/buf_ref.h"
+#include "core/base/dynarray.h"
 #include "persist/aof/segment.h"
 
 enum { REPL_BLOCK_BYTES_MAX = 128 << 10 };
@@ -17,11 +23,14 @@ struct repl_frame_writer {
     uint64_t seq, block_seq; /* of the last frames */
 };
 
-/* Appends a frame with a copy of whole records. */
-void repl_frames_put(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
+/* Appends the frames of whole records. It copies their text, and shares their large values. */
+void repl_frames_put(struct repl_frame_writer *writer, struct buf_span records, struct buf *to);
 
-/* Like repl_frames_put, but appends only the frame's line. The caller sends the records next. */
-void repl_frames_put_line(struct repl_frame_writer *writer, struct bytes records, struct buf *to);
+/* Like repl_frames_put, but leaves out the text of the records. The caller sends that next. */
+void repl_frames_put_head(struct repl_frame_writer *writer, struct buf_span records, struct buf *to);
+
+/* The number of frames that those two functions make. */
+size_t repl_frames_count(struct buf_span records);
 
 /* Appends frames with a copy of the part of a snapshot that begins at `offset`, in a block that ends at `block_end`.
  * They must precede all records. */
@@ -41,11 +50,16 @@ struct repl_frame_reader {
 
     /* Private. */
     uint64_t seq, block_seq;
-    bool is_block; /* the current frame */
+    enum { REPL_FRAME_RECORDS, REPL_FRAME_VALUE, REPL_FRAME_BLOCK } kind; /* of the current frame */
     uint64_t block_offset, block_end;
     struct buf block;
-    struct buf records;     /* the payloads */
-    size_t taken, verified; /* positions in `records`, ascending */
+    /* The large values that wait for the frame of their records. `at` is an offset in that frame's payload. */
+    struct DYNARRAY(struct buf_ref) values;
+    size_t value_bytes; /* received for `values` */
+    struct buf
+        records; /* the payloads of the frames with records, and the large values of the verified ones */
+    size_t taken, verified; /* offsets in the text of `records`, ascending */
+    size_t taken_size;      /* `taken`, plus the large values before it */
     char line[SEGMENT_LINE_MAX];
     size_t line_bytes;
     bool has_line;
@@ -58,10 +72,10 @@ void repl_frames_deinit(struct repl_frame_reader *reader);
 void repl_frames_feed(struct repl_frame_reader *reader, struct bytes data);
 
 /* A view of the records of complete frames that have not been taken. */
-struct bytes repl_frames_records(const struct repl_frame_reader *reader);
+struct buf_span repl_frames_records(const struct repl_frame_reader *reader);
 
-/* The number of bytes that have not been taken, including those of an incomplete frame. */
+/* The number of bytes that have not been taken, including large values and incomplete frames. */
 size_t repl_frames_buffered_bytes(const struct repl_frame_reader *reader);
 
-/* Gives the first `bytes` of those records. */
+/* Gives the first `bytes` of the records' text, with the large values in it. */
 struct buf repl_frames_take(struct repl_frame_reader *reader, size_t bytes);

@@ -33,8 +33,8 @@ static struct repl_chunk *add_chunk(struct repl_log *log, uint64_t lsn_before) {
 ATTR_COLD static struct repl_chunk *begin_tail(struct repl_log *log) {
     struct repl_log_batch *batch = get_batch(log);
     log->tail = link_is_empty(&batch->chunks) ? &batch->head : add_chunk(log, 0);
-    if (log->tail == &batch->head && log->last_bytes <= RESERVE_BYTES_MAX)
-        buf_reserve(&log->tail->records, log->last_bytes + log->last_bytes / 8);
+    if (log->tail == &batch->head && log->last_text_bytes <= RESERVE_BYTES_MAX)
+        buf_reserve(&log->tail->records, log->last_text_bytes + log->last_text_bytes / 8);
     return log->tail;
 }
 
@@ -50,7 +50,9 @@ static void put_position(struct repl_chunk *chunk, const struct repl_position *p
 }
 
 void repl_log_init(struct repl_log *log) {
-    *log = (struct repl_log){.record = {.kind = REPL_RECORD_KEYED, .phase = REPL_PHASE_COMMAND}};
+    static const struct blob_list *const no_blobs = NULL;
+    *log = (struct repl_log){.record = {.kind = REPL_RECORD_KEYED, .phase = REPL_PHASE_COMMAND},
+                             .arg_blobs = &no_blobs};
     link_init_head(&log->batches);
 }
 
@@ -93,8 +95,9 @@ void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc,
     record->db = db;
     record->level = level;
     put_position(chunk, &record->position);
-    repl_record_put(&chunk->records, record, argc, argv);
-    log->bytes += chunk->records.len - start;
+    size_t value_bytes = repl_record_put(&chunk->records, record, argc, argv, *log->arg_blobs);
+    log->bytes += chunk->records.len - start + value_bytes;
+    log->value_bytes += value_bytes;
 }
 
 /* Without a tail the next record goes to the head, or to a new chunk. */
@@ -116,7 +119,7 @@ void repl_log_rollback(struct repl_log *log, size_t savepoint) {
     if (chunk == NULL)
         return;
     must(savepoint <= chunk->records.len);
-    chunk->records.len = savepoint;
+    buf_truncate(&chunk->records, savepoint);
     chunk->has_written = false;
 }
 
@@ -132,7 +135,7 @@ struct repl_chunk *repl_log_reserve(struct repl_log *log, bool is_fence, uint64_
     if (is_fence && reservation->record.position.writers != 0) {
         struct repl_record fence = {.kind = REPL_RECORD_FENCE, .sequence = reservation->record.sequence};
         put_position(reservation, &reservation->record.position);
-        repl_record_put(&reservation->records, &fence, 0, NULL);
+        repl_record_put(&reservation->records, &fence, 0, NULL, NULL);
         log->bytes += reservation->records.len;
     }
     return reservation;
@@ -169,8 +172,8 @@ void repl_log_seal(struct repl_log *log, void *ctx) {
     get_batch(log)->ctx = ctx;
     log->batch = NULL;
     log->tail = NULL;
-    log->last_bytes = log->bytes;
-    log->bytes = 0;
+    log->last_text_bytes = log->bytes - log->value_bytes;
+    log->bytes = log->value_bytes = 0;
 }
 
 static struct repl_log_batch *oldest_batch(const struct repl_log *log) {
@@ -199,7 +202,7 @@ static void move_first_group(struct repl_log *log, struct repl_log_batch *batch)
     struct repl_chunk *chunk = chunk_at(batch, batch->chunks.next);
     do {
         link_remove(&chunk->link);
-        buf_put_bytes(&batch->head.records, buf_bytes(&chunk->records));
+        buf_put_span(&batch->head.records, buf_span_all(&chunk->records));
         if (log->tail == chunk)
             log->tail = NULL; /* I1 */
         buf_deinit(&chunk->records);
@@ -219,21 +222,21 @@ static size_t bytes_before_request(const struct repl_log *log, const struct repl
     return bytes;
 }
 
-struct bytes repl_log_take_records(struct repl_log *log, bool is_in_request) {
+struct buf_span repl_log_take_records(struct repl_log *log, bool is_in_request) {
     struct repl_log_batch *batch = oldest_batch(log);
     if (batch == NULL)
-        return BYTES_NONE;
+        return buf_span_plain(BYTES_NONE);
     while (can_move_first(log, batch, is_in_request))
         move_first_group(log, batch);
     const struct buf *head = &batch->head.records;
     if (head->len == batch->taken_bytes)
-        return BYTES_NONE;
+        return buf_span_plain(BYTES_NONE);
     struct bytes records = bytes_of(head->ptr + batch->taken_bytes, head->len - batch->taken_bytes);
     if (UNLIKELY(is_in_request) && log->tail == &batch->head)
         records.len = bytes_before_request(log, batch, records);
     batch->taken_bytes += records.len;
-    must(repl_summary_add_records(&batch->summary, records));
-    return records;
+    must(repl_summary_add_records(&batch->summary, buf_span_in(head, records)));
+    return buf_span_in(head, records);
 }
 
 struct repl_log_batch *repl_log_take_batch(struct repl_log *log) {

@@ -52,11 +52,15 @@ struct repl_log {
     struct repl_log_batch *batch; /* the last of them; NULL: nothing has happened since the last seal */
     struct repl_chunk *tail;      /* NULL: the next record starts a chunk */
     size_t bytes;                 /* appended since the last seal */
-    size_t last_bytes;            /* appended between the last two seals */
+    size_t value_bytes;           /* the part of `bytes` that is large values */
+    size_t last_text_bytes;       /* appended between the last two seals, without large values */
+    /* Points to the owner's variable for the blobs of the running command's arguments. That may be NULL. */
+    const struct blob_list *const *arg_blobs;
     void (*on_closed)(void *ctx); /* a reservation was closed while repl_log_has_sealed; may be NULL */
     void *ctx;
 };
 
+/* The owner may then set arg_blobs, on_closed and ctx. */
 void repl_log_init(struct repl_log *log);
 void repl_log_deinit(struct repl_log *log);
 
@@ -82,7 +86,7 @@ void repl_log_end_group(struct repl_log *log);
 
 /* ---- appending ---- */
 
-/* Copies a command to the current target. */
+/* Copies a command to the current target. It shares the large values that are in *arg_blobs. */
 void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc, const struct bytes *argv);
 
 /* Rolls back the commands of a script. The target must not change between the two calls. */
@@ -124,7 +128,7 @@ static inline bool repl_log_has_sealed(const struct repl_log *log) {
 
 /* Returns a view of the oldest log batch's complete records that have not been returned yet. They are whole requests,
  * and whole multicasts if those have writers. `is_in_request`: a command is running, and its records are left out. */
-struct bytes repl_log_take_records(struct repl_log *log, bool is_in_request);
+struct buf_span repl_log_take_records(struct repl_log *log, bool is_in_request);
 
 /* Gives the oldest log batch if it is sealed and all its records have been returned; otherwise NULL. */
 struct repl_log_batch *repl_log_take_batch(struct repl_log *log);

@@ -4,6 +4,7 @@
  *   I2  equal places go in shard order. Shard 0 logs SWAPDB, which so precedes the pops that it causes elsewhere. */
 #include "cluster/replication/repl_merge.h"
 
+#include "core/base/buf_ref_range.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
@@ -23,7 +24,8 @@ enum {
 
 struct source {
     struct repl_cursor cursor;
-    struct repl_order order; /* of its record */
+    struct repl_order order;  /* of its record */
+    const struct buf *values; /* the buffer of the records, if it has large values; otherwise NULL */
 };
 
 struct merge {
@@ -91,14 +93,29 @@ static void put_select(struct merge *m, int db) {
     m->extent.db_after = db;
 }
 
-static void put_command(struct merge *m, const struct repl_record *record) {
+/* Puts a command up to its last large value, and returns the rest. */
+ATTR_NOINLINE static struct bytes put_large_values(struct merge *m, struct buf_span command) {
+    struct bytes rest = command.text;
+    for (struct buf_ref_range r = buf_ref_range_of(command); r.first != r.end; r.first++) {
+        size_t before = (size_t)(command.source->ptr + r.first->at - rest.ptr);
+        put_to_sink(m, bytes_of(rest.ptr, before));
+        put_to_sink(m, r.first->data);
+        rest = bytes_of(rest.ptr + before, rest.len - before);
+    }
+    return rest;
+}
+
+static void put_command(struct merge *m, const struct source *source, const struct repl_record *record) {
+    struct bytes text = record->command;
     put_select(m, record->db);
-    put_to_sink(m, record->command);
+    if (UNLIKELY(source->values != NULL))
+        text = put_large_values(m, buf_span_in(source->values, text));
+    put_to_sink(m, text);
 }
 
 static void end_request(struct merge *m) {
     if (m->command_count == 1)
-        put_command(m, &m->first);
+        put_command(m, m->first_source, &m->first);
     else if (m->command_count != 0)
         put_to_sink(m, BYTES_LIT(EXEC_TEXT));
     m->command_count = 0;
@@ -117,20 +134,20 @@ static void emit(struct merge *m, const struct source *source) {
             /* Inside MULTI, SELECT would abort the transaction on a replica that has it disabled. */
             put_select(m, m->first.db);
             put_to_sink(m, BYTES_LIT(MULTI_TEXT));
-            put_command(m, &m->first);
+            put_command(m, m->first_source, &m->first);
         }
-        put_command(m, record);
+        put_command(m, source, record);
     }
     m->command_count++;
 }
 
-struct repl_extent repl_merge(struct repl_sink sink, const struct bytes *records, unsigned count,
+struct repl_extent repl_merge(struct repl_sink sink, const struct buf_span *records, unsigned count,
                               int db_before) {
     struct source sources[SHARDS_MAX];
     struct merge m = {.sink = sink, .extent = {.db_before = db_before, .db_after = db_before}};
     must(count <= SHARDS_MAX);
     for (unsigned i = 0; i < count; i++) {
-        sources[i] = (struct source){.cursor.rest = records[i]};
+        sources[i] = (struct source){.cursor.rest = records[i].text, .values = records[i].source};
         if (advance(&sources[i]))
             heap_push(&m, &sources[i]);
     }
@@ -182,7 +199,7 @@ static void put_ping(struct repl_sink sink, int64_t argument_bytes) {
 }
 
 /* One PING cannot have every length, because the length of its argument is written in decimal. Two can. */
-bool repl_merge_into(struct repl_sink sink, const struct bytes *records, unsigned count,
+bool repl_merge_into(struct repl_sink sink, const struct buf_span *records, unsigned count,
                      const struct repl_extent *extent) {
     struct repl_extent merged = repl_merge(sink, records, count, extent->db_before);
     int64_t padding = extent->bytes - merged.bytes;

@@ -18,7 +18,7 @@ struct repl_sink {
 
 /* Emits the commands of `count` well-formed record sequences, at most SHARDS_MAX, in the serial order. Adds SELECT, and
  * MULTI and EXEC around a request with several commands. */
-struct repl_extent repl_merge(struct repl_sink sink, const struct bytes *records, unsigned count,
+struct repl_extent repl_merge(struct repl_sink sink, const struct buf_span *records, unsigned count,
                               int db_before);
 
 /* An extent that holds the merge of the summarized records. It is exact if they use one database and have no parts of
@@ -27,7 +27,7 @@ struct repl_extent repl_merge_estimate(const struct repl_summary *summary, int d
 
 /* Like repl_merge, but fills up the extent with PINGs. Returns false, after emitting anything, unless `extent` is the
  * result of one of the functions above for these records. */
-bool repl_merge_into(struct repl_sink sink, const struct bytes *records, unsigned count,
+bool repl_merge_into(struct repl_sink sink, const struct buf_span *records, unsigned count,
                      const struct repl_extent *extent) ATTR_MUST_USE;
 
 /* A sink that appends to `buf`. */

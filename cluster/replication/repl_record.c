@@ -1,6 +1,8 @@
 /* repl_record.c: encodes, validates and summarizes records. */
 #include "cluster/replication/repl_record.h"
 
+#include "core/base/buf_ref_range.h"
+#include "core/base/num.h"
 #include "core/resp/resp_write.h"
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "records are copied as they are");
@@ -34,16 +36,30 @@ void repl_record_put_position(struct buf *to, const struct repl_position *positi
     buf_put(to, &record, sizeof record);
 }
 
-void repl_record_put(struct buf *to, const struct repl_record *record, int argc, const struct bytes *argv) {
-    size_t start = to->len;
+ATTR_NOINLINE static size_t put_large_value(struct resp_out *out, struct bytes value,
+                                            const struct blob_list *blobs) {
+    struct blob *shared = blob_list_find(blobs, value.ptr);
+    struct blob *blob = shared != NULL ? blob_retain(shared) : blob_new_copy(value);
+    resp_bulk_ref(out, blob, bytes_of(blob->data, value.len));
+    blob_release(blob);
+    return value.len;
+}
+
+size_t repl_record_put(struct buf *to, const struct repl_record *record, int argc, const struct bytes *argv,
+                       const struct blob_list *blobs) {
+    size_t start = to->len, value_bytes = 0;
     (void)buf_room(to, sizeof(struct header));
     buf_commit(to, sizeof(struct header));
     if (repl_record_has_command(record)) {
         struct resp_out out;
         resp_out_init(&out, to, 2);
         resp_array(&out, (size_t)argc);
-        for (int i = 0; i < argc; i++)
-            resp_bulk(&out, argv[i]);
+        for (int i = 0; i < argc; i++) {
+            if (LIKELY(argv[i].len < BLOB_SHARE_MIN_BYTES))
+                resp_bulk(&out, argv[i]);
+            else
+                value_bytes += put_large_value(&out, argv[i], blobs);
+        }
     }
     uint64_t bytes = to->len - start - sizeof(struct header);
     struct header header = {
@@ -55,6 +71,7 @@ void repl_record_put(struct buf *to, const struct repl_record *record, int argc,
         .db = (uint32_t)record->db,
     };
     memcpy(to->ptr + start, &header, sizeof header);
+    return value_bytes;
 }
 
 static bool read_position(struct repl_record *record, const struct header *header) {
@@ -102,14 +119,74 @@ bool repl_cursor_next_command(struct repl_cursor *cursor) {
     return false;
 }
 
+/* ---- commands with large values ---- */
+
+static bool skip_line_end(struct bytes *rest) {
+    if (rest->len < 2 || rest->ptr[0] != '\r' || rest->ptr[1] != '\n')
+        return false;
+    *rest = bytes_of(rest->ptr + 2, rest->len - 2);
+    return true;
+}
+
+/* Reads a line such as "$5". Returns its number, or a negative one if the line is malformed. */
+static int64_t read_length(struct bytes *rest, char type) {
+    const char *end = rest->len != 0 && rest->ptr[0] == type ? memchr(rest->ptr, '\r', rest->len) : NULL;
+    int64_t length;
+    if (end == NULL || !num_parse_int(bytes_of(rest->ptr + 1, (size_t)(end - rest->ptr) - 1), &length))
+        return -1;
+    *rest = bytes_of(end, rest->len - (size_t)(end - rest->ptr));
+    return skip_line_end(rest) ? length : -1;
+}
+
+bool repl_record_parse_args(struct buf_span command, struct repl_record_args *args) {
+    struct buf_ref_range refs = buf_ref_range_of(command);
+    struct bytes rest = command.text;
+    int64_t argc = read_length(&rest, '*');
+    if (argc <= 0 || argc > INT32_MAX)
+        return false;
+    for (int64_t i = 0; i < argc; i++) {
+        int64_t length = read_length(&rest, '$');
+        if (refs.first != refs.end && command.source->ptr + refs.first->at == rest.ptr) {
+            if (length < 0 || (uint64_t)length != refs.first->data.len)
+                return false;
+            DYNARRAY_PUSH(&args->argv, refs.first->data);
+            blob_list_add(&args->blobs, blob_retain(refs.first++->blob));
+        } else if (length >= 0 && (uint64_t)length <= rest.len) {
+            DYNARRAY_PUSH(&args->argv, bytes_of(rest.ptr, (size_t)length));
+            rest = bytes_of(rest.ptr + length, rest.len - (size_t)length);
+        } else {
+            return false;
+        }
+        if (!skip_line_end(&rest))
+            return false;
+    }
+    return rest.len == 0 && refs.first == refs.end;
+}
+
+void repl_record_deinit_args(struct repl_record_args *args) {
+    DYNARRAY_DEINIT(&args->argv);
+    blob_list_deinit(&args->blobs);
+}
+
 /* ---- summaries ---- */
 
 static void add_db(struct repl_summary *summary, int db) {
     summary->db = summary->commands == 0 || summary->db == db ? db : REPL_DB_UNKNOWN;
 }
 
-bool repl_summary_add_records(struct repl_summary *summary, struct bytes records) {
-    struct repl_cursor cursor = {.rest = records, .record.position = summary->position};
+/* Adds the large values. Returns false if one lies outside a command. */
+ATTR_NOINLINE static bool add_large_values(struct repl_summary *summary, struct buf_span records) {
+    struct repl_cursor cursor = {.rest = records.text};
+    size_t bytes = 0;
+    while (repl_cursor_next_command(&cursor))
+        bytes +=
+            buf_span_size(buf_span_in(records.source, cursor.record.command)) - cursor.record.command.len;
+    summary->command_bytes += bytes;
+    return records.text.len + bytes == buf_span_size(records);
+}
+
+bool repl_summary_add_records(struct repl_summary *summary, struct buf_span records) {
+    struct repl_cursor cursor = {.rest = records.text, .record.position = summary->position};
     const struct repl_record *record = &cursor.record;
     while (repl_cursor_next_command(&cursor)) {
         bool is_repeated = summary->commands != 0 && repl_record_is_same_request(&summary->last, record);
@@ -126,7 +203,7 @@ bool repl_summary_add_records(struct repl_summary *summary, struct bytes records
         summary->levels |= 1U << record->level;
     }
     summary->position = record->position;
-    return cursor.rest.len == 0;
+    return cursor.rest.len == 0 && (LIKELY(records.source == NULL) || add_large_values(summary, records));
 }
 
 void repl_summary_add(struct repl_summary *sum, const struct repl_summary *other) {

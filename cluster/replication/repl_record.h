@@ -2,10 +2,23 @@
  * "Shard streams").
  *
  * A record is a 16-byte header and a body. A position record applies to the records after it. Integers are
- * little-endian. Pure functions; any thread. */
+ * little-endian.
+ *
+ * An argument of at least BLOB_SHARE_MIN_BYTES is a *large value*. It is not part of the records' text: their buffer
+ * has a reference to its blob at that place (buf_ref.h, ADR 215). All lengths and offsets of records count only the
+ * text, so code that needs no arguments can ignore the references. For example, the body of a SET of 64 KiB is:
+ *
+ *     *3\r\n$3\r\nSET\r\n$1\r\nk\r\n$65536\r\n\r\n
+ *                                            ^ the reference
+ *
+ * The bytes of a large value never change, because a blob is written only by the holder of its only reference (blob.h).
+ * So any thread may read records, and make further references, while their owner keeps them.
+ *
+ * Pure functions; any thread. */
 #pragma once
 
-#include "core/base/buf.h"
+#include "core/base/buf_ref.h"
+#include "core/base/dynarray.h"
 #include "core/command/repl_level.h"
 
 /* Orders the effects that different shards contribute to one transaction. */
@@ -44,7 +57,7 @@ struct repl_record {
     uint16_t step;         /* orders the commands of one request that ran on several shards at once */
     enum repl_level level; /* that a replica needs */
     int db;
-    struct bytes command;
+    struct bytes command; /* without its large values */
 };
 
 static inline bool repl_record_has_command(const struct repl_record *record) {
@@ -55,8 +68,11 @@ static inline bool repl_record_has_command(const struct repl_record *record) {
 
 void repl_record_put_position(struct buf *to, const struct repl_position *position);
 
-/* Appends a fence, or a record with this command. Ignores record->position and record->command. */
-void repl_record_put(struct buf *to, const struct repl_record *record, int argc, const struct bytes *argv);
+/* Appends a fence, or a record with this command. Ignores record->position and record->command. A large value
+ * is shared if it is one of `blobs`, which may be NULL, and is otherwise copied to a new blob. Returns the bytes of the
+ * large values. */
+size_t repl_record_put(struct buf *to, const struct repl_record *record, int argc, const struct bytes *argv,
+                       const struct blob_list *blobs);
 
 /* ---- reading ---- */
 
@@ -71,6 +87,17 @@ bool repl_cursor_next(struct repl_cursor *cursor);
 
 /* Like repl_cursor_next, but skips the records without a command. */
 bool repl_cursor_next_command(struct repl_cursor *cursor);
+
+/* The arguments of a command with large values. Initially all zero. */
+struct repl_record_args {
+    struct DYNARRAY(struct bytes) argv; /* views of the record's text and of `blobs` */
+    struct blob_list blobs;
+};
+
+/* Parses a record's command into `args`, which must be empty, and which the caller deinitializes in any case. Returns
+ * false unless the span is exactly one command, and each of its references is exactly one argument. */
+bool repl_record_parse_args(struct buf_span command, struct repl_record_args *args) ATTR_MUST_USE;
+void repl_record_deinit_args(struct repl_record_args *args);
 
 /* ---- order ---- */
 
@@ -104,12 +131,13 @@ enum { REPL_DB_UNKNOWN = -1 };
 
 /* What the merge of some records needs, so that its size is known without merging. Initially all zero. */
 struct repl_summary {
-    uint64_t commands, command_bytes;
-    uint64_t transactions; /* requests that need MULTI and EXEC, or may need them */
-    bool has_parts;        /* of cross-shard writes, so `transactions` may be too high */
-    bool has_global;       /* REPL_RECORD_GLOBAL */
-    unsigned levels;       /* of the commands, as bits 1 << enum repl_level */
-    int db;                /* of all commands, if there are any; or REPL_DB_UNKNOWN */
+    uint64_t commands;
+    uint64_t command_bytes; /* including the large values */
+    uint64_t transactions;  /* requests that need MULTI and EXEC, or may need them */
+    bool has_parts;         /* of cross-shard writes, so `transactions` may be too high */
+    bool has_global;        /* REPL_RECORD_GLOBAL */
+    unsigned levels;        /* of the commands, as bits 1 << enum repl_level */
+    int db;                 /* of all commands, if there are any; or REPL_DB_UNKNOWN */
 
     /* Private. */
     struct repl_record last;
@@ -118,7 +146,7 @@ struct repl_summary {
 };
 
 /* Adds the next whole records of one shard. Returns false if they are malformed. */
-bool repl_summary_add_records(struct repl_summary *summary, struct bytes records);
+bool repl_summary_add_records(struct repl_summary *summary, struct buf_span records);
 
 /* Adds the summary of another shard. */
 void repl_summary_add(struct repl_summary *sum, const struct repl_summary *other);

@@ -2,14 +2,10 @@
  * references off all these paths. */
 #include "core/base/buf_ref.h"
 
+#include "core/base/buf_ref_range.h"
 #include "core/base/mem.h"
 
 enum { BUF_REFS_FIRST = 2 };
-
-struct ref_range {
-    const struct buf_ref *first;
-    const struct buf_ref *end;
-};
 
 static const struct buf_ref *first_ref_from(const struct buf_refs *refs, size_t at) {
     size_t low = 0;
@@ -24,12 +20,12 @@ static const struct buf_ref *first_ref_from(const struct buf_refs *refs, size_t 
     return &refs->items[low];
 }
 
-static struct ref_range refs_of(struct buf_span span) {
+struct buf_ref_range buf_ref_range_of(struct buf_span span) {
     if (span.source == NULL)
-        return (struct ref_range){NULL, NULL};
+        return (struct buf_ref_range){NULL, NULL};
     size_t at = (size_t)(span.text.ptr - span.source->ptr);
-    return (struct ref_range){first_ref_from(span.source->refs, at),
-                              first_ref_from(span.source->refs, at + span.text.len)};
+    return (struct buf_ref_range){first_ref_from(span.source->refs, at),
+                                  first_ref_from(span.source->refs, at + span.text.len)};
 }
 
 static void add_ref(struct buf *b, size_t at, struct blob *blob, struct bytes data) {
@@ -60,20 +56,40 @@ ATTR_NOINLINE void buf_ref__drop_from(struct buf *b, size_t at) {
 
 ATTR_NOINLINE size_t buf_ref__span_bytes(struct buf_span span) {
     size_t bytes = 0;
-    for (struct ref_range r = refs_of(span); r.first != r.end; r.first++)
+    for (struct buf_ref_range r = buf_ref_range_of(span); r.first != r.end; r.first++)
         bytes += r.first->data.len;
     return bytes;
 }
 
 ATTR_NOINLINE void buf_ref__copy(struct buf *to, struct buf_span span) {
     size_t from = (size_t)(span.text.ptr - span.source->ptr);
-    for (struct ref_range r = refs_of(span); r.first != r.end; r.first++)
+    for (struct buf_ref_range r = buf_ref_range_of(span); r.first != r.end; r.first++)
         add_ref(to, to->len + (r.first->at - from), r.first->blob ? blob_retain(r.first->blob) : NULL,
                 r.first->data);
 }
 
 void buf_put_ref(struct buf *b, struct blob *blob, struct bytes data) {
     add_ref(b, b->len, blob_retain(blob), data);
+}
+
+void buf_ref_insert(struct buf *b, struct buf_ref ref) {
+    dcheck(ref.at < b->len);
+    dcheck(b->refs == NULL || b->refs->items[b->refs->count - 1].at < ref.at);
+    add_ref(b, ref.at, ref.blob, ref.data);
+}
+
+void buf_ref_consume(struct buf *b, size_t count) {
+    struct buf_refs *refs = b->refs;
+    b->refs = NULL;
+    buf_consume(b, count);
+    for (size_t i = 0; refs != NULL && i < refs->count; i++) {
+        const struct buf_ref *ref = &refs->items[i];
+        if (ref->at < count)
+            blob_release(ref->blob);
+        else
+            add_ref(b, ref->at - count, ref->blob, ref->data);
+    }
+    mem_free(refs);
 }
 
 void buf_move_to_blob(struct buf *b, size_t at) {
@@ -94,7 +110,7 @@ void buf_replace_with_gap(struct buf *b, size_t at, size_t more_bytes) {
 }
 
 bool buf_span_has_gap(struct buf_span span) {
-    for (struct ref_range r = refs_of(span); r.first != r.end; r.first++)
+    for (struct buf_ref_range r = buf_ref_range_of(span); r.first != r.end; r.first++)
         if (r.first->data.ptr == NULL)
             return true;
     return false;
@@ -102,7 +118,7 @@ bool buf_span_has_gap(struct buf_span span) {
 
 size_t buf_charged_bytes(const struct buf *b) {
     size_t bytes = 0;
-    for (struct ref_range r = refs_of(buf_span_all(b)); r.first != r.end; r.first++)
+    for (struct buf_ref_range r = buf_ref_range_of(buf_span_all(b)); r.first != r.end; r.first++)
         bytes += sizeof(struct buf_ref) + (r.first->blob ? blob_charged_bytes(r.first->blob) : 0);
     return bytes;
 }

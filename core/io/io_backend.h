@@ -18,12 +18,16 @@ struct io_sender {
     struct link link;
 };
 
+struct iovec;
+
 /* How a backend sends for a sender. `write` gets the bytes as they go on the wire, after any encryption. Only `open`
  * runs on the io's thread. */
 struct io_sender_ops {
     void (*open)(struct io_sender *sender, struct io *io); /* may be NULL */
     enum err (*write)(struct io_sender *sender, struct bytes data, size_t *sent_out);
     void (*close)(struct io_sender *sender);
+    /* Like `write`, for several pieces at once. May be NULL. */
+    enum err (*write_pieces)(struct io_sender *sender, struct iovec *pieces, size_t count, size_t *sent_out);
 };
 
 /* The sender operations of the backends with kernel sockets: io_uring and epoll. */

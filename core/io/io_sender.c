@@ -35,6 +35,16 @@ static enum err socket_write(struct io_sender *sender, struct bytes data, size_t
     return ERR_OK;
 }
 
+static enum err socket_write_pieces(struct io_sender *sender, struct iovec *pieces, size_t count,
+                                    size_t *sent_out) {
+    struct msghdr message = {.msg_iov = pieces, .msg_iovlen = count};
+    ssize_t sent = sendmsg(sender->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+    *sent_out = sent > 0 ? (size_t)sent : 0;
+    if (sent < 0 && errno != EAGAIN && errno != EINTR)
+        return errno == EPIPE ? ERR_CLOSED : err_from_errno(errno);
+    return ERR_OK;
+}
+
 static void socket_close(struct io_sender *sender) {
     char input[DISCARD_BYTES];
     for (unsigned i = 0; i < DISCARD_READS_MAX; i++)
@@ -43,7 +53,8 @@ static void socket_close(struct io_sender *sender) {
     close(sender->fd);
 }
 
-const struct io_sender_ops io_sender__socket_ops = {.write = socket_write, .close = socket_close};
+const struct io_sender_ops io_sender__socket_ops = {
+    .write = socket_write, .close = socket_close, .write_pieces = socket_write_pieces};
 
 /* ---- TLS ---- */
 
@@ -95,6 +106,20 @@ enum err io_sender_send(struct io_sender *sender, struct bytes data, size_t *sen
         sender->error = send_encrypted(sender, data, sent_out);
     else if (data.len != 0)
         sender->error = sender->ops->write(sender, data, sent_out);
+    return sender->error;
+}
+
+enum err io_sender_send_pieces(struct io_sender *sender, struct iovec *pieces, size_t count,
+                               size_t *sent_out) {
+    *sent_out = 0;
+    if (sender->error == ERR_OK && !sender->tls && sender->ops->write_pieces != NULL)
+        return sender->error = sender->ops->write_pieces(sender, pieces, count, sent_out);
+    for (size_t i = 0, sent; i < count; i++) {
+        enum err e = io_sender_send(sender, bytes_of(pieces[i].iov_base, pieces[i].iov_len), &sent);
+        *sent_out += sent;
+        if (e != ERR_OK || sent != pieces[i].iov_len)
+            break;
+    }
     return sender->error;
 }
 

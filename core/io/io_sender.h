@@ -15,6 +15,7 @@
 struct io;
 struct io_sender;
 struct io_stream;
+struct iovec;
 
 /* Removes a paused stream from its io, and gives a sender for its socket, with its TLS session if it has one. Call it
  * on the io's thread, under the conditions of io_stream_detach. Where io_stream_detach would return false, this does
@@ -30,6 +31,10 @@ struct io_sender *io_sender_open(struct io *io, struct io_stream *stream) ATTR_M
  * An error means that the connection is broken, and every later call returns it too. A call with nothing to send does
  * not detect a break. Never raises SIGPIPE. */
 enum err io_sender_send(struct io_sender *sender, struct bytes data, size_t *sent_out) ATTR_MUST_USE;
+
+/* Like io_sender_send, for the concatenation of at most IOV_MAX pieces. Without TLS it makes one system call. */
+enum err io_sender_send_pieces(struct io_sender *sender, struct iovec *pieces, size_t count,
+                               size_t *sent_out) ATTR_MUST_USE;
 
 /* True if the kernel has all bytes that were counted as sent. Always true without TLS. */
 bool io_sender_is_flushed(const struct io_sender *sender);

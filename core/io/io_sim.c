@@ -430,7 +430,8 @@ static void kill_sender(struct io_sender *sender, bool silent) {
     sender->error = ERR_CLOSED;
 }
 
-static const struct io_sender_ops sim_sender_ops = {sim_sender_open, sim_sender_write, sim_sender_close};
+static const struct io_sender_ops sim_sender_ops = {
+    .open = sim_sender_open, .write = sim_sender_write, .close = sim_sender_close};
 
 /* ---- opening and closing ---- */
 

@@ -15,12 +15,12 @@ static uint64_t run(struct bytes stream, size_t piece) {
     struct repl_frame_reader reader = {.on_block = on_block, .ctx = &sum};
     for (size_t at = 0; at < stream.len; at += piece) {
         uint64_t before = sum;
-        bool has_records = repl_frames_records(&reader).len != 0;
+        bool has_records = repl_frames_records(&reader).text.len != 0;
         repl_frames_feed(&reader,
                          bytes_of(stream.ptr + at, stream.len - at < piece ? stream.len - at : piece));
         must(!has_records || sum == before);
     }
-    sum += repl_frames_records(&reader).len + (reader.error != NULL);
+    sum += repl_frames_records(&reader).text.len + (reader.error != NULL);
     repl_frames_deinit(&reader);
     return sum;
 }

@@ -4,6 +4,9 @@
  * with cross-shard and global transactions. A replica must see each writer's values without a gap or a swap. The server
  * is stopped in the middle of all this.
  *
+ * The writers also store large values, and at once change them. The log shares the blob of such a value with the key, and
+ * shard 0 reads and releases it. A replica must still get the original bytes.
+ *
  * The hostname cache of replicas and sentinels is read here too, while the background thread fills it. */
 #include "core/base/rng.h"
 #include "shards/runtime/background_io.h"
@@ -13,7 +16,7 @@
 #include <signal.h>
 
 enum { WRITERS = 3, CONNECTIONS = 3, REPLICAS = 2, SYNCS = 12, VALUES_PER_SYNC = 600, LINE_BYTES = 256 };
-enum { MARK_BYTES = 40 };
+enum { MARK_BYTES = 40, LARGE_BYTES = 32 << 10, LARGE_ONE_IN = 8 };
 
 struct run {
     struct embedded server;
@@ -48,6 +51,14 @@ static FILE *open_conn(struct run *run) {
     return NULL;
 }
 
+/* SETBIT turns the first '`' into '@', which follow_stream would reject. */
+static void put_large_value(struct buf *text, unsigned key) {
+    buf_printf(text, "*3\r\n$3\r\nSET\r\n$2\r\nL%u\r\n$%d\r\n", key, LARGE_BYTES);
+    memset(buf_room(text, LARGE_BYTES), '`', LARGE_BYTES);
+    buf_commit(text, LARGE_BYTES);
+    buf_printf(text, "\r\nSETBIT L%u 2 0\r\n", key);
+}
+
 static void put_request(struct buf *text, struct rng *rng, unsigned writer, unsigned *value) {
     static const struct {
         const char *before, *after;
@@ -66,6 +77,8 @@ static void put_request(struct buf *text, struct rng *rng, unsigned writer, unsi
     buf_printf(text, "%s", shapes[shape].before);
     for (unsigned i = 0; i < shapes[shape].sets; i++)
         buf_printf(text, "SET k%u @%u:%u\r\n", (unsigned)rng_below(rng, 16), writer, (*value)++);
+    if (rng_below(rng, LARGE_ONE_IN) == 0)
+        put_large_value(text, (unsigned)rng_below(rng, 4));
     buf_printf(text, "%s", shapes[shape].after);
 }
 

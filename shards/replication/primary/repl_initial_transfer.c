@@ -4,7 +4,7 @@
  *   GAP ----> ENDING -> RECORDS     the rounds that a replica has missed
  *
  *   I1  The initial transfer precedes the sender's records, so a replica that has no room for records still gets the
- *       whole snapshot. Until it is sent, `out` has nothing else.
+ *       whole snapshot. Until it is sent, the sender's output has nothing else.
  *   I2  The pieces of a block follow each other, so a replica can decode a stream as it arrives.
  *   I3  The set's `gap` is constant while a sender holds a reference. The sender releases its reference before it
  *       reports that it is closed. */
@@ -59,7 +59,7 @@ void repl_initial_transfer__end_blocks(struct shard *shard) {
 static struct block_write *find_write(struct shard *shard, bool has_failed) {
     struct repl_primary_shard *local = shard->as_primary;
     LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
-        if (sender->phase == SENDER_BLOCKS && sender->out.len != 0 && !has_failed)
+        if (sender->phase == SENDER_BLOCKS && repl_sender__output_bytes(sender) != 0 && !has_failed)
             return NULL;
     }
     LINK_FOR_EACH (struct block_write, write, &local->blocks, link) {
@@ -120,7 +120,7 @@ static void release_ref(struct shard *shard, struct repl_sender *sender) {
     shard_send(shard, 0, &sender->ref_message);
 }
 
-/* Each part becomes one frame, so the numbers of the held frames are known in advance. */
+/* The frames of the gap are counted in advance, because the held frames continue their numbers. */
 void repl_initial_transfer__share_gap(struct shard *shard, struct repl_session *session) {
     struct repl_senders *set = session->senders;
     struct repl_backlog *backlog = &shard->server->repl.history->backlog;
@@ -133,20 +133,20 @@ void repl_initial_transfer__share_gap(struct shard *shard, struct repl_session *
     for (size_t i = 0; i < set->gap.count; i++) {
         const struct repl_held_round *round = set->gap.rounds[i];
         for (const struct repl_held_part *part = round->parts; part < round->parts + round->count; part++) {
-            set->senders[part->stream].frames.seq++;
-            shard->server->repl.history->counters.output_bytes += part->records.len;
+            set->senders[part->stream].frames.seq += repl_frames_count(buf_span_all(&part->records));
+            shard->server->repl.history->counters.output_bytes += buf_size(&part->records);
         }
     }
 }
 
 static void put_gap(struct shard *shard, struct repl_sender *sender) {
     const struct repl_round_refs *gap = &sender->set->gap;
-    for (size_t cost = 0; cost + sender->out.len < PIECE_BYTES && sender->next < gap->count;
+    for (size_t cost = 0; cost + repl_sender__output_bytes(sender) < PIECE_BYTES && sender->next < gap->count;
          cost += ROUND_COST_BYTES) {
         const struct repl_held_round *round = gap->rounds[sender->next++];
         for (const struct repl_held_part *part = round->parts; part < round->parts + round->count; part++)
             if (part->stream == shard->index)
-                repl_frames_put(&sender->gap_frames, buf_bytes(&part->records), &sender->out);
+                repl_frames_put(&sender->gap_frames, buf_span_all(&part->records), &sender->out);
     }
     if (sender->next == gap->count)
         sender->phase = SENDER_ENDING;
@@ -180,7 +180,7 @@ void repl_initial_transfer__run(struct shard *shard, struct repl_sender *sender)
     int64_t now_ms = repl_now_ms(shard);
     if (sender->phase != SENDER_RECORDS)
         repl_sender__send_some(shard, sender);
-    if (sender->out.len == 0)
+    if (repl_sender__output_bytes(sender) == 0)
         advance(shard, sender);
     else if (sender->stalled_ms == 0)
         sender->stalled_ms = now_ms;

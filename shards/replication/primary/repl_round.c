@@ -96,11 +96,13 @@ static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_log
     struct repl_summary sum = {0};
     struct repl_descriptor descriptor;
     descriptor.count = 0;
+    descriptor.value_bytes = 0;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         dcheck(batches[i] != NULL);
         struct buf *records = &batches[i]->head.records;
         if (records->len != 0 && history->is_active) {
             descriptor.parts[descriptor.count] = (struct repl_descriptor_part){i, records->len};
+            descriptor.value_bytes += buf_size(records) - records->len;
             parts[descriptor.count++] = *records;
             buf_init(records);
             repl_summary_add(&sum, &batches[i]->summary);
@@ -197,8 +199,8 @@ static void on_effect(void *ctx, const struct effect *effect) {
 /* Passes on the complete records of the oldest log batch. Returns true if that was all of it. */
 static bool take_oldest(struct shard *shard, bool is_in_request) {
     struct repl_primary_shard *local = shard->as_primary;
-    struct bytes records = repl_log_take_records(&local->log, is_in_request);
-    if (records.len != 0)
+    struct buf_span records = repl_log_take_records(&local->log, is_in_request);
+    if (records.text.len != 0)
         repl_sender_put(shard, local->taken_round + 1, records);
     struct repl_log_batch *batch = repl_log_take_batch(&local->log);
     if (batch == NULL)

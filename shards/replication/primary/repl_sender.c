@@ -19,6 +19,10 @@
  * or as the senders' initial transfer (repl_initial_transfer.h). A send never blocks. What a full socket does not take
  * stays in the sender, and writes are paused for a short time if that grows large (repl_replica.h, "pacing").
  *
+ * A sender's output is kept like a connection's. New frames go to the buffer `out`, which is reused if the socket takes
+ * all of it. Otherwise it becomes a block of the queue `waiting`, so the output of a slow replica is never moved. Large
+ * values are only referenced, and each is released as soon as it is sent.
+ *
  *   I1  Until the senders are started, one shard owns all of them. From the marker until its close message returns,
  *       each sender belongs to its shard, which may also read the constant fields of the set and use its atomics.
  *   I2  Shard 0 sends both the marker and the close messages, so they arrive in that order.
@@ -42,7 +46,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { SENDER_KEEP_BYTES = 256 << 10, LARGE_BYTES = 128 << 10, ID_DIGITS = 16, SHARD_DIGITS = 4 };
+enum {
+    SENDER_KEEP_BYTES = 256 << 10,
+    SENDER_BLOCK_BYTES = 64 << 10, /* `out` joins a queue that is not empty when it has this size */
+    LONG_TEXT_BYTES = 128 << 10,
+    SEND_PIECES_MAX = 128,
+    ID_DIGITS = 16,
+    SHARD_DIGITS = 4,
+};
 
 /* ---- connecting ---- */
 
@@ -181,7 +192,7 @@ static void close_socket(struct repl_sender *sender) {
     sender->socket = NULL;
     buf_deinit(&sender->out);
     buf_deinit(&sender->held);
-    sender->sent_bytes = 0;
+    out_queue_deinit(&sender->waiting);
     sender->phase = SENDER_RECORDS;
 }
 
@@ -216,12 +227,14 @@ void repl_sender__fail(struct shard *shard, struct repl_sender *sender, const ch
 }
 
 static bool is_sent(const struct repl_sender *sender) {
-    return sender->socket == NULL || (sender->out.len == 0 && io_sender_is_flushed(sender->socket));
+    return sender->socket == NULL ||
+           (repl_sender__output_bytes(sender) == 0 && io_sender_is_flushed(sender->socket));
 }
 
 /* I3. Shard 0 is woken when writes must begin or cease to wait. */
 static void report_sender_progress(struct shard *shard, struct repl_sender *sender, size_t sent) {
-    size_t unsent = sender->phase == SENDER_RECORDS ? sender->out.len - sender->sent_bytes : sender->held.len;
+    size_t unsent =
+        sender->phase == SENDER_RECORDS ? repl_sender__output_bytes(sender) : buf_size(&sender->held);
     size_t change = unsent - sender->reported_bytes; /* may wrap */
     if (sender->reported_bytes != 0 && sent != 0)
         atomic_fetch_add_explicit(&sender->set->drained_bytes, sent, memory_order_relaxed);
@@ -233,45 +246,70 @@ static void report_sender_progress(struct shard *shard, struct repl_sender *send
         repl_wake_shard(shard, 0);
 }
 
-void repl_sender__send_some(struct shard *shard, struct repl_sender *sender) {
-    struct bytes rest = sender->out.len != 0 ? bytes_of(sender->out.ptr + sender->sent_bytes,
-                                                        sender->out.len - sender->sent_bytes)
-                                             : BYTES_NONE;
-    size_t sent = 0;
-    if (io_sender_send(sender->socket, rest, &sent) != ERR_OK) {
-        repl_sender__fail(shard, sender, "the connection of one of its shard streams was lost");
-    } else if (sent == rest.len) {
-        buf_clear(&sender->out, MAX_OF(SENDER_KEEP_BYTES, 2 * rest.len));
-        sender->sent_bytes = 0;
-    } else if ((sender->sent_bytes += sent) >
-               sender->out.len / 2) { /* more often would take quadratic time */
-        buf_consume(&sender->out, sender->sent_bytes);
-        sender->sent_bytes = 0;
+/* Sends blocks until the queue is empty or the socket is full. Adds to *sent. */
+static enum err send_waiting(struct repl_sender *sender, size_t *sent) {
+    while (sender->waiting.count != 0) {
+        struct iovec pieces[SEND_PIECES_MAX];
+        size_t count = COUNT_OF(pieces), taken;
+        size_t offered = out_queue_peek(&sender->waiting, pieces, &count, INT32_MAX);
+        enum err e = io_sender_send_pieces(sender->socket, pieces, count, &taken);
+        out_queue_consume(&sender->waiting, taken);
+        *sent += taken;
+        if (e != ERR_OK || taken != offered)
+            return e;
     }
-    if (sender->phase != SENDER_RECORDS && (sent != 0 || rest.len == 0))
+    return ERR_OK;
+}
+
+/* Sends `out`, which has no references, while the queue is empty. Adds to *sent. */
+static enum err send_out(struct repl_sender *sender, size_t *sent) {
+    size_t taken;
+    enum err e = io_sender_send(sender->socket, buf_bytes(&sender->out), &taken);
+    *sent += taken;
+    if (taken == sender->out.len) {
+        buf_clear(&sender->out, MAX_OF(SENDER_KEEP_BYTES, 2 * taken));
+    } else {
+        out_queue_push(&sender->waiting, &sender->out);
+        out_queue_consume(&sender->waiting, taken);
+    }
+    return e;
+}
+
+void repl_sender__send_some(struct shard *shard, struct repl_sender *sender) {
+    bool was_empty = repl_sender__output_bytes(sender) == 0;
+    size_t sent = 0;
+    if (sender->out.refs != NULL || (sender->waiting.count != 0 && sender->out.len >= SENDER_BLOCK_BYTES))
+        out_queue_push(&sender->waiting, &sender->out);
+    enum err e = send_waiting(sender, &sent);
+    if (e == ERR_OK && sender->waiting.count == 0)
+        e = send_out(sender, &sent);
+    if (e != ERR_OK)
+        repl_sender__fail(shard, sender, "the connection of one of its shard streams was lost");
+    if (sender->phase != SENDER_RECORDS && (sent != 0 || was_empty))
         sender->stalled_ms = 0;
     report_sender_progress(shard, sender, sent);
 }
 
-/* Large records go to the socket without a copy, as far as it takes them. A failure shows in the next send. */
-static void put_large(struct shard *shard, struct repl_sender *sender, struct bytes records) {
+/* A long text goes to the socket without a copy, as far as the socket takes it. A failure shows in the next send. */
+static void put_long_text(struct shard *shard, struct repl_sender *sender, struct buf_span records) {
     size_t sent = 0;
-    repl_frames_put_line(&sender->frames, records, &sender->out);
+    repl_frames_put_head(&sender->frames, records, &sender->out);
     repl_sender__send_some(shard, sender);
     if (sender->socket == NULL)
         return;
-    if (sender->out.len == 0 && io_sender_send(sender->socket, records, &sent) != ERR_OK)
+    if (repl_sender__output_bytes(sender) == 0 &&
+        io_sender_send(sender->socket, records.text, &sent) != ERR_OK)
         sent = 0;
-    buf_put(&sender->out, records.ptr + sent, records.len - sent);
+    buf_put(&sender->out, records.text.ptr + sent, records.text.len - sent);
 }
 
-void repl_sender_put(struct shard *shard, uint64_t number, struct bytes records) {
+void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span records) {
     struct link *senders = &shard->as_primary->senders;
     LINK_FOR_EACH (struct repl_sender, sender, senders, link) {
         if (sender->socket == NULL || number <= sender->set->first_round)
             continue;
-        if (sender->phase == SENDER_RECORDS && records.len >= LARGE_BYTES)
-            put_large(shard, sender, records);
+        if (sender->phase == SENDER_RECORDS && records.text.len >= LONG_TEXT_BYTES)
+            put_long_text(shard, sender, records);
         else
             repl_frames_put(&sender->frames, records,
                             sender->phase == SENDER_RECORDS ? &sender->out : &sender->held);
@@ -355,6 +393,7 @@ void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
         if (!repl_sender__carries(session, number) || !repl_replica_needs_stream(&session->replica))
             continue;
         repl_replica_add_descriptor(&session->replica, start, descriptor);
+        history->counters.output_bytes += descriptor->value_bytes;
         for (unsigned i = 0; i < descriptor->count; i++)
             history->counters.output_bytes += descriptor->parts[i].bytes;
     }

@@ -7,6 +7,7 @@
 
 #include "cluster/replication/repl_descriptor.h"
 #include "cluster/replication/repl_handshake.h"
+#include "core/base/buf_ref.h"
 #include "core/base/link.h"
 
 struct exec;
@@ -66,8 +67,8 @@ void repl_sender__stop(struct shard *shard, struct repl_session *session);
 
 void repl_sender__adopt(struct shard *shard, struct repl_senders *senders);
 
-/* Copies whole records of round `number` to the senders that carry it. */
-void repl_sender_put(struct shard *shard, uint64_t number, struct bytes records);
+/* Copies whole records of round `number` to the senders that carry it. The senders share the large values. */
+void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span records);
 
 /* Sends initial transfers (repl_initial_transfer.h), and releases closed senders. On the shard's own thread. */
 void repl_sender_run(struct shard *shard);

@@ -5,6 +5,7 @@
 #include "cluster/replication/repl_frames.h"
 #include "cluster/replication/repl_handshake.h"
 #include "core/io/io_sender.h"
+#include "net/out_queue.h"
 #include "shards/runtime/message.h"
 
 #include <stdatomic.h>
@@ -17,7 +18,7 @@ enum sender_phase {
     /* The phases of an initial transfer. */
     SENDER_BLOCKS, /* of the running snapshot */
     SENDER_GAP,
-    SENDER_ENDING, /* `out` has the last of it */
+    SENDER_ENDING, /* the output has the last of it */
 };
 
 struct repl_sender {
@@ -26,8 +27,8 @@ struct repl_sender {
     struct repl_senders *set;
     struct io_sender *socket; /* NULL: not connected yet, or broken */
     struct repl_frame_writer frames;
+    struct out_queue waiting; /* blocks of output that precede `out` */
     struct buf out;
-    size_t sent_bytes; /* of `out` */
     size_t reported_bytes;
     bool is_closed;
 
@@ -63,7 +64,12 @@ struct repl_senders {
 
 /* ---- repl_sender.c ---- */
 
-/* Writes as much of sender->out as the socket takes. The sender must have a socket. */
+/* The bytes that the sender has yet to hand to its socket, apart from `held`. */
+static inline size_t repl_sender__output_bytes(const struct repl_sender *sender) {
+    return sender->waiting.bytes + buf_size(&sender->out);
+}
+
+/* Writes as much of the output as the socket takes. The sender must have a socket. */
 void repl_sender__send_some(struct shard *shard, struct repl_sender *sender);
 
 /* Closes the sender's socket and makes shard 0 drop the replica. `reason` is a string constant. */

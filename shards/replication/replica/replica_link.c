@@ -317,14 +317,19 @@ static void free_streams(struct replica *replica) {
 }
 
 /* Rounds that were merged into the link's input come first, as far as they have not been applied. */
-static void copy_from_streams(const struct server *server, struct bytes *records, struct buf *out) {
+static void copy_from_streams(const struct server *server, struct buf_span *records, struct buf *out) {
     const struct replica *replica = server->repl.replica;
     int64_t offset = server->repl.history->backlog.end;
     unsigned count = replica_streams_count(replica->streams);
     if (offset < replica->merged_end)
         buf_put(out, repl_stream_unapplied(&replica->stream).ptr, (size_t)(replica->merged_end - offset));
+    struct bytes kept[SHARDS_MAX];
+    for (unsigned i = 0; i < count; i++)
+        kept[i] = records[i].text;
     if (!INJECTED(NO_CUT))
-        repl_cut(records, count);
+        repl_cut(kept, count);
+    for (unsigned i = 0; i < count; i++)
+        records[i].text = kept[i];
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
 }
 
@@ -344,7 +349,7 @@ static void copy_from_link(const struct server *server, struct buf *out) {
     buf_deinit(&earlier);
 }
 
-void replica_link_copy_received(const struct server *server, struct bytes *records, struct buf *out) {
+void replica_link_copy_received(const struct server *server, struct buf_span *records, struct buf *out) {
     if (server->repl.replica->has_stream_start)
         copy_from_streams(server, records, out);
     else
@@ -353,7 +358,7 @@ void replica_link_copy_received(const struct server *server, struct bytes *recor
 
 static void keep_unapplied(struct server *server) {
     struct replica *replica = server->repl.replica;
-    struct bytes records[SHARDS_MAX];
+    struct buf_span records[SHARDS_MAX];
     struct buf commands = {0};
     if (replica->has_stream_start)
         replica_streams__view_rest(replica->streams, records);

@@ -68,8 +68,9 @@ struct part {
     struct replica_stream *stream;
     unsigned round;
     unsigned host;
-    size_t bytes;
-    size_t end; /* in the records of its stream */
+    size_t bytes;       /* of the text */
+    size_t value_bytes; /* of the large values; set when the records are taken */
+    size_t end;         /* in the records of its stream */
     struct repl_summary summary;
     struct buf records;
 };
@@ -133,15 +134,18 @@ static void return_task(struct shard *shard, struct replica_task *task) {
 static bool check_parts(struct shard *shard, struct replica_task *task) {
     for (; task->checked < task->parts.count; task->checked++) {
         struct part *part = part_of(task, task->checked);
-        struct bytes records = repl_frames_records(&part->stream->frames);
+        struct buf_span records = repl_frames_records(&part->stream->frames);
         part->stream->wanted_bytes = part->end;
-        if (records.len < part->end && !part->stream->has_ended)
+        if (records.text.len < part->end && !part->stream->has_ended)
             return false;
         enum replica_check check =
-            records.len < part->end
+            records.text.len < part->end
                 ? REPLICA_CHECK_INCOMPLETE
-                : replica_route__check(shard, bytes_of(records.ptr + part->end - part->bytes, part->bytes),
-                                       &part->summary);
+                : replica_route__check(
+                      shard,
+                      (struct buf_span){bytes_of(records.text.ptr + part->end - part->bytes, part->bytes),
+                                        records.source},
+                      &part->summary);
         task->check = MAX_OF(check, task->check);
         if (check == REPLICA_CHECK_MALFORMED)
             replica_streams__fail(part->stream, "a record is malformed");
@@ -163,8 +167,9 @@ static void route_parts(struct shard *shard, struct replica_task *task) {
         struct part *part = part_of(task, at);
         struct replica_place place = {.round = part->round, .part = task->parts.items[at]};
         part->records = replica_streams__take(part->stream, part->bytes); /* I2 */
+        part->value_bytes = buf_size(&part->records) - part->bytes;
         if (rounds->check == REPLICA_CHECK_PARALLEL)
-            replica_route__run(shard, rounds->like, buf_bytes(&part->records), place,
+            replica_route__run(shard, rounds->like, buf_span_all(&part->records), place,
                                rounds->may_run_at_once ? NULL : &task->batches, &task->outcome);
     }
     struct replica_batch *batches = task->batches.items;
@@ -224,7 +229,8 @@ static void on_apply(struct shard *shard, struct message *message) {
             add_batches(&list, &rounds->tasks[host], shard->index);
     }
     for (unsigned at = 0; at < task->parts.count; at++)
-        shard->as_replica->events->on_records(shard, rounds->number, buf_bytes(&part_of(task, at)->records));
+        shard->as_replica->events->on_records(shard, rounds->number,
+                                              buf_span_all(&part_of(task, at)->records));
     bool is_host = task->parts.count != 0;
     if (is_host)
         on_task(shard, message);
@@ -333,11 +339,11 @@ static void combine_checks(struct replica_rounds *rounds, int db_count) {
 }
 
 static void merge_rounds(struct replica_rounds *rounds) {
-    struct bytes records[SHARDS_MAX];
+    struct buf_span records[SHARDS_MAX];
     for (unsigned r = 0; r < rounds->rounds.count; r++) {
         const struct round *round = &rounds->rounds.items[r];
         for (unsigned i = 0; i < round->part_count; i++)
-            records[i] = buf_bytes(&rounds->parts.items[round->first_part + i].records);
+            records[i] = buf_span_all(&rounds->parts.items[round->first_part + i].records);
         if (!repl_merge_into(repl_sink_of_buf(&rounds->merged), records, round->part_count, &round->extent))
             rounds->check = REPLICA_CHECK_MALFORMED;
     }
@@ -454,9 +460,11 @@ static void keep_round(struct shard *shard, const struct replica_rounds *rounds,
     struct repl_descriptor descriptor;
     descriptor.extent = round->extent;
     descriptor.count = round->part_count;
+    descriptor.value_bytes = 0;
     for (unsigned i = 0; i < round->part_count; i++) {
         struct part *part = &rounds->parts.items[round->first_part + i];
         descriptor.parts[i] = (struct repl_descriptor_part){part->host, part->bytes};
+        descriptor.value_bytes += part->value_bytes;
         records[i] = part->records;
         buf_init(&part->records);
     }
@@ -530,6 +538,7 @@ void replica_rounds__collect(struct shard *shard) {
         replica->has_stream_start &= is_incomplete;
     }
     for (unsigned i = 0; i < rounds->parts.count; i++)
-        shard->server->repl.history->counters.input_bytes += rounds->parts.items[i].bytes;
+        shard->server->repl.history->counters.input_bytes +=
+            rounds->parts.items[i].bytes + rounds->parts.items[i].value_bytes;
     free_rounds(rounds);
 }

@@ -60,9 +60,27 @@ static bool is_parallel(const struct command *command, int argc) {
            command->scope == SCOPE_SUBSCRIBERS;
 }
 
-enum replica_check replica_route__check(struct shard *shard, struct bytes records,
+/* `source` is that of the span in which the command lies. */
+static bool has_large_values(const struct buf *source, struct bytes command) {
+    return UNLIKELY(source != NULL) && buf_span_size(buf_span_in(source, command)) != command.len;
+}
+
+ATTR_NOINLINE static enum replica_check check_large_command(struct shard *shard, struct buf_span command) {
+    struct repl_record_args args = {0};
+    enum replica_check check = REPLICA_CHECK_MALFORMED;
+    if (repl_record_parse_args(command, &args)) {
+        int argc = (int)args.argv.count;
+        check = is_parallel(repl_names_find(&shard->engine, false, argc, args.argv.items), argc)
+                    ? REPLICA_CHECK_PARALLEL
+                    : REPLICA_CHECK_SERIAL;
+    }
+    repl_record_deinit_args(&args);
+    return check;
+}
+
+enum replica_check replica_route__check(struct shard *shard, struct buf_span records,
                                         struct repl_summary *summary) {
-    struct repl_cursor cursor = {.rest = records};
+    struct repl_cursor cursor = {.rest = records.text};
     struct bytes args[RESP_PARSE_FAST_ARGS_MAX], last_name = BYTES_NONE;
     struct conn_request request;
     int last_argc = 0;
@@ -70,9 +88,17 @@ enum replica_check replica_route__check(struct shard *shard, struct bytes record
         return REPLICA_CHECK_MALFORMED;
     bool is_serial = summary->has_global;
     while (repl_cursor_next_command(&cursor)) {
+        is_serial |= cursor.record.db >= shard->engine.db_count;
+        if (has_large_values(records.source, cursor.record.command)) {
+            enum replica_check check =
+                check_large_command(shard, buf_span_in(records.source, cursor.record.command));
+            if (check == REPLICA_CHECK_MALFORMED)
+                return check;
+            is_serial |= check == REPLICA_CHECK_SERIAL;
+            continue;
+        }
         if (!repl_stream_parse_one(&shard->as_replica->router.parser, cursor.record.command, args, &request))
             return REPLICA_CHECK_MALFORMED;
-        is_serial |= cursor.record.db >= shard->engine.db_count;
         if (request.argc == last_argc && bytes_equal(request.argv[0], last_name))
             continue;
         const struct command *command = repl_names_find(&shard->engine, false, request.argc, request.argv);
@@ -170,6 +196,23 @@ static void add_command(struct pass *pass, struct bytes command, struct route_st
         route_window(pass);
 }
 
+/* Ends the window with a command that has large values. Its batch shares their blobs, and so can the key. */
+ATTR_NOINLINE static void add_large_command(struct pass *pass, struct buf_span command,
+                                            struct route_step step) {
+    struct conn_host *own = &pass->router->conn_host, *host = &pass->shard->host;
+    const struct blob_list *outer_blobs = host->arg_blobs;
+    struct repl_record_args args = {0};
+    must(repl_record_parse_args(command, &args));
+    own->window.requests[own->window.count] =
+        (struct conn_request){.argc = (int)args.argv.count, .argv = args.argv.items};
+    pass->steps[own->window.count++] = step;
+    host->arg_blobs = own->arg_blobs = &args.blobs;
+    route_window(pass);
+    host->arg_blobs = outer_blobs;
+    own->arg_blobs = NULL;
+    repl_record_deinit_args(&args);
+}
+
 /* A cursor that also knows whether its command belongs to a request with a fence. */
 struct reader {
     struct repl_cursor cursor;
@@ -220,7 +263,7 @@ static struct conn *get_conn(struct shard *shard, const struct conn *like) {
     return router->conn;
 }
 
-void replica_route__run(struct shard *shard, const struct conn *like, struct bytes records,
+void replica_route__run(struct shard *shard, const struct conn *like, struct buf_span records,
                         struct replica_place place, struct replica_batch_array *batches,
                         struct replica_outcome *outcome) {
     struct pass pass = {.shard = shard,
@@ -228,7 +271,8 @@ void replica_route__run(struct shard *shard, const struct conn *like, struct byt
                         .place = place,
                         .batches = batches,
                         .outcome = outcome};
-    struct reader reader = {.cursor.rest = records, .is_fenced = true}; /* so that the first begins a slice */
+    struct reader reader = {.cursor.rest = records.text,
+                            .is_fenced = true}; /* so that the first begins a slice */
     struct conn *conn = get_conn(shard, like);
     if (batches != NULL) {
         outbox_push(shard);
@@ -244,14 +288,16 @@ void replica_route__run(struct shard *shard, const struct conn *like, struct byt
         bool is_published = record.kind == REPL_RECORD_MESSAGE ||
                             (is_joined_to_next && !is_joined_to_last && has_message(reader)); /* I2 */
         is_published &= !INJECTED(NO_MESSAGE_SLICE);
-        add_command(
-            &pass, record.command,
-            (struct route_step){.order = repl_record_order(&record),
-                                .db = record.db,
-                                .begins_slice = !is_joined_to_last && (is_after_fence || is_published),
-                                .begins_transaction = is_joined_to_next && !is_joined_to_last,
-                                .ends_transaction = is_joined_to_last && !is_joined_to_next,
-                                .needs_newer_level = record.level != REPL_LEVEL_REDIS_7});
+        struct route_step step = {.order = repl_record_order(&record),
+                                  .db = record.db,
+                                  .begins_slice = !is_joined_to_last && (is_after_fence || is_published),
+                                  .begins_transaction = is_joined_to_next && !is_joined_to_last,
+                                  .ends_transaction = is_joined_to_last && !is_joined_to_next,
+                                  .needs_newer_level = record.level != REPL_LEVEL_REDIS_7};
+        if (has_large_values(records.source, record.command))
+            add_large_command(&pass, buf_span_in(records.source, record.command), step);
+        else
+            add_command(&pass, record.command, step);
         is_joined_to_last = is_joined_to_next;
     }
     route_window(&pass);

@@ -54,13 +54,13 @@ enum replica_check {
 void replica_route__deinit(struct replica_router *router);
 
 /* Validates records and their commands, and summarizes them. */
-enum replica_check replica_route__check(struct shard *shard, struct bytes records,
+enum replica_check replica_route__check(struct shard *shard, struct buf_span records,
                                         struct repl_summary *summary);
 
 /* Routes records that are REPLICA_CHECK_PARALLEL, for a client with the ID and address of `like`, and appends struct
  * replica_batch to `batches`. `place` has their round and part. If `batches` is NULL, which needs a server with one
  * shard, the commands run at once. */
-void replica_route__run(struct shard *shard, const struct conn *like, struct bytes records,
+void replica_route__run(struct shard *shard, const struct conn *like, struct buf_span records,
                         struct replica_place place, struct replica_batch_array *batches,
                         struct replica_outcome *outcome);
 

@@ -24,7 +24,7 @@ struct replica_events {
     /* The data matches no offset any more. The history is inactive when the call returns. */
     void (*on_history_lost)(struct shard *shard, const char *reason);
     /* The shard is applying these records, which count as part of this server's round `number`. */
-    void (*on_records)(struct shard *shard, uint64_t number, struct bytes records);
+    void (*on_records)(struct shard *shard, uint64_t number, struct buf_span records);
     /* One of the primary's rounds has been applied, and enters the backlog at offset `start`. */
     void (*on_round)(struct shard *shard, uint64_t number, int64_t start,
                      const struct repl_descriptor *descriptor);

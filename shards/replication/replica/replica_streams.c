@@ -75,7 +75,7 @@ static void update_pause(struct replica_stream *stream) {
     if (blocks != counted)
         atomic_fetch_add_explicit(&set->blocks, blocks - counted, memory_order_relaxed);
     bool is_full = blocks != 0 && stream->stop_ms == 0 &&
-                   repl_frames_records(&stream->frames).len >= stream->wanted_bytes &&
+                   repl_frames_records(&stream->frames).text.len >= stream->wanted_bytes &&
                    atomic_load_explicit(&set->blocks, memory_order_relaxed) >=
                        atomic_load_explicit(&set->blocks_max, memory_order_relaxed);
     if (is_full && !atomic_load_explicit(&set->has_filled, memory_order_relaxed))
@@ -113,7 +113,7 @@ static void connect_stream(struct replica_stream *stream) {
 }
 
 static void check_time(struct replica_stream *stream, int64_t now_ms) {
-    bool is_awaited = repl_frames_records(&stream->frames).len < stream->wanted_bytes;
+    bool is_awaited = repl_frames_records(&stream->frames).text.len < stream->wanted_bytes;
     if (!is_awaited && stream->stop_ms == 0)
         stream->last_input_ms = now_ms;
     int64_t quiet_ms = now_ms - stream->last_input_ms;
@@ -130,7 +130,8 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
 /* While rounds keep coming, records are of no use before their descriptor, so each frame need not wake the shard. */
 static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
     bool may_wait = stream->taken_ms != 0 && now_ms - stream->taken_ms < LOW_WATER_MS &&
-                    stream->stop_ms == 0 && repl_frames_records(&stream->frames).len >= stream->wanted_bytes;
+                    stream->stop_ms == 0 &&
+                    repl_frames_records(&stream->frames).text.len >= stream->wanted_bytes;
     outbound_set_low_water(stream->socket, may_wait ? LOW_WATER_BYTES : 1);
 }
 
@@ -177,7 +178,7 @@ void replica_streams_run(struct shard *shard) {
 
 void replica_streams_copy_rest(const struct shard *shard, struct buf *records) {
     LINK_FOR_EACH_SAFE (struct replica_stream, stream, &shard->as_replica->streams, link)
-        buf_put_bytes(&records[stream - stream->set->streams], repl_frames_records(&stream->frames));
+        buf_put_span(&records[stream - stream->set->streams], repl_frames_records(&stream->frames));
 }
 
 static void on_open(struct shard *shard, struct message *message) {
@@ -282,7 +283,7 @@ bool replica_streams__are_stopped(const struct replica_streams *set) {
     return set->open_count == 0;
 }
 
-void replica_streams__view_rest(const struct replica_streams *set, struct bytes *records_out) {
+void replica_streams__view_rest(const struct replica_streams *set, struct buf_span *records_out) {
     for (unsigned i = 0; i < set->count; i++)
         records_out[i] = repl_frames_records(&set->streams[i].frames);
 }

@@ -19,7 +19,7 @@ struct shard;
 struct replica_stream {
     _Alignas(CACHE_LINE_BYTES) struct repl_frame_reader frames;
     struct replica_block_queue snapshot;
-    size_t wanted_bytes; /* of records; it is not paused while it has fewer. Set by the user. */
+    size_t wanted_bytes; /* of records' text; it is not paused while it has fewer. Set by the user. */
     bool has_ended;      /* nothing more will arrive */
 
     /* Private. */
@@ -67,7 +67,7 @@ void replica_streams__stop(struct shard *shard, struct replica_streams *set, boo
 bool replica_streams__are_stopped(const struct replica_streams *set);
 
 /* Writes, per stream, a view of the records that were not taken. Requires replica_streams__are_stopped. */
-void replica_streams__view_rest(const struct replica_streams *set, struct bytes *records_out);
+void replica_streams__view_rest(const struct replica_streams *set, struct buf_span *records_out);
 
 /* Requires replica_streams__are_stopped. */
 void replica_streams__free(struct replica_streams *set);

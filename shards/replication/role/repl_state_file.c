@@ -238,7 +238,7 @@ static void on_received_collected(struct shard *shard, struct scatter_gather *ga
     const struct server *server = shard->server;
     struct save_job *job = ((const struct repl_state_file *)scatter_gather_input(gather))->job;
     struct file_version now = find_version(server);
-    struct bytes records[SHARDS_MAX];
+    struct buf_span records[SHARDS_MAX];
     struct buf commands = {0};
     if (!is_at_offset(server) || now.received_bytes == 0 ||
         !has_same_progress(&now, &job->version)) { /* I1 */
@@ -246,7 +246,7 @@ static void on_received_collected(struct shard *shard, struct scatter_gather *ga
         return;
     }
     for (unsigned i = 0; i < SHARDS_MAX; i++)
-        records[i] = buf_bytes(&job->records[i]);
+        records[i] = buf_span_all(&job->records[i]);
     replica_link_copy_received(server, records, &commands);
     if (commands.len != 0)
         repl_state_file__encode(server, now.progress.offset, buf_bytes(&commands), &job->state);

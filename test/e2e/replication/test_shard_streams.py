@@ -588,7 +588,7 @@ def leave_gap(primary, proxy, replica, seed):
     proxy.cut(LINK)
     wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
     for turn in range(8):
-        primary.pipeline(*(("SET", f"large{turn}:{i}", b"v" * 10000) for i in range(100)))
+        primary.pipeline(*(("SET", f"large{turn}:{i}", b"v" * (20000 if i % 10 == 0 else 9000)) for i in range(100)))
         if seed is not None:
             write(primary, seed + turn, 1)
     proxy.edits.clear()

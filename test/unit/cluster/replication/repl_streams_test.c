@@ -54,10 +54,10 @@ Test(repl_log, nothing_leaves_from_an_open_reservation_on) {
     put_request(&log, "a");
     struct repl_chunk *reservation = repl_log_reserve(&log, false, 11);
     put_request(&log, "c");
-    assert_letters(repl_log_take_records(&log, false), "a");
+    assert_letters(repl_log_take_records(&log, false).text, "a");
     cr_assert_eq(repl_log_taken_lsn(&log), 11);
     fill(&log, reservation, "b");
-    assert_letters(repl_log_take_records(&log, false), "bc");
+    assert_letters(repl_log_take_records(&log, false).text, "bc");
     cr_assert_eq(repl_log_taken_lsn(&log), UINT64_MAX);
     repl_log_deinit(&log);
 }
@@ -73,10 +73,10 @@ Test(repl_log, a_multicast_with_writers_leaves_in_one_piece) {
     put(&log, "d");
     repl_log_end_group(&log);
     put_request(&log, "e");
-    assert_letters(repl_log_take_records(&log, false), "a");
+    assert_letters(repl_log_take_records(&log, false).text, "a");
     cr_assert_eq(repl_log_taken_lsn(&log), 7);
     fill(&log, reservation, "c");
-    assert_letters(repl_log_take_records(&log, false), "bcde");
+    assert_letters(repl_log_take_records(&log, false).text, "bcde");
     repl_log_deinit(&log);
 }
 
@@ -90,11 +90,11 @@ Test(repl_log, a_flush_inside_a_script_leaves_out_what_it_may_roll_back) {
         repl_log_next_request(&log);
         size_t savepoint = repl_log_savepoint(&log);
         put(&log, "xy");
-        assert_letters(repl_log_take_records(&log, true), "a");
+        assert_letters(repl_log_take_records(&log, true).text, "a");
         repl_log_rollback(&log, savepoint);
         put(&log, "b");
-        assert_letters(repl_log_take_records(&log, true), "");
-        assert_letters(repl_log_take_records(&log, false), "b");
+        assert_letters(repl_log_take_records(&log, true).text, "");
+        assert_letters(repl_log_take_records(&log, false).text, "b");
         repl_log_deinit(&log);
     }
 }
@@ -106,10 +106,10 @@ Test(repl_log, a_flush_inside_a_script_that_has_not_written_keeps_its_savepoint)
     repl_log_next_request(&log);
     size_t savepoint = repl_log_savepoint(&log);
     struct buf all = {0};
-    buf_put_bytes(&all, repl_log_take_records(&log, true));
+    buf_put_bytes(&all, repl_log_take_records(&log, true).text);
     put(&log, "x");
     repl_log_rollback(&log, savepoint);
-    buf_put_bytes(&all, repl_log_take_records(&log, false));
+    buf_put_bytes(&all, repl_log_take_records(&log, false).text);
     assert_letters(buf_bytes(&all), "a");
     buf_deinit(&all);
     repl_log_deinit(&log);
@@ -133,7 +133,7 @@ static void check_cut(unsigned groups, const char *first, const char *second, co
     put_group(&logs[2], 2, 2, "e");
     put_request(&logs[2], "f");
     for (unsigned i = 0; i < 3; i++)
-        records[i] = repl_log_take_records(&logs[i], false);
+        records[i] = repl_log_take_records(&logs[i], false).text;
     repl_cut(records, 3);
     assert_letters(records[0], first);
     assert_letters(records[1], second);
@@ -155,9 +155,9 @@ Test(repl_cut, a_missing_part_drops_all_that_follows_it_on_any_shard) {
 static struct buf two_frames(uint64_t id, size_t *first_bytes_out) {
     struct repl_frame_writer writer = {.id = id};
     struct buf wire = {0};
-    repl_frames_put(&writer, BYTES_LIT("abc"), &wire);
+    repl_frames_put(&writer, buf_span_plain(BYTES_LIT("abc")), &wire);
     *first_bytes_out = wire.len;
-    repl_frames_put(&writer, BYTES_LIT("de"), &wire);
+    repl_frames_put(&writer, buf_span_plain(BYTES_LIT("de")), &wire);
     return wire;
 }
 
@@ -167,11 +167,11 @@ Test(repl_frames, records_count_only_when_their_frame_is_complete) {
     struct repl_frame_reader reader = {.id = 1};
     for (size_t at = 1; at <= wire.len; at++) {
         repl_frames_feed(&reader, bytes_of(wire.ptr + at - 1, 1));
-        cr_assert_eq(repl_frames_records(&reader).len, at == wire.len ? 5 : at >= first ? 3 : 0);
+        cr_assert_eq(repl_frames_records(&reader).text.len, at == wire.len ? 5 : at >= first ? 3 : 0);
     }
     struct buf part = repl_frames_take(&reader, 4);
     cr_assert(bytes_equal(buf_bytes(&part), BYTES_LIT("abcd")));
-    cr_assert(bytes_equal(repl_frames_records(&reader), BYTES_LIT("e")));
+    cr_assert(bytes_equal(repl_frames_records(&reader).text, BYTES_LIT("e")));
     buf_deinit(&part);
     buf_deinit(&wire);
     repl_frames_deinit(&reader);
@@ -180,10 +180,10 @@ Test(repl_frames, records_count_only_when_their_frame_is_complete) {
 static void assert_refused(uint64_t id, struct bytes before, struct bytes data, const char *word) {
     struct repl_frame_reader reader = {.id = id};
     repl_frames_feed(&reader, before);
-    size_t accepted = repl_frames_records(&reader).len;
+    size_t accepted = repl_frames_records(&reader).text.len;
     repl_frames_feed(&reader, data);
     cr_assert(reader.error != NULL && strstr(reader.error, word) != NULL, "%s", word);
-    cr_assert_eq(repl_frames_records(&reader).len, accepted);
+    cr_assert_eq(repl_frames_records(&reader).text.len, accepted);
     repl_frames_deinit(&reader);
 }
 
@@ -234,7 +234,7 @@ static void hold(struct repl_backlog *backlog, int64_t bytes) {
     open_log(&log);
     for (unsigned i = 0; i < HELD_COMMANDS; i++)
         put_request(&log, "a");
-    buf_put_bytes(&part, repl_log_take_records(&log, false));
+    buf_put_bytes(&part, repl_log_take_records(&log, false).text);
     repl_backlog_hold(backlog, (struct repl_round_records){&part, 1, 1},
                       &(struct repl_descriptor){.extent = {bytes, 0, 0}});
     repl_log_deinit(&log);
@@ -276,7 +276,7 @@ Test(repl_backlog, retained_rounds_outlive_a_merge_and_the_backlog) {
     cr_assert(refs.count == 2 && refs.rounds[0]->start == HELD_COMMANDS * COMMAND_BYTES);
     for (size_t i = 0; i < refs.count; i++) {
         struct repl_summary summary = {0};
-        cr_assert(repl_summary_add_records(&summary, buf_bytes(&refs.rounds[i]->parts[0].records)));
+        cr_assert(repl_summary_add_records(&summary, buf_span_all(&refs.rounds[i]->parts[0].records)));
         cr_assert_eq(summary.commands, HELD_COMMANDS);
     }
     repl_backlog_release(&refs);
