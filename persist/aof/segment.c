@@ -18,14 +18,16 @@
  * seeded by the id, because a recycled block may hold a frame that was valid in another file. */
 #include "persist/aof/segment.h"
 
+#include "core/base/digest/xxh3_avx2.h"
 #include "core/base/min_max.h"
+#include "core/base/simd.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
 #define SEGMENT_MAGIC "#BASALT-SEGMENT 1 "
 
-enum { SEGMENT_SUM_DIGITS = 16 };
+enum { SEGMENT_SUM_DIGITS = 16, SEGMENT_AVX2_BYTES_MIN = 4096 };
 
 static const char segment_digits[] = "0123456789abcdef";
 
@@ -58,9 +60,16 @@ static char *segment_write_set(char *to, const struct shard_set *set) {
     return to;
 }
 
+static uint64_t segment_hash_payload(uint64_t seed, struct bytes payload) {
+#ifdef __x86_64__
+    if (payload.len >= SEGMENT_AVX2_BYTES_MIN && SIMD_HAS("avx2"))
+        return xxh3_avx2(payload, seed);
+#endif
+    return XXH3_64bits_withSeed(payload.len ? payload.ptr : "", payload.len, seed);
+}
+
 static uint64_t segment_sum(uint64_t seed, struct bytes line, struct bytes payload) {
-    XXH64_hash_t inner = XXH3_64bits_withSeed(payload.len ? payload.ptr : "", payload.len, seed);
-    return XXH3_64bits_withSeed(line.ptr, line.len, inner); /* I1 */
+    return XXH3_64bits_withSeed(line.ptr, line.len, segment_hash_payload(seed, payload)); /* I1 */
 }
 
 static void segment_end_line(struct buf *to, char *line, char *at, uint64_t seed, struct bytes payload) {

@@ -2,6 +2,10 @@
 #include "persist/aof/segment.h"
 
 #include <criterion/criterion.h>
+#include <stdio.h>
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
 
 static const uint64_t id = 0x7d6600111370d9bb;
 
@@ -44,6 +48,25 @@ Test(segment, golden_bytes) {
                   "*3\r\n$3\r\nSET\r\n$1\r\nc\r\n$1\r\n3\r\n");
     cr_assert(bytes_equal(buf_bytes(&b), wanted), "%.*s", (int)b.len, b.ptr);
     buf_deinit(&b);
+}
+
+/* Long payloads are hashed with AVX2 where the CPU has it. The files must not depend on that. */
+Test(segment, the_checksum_of_a_long_frame_is_that_of_the_baseline) {
+    static char payload[70000];
+    for (size_t i = 0; i < sizeof payload; i++)
+        payload[i] = (char)(i * i >> 3);
+    for (size_t len = 4095; len < sizeof payload; len += 1021) {
+        struct buf line = {0};
+        char sum[17];
+        uint64_t seed = len % 2 * len;
+        segment_put_line(&line, seed, &(struct segment_frame){.seq = 1}, bytes_of(payload + 1, len));
+        size_t covered = line.len - 18;
+        snprintf(sum, sizeof sum, "%016llx",
+                 (unsigned long long)XXH3_64bits_withSeed(line.ptr, covered,
+                                                          XXH3_64bits_withSeed(payload + 1, len, seed)));
+        cr_assert_eq(memcmp(line.ptr + covered, sum, 16), 0);
+        buf_deinit(&line);
+    }
 }
 
 Test(segment, every_kind_of_frame_reads_back) {
