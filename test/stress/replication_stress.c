@@ -4,8 +4,8 @@
  * with cross-shard and global transactions. A replica must see each writer's values without a gap or a swap. The server
  * is stopped in the middle of all this.
  *
- * The writers also store large values, and at once change them. The log shares the blob of such a value with the key, and
- * shard 0 reads and releases it. A replica must still get the original bytes.
+ * The writers also store large values, and at once change them. The log shares the blob of such a value with the key,
+ * and shard 0 reads and releases it. A replica must still get the original bytes.
  *
  * The hostname cache of replicas and sentinels is read here too, while the background thread fills it. */
 #include "core/base/rng.h"
