@@ -49,7 +49,9 @@ class RawReplica:
         if self.reply.startswith("+FULLRESYNC"):
             _, self.replid, offset = self.reply.split()
             self.offset = int(offset)
-            header = self.file.readline().strip()
+            while (line := self.file.readline()) == b"\n":  # Redis sends one each second while it saves
+                pass
+            header = line.strip()
             self.is_streamed = header.startswith(b"$EOF:")
             self.rdb = self._read_to_mark(header[5:]) if self.is_streamed else self.file.read(int(header[1:]))
 
