@@ -1,10 +1,10 @@
-/* acceptor.h: a data node's part in elections under min-replicas-to-ack (ADR 151), as a deterministic state machine.
+/* acceptor.h: a data node's part in elections under min-replicas-to-ack (ADR 218), as a deterministic state machine.
  *
- * The host calls acceptor_update before any other function whenever a fact may have changed, and saves the promise when
- * acceptor_is_saved is false. Thread: one at a time. Times are milliseconds of a monotonic clock. */
+ * The host calls acceptor_update before any other function whenever a fact may have changed, and saves the state when
+ * acceptor_should_save is true. Thread: one at a time. Times are milliseconds of a monotonic clock. */
 #pragma once
 
-#include "cluster/acceptor/acceptor_record.h"
+#include "cluster/acceptor/acceptor_file.h"
 
 enum acceptor_data {
     ACCEPTOR_DATA_INTACT,
@@ -20,6 +20,7 @@ struct acceptor_facts {
     uint64_t upstream;  /* identifies a replica's primary; 0 on a primary */
     bool is_link_up;
     enum acceptor_data data;
+    uint64_t history; /* changes when a full sync replaces the data, and with it the replication ID */
     int64_t offset;
     /* Only a simulator sets these (shards/runtime/injected_bugs.h). */
     bool injects_own_term_counts, injects_any_claim_deposes;
@@ -33,31 +34,36 @@ struct acceptor_ticket {
 /* A replica's connection, as its primary sees it. */
 struct acceptor_follower {
     struct acceptor_ticket ticket;
-    uint64_t address; /* a hash of its host and port */
-    uint64_t serial;  /* greater for a later connection */
+    const char *host; /* borrowed */
+    int port;
+    uint64_t serial; /* greater for a later connection */
     bool has_acked;
 };
 
 /* A primary's notes on one of its members. */
 struct acceptor_presence {
     int64_t seen_ms;
-    uint64_t address, serial; /* of its latest connection */
-    bool is_told;             /* it has adopted the current membership */
-    struct acceptor_record call;
-};
-
-/* What a node keeps through a crash. */
-struct acceptor_identity {
-    uint64_t id, promised;
+    int64_t address_kept_until_ms; /* its address does not change again before */
+    uint64_t serial;               /* of its latest connection */
+    bool is_told;                  /* it has adopted the current membership */
+    struct {
+        uint64_t promised, term, version;
+        int64_t offset;
+    } call; /* from its latest handshake */
 };
 
 /* Private. */
 struct acceptor {
     struct acceptor_record self;
-    struct acceptor_record prior; /* from a forced promotion until the next real term: the record before it */
+    struct acceptor_record prior; /* while `self` has no confirmed term: the last one that it had (I7) */
     struct acceptor_facts facts;
     struct rng rng;
-    uint64_t saved_id, saved_promised;
+    struct acceptor_identity previous; /* in the group that it has left last */
+    uint64_t upstream;                 /* facts.upstream when it last followed or led its group */
+    struct {
+        struct acceptor_identity identity;
+        uint64_t term, version, upstream;
+    } saved;
     struct acceptor_identity checked; /* as of the last acceptor_check, which follows every update */
     int64_t
         fenced_until_ms; /* until then it neither calls nor starts a candidacy, so that an election can finish */
@@ -66,30 +72,58 @@ struct acceptor {
     uint64_t link_id, link_promised; /* under which the link was opened */
     struct acceptor_record offer;    /* the primary's record, until the data has caught up with it */
     bool is_async;                   /* the primary has said that it waits for no replica */
-    bool is_termless; /* the link is to a replica or a provisional primary, and so gives no term */
-    struct acceptor_identity former[4]; /* in the groups that it has left, the latest first; not saved */
 
     /* A primary. */
+    struct acceptor_address address;
     uint64_t candidacy; /* the term with which it tries to succeed itself */
     bool is_raising;    /* a greater `needed` waits to be completed */
     int64_t superseded_until_ms;
+    int64_t
+        accepted_until_ms; /* an operator has accepted its data, and the term for that is not confirmed yet */
     int64_t followed_until_ms; /* shortly after it has last seen any replica that acknowledges */
     struct acceptor_presence presence[ACCEPTOR_MEMBERS_MAX];
 };
 
-/* `saved` is all zeros, or from acceptor_export. Its term must be 0 unless the data and the role are exactly as
- * then. */
-void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_record *saved,
+/* `saved` is all zeros, or from acceptor_export. `is_intact`: the data and the role are exactly as they were then.
+ * Otherwise the node keeps its identity and its membership, but not its term. */
+void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_file *saved, bool is_intact,
                    const struct acceptor_facts *facts);
 void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts);
 
 /* False if the node behaves as if this module did not exist, and will until min-replicas-to-ack is set. */
 bool acceptor_is_active(const struct acceptor *w);
 
-/* The state to save; acceptor_note_saved takes it back once it is durable. A term beyond the promise is provisional. */
-struct acceptor_record acceptor_export(const struct acceptor *w);
-void acceptor_note_saved(struct acceptor *w, const struct acceptor_record *saved);
+/* The node's own view, for logs and operators. A term beyond the promise is provisional. */
+static inline const struct acceptor_record *acceptor_view(const struct acceptor *w) {
+    return &w->self;
+}
+
+/* The state to save; acceptor_note_saved takes it back once it is durable. */
+struct acceptor_file acceptor_export(const struct acceptor *w);
+void acceptor_note_saved(struct acceptor *w, const struct acceptor_file *saved);
+
+/* True if the identity and the promise are durable. Until then the node neither acknowledges nor vouches. */
 bool acceptor_is_saved(const struct acceptor *w);
+
+/* True if any part of the file is outdated. Nothing waits for the membership to be saved. */
+bool acceptor_should_save(const struct acceptor *w);
+
+/* ---- for operators (ADR 219). Each command returns NULL, or a static text that says why it has done nothing. ---- */
+
+/* Makes a primary's data that of its group: begins a provisional term, with only this node as a member. */
+const char *acceptor_accept_data(struct acceptor *w);
+
+/* Makes a primary remove the members that are away and have this address or ID, even if too few remain. */
+const char *acceptor_remove(struct acceptor *w, struct bytes member);
+
+/* Makes the node forget its groups and promises, as if it had lost its file. */
+const char *acceptor_leave(struct acceptor *w);
+
+/* On a primary: true if this member of acceptor_view has been connected within the last second. */
+bool acceptor_is_present(const struct acceptor *w, unsigned index);
+
+/* True if a primary has replicas that it cannot count until absent members return. Then appends those members. */
+bool acceptor_put_awaited(const struct acceptor *w, struct buf *text);
 
 /* ---- for electors ---- */
 
@@ -132,6 +166,9 @@ bool acceptor_may_keep_link(const struct acceptor *w);
 bool acceptor_may_ack(const struct acceptor *w);
 
 /* ---- on the node that it connects to ---- */
+
+/* Tells a primary where its replicas reach it. The next handshake puts that into the membership. */
+void acceptor_set_address(struct acceptor *w, const struct acceptor_address *address);
 
 /* Returns the answer to a handshake. `doubt_out` is NULL, or a static text that says why the call was ignored. */
 struct acceptor_record acceptor_answer(struct acceptor *w, const struct acceptor_record *call,

@@ -1,9 +1,10 @@
 /* acceptor_record.h: what a data node states about its data, and when such statements prove that a node holds every
  * acknowledged write (ADR 151). Pure functions.
  *
- * A *term* names one primary's time in office. Its high half counts elections and its low half is random, so that no
- * two electors choose the same. The *membership* lists the primary and the replicas whose acknowledgements it may
- * count. */
+ * A *group* is a primary and its replicas. It gets a random name with its first term. A *term* is one primary's time
+ * in office. Its high half counts elections and its low half is random, so that no two electors choose the same. Terms
+ * of different groups cannot be compared. The *membership* lists the primary and the replicas whose acknowledgements it
+ * may count. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -15,27 +16,59 @@ enum {
     ACCEPTOR_ANONYMOUS = 1, /* the bit in the ID of a member that keeps no record, such as a stock replica */
 };
 
-/* All zeros: no record. */
+/* Where a member listens. All zeros: unknown. */
+struct acceptor_address {
+    char host[UINT8_MAX + 1];
+    int port;
+};
+
+/* The result is unknown unless `host` could be a host name or an IP address, and the port is valid. */
+struct acceptor_address acceptor_address_of(struct bytes host, int64_t port);
+
+/* Reads and writes "host:port". An unknown address is the empty text. */
+bool acceptor_address_parse(struct bytes text, struct acceptor_address *address_out);
+void acceptor_address_put(const struct acceptor_address *address, struct buf *text);
+
+/* False if either is unknown. */
+bool acceptor_address_equal(const struct acceptor_address *a, const struct acceptor_address *b);
+
+/* All zeros: no record. It has over 4 KiB, so frequent code should not copy it. */
 struct acceptor_record {
-    uint64_t id;
+    uint64_t group;    /* 0: none, or one from a state file of 0.1.0, which has no name yet */
+    uint64_t id;       /* a node has a different one in each group */
     uint64_t promised; /* it takes no part in acknowledging the writes of an earlier term */
     /* The node's data has every write acknowledged before this version of this term's membership, and ends at this
-     * offset. With term 0 it proves nothing and has no membership. */
+     * offset. With term 0 it proves nothing, and the membership is only the last that it has seen. */
     uint64_t term, version;
     int64_t offset;
     unsigned needed; /* min-replicas-to-ack; 0: a failover needs no proof */
     unsigned count;
     unsigned settled; /* the first members; the others are joining or leaving, and are not counted */
     uint64_t members[ACCEPTOR_MEMBERS_MAX];
+    struct acceptor_address addresses[ACCEPTOR_MEMBERS_MAX];
 };
 
-/* The text is decimal numbers joined by '-': the fields in order, without `count`. Failure writes all zeros. */
+/* The text is "id-promised-term-version-offset-needed-settled[-member...],group[,address...]", with decimal numbers. In
+ * a state file of 0.1.0 it ends before the first comma. Failure writes all zeros. */
 void acceptor_record_put(const struct acceptor_record *record, struct buf *text);
 bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out);
 
 /* The member's index, or -1. */
 int acceptor_record_find(const struct acceptor_record *record, uint64_t id);
 bool acceptor_record_is_settled(const struct acceptor_record *record, uint64_t id);
+
+/* Appends the member's address, or its ID if the address is unknown. */
+void acceptor_record_put_member(const struct acceptor_record *record, unsigned index, struct buf *text);
+
+/* True if the node is in the term that it has promised. Only then can a primary acknowledge writes. */
+static inline bool acceptor_record_is_leading(const struct acceptor_record *record) {
+    return record->term != 0 && record->term == record->promised;
+}
+
+/* True if the record belongs to another group than the named one. */
+static inline bool acceptor_record_is_foreign(const struct acceptor_record *record, uint64_t group) {
+    return record->group != 0 && group != 0 && record->group != group;
+}
 
 /* A new term, `steps` elections after `term`. */
 uint64_t acceptor_term_after(uint64_t term, unsigned steps, struct rng *rng);
@@ -64,6 +97,8 @@ static inline unsigned acceptor_quorum(unsigned count, unsigned needed) {
 struct acceptor_proof {
     const struct acceptor_record *candidate; /* borrowed */
     uint64_t term;
+    bool
+        is_foreign; /* the elector sets this if it cannot tell that the candidate is of the failed primary's group */
     unsigned supporting, ahead; /* a bit per member: it has no more data than the candidate; it has more */
 };
 
@@ -74,5 +109,5 @@ void acceptor_proof_add(struct acceptor_proof *proof, const struct acceptor_reco
 /* True if the candidate holds every acknowledged write and, unless the term is 0, no earlier term can add one. */
 bool acceptor_proof_holds(const struct acceptor_proof *proof);
 
-/* Appends why it does not hold, as a phrase without ',', ':' or '='. */
+/* Appends why it does not hold, as a phrase without ',' or '='. It names the members that do not vouch. */
 void acceptor_proof_explain(const struct acceptor_proof *proof, struct buf *text);

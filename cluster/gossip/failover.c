@@ -38,7 +38,7 @@ static const char *find_refusal(struct gossip *g, const struct gossip_node *cand
         return "already voted in this epoch";
     if (!primary)
         return "it is not a replica of a known primary";
-    if (!is_manual && !(primary->flags & NODE_FAIL))
+    if (!is_manual && !(primary->flags & NODE_FAIL) && !(primary == g->myself && g->fitness.is_superseded))
         return "its primary is up";
     if (!is_manual && primary->voted_ms && g->now_ms - primary->voted_ms < 2 * g->settings.timeout_ms)
         return "recently voted to replace its primary";
@@ -110,11 +110,13 @@ static void request_votes(struct gossip *g) {
 
 /* True if another replica of this shard can be elected and has enough data. It must have announced at least
  * `offset_min`, or be able to prove that it has every acknowledged write. The proof is needed for a superseded primary,
- * whose offset includes writes that no replica will accept. A replica that cannot serve announces offset 0. */
+ * whose offset includes writes that no replica will accept. A replica announces offset 0 if it cannot serve, or has not
+ * been connected since its start. A superseded primary makes way for such a replica too. */
 static bool has_successor(const struct gossip *g, int64_t offset_min) {
     GOSSIP_EACH_REPLICA(node, gossip_primary_of(g->myself)) {
         if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) &&
-            (node->offset >= offset_min || (node->offset != 0 && gossip_fencing_is_provable(g, node))))
+            (node->offset >= offset_min ||
+             ((node->offset != 0 || g->fitness.is_superseded) && gossip_fencing_is_provable(g, node))))
             return true;
     }
     return false;
@@ -241,9 +243,12 @@ bool gossip_resign(struct gossip *g) {
 
 /* True if a replica would probably win an election now. FAIL takes the cluster down until the election, so this node
  * must not announce it in vain. The successor needs only the data of a moment well before the fault, because a stuck
- * thread may hold back the end of the replication stream. */
+ * thread may hold back the end of the replication stream.
+ *
+ * A superseded primary votes for its successor, which a cluster of one or two shards depends on. Other faults may keep
+ * a node from saving its vote. */
 static bool is_election_likely(const struct gossip *g) {
-    unsigned voters = 0;
+    unsigned voters = g->fitness.is_superseded;
     GOSSIP_EACH_NODE(node, g) {
         voters += node->slot_count != 0 && !(node->flags & (NODE_MYSELF | NODE_FAILING));
     }

@@ -34,6 +34,11 @@ static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
     return !(node->flags & NODE_FAILING) && (node->primary || g->manual.is_ready);
 }
 
+/* A node that has just been moved to this shard may still announce its record from the previous one. */
+static bool is_foreign(const struct gossip *g, const struct gossip_node *node) {
+    return acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group);
+}
+
 bool gossip_fencing_is_needed(const struct gossip *g) {
     if (g->manual.is_forced)
         return false;
@@ -47,6 +52,7 @@ bool gossip_fencing_is_needed(const struct gossip *g) {
 static struct acceptor_proof prove(const struct gossip *g, const struct gossip_node *candidate,
                                    uint64_t term) {
     struct acceptor_proof proof = acceptor_proof_begin(&candidate->acceptor, term);
+    proof.is_foreign = candidate != g->myself && is_foreign(g, candidate);
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
         if (term != 0 || is_asked(g, node))
             acceptor_proof_add(&proof, &node->acceptor);
@@ -79,7 +85,7 @@ bool gossip_fencing_run(struct gossip *g) {
     if (!gossip_fencing_is_needed(g) || (e->term != 0 && acceptor_proof_holds(&proof)))
         return true;
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
-        if (node->acceptor.promised != e->term &&
+        if (node->acceptor.promised != e->term && !is_foreign(g, node) &&
             acceptor_term_is_plausible(node->acceptor.promised, g->myself->acceptor.promised))
             latest = MAX_OF(latest, node->acceptor.promised);
     if (e->epoch == 0 && (e->term == 0 || !acceptor_term_is_allowed(e->term, latest))) {
@@ -115,7 +121,7 @@ void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, st
 void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct bytes text) {
     const struct gossip_node *me = g->myself;
     if (!acceptor_record_parse(text.len ? bytes_of(text.ptr + 1, text.len - 1) : text, &sender->acceptor) ||
-        sender->primary != gossip_primary_of(me))
+        sender->primary != gossip_primary_of(me) || is_foreign(g, sender))
         return;
     bool is_manual = text.ptr[0] == MARK_MANUAL && (me->primary || g->manual.replica == sender);
     bool is_automatic = text.ptr[0] == MARK_AUTOMATIC && me->primary && (me->primary->flags & NODE_FAILING);

@@ -1,4 +1,4 @@
-/* fencing.h: the step before a replica asks for votes under min-replicas-to-ack (ADR 151). fencing.c explains the
+/* fencing.h: the step before a replica asks for votes under min-replicas-to-ack (ADR 218). fencing.c explains the
  * terms. */
 #pragma once
 

@@ -109,6 +109,8 @@ struct gossip_fitness {
     bool is_failing;  /* the node refuses writes */
     int64_t stuck_ms; /* for how long one operation has kept it from serving */
     bool has_stopped; /* as a replica, it does not apply its primary's writes */
+    bool
+        is_superseded; /* as a primary it may lack acknowledged writes, so it is failing, but it can still vote */
 };
 
 /* A primary that stays unfit for the node timeout resigns, and an unfit replica lets its siblings go first. The host

@@ -9,7 +9,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
-enum { LINE_BYTES_MAX = 4096 };
+enum { LINE_BYTES_MAX = 8192 }; /* enough for an acceptor record with the longest addresses */
 
 /* Appends the start of a command with `argc` arguments; the caller writes the others. */
 static struct resp_out begin_command(struct buf *buf, size_t argc, const char *name) {

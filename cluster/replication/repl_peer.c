@@ -6,6 +6,7 @@
 #include "core/rdb/rdb_format.h"
 
 #include <ctype.h>
+#include <stdio.h>
 
 enum { QUOTE_MAX = 128, VALKEY_FIELD_TTL_MAJOR = 9, RDB_VERSION_REDIS_8_8 = 14 };
 
@@ -108,6 +109,12 @@ bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct byt
     buf_printf(error, "ERR Unrecognized REPLCONF option: %.*s", (int)MIN_OF(option.len, QUOTE_MAX),
                option.ptr);
     return false;
+}
+
+void repl_peer_copy_host(const char *address, char *host_out, size_t size) {
+    const char *colon = strrchr(address, ':');
+    int bracket = address[0] == '[';
+    snprintf(host_out, size, "%.*s", colon ? (int)(colon - address) - 2 * bracket : 0, address + bracket);
 }
 
 static const struct {

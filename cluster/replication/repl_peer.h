@@ -35,6 +35,9 @@ struct repl_peer {
 bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct bytes value,
                          struct buf *error) ATTR_MUST_USE;
 
+/* Copies the host from a connection's address, which is "host:port" or "[host]:port". */
+void repl_peer_copy_host(const char *address, char *host_out, size_t size);
+
 /* The newest RDB version that a replica of this level reads. */
 unsigned repl_peer_rdb_version(enum repl_level level);
 

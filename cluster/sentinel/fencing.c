@@ -7,9 +7,13 @@
  *
  * As in replicas.c, results are read from INFO, not from replies. A sentinel keeps no state about memberships, the sets
  * of nodes whose acknowledgements count. The replicas report them, so a replica that this sentinel has never seen still
- * counts against a proof. */
+ * counts against a proof, and the sentinel finds it by its address.
+ *
+ * A replica may have been pointed at another group's primary. Its record then says nothing about this group, so it is
+ * neither fenced nor promoted. The group's name is the primary's, or else that of a membership with its address. */
 #include "cluster/sentinel/fencing.h"
 
+#include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
@@ -51,6 +55,62 @@ void sentinel_fencing_supervise(struct sentinel_node *primary) {
         (void)send_order(primary, "SUPERVISE", "yes");
 }
 
+static bool member_address(const struct sentinel *s, const struct acceptor_record *record, unsigned index,
+                           struct sentinel_address *address_out) {
+    const struct acceptor_address *address = &record->addresses[index];
+    char port[NUM_INT_TEXT_MAX];
+    return address->port != 0 &&
+           sentinel_address_parse(s, bytes_cstr(address->host),
+                                  bytes_of(port, num_from_int(port, address->port)), address_out);
+}
+
+static bool lists_primary(const struct sentinel_group *group, const struct acceptor_record *record) {
+    struct sentinel_address address;
+    for (unsigned i = 0; i < record->count; i++)
+        if (member_address(group->sentinel, record, i, &address) &&
+            sentinel_address_equal(&address, &group->primary->address))
+            return true;
+    return false;
+}
+
+static bool is_known_member(const struct sentinel_group *group, uint64_t id) {
+    for (size_t i = 0; i <= group->replicas.count; i++)
+        if (sentinel_group_node(group, i)->report.acceptor.id == id)
+            return true;
+    return false;
+}
+
+static void discover_members(struct sentinel_group *group, const struct acceptor_record *record) {
+    struct sentinel_address address;
+    for (unsigned i = 0; i < record->count; i++) {
+        if (is_known_member(group, record->members[i]) ||
+            !member_address(group->sentinel, record, i, &address) || !address.ip[0] ||
+            sentinel_group_find_data_node(group, &address))
+            continue;
+        const struct sentinel_node *replica = sentinel_group_add_replica(group, &address);
+        if (replica)
+            sentinel_event_notice(replica, "+slave");
+    }
+}
+
+void sentinel_fencing_read_report(struct sentinel_node *node) {
+    struct sentinel_group *group = node->group;
+    const struct acceptor_record *record = &node->report.acceptor;
+    bool is_replacing = group->primary->sdown_at || group->failover.phase != FAILOVER_NONE ||
+                        sentinel_group_is_handing_over(group);
+    if (record->group == 0)
+        return;
+    if ((node == group->primary && node->report.is_primary) ||
+        (group->data_group == 0 && lists_primary(group, record)))
+        group->data_group = record->group;
+    if (is_replacing && record->group == group->data_group)
+        discover_members(group, record);
+}
+
+static bool is_foreign(const struct sentinel_node *node) {
+    return acceptor_record_is_foreign(&node->report.acceptor, node->group->data_group);
+}
+
 bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
@@ -67,7 +127,7 @@ static bool is_reachable(const struct sentinel_node *node) {
 /* True if the node's record counts as evidence. A working primary is left out: it has writes that no replica has, so it
  * would support no candidate. */
 static bool is_acceptor(const struct sentinel_node *node) {
-    return node->role == SENTINEL_REPLICA || !node->report.is_primary;
+    return (node->role == SENTINEL_REPLICA || !node->report.is_primary) && !is_foreign(node);
 }
 
 /* Every report since the start of the failover counts, even from a node that is down: a replica that fails PING because
@@ -76,6 +136,7 @@ struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candida
     const struct sentinel_group *group = candidate->group;
     int64_t since = MAX_OF(group->failover.started_at, group->primary->handover_at);
     struct acceptor_proof proof = acceptor_proof_begin(&candidate->report.acceptor, term);
+    proof.is_foreign = proof.candidate->group != 0 && proof.candidate->group != group->data_group;
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
         if (is_acceptor(node) && node->report.received_at >= since)
@@ -105,8 +166,9 @@ uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate) {
     const struct sentinel_group *group = candidate->group;
     uint64_t latest = 0;
     for (size_t i = 0; i <= group->replicas.count; i++) {
-        uint64_t promised = sentinel_group_node(group, i)->report.acceptor.promised;
-        if (acceptor_term_is_plausible(promised, candidate->report.acceptor.promised))
+        const struct sentinel_node *node = sentinel_group_node(group, i);
+        uint64_t promised = node->report.acceptor.promised;
+        if (!is_foreign(node) && acceptor_term_is_plausible(promised, candidate->report.acceptor.promised))
             latest = MAX_OF(promised, latest);
     }
     return acceptor_term_after(latest, 1, &group->sentinel->rng);

@@ -1,10 +1,14 @@
-/* fencing.h: the sentinel's part in elections under min-replicas-to-ack (ADR 151). fencing.c explains the terms. */
+/* fencing.h: the sentinel's part in elections under min-replicas-to-ack (ADR 218). fencing.c explains the terms. */
 #pragma once
 
 #include "cluster/sentinel/state.h"
 
 /* Called with a fresh report of the primary: asks it to keep a membership, if it needs one and has none. */
 void sentinel_fencing_supervise(struct sentinel_node *primary);
+
+/* Called with every fresh report. Notes the name of the data nodes' group. While the primary is down or being replaced,
+ * it also adds the members that only the replicas know. */
+void sentinel_fencing_read_report(struct sentinel_node *node);
 
 /* True if the data nodes report min-replicas-to-ack. */
 bool sentinel_fencing_is_needed(const struct sentinel_group *group);

@@ -44,6 +44,7 @@ static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
     if (!sentinel_info_read(node, reply))
         return;
     sentinel_handover_read_report(node);
+    sentinel_fencing_read_report(node);
     if (is_changing(group) || node->handover != HANDOVER_NONE)
         sentinel_schedule_tick(group->sentinel, group->sentinel->now);
     if (group->sentinel->tilt_at || is_changing(group))

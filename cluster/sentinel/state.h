@@ -33,7 +33,7 @@
 
 enum {
     SENTINEL_ID_CHARS = 40,
-    SENTINEL_REFUSAL_SIZE = 512,
+    SENTINEL_REFUSAL_SIZE = 1024,
     SENTINEL_GROUPS_MAX = 1024, /* SENTINEL MONITOR refuses more */
     SENTINEL_NODES_MAX = 256,   /* replicas, and peers, of one group; further ones are not discovered */
     SENTINEL_RENAMES_MAX = 16,  /* per group; SENTINEL SET refuses more */
@@ -195,6 +195,8 @@ struct sentinel_group {
     struct sentinel_failover failover;
     /* Why the last failover under this primary found no proof; may be empty. */
     char refusal[SENTINEL_REFUSAL_SIZE];
+
+    uint64_t data_group; /* the name that the data nodes give their group (fencing.c); 0: unknown */
 
     /* SENTINEL SET. */
     unsigned settings_in_file; /* a bit per option that the file had; it is saved even with its default */

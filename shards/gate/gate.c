@@ -342,7 +342,7 @@ static void put_refusal(enum refusal refusal, enum err aof_fault, struct buf *er
     case REFUSAL_STALE_CALL: BUF_PUT_LIT(error, "ERR Can not execute the command on a stale replica"); break;
     case REFUSAL_SUPERSEDED:
         BUF_PUT_LIT(error, "MASTERDOWN This primary may lack acknowledged writes, so it serves no data until "
-                           "a failover. If none happens, see TROUBLESHOOTING.md.");
+                           "a failover or REPLGROUP ACCEPT-DATA. See TROUBLESHOOTING.md.");
         break;
     case REFUSAL_AOF_STALL:
     case REFUSAL_AOF_ERROR:

@@ -316,7 +316,8 @@ static void run_host(struct host *h) {
         h->ticked_ms = now_ms;
         replicate(h);
         struct gossip_fitness fitness = h->fitness;
-        fitness.is_failing |= h->sync && acceptor_is_superseded(&h->sync->acceptor);
+        fitness.is_superseded = h->sync && acceptor_is_superseded(&h->sync->acceptor);
+        fitness.is_failing |= fitness.is_superseded;
         gossip_report_fitness(h->g, fitness);
         gossip_tick(h->g);
     }

@@ -26,7 +26,7 @@ static const struct layout {
     {"sentinel", TRAIT_SENTINEL, NEVER},
     {"sentinel-with-two-groups", TRAIT_SENTINEL | TRAIT_TWO_GROUPS, NEVER},
     {"cluster", TRAIT_CLUSTER | TRAIT_TWO_GROUPS | TRAIT_THIRD_VOTER, NEVER},
-    {"cluster-of-two", TRAIT_CLUSTER | TRAIT_TWO_GROUPS, ALWAYS},
+    {"cluster-of-two", TRAIT_CLUSTER | TRAIT_TWO_GROUPS, NEVER},
 };
 
 static const struct persistence {

@@ -492,13 +492,35 @@ static void add_line(struct host *h, const char *line) {
     config_lines_add(&h->disk, words, count);
 }
 
+/* Returns the data node that all others follow, or NULL. */
+static struct sync_node *find_only_primary(struct world *w) {
+    for (int i = 0; i < DATA_NODES; i++) {
+        int followers = 0;
+        for (int other = 0; other < DATA_NODES; other++)
+            followers += w->hosts[other].upstream == i;
+        if (w->hosts[i].upstream == NONE && followers == DATA_NODES - 1)
+            return sync_node_of(&w->hosts[i]);
+    }
+    return NULL;
+}
+
+/* An operator accepts the data of the primary. If it is unclear which node that is, the sentinels choose one while the
+ * setting is off. */
+static void help_group(struct world *w) {
+    unsigned needed = w->sync->needed;
+    if (find_only_primary(w) != NULL) {
+        sync_accept_data(w->sync, find_only_primary(w));
+        return;
+    }
+    sync_set_needed(w->sync, 0);
+    settle(w, "convergence without min-replicas-to-ack");
+    sync_set_needed(w->sync, needed);
+}
+
 static void check_recovery(struct world *w) {
     if (w->sync && w->sync->is_harsh) {
-        unsigned needed = w->sync->needed;
         run_for(w, 20000);
-        sync_set_needed(w->sync, 0);
-        settle(w, "convergence without min-replicas-to-ack");
-        sync_set_needed(w->sync, needed);
+        help_group(w);
         w->sync->is_harsh = false;
     }
     int primary = settle(w, "convergence after the faults");

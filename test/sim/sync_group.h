@@ -10,6 +10,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define SYNC_HOST "10.0.0.1" /* node i listens on port i + 1 */
+
 enum {
     SYNC_NODES = 3,
     SYNC_WRITES_MAX = 1 << 16,
@@ -50,7 +52,9 @@ struct sync_node {
 
     bool is_alive;
     struct acceptor acceptor;
-    struct acceptor_record file;
+    struct acceptor_file file;
+    bool is_file_intact;
+    uint64_t history;
     enum acceptor_data data;
     int tip;
     struct sync_session sessions[SYNC_NODES];
@@ -100,6 +104,7 @@ static inline struct acceptor_facts sync_facts(const struct sync_group *g, const
                                    .upstream = (uint64_t)(n->upstream + 1),
                                    .is_link_up = n->link == SYNC_UP,
                                    .data = n->upstream == SYNC_NONE ? ACCEPTOR_DATA_INTACT : n->data,
+                                   .history = n->history,
                                    .offset = g->writes[n->tip].offset};
 }
 
@@ -148,7 +153,8 @@ static inline void sync_stop(struct sync_group *g, struct sync_node *n) {
     if (!n->is_alive)
         return;
     bool is_steady = sync_is_steady(g), is_crash = (g->is_harsh || is_steady) && !sync_chance(g, 4);
-    if (!is_crash || g->bug == SYNC_TERM_AFTER_CRASH)
+    n->is_file_intact = !is_crash || g->bug == SYNC_TERM_AFTER_CRASH;
+    if (n->is_file_intact)
         n->file = acceptor_export(sync_acceptor(g, n));
     if (n->data == ACCEPTOR_DATA_SYNCING)
         n->data = ACCEPTOR_DATA_INTACT;
@@ -156,9 +162,9 @@ static inline void sync_stop(struct sync_group *g, struct sync_node *n) {
         n->tip = sync_ancestor(g, n->tip, (int)rng_below(&g->rng, 2) * g->writes[n->tip].offset / 2);
         n->data = ACCEPTOR_DATA_INTACT;
         if (g->bug == SYNC_VOLATILE_PROMISE)
-            n->file.promised = 0;
+            n->file.record.promised = 0;
         if (is_steady && g->is_harsh && sync_chance(g, 4))
-            n->file = (struct acceptor_record){0};
+            n->file = (struct acceptor_file){0};
     }
     n->is_alive = false;
     n->link = SYNC_DOWN;
@@ -169,8 +175,8 @@ static inline void sync_start(struct sync_group *g, struct sync_node *n) {
     struct acceptor_facts facts = sync_facts(g, n);
     if (n->is_alive)
         return;
-    acceptor_init(&n->acceptor, rng_next(&g->rng), &n->file, &facts);
-    n->file = (struct acceptor_record){.id = n->file.id, .promised = n->file.promised};
+    acceptor_init(&n->acceptor, rng_next(&g->rng), &n->file, n->is_file_intact, &facts);
+    acceptor_set_address(&n->acceptor, &(struct acceptor_address){SYNC_HOST, (int)(n - g->nodes) + 1});
     n->is_alive = true;
 }
 
@@ -186,7 +192,14 @@ static inline struct sync_group *sync_new(uint64_t seed, enum sync_bug bug) {
     return g;
 }
 
-/* The operator's last resort: min-replicas-to-ack 0 on all nodes. It gives up the writes so far. */
+/* REPLGROUP ACCEPT-DATA on a primary. It gives up the writes so far. */
+static inline void sync_accept_data(struct sync_group *g, struct sync_node *n) {
+    must(acceptor_accept_data(sync_acceptor(g, n)) == NULL);
+    memset(n->sessions, 0, sizeof n->sessions);
+    g->acked = 0;
+}
+
+/* Changes min-replicas-to-ack on all nodes. It gives up the writes so far. */
 static inline void sync_set_needed(struct sync_group *g, unsigned needed) {
     g->needed = needed;
     g->acked = 0;
@@ -206,7 +219,7 @@ static inline void sync_connect(struct sync_group *g, struct sync_node *n, struc
     struct acceptor_record call = acceptor_call(&n->acceptor);
     *session = (struct sync_session){
         .is_open = true,
-        .follower = {.address = (uint64_t)(n - g->nodes + 1) * 2, .serial = ++g->serial},
+        .follower = {.host = SYNC_HOST, .port = (int)(n - g->nodes) + 1, .serial = ++g->serial},
         .acked = SYNC_NONE,
         .in_flight = SYNC_NONE};
     n->answer =
@@ -257,6 +270,7 @@ static inline void sync_step_link(struct sync_group *g, struct sync_node *n) {
         sync_psync(g, n, primary);
     } else if (n->link == SYNC_LOADING && sync_chance(g, 20)) {
         n->tip = n->snapshot;
+        n->history++;
         n->data = ACCEPTOR_DATA_INTACT;
         n->link = SYNC_UP;
     } else if (n->link == SYNC_UP && !sync_contains(g, primary->tip, n->tip)) {
@@ -319,8 +333,8 @@ static inline void sync_step(struct sync_group *g, int64_t now_ms) {
         if (!n->is_alive || !n->is_running)
             continue;
         struct acceptor *w = sync_acceptor(g, n);
-        if (!acceptor_is_saved(w) && sync_chance(g, 3)) {
-            n->file = (struct acceptor_record){.id = w->self.id, .promised = w->self.promised};
+        if (acceptor_should_save(w) && sync_chance(g, 3)) {
+            n->file = acceptor_export(w);
             acceptor_note_saved(w, &n->file);
         }
         sync_step_link(g, n);

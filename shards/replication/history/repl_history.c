@@ -21,6 +21,7 @@ void repl_history_adopt(struct repl_history *history, const char *id, int64_t of
     repl_backlog_clear(&history->backlog);
     history->backlog = (struct repl_backlog){.start = offset, .end = offset, .write_end = offset, .db = db};
     history->is_active = true;
+    history->adoptions++;
     history->previous_id_end = -1;
     history->versions = (struct repl_versions){0};
     memcpy(history->id, id, RUN_ID_CHARS);

@@ -43,6 +43,7 @@ struct repl_history {
     bool is_active;          /* there is a backlog, and it describes the data */
     bool is_following;       /* the backlog is filled by this server's own primary, and the logs are off */
     bool is_stopped;         /* the server is shutting down, so it starts no more links or syncs */
+    uint64_t adoptions;      /* counts repl_history_adopt, after which the data continues no earlier state */
     enum repl_offset_hold offset_hold;
     struct repl_backlog backlog; /* backlog.end is this server's offset */
     struct repl_versions versions;

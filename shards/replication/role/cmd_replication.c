@@ -14,8 +14,6 @@
 #include "shards/replication/role/replication.h"
 #include "shards/request/scatter_gather.h"
 
-#include <stdio.h>
-
 static struct repl_link *get_link(struct conn *conn) {
     if (shard_conn_of(conn)->repl_link == NULL) {
         shard_conn_of(conn)->repl_link = mem_alloc(sizeof *shard_conn_of(conn)->repl_link);
@@ -68,14 +66,6 @@ void cmd_replconf(struct exec *x) {
         resp_ok(x->out);
 }
 
-/* Takes the host from "host:port" or "[host]:port". */
-static void set_default_host(struct repl_peer *peer, const char *address) {
-    int bracket = address[0] == '[';
-    int length = (int)(strrchr(address, ':') - address) - 2 * bracket;
-    if (peer->host[0] == '\0')
-        snprintf(peer->host, sizeof peer->host, "%.*s", length, address + bracket);
-}
-
 /* Turns the connection into a replica's. From here on it gets no replies, only what its session sends. */
 static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) {
     struct shard *shard = x->host;
@@ -95,7 +85,8 @@ static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) 
     if (link_is_linked(&link->link))
         return;
     link_push_back(&shard->as_primary->links, &link->link);
-    set_default_host(&link->peer, conn->addr);
+    if (link->peer.host[0] == '\0')
+        repl_peer_copy_host(conn->addr, link->peer.host, sizeof link->peer.host);
     conn->client_class = CONFIG_CLASS_REPLICA;
     shard_conn_of(conn)->is_exempt_from_pause = true;
     if (config_replication(x->engine->config)->repl_disable_tcp_nodelay)

@@ -1,9 +1,9 @@
 /* repl_acceptor.c: the facts, the commands and the file of cluster/acceptor.
  *
- * The file has the record and, on a second line, the replication ID and the role that its term is valid for.
+ * The *position* in the file is the replication ID and the role that the file's term is valid for.
  *
- *   I1  the file has a term only from a clean stop until the next start. After a crash the data may be older than what
- *       this node has acknowledged. */
+ *   I1  the file has a position only from a clean stop until the next start. After a crash the data may be older than
+ *       what this node has acknowledged. */
 #include "shards/replication/role/repl_acceptor.h"
 
 #include "core/base/keyhash.h"
@@ -30,17 +30,21 @@
 #include <stdio.h>
 #include <unistd.h>
 
-enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000, DOUBT_LOG_MS = 10000 };
+enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000, DOUBT_LOG_MS = 10000, AWAITED_LOG_MS = 60000 };
 
 struct repl_acceptor {
     struct acceptor state;
     bool is_started, is_supervised;
     bool owes_ack; /* the last one was withheld */
     struct acceptor_orders orders;
-    struct acceptor_record logged;
-    int64_t regrouping_until_ms; /* 0: the membership has never changed */
-    int64_t doubt_log_at_ms;     /* the earliest time for the next line about an ignored order */
-    struct buf call;             /* the text in the handshake */
+    struct {
+        uint64_t promised, term, version;
+    } logged;
+    int64_t awaited_log_at_ms;      /* the earliest time for the next line about absent members */
+    char local_host[CONN_ADDR_MAX]; /* at which the first replica has reached this node */
+    int64_t regrouping_until_ms;    /* 0: the membership has never changed */
+    int64_t doubt_log_at_ms;        /* the earliest time for the next line about an ignored order */
+    struct buf call;                /* the text in the handshake */
     char path[sizeof "witness-65535.state"];
 
     /* While replicas reconnect to learn the membership, the backlog keeps what they need for a partial resync. */
@@ -51,7 +55,7 @@ struct repl_acceptor {
 
     bool is_saving; /* the background thread owns the next three */
     struct background_io save;
-    struct acceptor_record saving;
+    struct acceptor_file saving;
     int save_error;
     int64_t save_at_ms; /* after a failure; otherwise 0 */
 };
@@ -101,6 +105,7 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
         .upstream = atomic_load(&server->is_replica) ? hash_address(replica->host, replica->port) : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
         .data = classify_data(server),
+        .history = server->repl.history->adoptions,
         .offset = server->repl.history->backlog.end,
         .injects_own_term_counts = INJECTED(OWN_TERM_COUNTS),
         .injects_any_claim_deposes = INJECTED(ANY_CLAIM_DEPOSES),
@@ -111,7 +116,8 @@ static struct acceptor_follower follower_of(const struct repl_session *session) 
     const struct repl_replica *replica = &session->replica;
     return (struct acceptor_follower){
         .ticket = replica->peer.ticket,
-        .address = hash_address(replica->peer.host, replica->peer.port),
+        .host = replica->peer.host,
+        .port = replica->peer.port,
         .serial = session->conn_id,
         .has_acked = replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0,
     };
@@ -120,29 +126,21 @@ static struct acceptor_follower follower_of(const struct repl_session *session) 
 /* ---- the file ---- */
 
 static void format_position(const char *id, bool is_replica, struct buf *text) {
-    buf_printf(text, "%s %s\n", id, is_replica ? "replica" : "primary");
+    buf_printf(text, "%s %s", id, is_replica ? "replica" : "primary");
 }
 
-/* Takes `position`. Returns 0 or an errno value. */
-static int write_state_file(const char *path, const struct acceptor_record *record, struct buf *position) {
+/* Returns 0 or an errno value. */
+static int write_state_file(const char *path, const struct acceptor_file *file, struct bytes position) {
     struct buf text = {0};
-    acceptor_record_put(record, &text);
-    buf_put_char(&text, '\n');
-    buf_put_bytes(&text, buf_bytes(position));
+    acceptor_file_put(file, position, &text);
     int error = whole_file_save_state(path, buf_bytes(&text)) ? 0 : errno;
     buf_deinit(&text);
-    buf_deinit(position);
     return error;
-}
-
-static int write_promise(const char *path, const struct acceptor_record *record) { /* I1 */
-    return write_state_file(path, &(struct acceptor_record){.id = record->id, .promised = record->promised},
-                            &(struct buf){0});
 }
 
 static void save_work(struct background_io *op) {
     struct repl_acceptor *host = CONTAINER_OF(op, struct repl_acceptor, save);
-    host->save_error = write_promise(host->path, &host->saving);
+    host->save_error = write_state_file(host->path, &host->saving, BYTES_NONE); /* I1 */
 }
 
 static void on_saved(struct shard *shard, struct background_io *op) {
@@ -151,7 +149,8 @@ static void on_saved(struct shard *shard, struct background_io *op) {
         acceptor_note_saved(&host->state, &host->saving);
     else if (host->save_at_ms == 0)
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-                   "Cannot save %s: %s. Until it can, this node neither acknowledges writes nor votes.",
+                   "Cannot save %s: %s. Until it can, this node acknowledges no writes of a new term, and "
+                   "does not vote.",
                    host->path, err_explain_errno(host->save_error));
     host->save_at_ms = host->save_error ? repl_now_ms(shard) + SAVE_RETRY_MS : 0;
     host->is_saving = false;
@@ -159,7 +158,7 @@ static void on_saved(struct shard *shard, struct background_io *op) {
 }
 
 static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
-    if (acceptor_is_saved(&host->state) || host->is_saving || repl_now_ms(shard) < host->save_at_ms ||
+    if (!acceptor_should_save(&host->state) || host->is_saving || repl_now_ms(shard) < host->save_at_ms ||
         shard->server->repl.history->is_stopped)
         return;
     host->is_saving = true;
@@ -181,23 +180,29 @@ static bool is_restored(const struct server *server, const struct acceptor_recor
     return is_same;
 }
 
-/* A node whose file is lost takes a new ID, so no membership mistakes it for the member that it was.
- * `is_stale_out`: the file still has a term. */
-static struct acceptor_record load_file(struct server *server, const char *path, bool *is_stale_out) {
-    struct acceptor_record saved = {0};
+/* Starts the state machine from the file. A node whose file is lost takes a new ID, so no membership mistakes it for
+ * the member that it was. */
+static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acceptor_facts *facts) {
+    struct repl_acceptor *host = server->repl.role->acceptor;
+    struct acceptor_file saved = {0};
+    struct bytes position = BYTES_NONE;
     struct buf text = {0};
-    bool is_read = whole_file_read(path, &text), is_missing = !is_read && errno == ENOENT;
-    const char *end = is_read && text.len ? memchr(text.ptr, '\n', text.len) : NULL;
-    size_t len = end ? (size_t)(end - text.ptr) : 0;
-    if (!is_missing && !(end && acceptor_record_parse(bytes_of(text.ptr, len), &saved)))
-        logger_log(&server->logger, LOGLEVEL_WARNING, "%s is unreadable or damaged; joining as a new node",
-                   path);
-    *is_stale_out = saved.term != 0 && write_promise(path, &saved) != 0; /* I1 */
-    if (saved.term != 0 &&
-        (*is_stale_out || !is_restored(server, &saved, bytes_of(end + 1, text.len - len - 1))))
-        saved = (struct acceptor_record){.id = saved.id, .promised = saved.promised};
+    bool is_read = whole_file_read(host->path, &text), is_missing = !is_read && errno == ENOENT;
+    if (!is_missing && !(is_read && acceptor_file_parse(buf_bytes(&text), &saved, &position)))
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "%s is unreadable or damaged, so this node joins its group as a new member. If it is the "
+            "primary, a failover replaces it. If it was the only replica, send REPLGROUP REMOVE with its "
+            "address to the primary.",
+            host->path);
+    bool has_old_position =
+        position.len != 0 && write_state_file(host->path, &saved, BYTES_NONE) != 0; /* I1 */
+    bool is_intact = position.len != 0 && !has_old_position && is_restored(server, &saved.record, position);
+    acceptor_init(&host->state, server_random(), &saved, is_intact, facts);
+    if (has_old_position) /* it acknowledges nothing until the file has been replaced */
+        acceptor_note_saved(&host->state, &(struct acceptor_file){0});
+    host->is_started = true;
     buf_deinit(&text);
-    return saved;
 }
 
 /* Returns the state machine with the current facts. It starts once the data is loaded and the setting is on. */
@@ -207,14 +212,8 @@ static struct acceptor *update_acceptor(struct shard *shard) {
     struct acceptor_facts facts = gather_facts(shard);
     if (!host->is_started && (facts.needed == 0 || gate_is_loading(server)))
         return &host->state;
-    if (!host->is_started) {
-        bool is_stale;
-        struct acceptor_record saved = load_file(server, host->path, &is_stale);
-        acceptor_init(&host->state, server_random(), &saved, &facts);
-        if (is_stale) /* it acknowledges nothing until the file has been replaced */
-            acceptor_note_saved(&host->state, &(struct acceptor_record){0});
-        host->is_started = true;
-    }
+    if (!host->is_started)
+        start_acceptor(server, &facts);
     host->is_supervised &= facts.upstream == 0;
     acceptor_update(&host->state, &facts);
     return &host->state;
@@ -224,14 +223,14 @@ void repl_acceptor__stop(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_acceptor *host = server->repl.role->acceptor;
     SHARD_WAIT_UNTIL(shard, !host->is_saving);
-    struct acceptor *w = update_acceptor(shard);
-    struct acceptor_record record = acceptor_export(w);
+    struct acceptor_file file = acceptor_export(update_acceptor(shard));
     struct buf position = {0};
-    if (record.term == 0 || classify_data(server) != ACCEPTOR_DATA_INTACT)
+    if (file.record.term == 0 || classify_data(server) != ACCEPTOR_DATA_INTACT)
         return;
-    record.offset = MIN_OF(record.offset, server->repl.primary->final_offset);
+    file.record.offset = MIN_OF(file.record.offset, server->repl.primary->final_offset);
     format_position(server->repl.history->id, atomic_load(&server->is_replica), &position);
-    int error = write_state_file(host->path, &record, &position);
+    int error = write_state_file(host->path, &file, buf_bytes(&position));
+    buf_deinit(&position);
     if (error != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot save %s: %s. The next start counts as after a crash.", host->path,
@@ -241,29 +240,45 @@ void repl_acceptor__stop(struct shard *shard) {
 /* ---- each event loop iteration ---- */
 
 static void log_changes(struct server *server, struct repl_acceptor *host) {
-    struct acceptor_record now = acceptor_export(&host->state);
-    if (now.promised != host->logged.promised && now.promised > now.term && now.term != 0)
+    const struct acceptor_record *now = acceptor_view(&host->state);
+    if (now->promised != host->logged.promised && now->promised > now->term && now->term != 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Acknowledging no writes of terms before %" PRIu64,
-                   now.promised);
-    if ((now.term != host->logged.term || now.version != host->logged.version) && now.term != 0)
+                   now->promised);
+    if ((now->term != host->logged.term || now->version != host->logged.version) && now->term != 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
-                   "Term %" PRIu64
-                   "%s: replicas that count for min-replicas-to-ack: %u; waiting for admission: %u",
-                   now.term, now.term > now.promised ? " (provisional until enough replicas follow it)" : "",
-                   now.settled - 1, now.count - now.settled);
-    host->logged = now;
+                   "Term %" PRIu64 " of group %" PRIu64
+                   "%s: members that count for min-replicas-to-ack: %u; joining or leaving: %u",
+                   now->term, now->group,
+                   now->term > now->promised ? " (provisional until enough replicas follow it)" : "",
+                   now->settled, now->count - now->settled);
+    host->logged.promised = now->promised;
+    host->logged.term = now->term;
+    host->logged.version = now->version;
 }
 
-static void report_superseded(struct server *server, bool is_superseded) {
+static void log_awaited(struct shard *shard, struct repl_acceptor *host) {
+    struct buf members = {0};
+    if (repl_now_ms(shard) < host->awaited_log_at_ms || !acceptor_put_awaited(&host->state, &members))
+        return;
+    host->awaited_log_at_ms = repl_now_ms(shard) + AWAITED_LOG_MS;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Writes are refused, because a new member is admitted only with the old ones, and these are "
+               "away:%.*s. Bring them back. For one that is gone for good, send REPLGROUP REMOVE with its "
+               "address to this node.",
+               (int)members.len, members.ptr);
+    buf_deinit(&members);
+}
+
+void repl_acceptor__report_superseded(struct server *server) {
+    bool is_superseded = acceptor_is_superseded(repl_acceptor__state(server));
     if (gate_is_closed(server, GATE_SUPERSEDED) == is_superseded)
         return;
     gate_set(server, GATE_SUPERSEDED, is_superseded);
     if (is_superseded)
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "This primary may lack acknowledged writes, because it has crashed or been replaced. It "
-                   "serves no data "
-                   "and waits for a failover. To keep it anyway, set min-replicas-to-ack to 0 on all nodes "
-                   "of its group.");
+                   "This primary may lack acknowledged writes, because it has crashed, been restored or been "
+                   "replaced. It serves no data and waits for a failover. To make its data that of the group "
+                   "anyway, send it REPLGROUP ACCEPT-DATA.");
 }
 
 /* One that is far behind goes on until it could resume from the backlog. */
@@ -321,8 +336,9 @@ void repl_acceptor__run(struct shard *shard) {
     }
     if (host->kept.replica_count != 0 && !must_keep(shard, host))
         host->kept.replica_count = 0;
-    struct acceptor_record now = acceptor_export(w);
-    if (now.version != host->logged.version || now.term != host->logged.term) {
+    const struct acceptor_record *now = acceptor_view(w);
+    if (now->version != host->logged.version || now->term != host->logged.term) {
+        host->awaited_log_at_ms = repl_now_ms(shard) + 2 * REGROUP_MS;
         host->regrouping_until_ms = repl_now_ms(shard) + REGROUP_MS;
         repl_wake(shard);
     }
@@ -331,8 +347,9 @@ void repl_acceptor__run(struct shard *shard) {
         server->repl.replica->stream.is_ack_due = true;
         repl_wake(shard);
     }
-    report_superseded(server, acceptor_is_superseded(w));
+    repl_acceptor__report_superseded(server);
     log_changes(server, host);
+    log_awaited(shard, host);
     save_if_due(shard, host);
 }
 
@@ -358,7 +375,8 @@ void repl_acceptor__describe(const struct server *server, struct buf *text) {
     BUF_PUT_LIT(text, "acceptor:");
     acceptor_record_put(&record, text);
     unsigned replicas = record.settled ? record.settled - 1 : 0;
-    buf_printf(text, "\r\nmember_replicas:%u\r\nwitness_replicas:%u\r\n", replicas, replicas);
+    buf_printf(text, "\r\ngroup_name:%" PRIu64 "\r\nmember_replicas:%u\r\nwitness_replicas:%u\r\n",
+               record.group, replicas, replicas);
 }
 
 /* ---- a replica's link ---- */
@@ -411,12 +429,29 @@ void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *order
     repl_wake(shard);
 }
 
+/* Call this before a decision that depends on which members are connected, so that a stall does not make them look
+ * absent. */
+static void see_replicas(struct shard *shard, struct acceptor *w) {
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
+        struct acceptor_follower follower = follower_of(session);
+        if (!session->replica.is_tool)
+            acceptor_see(w, &follower);
+    }
+}
+
+struct acceptor *repl_acceptor__refresh(struct shard *shard) {
+    struct acceptor *w = update_acceptor(shard);
+    see_replicas(shard, w);
+    repl_wake(shard);
+    return w;
+}
+
 struct order {
     const struct order_kind *kind;
     uint64_t conn_id, term;
     struct acceptor_record call;
     bool is_permitted;
-    char sender[CONN_ADDR_MAX];
+    char sender[CONN_ADDR_MAX], local_host[CONN_ADDR_MAX];
 };
 
 struct outcome {
@@ -435,17 +470,28 @@ struct order_kind {
     void (*run)(struct shard *shard, struct acceptor *w, const struct order *order, struct outcome *outcome);
 };
 
+/* A node announces the same address as a primary and as a replica. Without replica-announce-ip, that is the local
+ * address of a connection to another node. */
+static void announce_address(struct shard *shard, struct acceptor *w, const struct order *order) {
+    struct repl_acceptor *host = shard->server->repl.role->acceptor;
+    const struct config *config = shard->engine.config;
+    const char *ip = config_replication(config)->replica_announce_ip;
+    int port = config_replication(config)->replica_announce_port;
+    if (host->local_host[0] == '\0')
+        memcpy(host->local_host, order->local_host, sizeof host->local_host);
+    struct acceptor_address address = acceptor_address_of(bytes_cstr(ip != NULL ? ip : host->local_host),
+                                                          port != 0 ? port : config_replication_port(config));
+    acceptor_set_address(w, &address);
+}
+
 static void run_acceptor(struct shard *shard, struct acceptor *w, const struct order *order,
                          struct outcome *outcome) {
     if (!shard->server->repl.role->acceptor->is_started) {
         outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
         return;
     }
-    REPL_EACH_SESSION(session, shard->server->repl.primary) { /* a stall must not make them look absent */
-        struct acceptor_follower follower = follower_of(session);
-        if (!session->replica.is_tool)
-            acceptor_see(w, &follower);
-    }
+    announce_address(shard, w, order);
+    see_replicas(shard, w);
     outcome->answer = acceptor_answer(w, &order->call, &outcome->ticket, &outcome->doubt);
     outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
 }
@@ -481,14 +527,15 @@ static void log_doubt(struct shard *shard, const struct order *order, const char
     if (repl_now_ms(shard) < host->doubt_log_at_ms)
         return;
     host->doubt_log_at_ms = repl_now_ms(shard) + DOUBT_LOG_MS;
-    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
-               "it has used.%s",
-               order->kind->name, order->sender, doubt,
-               order->is_permitted && order->kind->run == run_acceptor
-                   ? " If it is a replica that does not sync, set min-replicas-to-ack to 0 on it, and back; "
-                     "this server's data then replaces its own."
-                   : "");
+    logger_log(
+        &shard->server->logger, LOGLEVEL_WARNING,
+        "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
+        "it has used.%s",
+        order->kind->name, order->sender, doubt,
+        order->is_permitted && order->kind->run == run_acceptor
+            ? " If it is a replica that keeps calling without a sync, REPLGROUP LEAVE on it makes it take "
+              "this server's data."
+            : "");
 }
 
 static void collect_order(struct shard *shard, const void *input, void *result) {
@@ -555,7 +602,6 @@ static bool may_sync(const struct exec *x) {
 bool repl_acceptor__command(struct exec *x) {
     static const struct order_kind kinds[] = {
         {"acceptor", TAKES_RECORD, may_sync, DENIAL("acceptor", "PSYNC"), run_acceptor},
-        {"witness", TAKES_RECORD, may_sync, DENIAL("witness", "PSYNC"), run_acceptor}, /* as 0.1.0 sends it */
         {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
         {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
         {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},
@@ -577,6 +623,8 @@ bool repl_acceptor__command(struct exec *x) {
     }
     order.is_permitted = order.kind->is_permitted(x);
     snprintf(order.sender, sizeof order.sender, "%s", x->conn->addr);
+    if (x->conn->laddr[0] != '/') /* not a UNIX socket */
+        repl_peer_copy_host(x->conn->laddr, order.local_host, sizeof order.local_host);
     scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
     return true;
 }

@@ -1,4 +1,4 @@
-/* repl_acceptor.h: runs cluster/acceptor in the server (ADR 151). Everything belongs to the holder of shard 0's baton.
+/* repl_acceptor.h: runs cluster/acceptor in the server (ADR 218). Everything belongs to the holder of shard 0's baton.
  *
  *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
  *   REPLCONF SUPERVISE yes    from a sentinel, as are the next two, whose result it reads in INFO's `acceptor` line
@@ -32,6 +32,13 @@ void repl_acceptor__run(struct shard *shard);
 void repl_acceptor__stop(struct shard *shard);
 
 const struct acceptor *repl_acceptor__state(const struct server *server);
+
+/* The state machine with the current facts and connections, for an operator's command to change. */
+struct acceptor *repl_acceptor__refresh(struct shard *shard);
+
+/* Makes the server refuse or serve data, as acceptor_is_superseded says now. */
+void repl_acceptor__report_superseded(struct server *server);
+
 void repl_acceptor__describe(const struct server *server, struct buf *text);
 
 /* On any shard. Returns false, without a reply, unless this REPLCONF is one of the above. */

@@ -10,7 +10,7 @@ from support import network
 from support.cluster import Node, create_cluster, meet, replicate
 from support.mounts import mounted
 from support.resp import Closed, Error, info_dict
-from support.sentinel import PEER, Deployment
+from support.sentinel import PEER, Deployment, fields
 from support.server import program_under_test
 from support.sync_failover import GROUPS, Setup
 from support.wait import suspend, wait_until
@@ -97,6 +97,7 @@ def test_a_sentinel_refuses_while_a_replica_is_missing_and_can_be_forced(site):
     wait_until(lambda: [(r["flags"], r["master-link-status"]) for r in sentinel.members("REPLICAS")] == [("slave", "ok")])
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
     assert "2 of the 3 members must vouch for the candidate but only 1 can" in refusal(sentinel)
+    assert f"127.0.0.1:{missing.port}" in refusal(sentinel)
     assert "-failover-abort-no-proof" in sentinel.log_since_start()
     assert increment(old) == 1  # nothing was fenced
     assert sentinel("SENTINEL", "FAILOVER", "m", "now").code == "ERR"
@@ -195,7 +196,7 @@ def test_a_forged_record_changes_nothing(site, permissions):
     primary, member, _, sentinel = deploy(site, [f"user copy on >c {permissions}"], [], [])
     assert increment(primary) == 1
     file = primary.data_dir / f"witness-{primary.port}.state"
-    saved, term = file.read_bytes(), term_of(primary)
+    saved, term = file.read_text().split("-")[:3], term_of(primary)  # the membership may still be on its way to the file
     own_id, member_id = (state(node)["acceptor"].split("-")[0] for node in (primary, member))
     with primary.client() as client:
         assert client("AUTH", "copy", "c") == "OK"
@@ -204,7 +205,7 @@ def test_a_forged_record_changes_nothing(site, permissions):
                 reply = client("REPLCONF", "acceptor", record)
                 assert reply.startswith(f"primary {own_id}-{term}-{term}-" if "+psync" in permissions else "NOPERM")
     assert increment(primary) == 2 and primary("PING") == "PONG"
-    assert file.read_bytes() == saved
+    assert file.read_text().split("-")[:3] == saved
     wait_until(lambda: "Ignoring REPLCONF acceptor from 127.0.0.1:" in primary.log_since_start())
     assert "change the password" in primary.log_since_start()
     assert member("REPLCONF", "fence", 2**64 - 1) == "ERR That term is implausibly far ahead of this node's"
@@ -340,16 +341,16 @@ def test_a_fence_survives_a_crash_and_the_primary_recovers_from_an_abandoned_ele
     assert term_of(primary) > term
 
 
-def test_setting_zero_releases_a_group_that_has_no_proof(site):
+def test_accepting_the_primarys_data_releases_a_group_that_has_no_proof(site):
     *nodes, _ = deploy(site, [], [])
     for node in nodes:
         node.kill()
     for node in nodes:
         node.start()
     wait_until(lambda: isinstance(nodes[0]("PING"), Error))
-    for value in (0, 1):
-        for node in nodes:
-            assert node("CONFIG", "SET", "min-replicas-to-ack", value) == "OK"
+    assert "REPLGROUP ACCEPT-DATA" in nodes[0]("GET", "a")
+    assert nodes[1]("REPLGROUP", "ACCEPT-DATA") == "ERR This node is a replica. Send the command to the primary"
+    assert nodes[0]("REPLGROUP", "ACCEPT-DATA") == "OK"
     wait_for_membership(*nodes)
     assert increment(nodes[0]) == 1
 
@@ -501,3 +502,115 @@ def test_a_reset_replica_returns_without_its_promise_from_a_failed_election(new_
     wait_until(lambda: primary.id in reset.nodes())
     replicate(reset, primary)
     wait_until(lambda: healthy.follows(primary) and primary("SET", "b", 1) == "OK")
+
+
+# ---- groups, addresses and REPLGROUP ----
+
+
+def members(node):
+    return sorted((member["address"], member["state"], member["link"]) for member in map(fields, node("REPLGROUP", "MEMBERS")))
+
+
+def restore_snapshot(primary):
+    assert primary("SAVE") == "OK"
+    backup = (primary.data_dir / "dump.rdb").read_bytes()
+    return lambda: (primary.data_dir / "dump.rdb").write_bytes(backup)
+
+
+def restore_empty_directory(primary):
+    restore = restore_snapshot(primary)
+    return lambda: ((primary.data_dir / f"witness-{primary.port}.state").unlink(), restore())
+
+
+def restore_aof(primary):
+    """Leaves the files of the later clean stop in place, as a point-in-time recovery does."""
+    sizes = {file: file.stat().st_size for file in primary.data_dir.glob("appendonlydir/*.incr.aof")}
+    return lambda: [file.write_bytes(file.read_bytes()[:size]) for file, size in sizes.items()]
+
+
+@pytest.mark.parametrize("prepare, lines", [(restore_snapshot, ["save 3600 1"]), (restore_empty_directory, ["save 3600 1"]),
+                                            (restore_aof, ["appendonly yes", "appendfsync always"])],
+                         ids=["snapshot", "without-state-file", "point-in-time"])
+def test_the_restore_of_the_guide_lasts(site, prepare, lines):
+    primary, replica, sentinel = deploy(site, lines, [])
+    assert increment(primary) == 1
+    restore = prepare(primary)
+    assert increment(primary) == 2
+    assert sentinel.terminate() == primary.terminate() == 0
+    restore()
+    assert primary.start()("REPLGROUP", "ACCEPT-DATA") == "OK"
+    wait_until(lambda: replica("GET", "a") == b"1" and term_of(replica) == term_of(primary) != 0)
+    sentinel.start()
+    assert increment(primary) == 2
+    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m") == "OK")
+    site.wait_for_primary(replica)
+    assert ask(replica, "GET", "a") != b"1"
+
+
+def test_an_empty_replacement_of_the_only_replica_counts_once_the_old_one_is_removed(site):
+    primary, replica, _ = deploy(site, [], [])
+    own, address = (f"127.0.0.1:{node.port}" for node in (primary, replica))
+    assert increment(primary) == 1
+    assert members(primary) == sorted([(own, "settled", "self"), (address, "settled", "up")])
+    assert "still connected" in primary("REPLGROUP", "REMOVE", address) and "Fail over first" in primary("REPLGROUP", "LEAVE")
+    replica.kill()
+    (replica.data_dir / f"witness-{replica.port}.state").write_text("damaged")
+    replica.start()
+    wait_until(lambda: "is unreadable or damaged" in replica.log_since_start())
+    wait_until(lambda: f"these are away: {address}." in primary.log_since_start())
+    assert primary("SET", "b", 1).code == "NOREPLICAS"
+    assert primary("REPLGROUP", "REMOVE", address) == "OK"
+    assert increment(primary) == 2
+    assert members(primary) == sorted([(own, "settled", "self"), (address, "settled", "up")])
+
+
+def test_replgroup_is_for_administrators_of_a_node_with_the_setting(client):
+    for command in ["ACCEPT-DATA"], ["LEAVE"], ["MEMBERS"], ["REMOVE", "h:1"]:
+        assert client("REPLGROUP", *command) == "ERR This node keeps no membership, because min-replicas-to-ack is 0"
+        for category in "admin", "dangerous":
+            assert f"replgroup|{command[0].lower()}".encode() in client("ACL", "CAT", category)
+    assert "ACCEPT-DATA" in client("REPLGROUP", "HELP")
+
+
+def test_a_replica_in_another_group_is_not_promoted_and_returns(site):
+    """There it has a later term, and a membership of two in which it needs nobody to vouch."""
+    other_site = Deployment()
+    try:
+        other, resident, other_sentinel = deploy(other_site, [], [])
+        assert other_sentinel.terminate() == resident.terminate() == 0 and other("REPLGROUP", "ACCEPT-DATA") == "OK"
+        primary, visitor, sentinel = deploy(site, [], [])
+        assert increment(primary) == 1 and sentinel("SENTINEL", "SET", "m", "failover-timeout", 600000) == "OK"
+        term = term_of(primary)
+        assert visitor("REPLICAOF", "127.0.0.1", other.port) == "OK"
+        wait_until(lambda: other("SET", "a", 100) == "OK")
+        assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+        assert "not known to be of this primary's group" in refusal(sentinel)
+        assert visitor("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+        assert increment(primary) == 2 and term_of(primary) == term
+    finally:
+        other_site.stop()
+
+
+def test_a_sentinel_finds_a_member_that_the_primary_has_never_reported(site):
+    """The sentinel starts after the primary has died, and knows only one replica."""
+    old, known, added, sentinel = deploy(site, [], [], [])
+    assert increment(old) == 1 and sentinel.terminate() == 0
+    site.sentinels.clear()
+    old.kill()
+    sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {known.port}", quorum=1)
+    site.detect_quickly()
+    wait_until(lambda: sentinel.master()["port"] != str(old.port), seconds=90)
+    assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 600000) == "OK"
+    wait_until(lambda: any(ask(node, "SET", "b", 1) == "OK" and ask(node, "GET", "a") == b"1" for node in (known, added)), seconds=90)
+
+
+def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(new_server):
+    old, other, new, _ = nodes = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1})
+    wait_for_membership(old, new)
+    wait_until(lambda: old("SET", "b", 1) == "OK")
+    wait_until(lambda: all(node.nodes()[new.id].primary == old.id for node in nodes))
+    assert old("CLUSTER", "SAVECONFIG") == "OK"
+    old.server.kill()
+    old.restart()
+    assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
+    wait_until(lambda: new("GET", "b") == b"1", seconds=90)

@@ -130,7 +130,7 @@ static bool bring_back(struct node *replica, const struct group *visited) {
     return replica == group_find_primary(replica->group) || port == replica->group->primary->machine->port;
 }
 
-/* The own primary must go on accepting writes. If the replica then does not follow it, the guide has a remedy. */
+/* The own primary must go on accepting writes, and the replica must become its member again. */
 static void visit_other_group(struct round *round) {
     struct node *replica = group_pick_replica(round->group);
     bool is_done;
@@ -152,10 +152,6 @@ static void visit_other_group(struct round *round) {
     POLL(is_done, PATIENCE_S, writers_have_written(since_ms));
     if (!is_done && !round_may_stay_down(round))
         deployment_fail("a replica that has visited another group stops the writes: %s", deployment.problem);
-    if (node_follows(replica, group_find_primary(round->group)) || replica == round->group->primary)
-        return;
-    insist(replica, "CONFIG SET min-replicas-to-ack 0");
-    insist(replica, "CONFIG SET min-replicas-to-ack 1");
 }
 
 /* ---- the setting ---- */
@@ -201,6 +197,30 @@ static void replace_replica(struct round *round) {
     struct node *spare = find_spare(round->group);
     remove_replica(round->group);
     group_add(round->group, spare != NULL && random_one_in(2) ? spare : find_spare(round->group));
+}
+
+/* The operator does not wait for repl-timeout. */
+static void retire_replica(struct round *round) {
+    struct node *replica = group_pick_replica(round->group);
+    bool is_done;
+    replica->is_amnesic = true;
+    group_remove(replica);
+    POLL(is_done, 3,
+         order(group_find_primary(round->group)->machine, "REPLGROUP REMOVE 127.0.0.1:%d",
+               replica->machine->port));
+    linger();
+    group_add(round->group, replica);
+}
+
+static void make_replica_leave(struct round *round) {
+    struct node *replica = group_pick_replica(round->group);
+    replica->is_amnesic = true;
+    (void)order(replica->machine, "REPLGROUP LEAVE");
+}
+
+/* Without a fault, the primary has every acknowledged write, so none is lost. */
+static void accept_data(struct round *round) {
+    (void)order(round->group->primary->machine, "REPLGROUP ACCEPT-DATA");
 }
 
 /* ---- restarts ---- */
@@ -295,8 +315,8 @@ static void restore_backup(struct round *round) {
     buf_deinit(&backup);
     writers_roll_back();
     node_release(primary);
-    set_needed_replicas(round->group, 0);
-    set_needed_replicas(round->group, 1);
+    insist(primary, "REPLGROUP ACCEPT-DATA");
+    (void)await_whole(round->group);
     for (unsigned i = 0; i < deployment.sentinel_count; i++)
         node_release(deployment.sentinels[i]);
     (void)await_whole(round->group);
@@ -385,13 +405,16 @@ const struct step steps[] = {
     {"detach-replica",         detach_replica,            TRAIT_SENTINEL,  0,                NEVER,       NEVER},
     {"chain-replica",          chain_replica,             TRAIT_SENTINEL,  0,                NEVER,       NEVER},
     {"promote-by-hand",        promote_by_hand,           TRAIT_SENTINEL,  0,                ALWAYS,      NEVER},
-    {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, 0,               NEVER,       WITH_FAULTS},
+    {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, 0,               NEVER,       NEVER},
     {"raise-setting",          raise_and_lower_setting,   0,               0,                WITH_FAULTS, NEVER},
     {"setting-off-and-on",     turn_setting_off_and_on,   0,               0,                WITH_FAULTS, NEVER},
-    {"add-or-remove-replica",  add_or_remove_replica,     0,               0,                NEVER,       WITH_FAULTS},
-    {"replace-replica",        replace_replica,           0,               0,                NEVER,       WITH_FAULTS},
+    {"add-or-remove-replica",  add_or_remove_replica,     0,               0,                NEVER,       NEVER},
+    {"replace-replica",        replace_replica,           0,               0,                NEVER,       NEVER},
+    {"retire-replica",         retire_replica,            0,               0,                NEVER,       NEVER},
+    {"leave",                  make_replica_leave,        0,               0,                NEVER,       NEVER},
+    {"accept-data",            accept_data,               0,               0,                WITH_FAULTS, NEVER},
     {"upgrade",                upgrade,                   0,               0,                NEVER,       NEVER},
-    {"upgrade-without-files",  upgrade_without_files,     TRAIT_SENTINEL,  0,                NEVER,       ALWAYS},
+    {"upgrade-without-files",  upgrade_without_files,     TRAIT_SENTINEL,  0,                NEVER,       NEVER},
     {"restart-without-files",  restart_one_without_files, TRAIT_SENTINEL,  0,                NEVER,       NEVER},
     {"shutdown",               shut_primary_down,         0,               0,                NEVER,       NEVER},
     {"restart-all",            restart_all,               TRAIT_FILES,     0,                NEVER,       NEVER},

@@ -1,4 +1,4 @@
-/* acceptor_test.c: what a term without a proof, and a record that nobody has checked, can do to a group.
+/* acceptor_test.c: what terms without a proof, unchecked records, other groups and operators can do to a group.
  *
  * Links, files and data are instant here. sync_group.h runs the same code with delays and faults. */
 #include "cluster/acceptor/acceptor.h"
@@ -15,7 +15,7 @@ struct node {
     struct acceptor_follower follower; /* valid while facts.is_link_up */
 };
 
-/* Node 0 is the first primary. */
+/* Node 0 is the first primary. Node i has the address h:i+1. */
 struct group {
     struct node nodes[NODES];
     uint64_t serial;
@@ -24,8 +24,8 @@ struct group {
 static void update(struct node *n) {
     n->facts.upstream = (uint64_t)(n->upstream + 1);
     acceptor_update(&n->w, &n->facts);
-    struct acceptor_record record = acceptor_export(&n->w);
-    acceptor_note_saved(&n->w, &record);
+    struct acceptor_file file = acceptor_export(&n->w);
+    acceptor_note_saved(&n->w, &file);
 }
 
 static void point(struct group *g, int index, int upstream) {
@@ -38,7 +38,8 @@ static void step_link(struct group *g, struct node *n, struct node *primary) {
     if (!n->facts.is_link_up && acceptor_may_connect(&n->w)) {
         struct acceptor_record call = acceptor_call(&n->w);
         n->follower =
-            (struct acceptor_follower){.address = (uint64_t)(n - g->nodes + 1) * 2, .serial = ++g->serial};
+            (struct acceptor_follower){.host = "h", .port = (int)(n - g->nodes) + 1, .serial = ++g->serial};
+        acceptor_set_address(&primary->w, &(struct acceptor_address){"h", (int)(primary - g->nodes) + 1});
         struct acceptor_record answer =
             acceptor_answer(&primary->w, &call, &n->follower.ticket, &(const char *){NULL});
         n->facts.is_link_up = acceptor_accept(&n->w, &answer, primary->upstream == NONE) == NULL;
@@ -72,7 +73,7 @@ static void start(struct group *g, int count, unsigned needed) {
             .needed = needed, .absence_ms = 60000, .is_supervised = true, .upstream = i != 0};
         n->upstream = i == 0 ? NONE : 0;
         n->is_down = i >= count;
-        acceptor_init(&n->w, (uint64_t)i + 1, &(struct acceptor_record){0}, &n->facts);
+        acceptor_init(&n->w, (uint64_t)i + 1, &(struct acceptor_file){0}, false, &n->facts);
     }
     run(g, SETTLE_STEPS);
 }
@@ -112,12 +113,23 @@ static void set_needed(struct node *n, unsigned needed) {
     update(n);
 }
 
-/* The node keeps only its ID and its promise. */
-static void crash(struct node *n) {
-    struct acceptor_record record = acceptor_export(&n->w);
+static void restart(struct node *n, const struct acceptor_file *file, bool is_intact) {
     n->facts.is_link_up = false;
-    acceptor_init(&n->w, record.id, &(struct acceptor_record){.id = record.id, .promised = record.promised},
-                  &n->facts);
+    acceptor_init(&n->w, rng_next(&n->w.rng), file, is_intact, &n->facts);
+}
+
+/* The node keeps its file, but not its term. */
+static void crash(struct node *n) {
+    struct acceptor_file file = acceptor_export(&n->w), loaded;
+    struct buf text = {0};
+    acceptor_file_put(&file, BYTES_NONE, &text);
+    cr_assert(acceptor_file_parse(buf_bytes(&text), &loaded, &(struct bytes){0}));
+    restart(n, &loaded, false);
+    buf_deinit(&text);
+}
+
+static void wipe(struct node *n) {
+    restart(n, &(struct acceptor_file){0}, false);
 }
 
 /* Node 0 must stay in `term`, and count `replicas` in the end. */
@@ -188,7 +200,8 @@ Test(acceptor, fewer_followers_than_needed_give_a_forced_term_no_weight) {
     point(&g, 4, NONE);
     point(&g, 3, 4);
     add_writes(&g, 0, 100);
-    cr_assert(counted(&g, 4) == 0 && !can_win(&g, 3) && !can_win(&g, 4));
+    cr_assert(counted(&g, 4) == 0 && record_of(&g, 3).term == record_of(&g, 0).term &&
+              record_of(&g, 4).term == record_of(&g, 0).term);
     point(&g, 3, 0);
     point(&g, 4, 0);
     run(&g, SETTLE_STEPS);
@@ -247,7 +260,7 @@ Test(acceptor, a_fence_ends_a_provisional_term) {
 Test(acceptor, a_primary_saves_its_id_before_it_confirms_its_first_term) {
     struct group g;
     start(&g, 1, 1);
-    acceptor_note_saved(&g.nodes[0].w, &(struct acceptor_record){0});
+    acceptor_note_saved(&g.nodes[0].w, &(struct acceptor_file){0});
     point(&g, 1, 0);
     for (int i = 0; i < SETTLE_STEPS; i++) {
         step_link(&g, &g.nodes[1], &g.nodes[0]);
@@ -275,8 +288,12 @@ static uint64_t term_after(uint64_t term, uint64_t steps) {
 
 /* Calls node 0 with a record that lists it. Returns true if the claim was ignored. */
 static bool is_ignored(struct group *g, uint64_t id, uint64_t promised, uint64_t term) {
-    struct acceptor_record call = {
-        .id = id, .promised = promised, .term = term, .count = 1, .members = {record_of(g, 0).id}};
+    struct acceptor_record call = {.group = record_of(g, 0).group,
+                                   .id = id,
+                                   .promised = promised,
+                                   .term = term,
+                                   .count = 1,
+                                   .members = {record_of(g, 0).id}};
     const char *doubt;
     (void)acceptor_answer(&g->nodes[0].w, &call, &(struct acceptor_ticket){0}, &doubt);
     return doubt != NULL;
@@ -384,4 +401,274 @@ Test(acceptor, a_replica_keeps_its_data_from_a_replaced_primary_that_has_never_l
     run(&g, SETTLE_STEPS);
     cr_assert(!g.nodes[3].facts.is_link_up && acceptor_is_superseded(&g.nodes[0].w));
     cr_assert(record_of(&g, 3).id == before.id && record_of(&g, 3).term == before.term);
+}
+
+/* ---- forced promotions and their membership ---- */
+
+/* The candidate has a proof, and the others that are up follow it. */
+static void elect(struct group *g, int candidate) {
+    uint64_t term = acceptor_term_after(record_of(g, candidate).promised, 1, &g->nodes[0].w.rng);
+    cr_assert(can_win(g, candidate));
+    cr_assert_null(acceptor_fence(&g->nodes[candidate].w, term));
+    update(&g->nodes[candidate]);
+    acceptor_lead(&g->nodes[candidate].w, term);
+    int old = g->nodes[candidate].upstream;
+    point(g, candidate, NONE);
+    for (int i = 0; i < NODES; i++)
+        if (i != candidate && !g->nodes[i].is_down && (i == old || g->nodes[i].upstream == old))
+            point(g, i, candidate);
+    run(g, SETTLE_STEPS);
+}
+
+Test(acceptor, a_forced_node_that_dies_before_it_confirms_its_term_leaves_the_evidence_intact) {
+    struct group g;
+    start(&g, 3, 1);
+    point(&g, 2, NONE);
+    point(&g, 1, 2);
+    step_link(&g, &g.nodes[1], &g.nodes[2]);
+    cr_assert(g.nodes[1].facts.is_link_up);
+    g.nodes[2].is_down = true;
+    cr_assert(can_win(&g, 1));
+    g.nodes[1].facts.history++;
+    update(&g.nodes[1]);
+    cr_assert(!can_win(&g, 1));
+}
+
+Test(acceptor, a_crashed_node_that_is_forced_needs_an_old_member) {
+    struct group g;
+    start(&g, 3, 1);
+    crash(&g.nodes[2]);
+    point(&g, 2, NONE);
+    point(&g, 3, 2);
+    run(&g, 700);
+    cr_assert_eq(counted(&g, 2), 0);
+    point(&g, 1, 2);
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 2), 2);
+}
+
+/* With one follower, the other two members could go on acknowledging, or elect one of themselves. */
+Test(acceptor, a_forced_node_outside_the_membership_needs_one_member_more) {
+    struct group g;
+    start(&g, 3, 1);
+    point(&g, 3, 1);
+    run(&g, SETTLE_STEPS);
+    point(&g, 3, NONE);
+    point(&g, 1, 3);
+    run(&g, 700);
+    cr_assert(counted(&g, 3) == 0 && record_of(&g, 1).term == record_of(&g, 0).term);
+    point(&g, 2, 3);
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 3) == 2 && !can_win(&g, 0));
+}
+
+/* ---- groups and addresses ---- */
+
+/* Nodes 4 and 5 form a group that has had an election. Returns its primary. */
+static int start_other_group(struct group *g) {
+    point(g, 4, NONE);
+    point(g, 5, 4);
+    run(g, SETTLE_STEPS);
+    elect(g, 5);
+    cr_assert(counted(g, 5) == 1 && record_of(g, 5).group != record_of(g, 0).group);
+    return 5;
+}
+
+Test(acceptor, a_replica_that_visits_another_group_disturbs_neither) {
+    for (int variant = 0; variant < 4; variant++) {
+        struct group g;
+        int replicas = 1 + variant % 2;
+        start(&g, 1 + replicas, 1);
+        int other = start_other_group(&g);
+        struct acceptor_record before = record_of(&g, 1), other_before = record_of(&g, other);
+        point(&g, 1, other);
+        run(&g, SETTLE_STEPS);
+        cr_assert(counted(&g, other) == 2 && record_of(&g, 1).id != before.id);
+        if (variant >= 2)
+            crash(&g.nodes[1]);
+        point(&g, 1, 0);
+        expect_undisturbed(&g, before.term, replicas);
+        cr_assert(record_of(&g, 1).id == before.id && record_of(&g, other).promised == other_before.promised);
+    }
+}
+
+Test(acceptor, a_replica_that_returns_from_another_group_keeps_its_promise) {
+    struct group g;
+    start(&g, 2, 1);
+    uint64_t id = record_of(&g, 1).id;
+    cr_assert_null(acceptor_fence(&g.nodes[1].w, term_after(record_of(&g, 0).term, 1)));
+    point(&g, 1, start_other_group(&g));
+    run(&g, SETTLE_STEPS);
+    point(&g, 1, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(record_of(&g, 1).id != id && counted(&g, 0) == 0);
+}
+
+Test(acceptor, a_primary_that_founds_a_group_at_its_old_address_does_not_get_its_old_replicas) {
+    struct group g;
+    start(&g, 3, 1);
+    struct acceptor_record before = record_of(&g, 1);
+    g.nodes[1].is_down = g.nodes[2].is_down = true;
+    wipe(&g.nodes[0]);
+    point(&g, 3, 0);
+    run(&g, SETTLE_STEPS);
+    crash(&g.nodes[2]);
+    point(&g, 1, 0);
+    point(&g, 2, 0);
+    expect_undisturbed(&g, record_of(&g, 0).term, 1);
+    cr_assert(record_of(&g, 1).term == before.term && record_of(&g, 2).group == before.group);
+    cr_assert_null(acceptor_leave(&g.nodes[1].w));
+    expect_undisturbed(&g, record_of(&g, 0).term, 2);
+    cr_assert_not_null(acceptor_leave(&g.nodes[0].w));
+}
+
+Test(acceptor, a_new_primary_knows_that_an_empty_node_has_replaced_the_old_one) {
+    struct group g;
+    start(&g, 3, 1);
+    for (int old = 0; old < 3; old++) {
+        g.nodes[old].is_down = true;
+        elect(&g, (old + 1) % 3);
+        wipe(&g.nodes[old]);
+        point(&g, old, (old + 1) % 3);
+        run(&g, SETTLE_STEPS);
+        cr_assert_eq(record_of(&g, old).count, 3);
+    }
+}
+
+static void expect_text(struct buf *text, const char *expected) {
+    buf_put_char(text, '\0');
+    cr_assert_str_eq(text->ptr, expected);
+    buf_deinit(text);
+}
+
+Test(acceptor, a_refusal_names_the_members_that_do_not_vouch) {
+    struct group g;
+    struct buf text = {0};
+    start(&g, 3, 1);
+    struct acceptor_record own = record_of(&g, 1);
+    struct acceptor_proof proof = acceptor_proof_begin(&own, 0);
+    acceptor_proof_explain(&proof, &text);
+    expect_text(
+        &text,
+        "2 of the 3 members must vouch for the candidate but only 1 can; missing or not caught up: h:1 h:3");
+}
+
+Test(acceptor, a_copy_of_a_state_file_does_not_vouch_in_place_of_the_original) {
+    struct group g;
+    start(&g, 3, 1);
+    struct acceptor_record own = record_of(&g, 1), copy = record_of(&g, 2), original = copy;
+    struct acceptor_proof proof = acceptor_proof_begin(&own, 0);
+    original.offset++;
+    acceptor_proof_add(&proof, &original);
+    acceptor_proof_add(&proof, &copy);
+    cr_assert(!acceptor_proof_holds(&proof));
+}
+
+Test(acceptor, a_replica_with_a_copy_of_its_primarys_file_becomes_a_member) {
+    struct group g;
+    start(&g, 2, 1);
+    struct acceptor_file file = acceptor_export(&g.nodes[0].w);
+    restart(&g.nodes[2], &file, false);
+    point(&g, 2, 0);
+    expect_undisturbed(&g, file.record.term, 2);
+}
+
+/* ---- operators ---- */
+
+Test(acceptor, accepted_data_becomes_the_groups_whatever_has_happened_to_the_primarys_file) {
+    enum { KEPT, OUTDATED, LOST, LOST_AND_REFUSED, VARIANTS };
+    for (int variant = 0; variant < VARIANTS; variant++) {
+        struct group g;
+        start(&g, 3, 1);
+        struct acceptor_file first = acceptor_export(&g.nodes[0].w);
+        for (int i = 0; i < 2; i++) { /* each goes as far ahead as the last one will */
+            cr_assert_null(acceptor_accept_data(&g.nodes[0].w));
+            run(&g, SETTLE_STEPS);
+        }
+        struct acceptor_record before = record_of(&g, 1);
+        crash(&g.nodes[0]);
+        if (variant != KEPT)
+            restart(&g.nodes[0], variant == OUTDATED ? &first : &(struct acceptor_file){0}, false);
+        point(&g, 1, 0);
+        point(&g, 2, 0);
+        run(&g, variant == LOST ? 0 : SETTLE_STEPS);
+        cr_assert(variant == LOST || acceptor_is_superseded(&g.nodes[0].w));
+        cr_assert_not_null(acceptor_accept_data(&g.nodes[1].w));
+        cr_assert_null(acceptor_accept_data(&g.nodes[0].w));
+        run(&g, SETTLE_STEPS);
+        struct acceptor_record after = record_of(&g, 1);
+        cr_assert(counted(&g, 0) == 2 && !acceptor_is_superseded(&g.nodes[0].w) && after.count == 3);
+        cr_assert(after.group == before.group && acceptor_term_is_later(after.term, before.term));
+    }
+}
+
+Test(acceptor, the_replacement_of_an_only_replica_counts_once_the_old_one_is_removed) {
+    struct group g;
+    struct buf text = {0};
+    struct acceptor *w = &g.nodes[0].w;
+    start(&g, 2, 1);
+    uint64_t term = record_of(&g, 0).term;
+    cr_assert_not_null(acceptor_remove(w, BYTES_LIT("h:2")));
+    wipe(&g.nodes[1]);
+    run(&g, 700);
+    cr_assert(counted(&g, 0) == 0 && acceptor_put_awaited(w, &text));
+    expect_text(&text, " h:2");
+    cr_assert_not_null(acceptor_remove(w, BYTES_LIT("h:1")));
+    cr_assert_not_null(acceptor_remove(w, BYTES_LIT("h:3")));
+    cr_assert_not_null(acceptor_remove(&g.nodes[1].w, BYTES_LIT("h:2")));
+    cr_assert_null(acceptor_remove(w, BYTES_LIT("h:2")));
+    expect_undisturbed(&g, term, 1);
+    cr_assert(record_of(&g, 1).count == 2 && can_win(&g, 1));
+}
+
+Test(acceptor, a_replaced_primary_cannot_shrink_its_quorum_by_removing_a_member) {
+    struct group g;
+    start(&g, 3, 1);
+    g.nodes[0].is_down = true;
+    elect(&g, 1);
+    g.nodes[2].is_down = true;
+    cr_assert_null(acceptor_remove(&g.nodes[0].w, BYTES_LIT("h:3")));
+    point(&g, 0, NONE);
+    run(&g, 700);
+    cr_assert(record_of(&g, 0).count == 3 && !can_win(&g, 0));
+}
+
+/* ---- the file ---- */
+
+Test(acceptor, a_file_with_any_wrong_or_missing_byte_is_refused) {
+    struct group g;
+    struct buf text = {0};
+    struct bytes position;
+    start(&g, 3, 1);
+    struct acceptor_file file = acceptor_export(&g.nodes[1].w), loaded;
+    acceptor_file_put(&file, BYTES_LIT("id replica"), &text);
+    cr_assert(acceptor_file_parse(buf_bytes(&text), &loaded, &position));
+    cr_assert(bytes_equal(position, BYTES_LIT("id replica")) && loaded.upstream == 1 &&
+              loaded.record.addresses[2].port == 3);
+    for (size_t i = 0; i < text.len; i++) {
+        cr_assert(!acceptor_file_parse(bytes_of(text.ptr, i), &loaded, &position));
+        text.ptr[i] ^= 1;
+        cr_assert(!acceptor_file_parse(buf_bytes(&text), &loaded, &position) && loaded.record.id == 0);
+        text.ptr[i] ^= 1;
+    }
+    buf_deinit(&text);
+}
+
+Test(acceptor, a_group_continues_from_the_files_of_version_0_1_0) {
+    static const char *const texts[] = {"2-7-7-3-0-1-3-2-4-6\nid primary\n",
+                                        "4-7-7-3-0-1-3-2-4-6\nid replica\n", "6-7-0-0-0-0-0\n"};
+    struct group g;
+    start(&g, 0, 1);
+    for (int i = 0; i < 3; i++) {
+        struct acceptor_file file;
+        struct bytes position;
+        cr_assert(acceptor_file_parse(bytes_cstr(texts[i]), &file, &position));
+        restart(&g.nodes[i], &file, position.len != 0);
+        g.nodes[i].is_down = false;
+    }
+    expect_undisturbed(&g, 7, 2);
+    struct acceptor_record record = record_of(&g, 2);
+    cr_assert(record.id == 6 && record.group != 0 && record.group == record_of(&g, 0).group);
+    for (unsigned i = 0; i < 3; i++)
+        cr_assert_eq(record.addresses[i].port, (int)i + 1);
 }
