@@ -1,12 +1,12 @@
-/* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/acceptor, ADR 151).
+/* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/acceptor, ADR 218).
  *
  *   F  fence     a node promises a later term
  *   P  prove     a settled candidate wins a term if a quorum of its membership has promised it and has no more data
  *   L  lead      the winner takes the term, however late; the old primary's own candidacy is the same three steps
  *   H  handshake a replica promises its primary's term, unless it has promised a later one
- *   C  copy      it receives one write, or a full sync
+ *   C  copy      it receives one write, or a full sync, which ends the term of its data
  *   A  ack       once it has what the primary had at the handshake, it adopts the term and membership and acknowledges
- *   R1 announce  the primary lists a new member, or stops counting one
+ *   R1 announce  the primary lists a new member, or stops counting one, by itself or for REPLGROUP REMOVE
  *   R2 complete  once a settled replica has adopted that, it settles the member or removes it
  *   X  crash     a node loses its data and its term, and keeps its promise
  *
@@ -114,6 +114,10 @@ inline replicate(r, p) {
     :: d_step { LEADS(p) && MAY_FOLLOW(r, p) -> /* H */
         is_primary[r] = false; promised[r] = term[p]; link[r] = p; offer_version[r] = version[p]; offer_data[r] = data[p] }
     :: d_step { LINKED(r, p) && data[r] != data[p] -> /* C */
+        if
+        :: !WITHIN(data[r], data[p]) -> term[r] = 0; version[r] = 0
+        :: else
+        fi;
         data[r] = (WITHIN(data[r], data[p]) && data[p] == 3 && data[r] == 0 -> 1 : data[p]) }
     :: d_step { /* A */
         LINKED(r, p) && HAS_CAUGHT_UP(r, p) ->

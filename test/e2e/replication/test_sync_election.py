@@ -11,7 +11,7 @@ from support.cluster import Node, create_cluster, meet, replicate
 from support.mounts import mounted
 from support.resp import Closed, Error, info_dict
 from support.sentinel import PEER, Deployment, fields
-from support.server import program_under_test
+from support.server import can_listen_on, program_under_test
 from support.sync_failover import GROUPS, Setup
 from support.wait import suspend, wait_until
 
@@ -544,7 +544,7 @@ def test_the_restore_of_the_guide_lasts(site, prepare, lines):
     assert increment(primary) == 2
     wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m") == "OK")
     site.wait_for_primary(replica)
-    assert ask(replica, "GET", "a") != b"1"
+    assert increment(replica) == 3
 
 
 def test_an_empty_replacement_of_the_only_replica_counts_once_the_old_one_is_removed(site):
@@ -604,13 +604,15 @@ def test_a_sentinel_finds_a_member_that_the_primary_has_never_reported(site):
     wait_until(lambda: any(ask(node, "SET", "b", 1) == "OK" and ask(node, "GET", "a") == b"1" for node in (known, added)), seconds=90)
 
 
-def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(new_server):
-    old, other, new, _ = nodes = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1})
+def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(new_server, monkeypatch):
+    old, _, new = nodes = create_cluster(new_server, 2, 1, args={"min-replicas-to-ack": 1})
     wait_for_membership(old, new)
     wait_until(lambda: old("SET", "b", 1) == "OK")
     wait_until(lambda: all(node.nodes()[new.id].primary == old.id for node in nodes))
     assert old("CLUSTER", "SAVECONFIG") == "OK"
     old.server.kill()
-    old.restart()
+    wait_until(lambda: can_listen_on(old.port))
+    monkeypatch.setattr("support.server.free_port", lambda: old.port)  # the state file is named after the port
+    old.start()
     assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
     wait_until(lambda: new("GET", "b") == b"1", seconds=90)
