@@ -565,10 +565,10 @@ def test_an_empty_replacement_of_the_only_replica_counts_once_the_old_one_is_rem
 
 
 def test_replgroup_is_for_administrators_of_a_node_with_the_setting(client):
-    for command in ["ACCEPT-DATA"], ["LEAVE"], ["MEMBERS"], ["REMOVE", "h:1"]:
-        assert client("REPLGROUP", *command) == "ERR This node keeps no membership, because min-replicas-to-ack is 0"
+    for command in ("REPLGROUP", "ACCEPT-DATA"), ("REPLGROUP", "LEAVE"), ("REPLGROUP", "MEMBERS"), ("REPLGROUP", "REMOVE", "h:1"):
+        assert client(*command) == "ERR This node keeps no membership, because min-replicas-to-ack is 0"
         for category in "admin", "dangerous":
-            assert f"replgroup|{command[0].lower()}".encode() in client("ACL", "CAT", category)
+            assert f"replgroup|{command[1].lower()}".encode() in client("ACL", "CAT", category)
     assert "ACCEPT-DATA" in client("REPLGROUP", "HELP")
 
 
