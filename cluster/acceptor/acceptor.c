@@ -42,8 +42,8 @@
  * A write that is acknowledged after a forced promotion survives like any other. The promoted node keeps the last
  * membership that it has seen, also through a crash. By I8 and I4, more than `needed` of those members have the term
  * before a write is acknowledged. Every quorum includes one of them, and that one supports no candidate of an earlier
- * term. The other three events start a new membership, so they protect later writes from a failover among the old
- * members only once `needed` of those follow. */
+ * term. That holds unless the old primary has changed the membership meanwhile. The other three events start a new
+ * membership, so they protect later writes from a failover among the old members only once `needed` of those follow. */
 #include "cluster/acceptor/acceptor_internal.h"
 
 /* Makes `self` describe the node's data again, if it has any evidence. */

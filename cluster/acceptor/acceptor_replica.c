@@ -2,6 +2,9 @@
  * states the invariants. */
 #include "cluster/acceptor/acceptor_internal.h"
 
+/* A primary may have believed several claims (I10) while its replica was away. */
+enum { ANSWER_STEPS_MAX = 256 * ACCEPTOR_STEPS_MAX };
+
 bool acceptor_may_connect(const struct acceptor *w) {
     return w->facts.now_ms >= w->fenced_until_ms;
 }
@@ -93,7 +96,8 @@ const char *acceptor_accept(struct acceptor *w, const struct acceptor_record *an
     const char *change = choose_identity(w, answer, is_from_primary);
     if (change != NULL)
         return change;
-    if (w->self.promised != 0 && !acceptor_term_is_plausible(latest_term(answer), w->self.promised)) /* I10 */
+    if (w->self.promised != 0 &&
+        acceptor_term_steps(w->self.promised, latest_term(answer)) > ANSWER_STEPS_MAX)
         return "its term is implausibly far ahead; to follow it anyway, send REPLGROUP LEAVE here";
     if (is_candidate && w->self.promised != 0 && acceptor_term_is_allowed(answer->promised, w->self.promised))
         w->self.promised = answer->promised;

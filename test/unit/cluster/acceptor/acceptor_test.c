@@ -403,6 +403,16 @@ Test(acceptor, a_replica_keeps_its_data_from_a_replaced_primary_that_has_never_l
     cr_assert(record_of(&g, 3).id == before.id && record_of(&g, 3).term == before.term);
 }
 
+Test(acceptor, a_replica_does_not_promise_the_last_term_to_its_primary) {
+    struct group g;
+    start(&g, 2, 1);
+    struct acceptor_record answer = record_of(&g, 0);
+    answer.promised = answer.term = UINT64_MAX;
+    (void)acceptor_call(&g.nodes[1].w);
+    cr_assert_not_null(acceptor_accept(&g.nodes[1].w, &answer, true));
+    cr_assert(!acceptor_should_save(&g.nodes[1].w));
+}
+
 /* ---- forced promotions and their membership ---- */
 
 /* The candidate has a proof, and the others that are up follow it. */
@@ -453,6 +463,7 @@ Test(acceptor, a_forced_node_outside_the_membership_needs_one_member_more) {
     start(&g, 3, 1);
     point(&g, 3, 1);
     run(&g, SETTLE_STEPS);
+    g.nodes[0].is_down = true;
     point(&g, 3, NONE);
     point(&g, 1, 3);
     run(&g, 700);
