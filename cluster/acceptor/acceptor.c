@@ -181,8 +181,11 @@ void acceptor_lead(struct acceptor *w, uint64_t term) {
 
 void acceptor_obey(struct acceptor *w, const struct acceptor_orders *done,
                    const struct acceptor_orders *orders) {
-    if (orders->group != done->group)
-        acceptor__leave_group(w);
+    if (orders->group != done->group) { /* the next handshake shows whether the group is really another one */
+        acceptor__drop_term(w);
+        w->link_id = 0;
+        w->has_moved = true;
+    }
     if (orders->fence != done->fence)
         (void)acceptor_fence(w, orders->fence);
     if (orders->lead != done->lead)
@@ -266,6 +269,10 @@ void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts) {
     w->is_async &= !is_primary(w);
     if (is_turned_off && (!is_primary(w) || is_promoted || w->self.term == 0))
         acceptor__leave_all_groups(w);
+    if (w->has_moved && is_primary(w)) {
+        acceptor__leave_group(w);
+        w->has_moved = false;
+    }
     if (is_promoted && w->self.promised != 0) {
         restore_evidence(w);
         acceptor__force_term(w, 0);

@@ -72,6 +72,7 @@ struct acceptor {
     uint64_t link_id, link_promised; /* under which the link was opened */
     struct acceptor_record offer;    /* the primary's record, until the data has caught up with it */
     bool is_async;                   /* the primary has said that it waits for no replica */
+    bool has_moved; /* to another shard of a cluster, and it has followed no node there yet */
 
     /* A primary. */
     struct acceptor_address address;

@@ -82,6 +82,7 @@ static void follow(struct acceptor *w, const struct acceptor_record *answer, uin
     w->self = with_identity(&w->self, identity);
     w->link_promised = identity.promised;
     w->upstream = w->facts.upstream;
+    w->has_moved = false;
     if (gives_term && !w->is_async)
         w->offer = with_identity(answer, identity);
 }

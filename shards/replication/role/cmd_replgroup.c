@@ -24,8 +24,7 @@ static bool report_change(struct exec *x, const char *error, const char *effect)
         resp_errorf(x->out, "ERR %s", error);
         return false;
     }
-    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "REPLGROUP from %s: %s",
-               x->conn != NULL ? x->conn->addr : "this server", effect);
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "REPLGROUP: %s", effect);
     repl_acceptor__report_superseded(shard->server);
     resp_ok(x->out);
     return true;

@@ -524,8 +524,8 @@ def restore_empty_directory(primary):
 
 def restore_aof(primary):
     """Leaves the files of the later clean stop in place, as a point-in-time recovery does."""
-    sizes = {file: file.stat().st_size for file in primary.data_dir.glob("appendonlydir/*.incr.aof")}
-    return lambda: [file.write_bytes(file.read_bytes()[:size]) for file, size in sizes.items()]
+    contents = {file: file.read_bytes() for file in (primary.data_dir / "appendonlydir").iterdir()}
+    return lambda: [file.write_bytes(content) for file, content in contents.items()]
 
 
 @pytest.mark.parametrize("prepare, lines", [(restore_snapshot, ["save 3600 1"]), (restore_empty_directory, ["save 3600 1"]),

@@ -503,6 +503,20 @@ Test(acceptor, a_replica_that_visits_another_group_disturbs_neither) {
     }
 }
 
+/* The cluster tells the node before the handshake does. */
+Test(acceptor, a_replica_that_a_cluster_moves_proves_nothing_until_it_follows_and_returns_with_its_id) {
+    struct group g;
+    start(&g, 2, 1);
+    const int primaries[] = {start_other_group(&g), 0};
+    for (size_t i = 0; i < COUNT_OF(primaries); i++) {
+        acceptor_obey(&g.nodes[1].w, &(struct acceptor_orders){0}, &(struct acceptor_orders){.group = 1});
+        point(&g, 1, primaries[i]);
+        cr_assert(!can_win(&g, 1));
+        run(&g, SETTLE_STEPS);
+    }
+    cr_assert_eq(counted(&g, 0), 1);
+}
+
 Test(acceptor, a_replica_that_returns_from_another_group_keeps_its_promise) {
     struct group g;
     start(&g, 2, 1);
