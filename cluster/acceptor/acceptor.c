@@ -5,7 +5,7 @@
  *
  *   - A sentinel or a cluster replica collects the votes, and terms are unique by chance, not by one vote per term.
  *   - The stream carries no terms. A replica adopts a term and membership from the handshake, once it has caught up.
- *   - The data need not survive a crash. A node that has crashed keeps its promise, and abstains until it has caught up.
+ *   - The data need not survive a crash. A crashed node keeps its promise, and abstains until it has caught up.
  *   - An operator can begin a term without an election.
  *
  * Only the term gives the right to acknowledge writes. An epoch of Sentinel or of the cluster tells clients where that

@@ -43,7 +43,7 @@ struct acceptor_follower {
 /* A primary's notes on one of its members. */
 struct acceptor_presence {
     int64_t seen_ms;
-    int64_t address_kept_until_ms; /* its address does not change again before */
+    int64_t address_kept_until_ms; /* the address changes no earlier */
     uint64_t serial;               /* of its latest connection */
     bool is_told;                  /* it has adopted the current membership */
     struct {

@@ -40,14 +40,15 @@ static bool needs_new_id(const struct acceptor *w, const struct acceptor_record 
 }
 
 /* I11. Returns NULL if the node already has the right identity for the answer's group. A primary that has lost its file
- * may have founded another group at the old address, and must not empty its former replicas. */
+ * may have founded another group at the old address, and must not empty its former replicas. Nor must
+ * a primary that has been made a replica of another group by mistake. */
 static const char *choose_identity(struct acceptor *w, const struct acceptor_record *answer,
                                    bool is_from_primary) {
     struct acceptor_identity previous = w->previous;
     bool is_foreign = acceptor_record_is_foreign(answer, w->self.group);
     bool resumes = is_returning(w, answer) && (is_foreign || evidence(w)->term == 0);
-    if (is_foreign && w->facts.upstream == w->upstream && (is_from_primary || evidence(w)->term != 0))
-        return "it now belongs to another group; to give up this node's data for that group's, send "
+    if (is_foreign && (is_from_primary ? w->facts.upstream == w->upstream : evidence(w)->term != 0))
+        return "it belongs to another group; to give up this node's data for that group's, send "
                "REPLGROUP LEAVE here";
     if (is_foreign && is_from_primary && answer->term == 0)
         return "it belongs to another group, and is waiting for a failover";

@@ -181,11 +181,11 @@ static void wait_for_transaction(struct gossip_host *host) {
 
 static void tick(struct gossip_host *host) {
     struct health health = health_check(host->server);
-    gossip_report_fitness(host->gossip, (struct gossip_fitness){
-                                            .is_failing = health.effects & HEALTH_FAILS,
-                                            .stuck_ms = health.stuck_ms,
-                                            .has_stopped = health.effects & HEALTH_STOPS_STREAM,
-                                            .is_superseded = gate_is_closed(host->server, GATE_SUPERSEDED)});
+    gossip_report_fitness(host->gossip,
+                          (struct gossip_fitness){.is_failing = health.effects & HEALTH_FAILS,
+                                                  .stuck_ms = health.stuck_ms,
+                                                  .has_stopped = health.effects & HEALTH_STOPS_STREAM,
+                                                  .is_superseded = health.effects & HEALTH_NEEDS_SUCCESSOR});
     gossip_tick(host->gossip);
 }
 

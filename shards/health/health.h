@@ -38,6 +38,8 @@ enum health_effect {
     HEALTH_FAILS = 1,        /* PING gets MISCONF */
     HEALTH_HANGS = 2,        /* a delay has lasted too long; see health.stuck_ms */
     HEALTH_STOPS_STREAM = 4, /* a replica does not apply its primary's writes */
+    HEALTH_NEEDS_SUCCESSOR =
+        8, /* the reason does not end by itself, so a cluster primary votes for its successor */
 };
 
 enum health_reason {

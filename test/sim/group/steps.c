@@ -315,6 +315,7 @@ static void restore_backup(struct round *round) {
     buf_deinit(&backup);
     writers_roll_back();
     node_release(primary);
+    round_await_faults(round);
     insist(primary, "REPLGROUP ACCEPT-DATA");
     (void)await_whole(round->group);
     for (unsigned i = 0; i < deployment.sentinel_count; i++)

@@ -503,6 +503,18 @@ Test(acceptor, a_replica_that_visits_another_group_disturbs_neither) {
     }
 }
 
+Test(acceptor, a_primary_that_is_pointed_at_another_group_does_not_take_its_replicas_along) {
+    struct group g;
+    start(&g, 3, 1);
+    uint64_t term = record_of(&g, 0).term;
+    point(&g, 0, start_other_group(&g));
+    run(&g, SETTLE_STEPS);
+    point(&g, 1, 0);
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(!g.nodes[1].facts.is_link_up && record_of(&g, 1).term == term && can_win(&g, 1));
+}
+
 /* The cluster tells the node before the handshake does. */
 Test(acceptor, a_replica_that_a_cluster_moves_proves_nothing_until_it_follows_and_returns_with_its_id) {
     struct group g;
