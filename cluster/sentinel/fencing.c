@@ -73,6 +73,16 @@ static bool lists_primary(const struct sentinel_group *group, const struct accep
     return false;
 }
 
+/* False if the name is unknown or outdated: the nodes may have founded a new group since the primary's last report. */
+static bool is_name_in_use(const struct sentinel_group *group) {
+    for (size_t i = 0; i < group->replicas.count && group->data_group != 0; i++) {
+        const struct sentinel_node *node = group->replicas.items[i];
+        if (node->report.acceptor.group == group->data_group)
+            return true;
+    }
+    return false;
+}
+
 static bool is_known_member(const struct sentinel_group *group, uint64_t id) {
     for (size_t i = 0; i <= group->replicas.count; i++)
         if (sentinel_group_node(group, i)->report.acceptor.id == id)
@@ -101,7 +111,7 @@ void sentinel_fencing_read_report(struct sentinel_node *node) {
     if (record->group == 0)
         return;
     if ((node == group->primary && node->report.is_primary) ||
-        (group->data_group == 0 && lists_primary(group, record)))
+        (!is_name_in_use(group) && lists_primary(group, record)))
         group->data_group = record->group;
     if (is_replacing && record->group == group->data_group)
         discover_members(group, record);
