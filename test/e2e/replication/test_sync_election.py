@@ -10,7 +10,7 @@ from support import network
 from support.cluster import Node, create_cluster, meet, replicate
 from support.mounts import mounted
 from support.resp import Closed, Error, info_dict
-from support.sentinel import PEER, Deployment, fields
+from support.sentinel import FAST, PEER, Deployment, fields
 from support.server import can_listen_on, program_under_test
 from support.sync_failover import GROUPS, Setup
 from support.wait import suspend, wait_until
@@ -538,9 +538,11 @@ def test_the_restore_of_the_guide_lasts(site, prepare, lines):
     assert increment(primary) == 2
     assert sentinel.terminate() == primary.terminate() == 0
     restore()
-    assert primary.start()("REPLGROUP", "ACCEPT-DATA") == "OK"
+    primary.start()
+    wait_until(lambda: primary("REPLGROUP", "ACCEPT-DATA") == "OK")  # it may still be loading
     wait_until(lambda: replica("GET", "a") == b"1" and term_of(replica) == term_of(primary) != 0)
-    sentinel.start()
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+    site.wait_for_discovery()
     assert increment(primary) == 2
     wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m") == "OK")
     site.wait_for_primary(replica)
@@ -583,6 +585,7 @@ def test_a_replica_in_another_group_is_not_promoted_and_returns(site):
         term = term_of(primary)
         assert visitor("REPLICAOF", "127.0.0.1", other.port) == "OK"
         wait_until(lambda: other("SET", "a", 100) == "OK")
+        wait_until(lambda: [(r["master-port"], r["master-link-status"]) for r in sentinel.members("REPLICAS")] == [(str(other.port), "ok")])
         assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
         assert "not known to be of this primary's group" in refusal(sentinel)
         assert visitor("REPLICAOF", "127.0.0.1", primary.port) == "OK"
@@ -614,5 +617,6 @@ def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(
     wait_until(lambda: can_listen_on(old.port))
     monkeypatch.setattr("support.server.free_port", lambda: old.port)  # the state file is named after the port
     old.start()
+    wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))  # or a vote could be lost
     assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
     wait_until(lambda: new("GET", "b") == b"1", seconds=90)
