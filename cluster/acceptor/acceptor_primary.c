@@ -282,6 +282,18 @@ bool acceptor_is_outdated(const struct acceptor *w, const struct acceptor_follow
            w->self.term < w->self.promised;
 }
 
+/* Announces a new member. An older one with its address is away from now on, unless it is still connected. Otherwise
+ * both would count for a moment, and a failover in that moment would wait for the old one for ever. */
+static unsigned admit(struct acceptor *w, const struct acceptor_follower *follower) {
+    struct acceptor_address address = acceptor_address_of(bytes_cstr(follower->host), follower->port);
+    for (unsigned i = 0; i < w->self.count; i++) {
+        struct acceptor_presence *p = &w->presence[i];
+        if (acceptor_address_equal(&w->self.addresses[i], &address) && p->seen_ms < w->facts.now_ms)
+            p->seen_ms = MIN_OF(p->seen_ms, w->facts.now_ms - PRESENT_MS);
+    }
+    return acceptor__add_member(w, member_id(follower), address);
+}
+
 void acceptor_see(struct acceptor *w, const struct acceptor_follower *follower) {
     struct acceptor_record *r = &w->self;
     if (!is_primary(w) || w->facts.needed == 0)
@@ -294,8 +306,7 @@ void acceptor_see(struct acceptor *w, const struct acceptor_follower *follower) 
     }
     int index = acceptor_record_find(r, member_id(follower));
     if (index < 0 && r->term != 0 && !is_fenced(r) && follower->has_acked && r->count < ACCEPTOR_MEMBERS_MAX)
-        index = (int)acceptor__add_member(w, member_id(follower),
-                                          acceptor_address_of(bytes_cstr(follower->host), follower->port));
+        index = (int)admit(w, follower);
     if (index < 0 || r->members[index] == r->id || follower->serial < w->presence[index].serial)
         return;
     struct acceptor_presence *p = &w->presence[index];

@@ -45,7 +45,8 @@ static bool needs_new_id(const struct acceptor *w, const struct acceptor_record 
 static const char *choose_identity(struct acceptor *w, const struct acceptor_record *answer,
                                    bool is_from_primary) {
     struct acceptor_identity previous = w->previous;
-    bool is_foreign = acceptor_record_is_foreign(answer, w->self.group);
+    bool is_foreign =
+        acceptor_record_is_foreign(answer, w->self.group) && !w->facts.injects_any_claim_deposes;
     bool resumes = is_returning(w, answer) && (is_foreign || evidence(w)->term == 0);
     if (is_foreign && (is_from_primary ? w->facts.upstream == w->upstream : evidence(w)->term != 0))
         return "it belongs to another group; to give up this node's data for that group's, send "

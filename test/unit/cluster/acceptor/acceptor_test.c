@@ -572,6 +572,17 @@ Test(acceptor, a_new_primary_knows_that_an_empty_node_has_replaced_the_old_one) 
     }
 }
 
+Test(acceptor, a_replica_that_restarts_empty_at_once_never_counts_twice) {
+    struct group g;
+    start(&g, 3, 1);
+    wipe(&g.nodes[2]);
+    for (int i = 0; i < SETTLE_STEPS; i++) {
+        run(&g, 1);
+        cr_assert_leq(record_of(&g, 0).settled, 3);
+    }
+    cr_assert(counted(&g, 0) == 2 && record_of(&g, 0).count == 3);
+}
+
 static void expect_text(struct buf *text, const char *expected) {
     buf_put_char(text, '\0');
     cr_assert_str_eq(text->ptr, expected);
