@@ -142,6 +142,21 @@ static void expect_undisturbed(struct group *g, uint64_t term, int replicas) {
     cr_assert_eq(counted(g, 0), replicas);
 }
 
+/* The candidate has a proof, and the others that are up follow it. */
+static void elect(struct group *g, int candidate) {
+    uint64_t term = acceptor_term_after(record_of(g, candidate).promised, 1, &g->nodes[0].w.rng);
+    cr_assert(can_win(g, candidate));
+    cr_assert_null(acceptor_fence(&g->nodes[candidate].w, term));
+    update(&g->nodes[candidate]);
+    acceptor_lead(&g->nodes[candidate].w, term);
+    int old = g->nodes[candidate].upstream;
+    point(g, candidate, NONE);
+    for (int i = 0; i < NODES; i++)
+        if (i != candidate && !g->nodes[i].is_down && (i == old || g->nodes[i].upstream == old))
+            point(g, i, candidate);
+    run(g, SETTLE_STEPS);
+}
+
 /* ---- terms without a proof ---- */
 
 Test(acceptor, a_detached_replica_returns_without_disturbing_its_primary) {
@@ -403,6 +418,20 @@ Test(acceptor, a_replica_keeps_its_data_from_a_replaced_primary_that_has_never_l
     cr_assert(record_of(&g, 3).id == before.id && record_of(&g, 3).term == before.term);
 }
 
+/* The caller has crashed, so it cannot tell that the election has had a winner. */
+Test(acceptor, a_replaced_primary_does_not_renew_its_term_without_a_proof) {
+    struct group g;
+    start(&g, 3, 1);
+    g.nodes[0].is_down = true;
+    elect(&g, 1);
+    crash(&g.nodes[2]);
+    point(&g, 0, NONE);
+    point(&g, 2, 0);
+    run(&g, 200);
+    struct acceptor_record record = record_of(&g, 0);
+    cr_assert(counted(&g, 0) == 0 && acceptor_term_is_later(record.promised, record.term));
+}
+
 Test(acceptor, a_replica_does_not_promise_the_last_term_to_its_primary) {
     struct group g;
     start(&g, 2, 1);
@@ -414,21 +443,6 @@ Test(acceptor, a_replica_does_not_promise_the_last_term_to_its_primary) {
 }
 
 /* ---- forced promotions and their membership ---- */
-
-/* The candidate has a proof, and the others that are up follow it. */
-static void elect(struct group *g, int candidate) {
-    uint64_t term = acceptor_term_after(record_of(g, candidate).promised, 1, &g->nodes[0].w.rng);
-    cr_assert(can_win(g, candidate));
-    cr_assert_null(acceptor_fence(&g->nodes[candidate].w, term));
-    update(&g->nodes[candidate]);
-    acceptor_lead(&g->nodes[candidate].w, term);
-    int old = g->nodes[candidate].upstream;
-    point(g, candidate, NONE);
-    for (int i = 0; i < NODES; i++)
-        if (i != candidate && !g->nodes[i].is_down && (i == old || g->nodes[i].upstream == old))
-            point(g, i, candidate);
-    run(g, SETTLE_STEPS);
-}
 
 Test(acceptor, a_forced_node_that_dies_before_it_confirms_its_term_leaves_the_evidence_intact) {
     struct group g;
