@@ -346,6 +346,44 @@ def test_after_a_loss_of_all_pods_the_data_decides(install):
     assert release.settle() is replicas[1] and release.key_counts() == [1000] * 3
 
 
+@needs_helm
+def test_with_min_replicas_to_ack_the_guide_recovers_from_a_crash_of_all_pods(install):
+    """First all volumes survive the crash. Then the primary's is lost."""
+    release = install(HA | OPEN | {"server": {"config": "min-replicas-to-ack 1"}})
+
+    def settle():
+        primary = release.settle()
+        eventually(lambda: all(info_dict(release.ask(pod, "INFO", "replication"))["member_replicas"] == "2" for pod in release.servers))
+        return primary
+
+    def crash():
+        for pod in release.all_pods():
+            pod.kill()
+        for pod in release.all_pods():
+            pod.delete()
+
+    primary = settle()
+    release.fill(primary)
+    crash()
+    for pod in release.all_pods():
+        pod.create()
+    eventually(lambda: str(release.ask(primary, "GET", "0")).startswith("MASTERDOWN"))
+    assert primary.execute("sh", "/run/chart/cli.sh", "REPLGROUP", "ACCEPT-DATA") == "OK\n"
+    assert settle() is primary and release.key_counts() == [1000] * 3
+
+    crash()
+    shutil.rmtree(primary.directory / "data")
+    for pod in release.all_pods():
+        pod.create()
+    chosen = next(pod for pod in release.servers if pod is not primary)
+    await_log(primary, "its volume is empty")
+    await_log(chosen, "is not serving")
+    chosen.execute("touch", "/data/force-start")
+    eventually(lambda: release.ask(release.sentinels[0], "SENTINEL", "FAILOVER", "mymaster", "FORCE") == "OK")
+    assert settle() is chosen and release.key_counts() == [1000] * 3
+    assert release.ask(chosen, "SET", "later", 1) == "OK"
+
+
 def intercept(pod, pattern, action):
     """Runs a shell command before each redis-cli of the pod whose arguments match."""
     wrapper = pod.directory / "root/opt/redis-cli"
