@@ -103,7 +103,7 @@ add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shar
 add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication/primary
                                    shards/txn shards/acl)
 add_layer(shards/clients      USES ${feature} shards/memory shards/blocking shards/acl)
-add_layer(shards/gossip       USES ${feature} shards/pubsub ${replication} shards/migration)
+add_layer(shards/gossip       USES ${feature} shards/pubsub ${replication} shards/replication/primary shards/migration)
 list(APPEND feature shards/gossip)
 add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
                                    shards/clients ${replication} core/script)

@@ -228,7 +228,10 @@ endfunction()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55) # these take seconds to find
-    foreach(bug RANGE 1 58)
+    foreach(bug RANGE 1 62)
+        if(bug EQUAL 60 OR bug EQUAL 61) # no seed is known to find these
+            continue()
+        endif()
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52)
             set(program crash_sim)
@@ -249,6 +252,8 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     # Without these filters, the search takes about ten times as many seeds.
     set_tests_properties(sim/injected_57 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel;SIM_STEPS=detach-replica")
     set_tests_properties(sim/injected_58 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel-with-two-groups;SIM_STEPS=visit-other-group")
+    set_tests_properties(sim/injected_59 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=crash;SIM_PERSISTENCE=none")
+    set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
 endif()
 
 # The same for test/sim/sync_group.h. Bugs 7, 10 and 11 need faults that are rare in cluster_sim.

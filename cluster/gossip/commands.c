@@ -4,6 +4,7 @@
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/health.h"
 #include "cluster/gossip/heartbeat.h"
+#include "cluster/gossip/moves.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/nodes_file.h"
 #include "cluster/gossip/ownership.h"
@@ -98,9 +99,7 @@ static void run_reset(struct gossip *g, const struct gossip_request *r) {
     gossip_ownership_leave_shard(g);
     gossip_node_make_primary(g, me);
     gossip_slots_assign(g, gossip_node_slots(me), NULL);
-    SLOT_SET_EACH(slot, &g->open) {
-        gossip_slot_open(g, slot, NULL, NULL);
-    }
+    gossip_moves_clear(g);
     GOSSIP_EACH_NODE(node, g) {
         if (node != me)
             gossip_node_remove(g, node);
@@ -200,7 +199,7 @@ static void open_slot(struct gossip *g, const struct gossip_request *r, unsigned
     struct gossip_node *node = arg_primary(g, r, "I don't know about");
     if (!node)
         return;
-    gossip_slot_open(g, slot, is_migrating ? node : NULL, is_migrating ? NULL : node);
+    gossip_moves_open(g, slot, is_migrating ? node : NULL, is_migrating ? NULL : node);
     resp_ok(r->out);
 }
 
@@ -212,16 +211,17 @@ static void hand_over_slot(struct gossip *g, const struct gossip_request *r, uns
                 "Can't assign hashslot %u to a different node while I still hold keys for this hash slot.",
                 slot))
         return;
-    gossip_slot_open(g, slot, r->has_keys && node == me ? g->migrating[slot] : NULL,
-                     is_imported ? NULL : g->importing[slot]);
+    resp_ok(r->out);
+    if (is_imported) {
+        struct slot_set slots = {0};
+        slot_set_add(&slots, slot);
+        gossip_moves_claim(g, &slots);
+        return;
+    }
+    gossip_slot_open(g, slot, r->has_keys && node == me ? g->migrating[slot] : NULL, g->importing[slot]);
     gossip_slot_assign(g, slot, node);
     if (is_leaving && me->slot_count == 0 && g->settings.allows_migration)
         gossip_ownership_follow(g, node, "it was given our last slot");
-    if (is_imported) {
-        gossip_ownership_bump_epoch(g);
-        gossip_heartbeat_broadcast(g);
-    }
-    resp_ok(r->out);
 }
 
 static void run_setslot(struct gossip *g, const struct gossip_request *r) {

@@ -235,7 +235,17 @@ struct cluster_view *gossip_view(const struct gossip *g) {
     for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
         if (g->owners[slot])
             view->owner[slot] = (uint16_t)g->owners[slot]->index;
+    if (gossip_is_replica(g->myself))
+        return view;
+    view->paused = g->moves.paused;
+    view->claimed = g->moves.claimed;
+    if (slot_set_next(&view->paused, 0) < KEYHASH_SLOT_COUNT)
+        view->paused_for = (uint16_t)g->moves.destination->index;
+    view->can_ask = g->moves.can_ask;
+    view->revision = g->moves.revision;
     SLOT_SET_EACH(slot, &g->open) {
+        if (slot_set_has(&g->moves.unconfirmed, slot)) /* I1 of moves.c */
+            continue;
         if (g->migrating[slot])
             view->migrating_to[slot] = (uint16_t)g->migrating[slot]->index;
         if (g->importing[slot])

@@ -5,6 +5,7 @@
 #include "cluster/gossip/health.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
+#include "cluster/gossip/moves.h"
 #include "cluster/gossip/node.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
@@ -104,6 +105,7 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     s->allows_migration = config_cluster(config)->cluster_allow_replica_migration;
     s->requires_coverage = config_cluster(config)->cluster_require_full_coverage;
     s->send_bytes_max = config_cluster(config)->cluster_link_sendbuf_limit;
+    s->needs_acks = config_replication(config)->min_replicas_to_ack != 0;
     s->is_tls = config_tls(config)->tls_cluster;
     s->replicates_with_tls = config_tls(config)->tls_replication;
     s->endpoint = config_cluster(config)->cluster_preferred_endpoint_type;
@@ -115,14 +117,20 @@ void gossip_set_clock(struct gossip *g, int64_t now_ms, int64_t wall_ms) {
     g->wall_offset_ms = wall_ms - now_ms;
 }
 
+static void evaluate_state(struct gossip *g) {
+    gossip_moves_update(g);
+    gossip_health_evaluate(g);
+}
+
 void gossip_tick(struct gossip *g) {
     gossip_expire_bans(g);
     gossip_health_tick(g);
     gossip_failover_migrate(g);
     gossip_failover_make_way(g);
     gossip_fencing_tick(g);
+    gossip_moves_tick(g);
     if (!g->is_up)
-        gossip_health_evaluate(g);
+        evaluate_state(g);
     if (g->manual.replica && g->manual.has_offset)
         gossip_heartbeat_ping(g, g->manual.replica);
 }
@@ -152,7 +160,7 @@ void gossip_flush(struct gossip *g) {
     gossip_failover_run(g);
     update_role(g);
     if (g->evaluated_version != g->version)
-        gossip_health_evaluate(g);
+        evaluate_state(g);
     gossip_link_flush_all(g);
 }
 
@@ -166,6 +174,8 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     else if (progress->link_idle_ms >= 0)
         g->replicated_ms = g->now_ms - progress->link_idle_ms;
     g->myself->offset = g->role.is_replica && g->replicated_ms == 0 ? 0 : progress->offset;
+    if (progress->has_stock_primary)
+        gossip_moves_note_stock_primary(g);
     if (g->role.is_paused)
         g->manual.has_offset = true;
 }

@@ -11,6 +11,7 @@
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
+#include "cluster/gossip/moves.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/ownership.h"
 #include "core/base/min_max.h"
@@ -127,7 +128,7 @@ static bool has_successor(const struct gossip *g, int64_t offset_min) {
 bool gossip_failover_is_refused(const struct gossip *g, struct buf *why) {
     const struct gossip_node *primary = g->myself->primary;
     int64_t age_max_ms = g->settings.data_age_max_ms;
-    if (!primary || primary->slot_count == 0 || !(primary->flags & NODE_FAIL))
+    if (!primary || !gossip_moves_need_primary(g) || !(primary->flags & NODE_FAIL))
         return false;
     if (g->fitness.has_stopped && (age_max_ms != 0 || has_successor(g, 1)))
         BUF_PUT_LIT(why, "this node has stopped applying its writes");
@@ -142,7 +143,7 @@ bool gossip_failover_is_refused(const struct gossip *g, struct buf *why) {
 static bool is_candidate(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
     struct buf why = {0};
-    if (!primary || primary->slot_count == 0 || g->is_restarting)
+    if (!primary || !gossip_moves_need_primary(g) || g->is_restarting)
         return false;
     if (!g->manual.is_ready && (!(primary->flags & NODE_FAIL) || (g->myself->flags & NODE_NO_FAILOVER)))
         return false;
@@ -230,9 +231,13 @@ void gossip_failover_run(struct gossip *g) {
 
 /* ---- resigning ---- */
 
+static bool is_needed_primary(const struct gossip *g) {
+    return !gossip_is_replica(g->myself) && gossip_moves_need_primary(g);
+}
+
 /* The other nodes believe a FAIL message from any node, so the replicas need not wait for the node timeout. */
 bool gossip_resign(struct gossip *g) {
-    if (g->myself->slot_count == 0 || !has_successor(g, INT64_MIN))
+    if (!is_needed_primary(g) || !has_successor(g, INT64_MIN))
         return false;
     struct bus_packet packet;
     gossip_packet_init(g, BUS_FAIL, &packet);
@@ -248,7 +253,7 @@ bool gossip_resign(struct gossip *g) {
  * A superseded primary votes for its successor, which a cluster of one or two shards depends on. Other faults may keep
  * a node from saving its vote. */
 static bool is_election_likely(const struct gossip *g) {
-    unsigned voters = g->fitness.is_superseded;
+    unsigned voters = g->fitness.is_superseded && g->myself->slot_count != 0;
     GOSSIP_EACH_NODE(node, g) {
         voters += node->slot_count != 0 && !(node->flags & (NODE_MYSELF | NODE_FAILING));
     }
@@ -263,7 +268,7 @@ void gossip_failover_make_way(struct gossip *g) {
     int64_t timeout_ms = g->settings.timeout_ms;
     if (!g->fitness.is_failing || r->failing_ms == 0)
         r->failing_ms = g->fitness.is_failing ? g->now_ms : 0;
-    if (gossip_is_fit(g) || g->myself->slot_count == 0) {
+    if (gossip_is_fit(g) || !is_needed_primary(g)) {
         if (g->now_ms - r->sampled_ms >= timeout_ms)
             *r = (struct gossip_resignation){.sampled_ms = g->now_ms,
                                              .offsets = {r->offsets[1], g->myself->offset}};

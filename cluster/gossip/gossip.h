@@ -13,6 +13,7 @@
 #include "cluster/acceptor/acceptor.h"
 #include "cluster/gossip/bus.h"
 #include "cluster/view/cluster_view.h"
+#include "cluster/view/slot_change.h"
 #include "core/command/command.h"
 #include "core/config/config.h"
 #include "core/resp/resp_write.h"
@@ -100,6 +101,7 @@ struct gossip_progress {
     bool is_complete; /* a replica's data is that of `offset`: it has neither diverged nor begun to load */
     int64_t link_idle_ms; /* since a replica last received data; -1: the replication link is down */
     struct acceptor_record acceptor;
+    bool has_stock_primary; /* the replication link is up, and leads to Redis or Valkey */
 };
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);
@@ -117,11 +119,26 @@ struct gossip_fitness {
  * reports this before each tick, from a thread that no shard can delay. */
 void gossip_report_fitness(struct gossip *g, struct gossip_fitness fitness);
 
-/* Ends an atomic slot import: takes the slots under a new epoch and tells all nodes. Returns false on a replica. */
-bool gossip_claim_slots(struct gossip *g, const struct slot_set *slots);
+/* Changes the slot record (moves.c) for an atomic slot migration, and returns the revision that has the change.
+ * Returns 0 on a replica, for a PAUSE of slots that are not this node's alone, and for a RENOUNCE of slots that are not
+ * the peer's alone. */
+uint64_t gossip_change_slots(struct gossip *g, const struct slot_change *change);
+
+/* The revision of the slot record that waits to be confirmed; 0 if none does, and on a replica. Once it is saved, the
+ * host writes the text of gossip_moves_put_record to the replication stream. When min-replicas-to-ack replicas have
+ * acknowledged that, it calls gossip_moves_confirm, which returns false if a later revision has replaced it. */
+uint64_t gossip_moves_revision(const struct gossip *g);
+void gossip_moves_put_record(const struct gossip *g, struct buf *text);
+bool gossip_moves_confirm(struct gossip *g, uint64_t revision);
+
+/* Replaces this replica's slot record with its primary's. The text is empty after a full sync that had none. */
+void gossip_moves_follow(struct gossip *g, struct bytes text);
+
+/* Applies a CLUSTER SETSLOT, with valid arity, from the replication stream of Valkey. */
+void gossip_follow_setslot(struct gossip *g, int argc, const struct bytes *argv);
 
 /* Call at start-up with the slots that have keys. A primary takes the unassigned ones. Slots of other nodes count as
- * lost (gossip_take_lost_slots), unless they are being imported. */
+ * lost (gossip_take_lost_slots), unless those keys may be the only copy. */
 void gossip_adopt_keys(struct gossip *g, const struct slot_set *with_keys);
 
 /* A subcommand of CLUSTER with valid arity. */

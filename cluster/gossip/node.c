@@ -2,6 +2,7 @@
  * which upholds I1 and I2 of state.h. */
 #include "cluster/gossip/node.h"
 
+#include "cluster/gossip/moves.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -83,6 +84,11 @@ void gossip_node_remove(struct gossip *g, struct gossip_node *node) {
         gossip_node_report(g, other, node, false);
         if (other->primary == node)
             gossip_node_make_replica(g, other, NULL);
+    }
+    if (g->moves.destination == node) {
+        g->moves.destination = NULL;
+        g->moves.paused = (struct slot_set){0};
+        gossip_moves_revise(g);
     }
     if (g->manual.replica == node)
         g->manual = (struct gossip_manual_failover){0};
@@ -232,6 +238,10 @@ void gossip_slots_assign(struct gossip *g, const struct slot_set *slots, struct 
 }
 
 void gossip_slot_open(struct gossip *g, unsigned slot, struct gossip_node *to, struct gossip_node *from) {
+    if (g->migrating[slot] != to || g->importing[slot] != from)
+        gossip_moves_revise(g);
+    if (from)
+        slot_set_add(&g->moves.kept, slot); /* I6 of moves.c */
     g->migrating[slot] = to;
     g->importing[slot] = from;
     (to || from ? slot_set_add : slot_set_remove)(&g->open, slot);

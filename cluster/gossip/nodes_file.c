@@ -1,15 +1,16 @@
 /* nodes_file.c: reads and writes nodes.conf. It has one line per node, then the epochs, as in Redis:
  *
  *   ID IP:PORT@BUS[,HOSTNAME[,KEY=VALUE...]] FLAGS PRIMARY|- PING PONG EPOCH connected|disconnected [SLOTS...]
- *   vars currentEpoch N lastVoteEpoch N
+ *   vars currentEpoch N lastVoteEpoch N [slotMoves TEXT]
  *
  * SLOTS are `5`, `0-5460`, `[5->-ID]` (migrating) or `[5-<-ID]` (importing). A line may refer to a later one, so the
- * first pass only creates the nodes, and the second relates them.
+ * first pass only creates the nodes, and the second relates them. Redis and Valkey skip slotMoves (moves_record.c).
  *
  * If the vars line is missing or may be truncated, the node assumes that it has voted in the highest epoch that the
  * file shows. Otherwise it could vote twice in that epoch. */
 #include "cluster/gossip/nodes_file.h"
 
+#include "cluster/gossip/moves.h"
 #include "cluster/gossip/node.h"
 
 #include <inttypes.h>
@@ -39,7 +40,7 @@ static void put_slots(const struct gossip *g, const struct gossip_node *node, st
             buf_printf(text, "-%u", last);
         slot = last;
     }
-    if (node != g->myself)
+    if (node != g->myself || gossip_is_replica(node))
         return;
     SLOT_SET_EACH(slot, &g->open) {
         if (g->migrating[slot])
@@ -81,8 +82,14 @@ void gossip_export(const struct gossip *g, struct buf *text) {
         gossip_put_node(g, node, GOSSIP_LINE_FILE, text);
         buf_put_char(text, '\n');
     }
-    buf_printf(text, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64 "\n", g->current_epoch,
+    buf_printf(text, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64, g->current_epoch,
                g->last_vote_epoch);
+    struct buf moves = {0};
+    gossip_moves_put_saved(g, &moves);
+    if (moves.len != 0)
+        buf_printf(text, " slotMoves %.*s", (int)moves.len, moves.ptr);
+    buf_put_char(text, '\n');
+    buf_deinit(&moves);
 }
 
 /* ---- reading ---- */
@@ -90,10 +97,10 @@ void gossip_export(const struct gossip *g, struct buf *text) {
 struct loader {
     struct gossip *gossip;
     bool has_myself, has_epochs;
+    struct bytes moves;
 };
 
-/* Removes and returns the text before the separator, or all of it. */
-static struct bytes take_field(struct bytes *rest, char separator) {
+struct bytes gossip_take_field(struct bytes *rest, char separator) {
     const char *end = memchr(rest->ptr, separator, rest->len);
     struct bytes field = bytes_of(rest->ptr, end ? (size_t)(end - rest->ptr) : rest->len);
     size_t used = field.len + (end != NULL);
@@ -115,7 +122,7 @@ static bool parse_port(struct bytes text, uint16_t *port_out) {
 static bool parse_flags(struct bytes text, unsigned *flags_out) {
     *flags_out = 0;
     do {
-        struct bytes name = take_field(&text, ',');
+        struct bytes name = gossip_take_field(&text, ',');
         size_t i = 0;
         while (!bytes_is_word(name, flag_names[i].name))
             if (++i == COUNT_OF(flag_names))
@@ -127,7 +134,7 @@ static bool parse_flags(struct bytes text, unsigned *flags_out) {
 
 /* Unknown keys belong to other servers and are dropped. */
 static bool parse_attribute(struct gossip *g, struct gossip_node *node, struct bytes value) {
-    struct bytes key = take_field(&value, '=');
+    struct bytes key = gossip_take_field(&value, '=');
     if (bytes_is_word(key, "tls-port"))
         return parse_port(value, &node->address.tls_port);
     if (bytes_is_word(key, "tcp-port")) {
@@ -145,8 +152,8 @@ static bool parse_attribute(struct gossip *g, struct gossip_node *node, struct b
 }
 
 static bool parse_address(struct gossip *g, struct gossip_node *node, struct bytes text) {
-    struct bytes bus_port = take_field(&text, ','), hostname = take_field(&text, ',');
-    struct bytes endpoint = take_field(&bus_port, '@');
+    struct bytes bus_port = gossip_take_field(&text, ','), hostname = gossip_take_field(&text, ',');
+    struct bytes endpoint = gossip_take_field(&bus_port, '@');
     const char *colon = memrchr(endpoint.ptr, ':', endpoint.len);
     size_t ip_len = colon ? (size_t)(colon - endpoint.ptr) : 0;
     if (!colon || !bus_is_ip(bytes_of(endpoint.ptr, ip_len)) || !bus_is_name(hostname))
@@ -158,18 +165,20 @@ static bool parse_address(struct gossip *g, struct gossip_node *node, struct byt
     if (text.len == 0 || !memmem(text.ptr, text.len, "-port=", strlen("-port="))) /* a file of Redis 7.0 */
         node->address = gossip_wire_address(g, node->address);
     while (is_valid && text.len != 0)
-        is_valid = parse_attribute(g, node, take_field(&text, ','));
+        is_valid = parse_attribute(g, node, gossip_take_field(&text, ','));
     return is_valid && (bus_port.len == 0 || parse_port(bus_port, &node->address.bus_port));
 }
 
 static const char *load_epochs(struct loader *l, struct bytes line) {
     bool has_current = false, has_vote = false;
     while (line.len != 0) {
-        struct bytes name = take_field(&line, ' '), value = take_field(&line, ' ');
+        struct bytes name = gossip_take_field(&line, ' '), value = gossip_take_field(&line, ' ');
         if (bytes_is_word(name, "currentEpoch"))
             has_current = num_parse_uint(value, &l->gossip->current_epoch);
         else if (bytes_is_word(name, "lastVoteEpoch"))
             has_vote = num_parse_uint(value, &l->gossip->last_vote_epoch);
+        else if (bytes_is_word(name, "slotMoves"))
+            l->moves = value;
     }
     l->has_epochs = has_current && has_vote;
     return l->has_epochs ? NULL : "invalid epochs";
@@ -177,14 +186,14 @@ static const char *load_epochs(struct loader *l, struct bytes line) {
 
 static const char *load_node(struct loader *l, struct bytes line) {
     struct gossip *g = l->gossip;
-    struct bytes id = take_field(&line, ' ');
+    struct bytes id = gossip_take_field(&line, ' ');
     if (bytes_is_word(id, "vars"))
         return load_epochs(l, line);
-    struct bytes address = take_field(&line, ' ');
+    struct bytes address = gossip_take_field(&line, ' ');
     unsigned flags;
     if (!bus_is_id(id) || gossip_node_find(g, id))
         return "invalid or repeated node ID";
-    if (!parse_flags(take_field(&line, ' '), &flags) ||
+    if (!parse_flags(gossip_take_field(&line, ' '), &flags) ||
         ((flags & NODE_MYSELF) && (l->has_myself || (flags & NODE_FAILING))))
         return "invalid flags";
     struct gossip_node *node = flags & NODE_MYSELF ? g->myself : gossip_node_add(g, id.ptr, 0);
@@ -199,14 +208,13 @@ static const char *load_node(struct loader *l, struct bytes line) {
 
 static bool load_open_slot(struct gossip *g, struct bytes text) {
     uint16_t slot;
-    take_field(&text, '[');
-    if (!parse_below(take_field(&text, '-'), KEYHASH_SLOT_COUNT, &slot))
+    gossip_take_field(&text, '[');
+    if (!parse_below(gossip_take_field(&text, '-'), KEYHASH_SLOT_COUNT, &slot))
         return false;
-    struct bytes arrow = take_field(&text, '-');
-    struct gossip_node *peer = gossip_node_find(g, take_field(&text, ']'));
+    struct bytes arrow = gossip_take_field(&text, '-');
+    struct gossip_node *peer = gossip_node_find(g, gossip_take_field(&text, ']'));
     bool is_migrating = bytes_is_word(arrow, ">");
-    if (!gossip_is_replica(g->myself)) /* Valkey's replicas also list them */
-        gossip_slot_open(g, slot, is_migrating ? peer : NULL, is_migrating ? NULL : peer);
+    gossip_slot_open(g, slot, is_migrating ? peer : NULL, is_migrating ? NULL : peer);
     return peer && text.len == 0 && (is_migrating || bytes_is_word(arrow, "<"));
 }
 
@@ -214,7 +222,7 @@ static bool load_slots(struct gossip *g, struct gossip_node *node, struct bytes 
     uint16_t first, last;
     if (text.len != 0 && text.ptr[0] == '[')
         return node == g->myself && load_open_slot(g, text);
-    struct bytes rest = text, start = take_field(&rest, '-');
+    struct bytes rest = text, start = gossip_take_field(&rest, '-');
     if (gossip_is_replica(node) || !parse_below(start, KEYHASH_SLOT_COUNT, &first) ||
         !parse_below(start.len == text.len ? start : rest, KEYHASH_SLOT_COUNT, &last))
         return false;
@@ -232,7 +240,7 @@ static const char *load_relations(struct loader *l, struct bytes line) {
     struct bytes fields[FIELD_COUNT];
     int64_t unused;
     for (size_t i = 0; i < FIELD_COUNT; i++)
-        fields[i] = take_field(&line, ' ');
+        fields[i] = gossip_take_field(&line, ' ');
     struct gossip_node *node = gossip_node_find(g, fields[ID]),
                        *primary = gossip_node_find(g, fields[PRIMARY]);
     if (!node) /* the vars line */
@@ -251,7 +259,7 @@ static const char *load_relations(struct loader *l, struct bytes line) {
     if (primary && node != g->myself)
         node->config_epoch = 0; /* a replica's line shows its primary's epoch */
     while (line.len != 0)
-        if (!load_slots(g, node, take_field(&line, ' ')))
+        if (!load_slots(g, node, gossip_take_field(&line, ' ')))
             return "invalid or repeated slots";
     return NULL;
 }
@@ -259,7 +267,7 @@ static const char *load_relations(struct loader *l, struct bytes line) {
 static bool load_lines(struct loader *l, struct bytes text,
                        const char *(*load)(struct loader *, struct bytes), struct buf *error_out) {
     for (size_t number = 1; text.len != 0; number++) {
-        struct bytes line = take_field(&text, '\n');
+        struct bytes line = gossip_take_field(&text, '\n');
         line.len -= line.len != 0 && line.ptr[line.len - 1] == '\r';
         const char *error = line.len != 0 ? load(l, line) : NULL;
         if (error) {
@@ -286,6 +294,10 @@ bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out) {
     g->is_restarting = g->node_count > 1;
     if (!load_lines(&l, text, load_relations, error_out))
         return false;
+    if (!gossip_moves_load(g, l.moves)) {
+        BUF_PUT_LIT(error_out, "invalid slotMoves");
+        return false;
+    }
     if (!l.has_epochs || !has_newline) /* this node may have voted in any epoch that the file shows */
         g->last_vote_epoch = g->current_epoch;
     if (!l.has_epochs) {

@@ -9,6 +9,7 @@
 
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
+#include "cluster/gossip/moves.h"
 #include "cluster/gossip/node.h"
 
 #include <inttypes.h>
@@ -26,9 +27,7 @@ void gossip_ownership_follow(struct gossip *g, struct gossip_node *primary, cons
     if (!gossip_node_shares_shard(me, primary)) {
         g->replicated_ms = me->offset = 0; /* our data must not win an election there */
         gossip_ownership_leave_shard(g);
-    }
-    SLOT_SET_EACH(slot, &g->open) {
-        gossip_slot_open(g, slot, NULL, NULL);
+        gossip_moves_clear(g);
     }
     gossip_node_make_replica(g, me, primary);
     g->lost = (struct slot_set){0};
@@ -72,6 +71,17 @@ static bool yields_to(const struct gossip *g, unsigned slot, uint64_t epoch) {
     return !owner || owner->config_epoch < epoch || slot_set_has(&g->disowned, slot);
 }
 
+/* Returns another primary of our shard that has slots, or NULL. It has replaced `ours`, and may have given slots away
+ * before we heard of it. */
+static struct gossip_node *find_our_successor(const struct gossip *g, const struct gossip_node *ours) {
+    GOSSIP_EACH_NODE(node, g) {
+        if (node->slot_count != 0 && gossip_node_shares_shard(ours, node) &&
+            node->config_epoch > ours->config_epoch)
+            return node;
+    }
+    return NULL;
+}
+
 static void apply_claim(struct gossip *g, struct gossip_node *owner, const struct bus_claim *claim) {
     const struct gossip_node *ours = gossip_primary_of(g->myself);
     unsigned count_before = ours->slot_count;
@@ -82,16 +92,23 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
     note_disowned(g, owner, claim);
     find_new_slots(owner, claim, &slots);
     SLOT_SET_EACH(slot, &slots) {
-        if (!yields_to(g, slot, claim->epoch))
+        if (!yields_to(g, slot, claim->epoch) || !gossip_moves_yield(g, slot, owner))
             continue;
         if (g->owners[slot] == g->myself)
             slot_set_add(&g->lost, slot);
         gossip_slot_assign(g, slot, owner);
     }
-    if (count_before != 0 && ours->slot_count == 0 &&
-        (g->settings.allows_migration || owner->slot_count == count_before ||
-         gossip_node_shares_shard(ours, owner)))
+    if (ours->slot_count != 0 || owner == ours)
+        return;
+    bool is_sibling = gossip_node_shares_shard(ours, owner);
+    struct gossip_node *successor = count_before != 0 && !is_sibling ? find_our_successor(g, ours) : NULL;
+    if (successor && successor != g->myself)
+        gossip_ownership_follow(g, successor, "it has replaced the primary of this shard");
+    else if (count_before != 0 &&
+             (g->settings.allows_migration || owner->slot_count == count_before || is_sibling))
         gossip_ownership_follow(g, owner, "it has taken over the last slot of this shard");
+    else if (is_sibling && claim->epoch > ours->config_epoch && gossip_moves_need_primary(g))
+        gossip_ownership_follow(g, owner, "it has been elected in this shard, which has no slots");
 }
 
 void gossip_ownership_on_update(struct gossip *g, struct gossip_node *owner, const struct bus_claim *claim) {
@@ -173,27 +190,4 @@ void gossip_ownership_on_heartbeat(struct gossip *g, struct gossip_node *sender,
     struct gossip_node *top = g->myself->primary ? g->myself->primary->primary : NULL;
     if (top && (top->flags & NODE_PRIMARY))
         gossip_ownership_follow(g, top, "our primary has become its replica");
-}
-
-bool gossip_claim_slots(struct gossip *g, const struct slot_set *slots) {
-    if (gossip_is_replica(g->myself))
-        return false;
-    gossip_slots_assign(g, slots, g->myself);
-    gossip_ownership_bump_epoch(g);
-    gossip_heartbeat_broadcast(g);
-    return true;
-}
-
-void gossip_adopt_keys(struct gossip *g, const struct slot_set *with_keys) {
-    if (gossip_is_replica(g->myself))
-        return;
-    SLOT_SET_EACH(slot, with_keys) {
-        if (g->owners[slot] == g->myself || g->importing[slot])
-            continue;
-        if (g->owners[slot])
-            slot_set_add(&g->lost, slot);
-        else
-            gossip_slot_assign(g, slot, g->myself);
-        g->version++;
-    }
 }

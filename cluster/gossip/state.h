@@ -120,6 +120,25 @@ struct gossip_resignation {
     int64_t offsets[2]; /* our offset at two times while we were fit, a node timeout apart; older first */
 };
 
+/* This shard's slot record (moves.c), apart from the open slots. A replica has a copy of its primary's. */
+struct gossip_moves {
+    struct slot_set paused, claimed, kept;
+    struct gossip_node *destination; /* of the paused slots */
+    bool can_ask;                    /* see struct slot_change */
+    int64_t defend_until_ms;         /* then the claimed slots that this shard owns leave the record */
+    int64_t ticked_ms;
+
+    /* Only a primary uses these. */
+    bool is_primary; /* as of the last gossip_moves_update, like `owned` */
+    struct slot_set owned;
+    struct slot_set released;
+    struct slot_set unconfirmed; /* open slots that the view does not show yet */
+    uint64_t revision, confirmed;
+    uint64_t epoch;    /* the current epoch when the revision began */
+    bool is_claim_due; /* the claimed slots are taken when the revision is confirmed */
+    unsigned defense_count;
+};
+
 /* Copies of the cluster-* directives, as gossip_configure derives them. */
 struct gossip_settings {
     int64_t timeout_ms, ping_interval_ms;
@@ -129,6 +148,7 @@ struct gossip_settings {
     unsigned migration_barrier;
     bool allows_migration, requires_coverage, announces_ip;
     bool is_tls, replicates_with_tls;
+    bool needs_acks;         /* min-replicas-to-ack is set */
     uint64_t send_bytes_max; /* 0: no limit */
     enum cluster_endpoint endpoint;
 };
@@ -170,6 +190,7 @@ struct gossip {
     struct gossip_manual_failover manual;
     struct gossip_fitness fitness;
     struct gossip_resignation resignation;
+    struct gossip_moves moves;
 
     struct slot_set disowned; /* assigned slots that their owner no longer claims */
     struct slot_set lost;     /* see gossip_take_lost_slots */

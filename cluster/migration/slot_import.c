@@ -12,7 +12,7 @@
  *   wait-stream-eof         pauses writes; sends STREAM-EOF           applies the rest
  *   takeover                                                          claims the slots
  *
- * The source resumes writes if no claim arrives within its pause timeout, and a later claim would lose those writes.
+ * The source may resume writes if no claim arrives within its pause timeout, and a later claim would lose those writes.
  * The protocol does not say when the pause began. It follows an ACK near the end of the stream, so the time is counted
  * from `old_ack`: the first ACK, or one that lies well before that point.
  *   I1  Only writes to the imported slots, to function libraries and to search indexes are run.
@@ -58,19 +58,17 @@ static bool starts_with(struct bytes text, const char *prefix) {
 /* ---- handshake ---- */
 
 static void put_auth(const struct slot_import *import, struct buf *out) {
-    struct resp_out resp = {.buf = out, .proto = 2};
-    resp_array(&resp, 3);
-    resp_bulk_cstr(&resp, "AUTH");
-    resp_bulk_cstr(&resp, "internal connection");
-    resp_bulk_cstr(&resp, import->secret);
+    slot_task_put_auth(out, import->secret);
 }
 
 static void put_node_id(const struct slot_import *import, struct buf *out) {
-    struct resp_out resp = slot_task_put_command(out, "CONF", 4);
+    struct resp_out resp = slot_task_put_command(out, "CONF", 6);
     resp_bulk_cstr(&resp, "NODE-ID");
     resp_bulk_cstr(&resp, import->task->dest);
     resp_bulk_cstr(&resp, "CAPA");
     resp_bulk_cstr(&resp, "basalt");
+    resp_bulk_cstr(&resp, "CAPA");
+    resp_bulk_cstr(&resp, "renounce");
 }
 
 static void put_sync(const struct slot_import *import, struct buf *out) {

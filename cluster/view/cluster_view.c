@@ -7,7 +7,7 @@ struct cluster_view *cluster_view_new(unsigned node_count) {
     must(node_count >= 1 && node_count <= CLUSTER_VIEW_NONE);
     struct cluster_view *view = mem_zalloc(sizeof *view + node_count * sizeof view->nodes[0]);
     view->node_count = node_count;
-    view->primary = CLUSTER_VIEW_NONE;
+    view->primary = view->paused_for = CLUSTER_VIEW_NONE;
     for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
         view->owner[slot] = view->migrating_to[slot] = view->importing_from[slot] = CLUSTER_VIEW_NONE;
     return view;

@@ -4,7 +4,7 @@
  * it. Nodes are referred to by their index in `nodes`. */
 #pragma once
 
-#include "core/base/keyhash.h"
+#include "core/base/slot_set.h"
 
 enum {
     CLUSTER_VIEW_MYSELF = 0,
@@ -35,6 +35,11 @@ struct cluster_view {
     uint16_t owner[KEYHASH_SLOT_COUNT];
     uint16_t migrating_to[KEYHASH_SLOT_COUNT];
     uint16_t importing_from[KEYHASH_SLOT_COUNT];
+    /* From a primary's slot record (cluster/gossip/moves.c). A replica's view has no open, paused or claimed slots. */
+    struct slot_set paused, claimed;
+    uint16_t paused_for; /* the destination of the paused slots; CLUSTER_VIEW_NONE: there are none */
+    bool can_ask;        /* see struct slot_change */
+    uint64_t revision;   /* of the record */
     unsigned node_count;
     struct cluster_view_node nodes[];
 };

@@ -46,6 +46,8 @@ void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info) {
     else if (info->stream_db != 0)
         put_number(w, "repl-stream-db", info->stream_db);
     put_number(w, "aof-base", info->is_aof_base);
+    if (info->slot_record.len != 0)
+        rdb_file_put_aux(w, "basalt-slot-record", info->slot_record);
     if (info->indexes.len != 0) {
         rdb_writer_byte(w, RDB_OP_MODULE_AUX);
         rdb_writer_raw(w, info->indexes.ptr, info->indexes.len);

@@ -29,6 +29,7 @@ struct rdb_file_info {
     const char *repl_id;       /* the ID of that replication stream; NULL if unknown */
     int64_t repl_offset;       /* the offset in that stream; -1 if the caller writes this AUX field later */
     struct bytes indexes;      /* the record of search indexes, without its opcode; empty if there are none */
+    struct bytes slot_record;  /* the slots that the cluster's shard is moving, for a replica; may be empty */
 };
 
 /* The eviction state of a key. A record may have either field, both or none. */

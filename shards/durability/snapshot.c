@@ -382,6 +382,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         .stream_db = s->stream_db,
         .repl_id = s->repl_id,
         .repl_offset = -1,
+        .slot_record = s->slot_record != NULL ? buf_bytes(s->slot_record) : BYTES_NONE,
         .is_aof_base = s->target == RDB_TARGET_BASALT,
     };
     if (s->is_final)

@@ -71,10 +71,11 @@ struct snapshot {
     const struct slot_set *slots;  /* only these slots are saved; borrowed. NULL: all */
     enum snapshot_indexes indexes; /* no definitions are saved if `slots` is set */
     bool has_checksum;
-    bool is_uncompressed; /* overrides rdbcompression */
-    bool is_final;        /* writes are paused, and the server stops afterwards */
-    int stream_db;        /* see struct rdb_file_info */
-    const char *repl_id;  /* see struct rdb_file_info; read only by snapshot_begin */
+    bool is_uncompressed;          /* overrides rdbcompression */
+    bool is_final;                 /* writes are paused, and the server stops afterwards */
+    int stream_db;                 /* see struct rdb_file_info */
+    const char *repl_id;           /* see struct rdb_file_info; read only by snapshot_begin */
+    const struct buf *slot_record; /* see struct rdb_file_info; read only by snapshot_begin; may be NULL */
     /* Optional; called on each shard at the snapshot point, in arrival order. */
     void (*on_snapshot_point)(struct shard *shard, struct snapshot *snapshot);
     /* Optional; called on shard 0 when it has run exactly the requests that precede the snapshot point. */

@@ -5,6 +5,7 @@
  * forbid the change. */
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/replication.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/cmd.h"
 #include "shards/gossip/gossip_internal.h"
@@ -21,6 +22,8 @@ struct gossip_call {
     struct link link;
     struct deferred *deferred;
     uint64_t version;
+    uint64_t revision; /* of the slot record, until that is confirmed; otherwise 0 */
+    int64_t since_ms;
 };
 
 /* Returns the host of the cluster state. Outside cluster mode, replies with an error and returns NULL. */
@@ -48,10 +51,13 @@ static bool is_applied(const struct gossip_host *host) {
     return gossip_version(host->gossip) <= host->applied_version;
 }
 
-static void hold_reply(struct gossip_host *host, struct deferred *deferred) {
+static void hold_reply(struct gossip_host *host, struct deferred *deferred, uint64_t revision) {
     struct gossip_call *call = mem_alloc(sizeof *call);
-    *call = (struct gossip_call){
-        .message.run = on_released, .deferred = deferred, .version = gossip_version(host->gossip)};
+    *call = (struct gossip_call){.message.run = on_released,
+                                 .deferred = deferred,
+                                 .version = gossip_version(host->gossip),
+                                 .revision = revision,
+                                 .since_ms = gossip_host__now_ms(host)};
     link_push_back(&host->waiting, &call->link);
 }
 
@@ -63,14 +69,52 @@ void cmd_cluster__release(struct shard *shard, uint64_t version) {
     dcheck(host->is_stopped || version <= host->saved_version); /* I2 */
     host->applied_version = version;
     LINK_FOR_EACH_SAFE (struct gossip_call, call, &host->waiting, link) {
-        if (call->version > version)
-            break;
+        if (call->version > version || call->revision != 0)
+            continue;
         link_remove(&call->link);
         link_push_back(&due, &call->link);
     }
     gossip_host__unlock(host);
     LINK_POP_EACH (struct gossip_call, call, &due, link)
         shard_send(shard, call->deferred->owner, &call->message);
+}
+
+void cmd_cluster__note_confirmed(struct shard *shard, uint64_t revision) {
+    struct gossip_host *host = shard->server->gossip;
+    uint64_t version = gossip_version(gossip_host__lock(host));
+    LINK_FOR_EACH (struct gossip_call, call, &host->waiting, link) {
+        if (call->revision == 0 || call->revision > revision)
+            continue;
+        call->revision = 0;
+        call->version = version;
+        host->unconfirmed_count--;
+    }
+    gossip_host__unlock(host);
+    cmd_cluster__release(shard, host->applied_version);
+}
+
+/* Without min-replicas-to-ack the change is in force already, so the reply stays. */
+void cmd_cluster__give_up(struct shard *shard, uint64_t version) {
+    struct gossip_host *host = shard->server->gossip;
+    if (LIKELY(host->unconfirmed_count == 0))
+        return;
+    const struct config *config = shard->engine.config;
+    int64_t overdue_ms = gossip_host__now_ms(host) - config_replication(config)->min_replicas_ack_timeout;
+    gossip_host__lock(host);
+    LINK_FOR_EACH (struct gossip_call, call, &host->waiting, link) {
+        if (call->revision == 0 || (call->version > version && call->since_ms > overdue_ms))
+            continue;
+        call->revision = 0;
+        host->unconfirmed_count--;
+        if (config_replication(config)->min_replicas_to_ack == 0)
+            continue;
+        call->deferred->reply.len = 0;
+        BUF_PUT_LIT(&call->deferred->reply,
+                    "-UNCONFIRMED The outcome is unknown: too few replicas have acknowledged the change "
+                    "(min-replicas-to-ack); repeat the command on the shard's primary\r\n");
+    }
+    gossip_host__unlock(host);
+    cmd_cluster__release(shard, host->applied_version);
 }
 
 /* ---- queries ---- */
@@ -93,7 +137,7 @@ void cmd_cluster_query(struct exec *x) {
     gossip_command(gossip_host__lock(host), &request);
     buf_deinit(&extra_info);
     if (!is_applied(host) && !x->is_nested)
-        hold_reply(host, deferred_hold_reply(x, start));
+        hold_reply(host, deferred_hold_reply(x, start), 0);
     gossip_host__unlock(host);
 }
 
@@ -147,9 +191,12 @@ static void on_keys_checked(struct shard *shard, struct scatter_gather *gather,
         request.has_keys |= *(const bool *)scatter_gather_result(gather, i);
     gossip_host__lock(host);
     run_change(host, &request);
-    bool is_held = !is_applied(host);
+    bool is_setslot = request.id == COMMAND_CLUSTER_SETSLOT && deferred->reply.ptr[0] == '+';
+    uint64_t revision = is_setslot ? gossip_moves_revision(host->gossip) : 0;
+    bool is_held = !is_applied(host) || revision != 0;
+    host->unconfirmed_count += revision != 0;
     if (is_held)
-        hold_reply(host, deferred);
+        hold_reply(host, deferred, revision);
     gossip_host__unlock(host);
     if (!is_held)
         deferred_reply(shard, deferred);
@@ -191,9 +238,24 @@ static bool gives_away_writable_slot(const struct exec *x) {
            !bytes_equal(x->argv[4], bytes_cstr(view->nodes[CLUSTER_VIEW_MYSELF].id));
 }
 
+/* Valkey sends SETSLOT to its replicas, which need not be in cluster mode. */
+static void follow_setslot(struct exec *x) {
+    struct gossip_host *host = ((const struct shard *)x->host)->server->gossip;
+    resp_ok(x->out);
+    if (!host)
+        return;
+    gossip_follow_setslot(gossip_host__lock(host), x->argc, x->argv);
+    gossip_host__unlock(host);
+    gossip_host__wake(host);
+}
+
 void cmd_cluster_change(struct exec *x) {
     static const struct scatter_gather_ops ops = {
         .result_bytes = sizeof(bool), .collect = check_keys, .finish = on_keys_checked};
+    if (x->is_from_primary) {
+        follow_setslot(x);
+        return;
+    }
     struct gossip_host *host = host_of(x);
     if (host && x->is_nested) {
         change_now(x, host);

@@ -7,8 +7,8 @@
  *   - A replica gets the view first, and then its role. Writes that a manual failover has paused are then redirected
  *     when they resume.
  *
- * Finally the keys of lost slots are deleted, and the CLUSTER commands that have waited for this version are
- * answered. */
+ * Finally the keys of lost slots are deleted, a new slot record starts on its way to the replicas, and the CLUSTER
+ * commands that have waited for this version are answered. */
 #include "core/config/sections/cluster.h"
 #include "shards/gate/gate.h"
 #include "shards/gossip/gossip_internal.h"
@@ -61,7 +61,11 @@ static bool finish_update(struct shard *shard, struct gossip_host *host) {
     if (!replication_progress(shard).has_role)
         return false;
     migration_trim(shard, &host->applying.lost);
+    gossip_record__begin(host, host->applying.revision);
+    if (host->applying.role.is_replica)
+        cmd_cluster__give_up(shard, host->applying.version);
     cmd_cluster__release(shard, host->applying.version);
+    atomic_store(&shard->wants_owner, true);
     host->applying.version = 0;
     atomic_store(&host->has_news, true);
     return true;
@@ -115,6 +119,8 @@ void gossip_host_run(struct shard *shard) {
     struct gossip_host *host = shard->server->gossip;
     if (UNLIKELY(atomic_load(&host->is_in_transaction)) && shard->server->actor == NULL)
         end_transaction(host);
+    gossip_record__run(shard, host);
+    cmd_cluster__give_up(shard, 0);
     host->was_link_up |= atomic_load(&shard->server->is_link_up);
     if (host->is_stopped || host->busy_count != 0 ||
         (host->applying.version != 0 && !finish_update(shard, host)))
@@ -128,8 +134,9 @@ void gossip_host_run(struct shard *shard) {
     if (host->was_link_up && now.link_idle_ms < 0) /* the primary may have died right after the first sync */
         now.link_idle_ms = 0;
     host->was_link_up = false;
-    struct gossip_progress progress = {host->role_serial, now.offset, now.is_complete, now.link_idle_ms,
-                                       repl_acceptor_record(shard)};
+    struct gossip_progress progress = {
+        host->role_serial,           now.offset,           now.is_complete, now.link_idle_ms,
+        repl_acceptor_record(shard), now.has_stock_primary};
     gossip_report(gossip_host__lock(host), &progress);
     resolve_names(host);
     host->applying = host->saved;

@@ -141,8 +141,10 @@ static void write_file(struct gossip_host *host, const char *dir, struct bytes t
  * during the write (I1). */
 static void save(struct gossip_host *host) {
     struct gossip *g = host->gossip;
-    struct gossip_update update = {
-        .version = gossip_version(g), .role = gossip_role(g), .view = gossip_view(g)};
+    struct gossip_update update = {.version = gossip_version(g),
+                                   .role = gossip_role(g),
+                                   .view = gossip_view(g),
+                                   .revision = gossip_moves_revision(g)};
     struct buf text = {0};
     char dir[sizeof host->dir];
     memcpy(dir, host->dir, sizeof dir);

@@ -141,6 +141,8 @@ void gossip_host_close(struct gossip_host *host) {
     DYNARRAY_DEINIT(&host->names);
     buf_deinit(&host->published);
     buf_deinit(&host->forwarding);
+    buf_deinit(&host->record.text);
+    buf_deinit(&host->record.followed);
     pthread_mutex_destroy(&host->mutex);
     pthread_mutex_destroy(&host->queue_mutex);
     pthread_cond_destroy(&host->changed);
@@ -232,6 +234,8 @@ void gossip_host_stop(struct shard *shard, bool wants_failover) {
     host->is_stopped = true;
     for (unsigned i = 0; i < host->listener_count; i++)
         listener_close(&host->listeners[i]);
+    gossip_record__run(shard, host);
+    cmd_cluster__give_up(shard, UINT64_MAX);
     cmd_cluster__release(shard, UINT64_MAX);
     SHARD_WAIT_UNTIL(shard, host->busy_count == 0 && host->resolver.pending == 0);
     if (host->server)
@@ -279,11 +283,4 @@ void gossip_host_put_info(struct server *server, struct buf *text) {
 void gossip_host_secret(struct server *server, char *secret_out) {
     memcpy(secret_out, gossip_secret(gossip_host__lock(server->gossip)), BUS_ID_SIZE);
     gossip_host__unlock(server->gossip);
-}
-
-bool gossip_host_claim_slots(struct server *server, const struct slot_set *slots) {
-    bool is_claimed = gossip_claim_slots(gossip_host__lock(server->gossip), slots);
-    gossip_host__unlock(server->gossip);
-    gossip_host__wake(server->gossip);
-    return is_claimed;
 }

@@ -12,7 +12,6 @@ struct exec;
 struct gossip_host;
 struct server;
 struct shard;
-struct slot_set;
 
 /* The TCP port of the bus. It may exceed 65535. */
 int gossip_host_bus_port(const struct config *config);
@@ -63,9 +62,12 @@ void gossip_host_put_info(struct server *server, struct buf *text);
 /* Writes the password of internal connections: 40 characters and a NUL. */
 void gossip_host_secret(struct server *server, char *secret_out);
 
-/* Makes this node the owner of the slots, under a new epoch. The shards get the new view once that has been saved.
- * Returns false if this node is a replica. */
-bool gossip_host_claim_slots(struct server *server, const struct slot_set *slots);
+/* See gossip_change_slots. The shards get the change with their next view, and migration_note_confirmed follows. */
+uint64_t gossip_host_change_slots(struct server *server, const struct slot_change *change);
+
+/* On shard 0: takes the slot record from the primary's stream or, with `is_snapshot`, from its full sync. Returns false
+ * if the stream must wait for replication_note_slots_saved, and then pass the record again. Needs no cluster. */
+bool gossip_host_follow_slots(struct shard *shard, struct bytes text, bool is_snapshot);
 
 /* DEBUG CLUSTERLINK, DROP-CLUSTER-PACKET-FILTER and INTERNAL_SECRET. */
 void gossip_host_debug(struct exec *x);

@@ -17,6 +17,7 @@
  *   I2  Until shutdown, applied_version <= saved_version <= gossip_version. The shards and the other nodes see only
  *       saved versions.
  *   I3  A CLUSTER command is answered once the version that it saw is applied, so the client's next command sees it.
+ *       SETSLOT first waits until its revision of the slot record is confirmed (gossip_record.c).
  *   I4  From a transaction's first change to its end, the bus thread only saves. Otherwise a heartbeat could reassign a
  *       slot between the DELSLOTS and ADDSLOTS of `redis-cli --cluster fix`.
  *   I5  When the bus thread learns that this primary has become a replica, writes wait until the shards know it too. A
@@ -29,6 +30,7 @@
 #include "net/outbound.h"
 #include "shards/gossip/gossip_file.h"
 #include "shards/gossip/gossip_host.h"
+#include "shards/replication/primary/repl_barrier.h"
 #include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
 
@@ -40,6 +42,16 @@ struct gossip_update {
     struct gossip_role role;
     struct cluster_view *view; /* owned; NULL once it is passed to the shards */
     struct slot_set lost;      /* slots that now belong to another node, and whose keys must be deleted */
+    uint64_t revision;         /* see gossip_moves_revision */
+};
+
+/* The slot record on its way to the replicas, or from the primary. */
+struct gossip_record {
+    uint64_t revision; /* of `text`, while it waits for `barrier`; otherwise 0 */
+    struct buf text;
+    struct repl_barrier barrier;
+    struct buf followed;      /* the last record from the primary */
+    uint64_t unsaved_version; /* the stream waits until this version is saved; 0: it does not wait */
 };
 
 /* A node's cluster-announce-ip that is a hostname. The bus thread asks, and shard 0 resolves. */
@@ -65,8 +77,8 @@ struct gossip_host {
     struct gossip *gossip;
     enum gossip_bus_state state;
     uint64_t saved_version, applied_version;
-    struct gossip_update saved; /* not yet taken by shard 0 */
-    struct link waiting;        /* the replies that wait for I3 (struct gossip_call), by version */
+    struct gossip_update saved;                /* not yet taken by shard 0 */
+    struct link waiting;                       /* the replies that wait for I3 (struct gossip_call) */
     struct DYNARRAY(struct gossip_name) names; /* the hostnames that the bus thread has asked for */
     char source_ip[BUS_IP_SIZE];
     bool is_tls; /* tls-cluster */
@@ -101,6 +113,8 @@ struct gossip_host {
     unsigned busy_count;           /* view installations and key counts in flight */
     bool was_link_up;              /* the replication link has been up since the last report, in this role */
     bool is_stopped;
+    struct gossip_record record;
+    unsigned unconfirmed_count; /* the replies in `waiting` that wait for a revision */
     struct resolver resolver;
 };
 
@@ -138,7 +152,22 @@ void gossip_pubsub__post(struct gossip_host *host);
 /* Under `mutex`: passes the shards' messages to the state machine, and asks to be woken again. */
 void gossip_pubsub__forward(struct gossip_host *host);
 
+/* ---- gossip_record.c: shard 0, without `mutex` ---- */
+
+/* Call with the revision of each version that has been applied. */
+void gossip_record__begin(struct gossip_host *host, uint64_t revision);
+
+/* Once per event loop iteration. */
+void gossip_record__run(struct shard *shard, struct gossip_host *host);
+
 /* ---- cmd_cluster.c: shard 0, without `mutex` ---- */
+
+/* Lets the commands that waited for this revision, or an earlier one, wait for the version that it has led to. */
+void cmd_cluster__note_confirmed(struct shard *shard, uint64_t revision);
+
+/* Ends the wait for a revision, for the commands up to `version` and for those that have reached
+ * min-replicas-ack-timeout. */
+void cmd_cluster__give_up(struct shard *shard, uint64_t version);
 
 /* Records that a version is applied, and answers the commands that waited for it. */
 void cmd_cluster__release(struct shard *shard, uint64_t version);

@@ -120,6 +120,8 @@ static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
     for (int i = 3; i + 1 < x->argc; i += 2) {
         if (bytes_is_word(x->argv[i], "capa") && bytes_is_word(x->argv[i + 1], "basalt"))
             state->slot_peer->is_basalt = true;
+        if (bytes_is_word(x->argv[i], "capa") && bytes_is_word(x->argv[i + 1], "renounce"))
+            state->slot_peer->can_renounce = true;
         if (bytes_is_word(x->argv[i], "node-id") &&
             !slot_task_parse_id(x->argv[i + 1], state->slot_peer->node_id)) {
             resp_errorf(x->out, "ERR Invalid node id");
@@ -142,8 +144,9 @@ static void on_sync(struct exec *x, struct slot_tasks *tasks) {
         resp_errorf(x->out, "ERR This node is not the owner of the slots");
     } else if (!slot_tasks__knows_dest(x->host, &task)) {
         resp_errorf(x->out, "ERR Unknown destination node; add it with CLUSTER MEET");
-    } else if (tasks->exporter != NULL) {
-        if (strcmp(task.dest, tasks->current->dest) == 0 && !slot_task_is_committed(tasks->current))
+    } else if (tasks->exporter != NULL || slots_view(x->host)->paused_for != CLUSTER_VIEW_NONE) {
+        if (tasks->exporter != NULL && strcmp(task.dest, tasks->current->dest) == 0 &&
+            !slot_task_is_committed(tasks->current))
             slot_task_fail(tasks->current, "the destination has started again");
         resp_errorf(x->out, "NOTREADY Another slot migration is in progress");
     } else if (tasks->current != NULL) {
@@ -173,6 +176,33 @@ static void on_ack(struct exec *x, struct slot_tasks *tasks) {
     deferred_reply(x->host, deferred_begin(x));
 }
 
+/* ---- CLUSTER SYNCSLOTS from a source ---- */
+
+/* SYNCSLOTS RENOUNCE source first last [first last ...]; see slot_pause.c. An attempt that is still connecting cannot
+ * be the one that the source has paused for, because a paused source accepts none. */
+static void on_renounce(struct exec *x, struct slot_tasks *tasks) {
+    struct slot_task asked = {0};
+    if (x->argc % 2 != 0 || !slot_task_parse_id(x->argv[3], asked.source) ||
+        !slot_task_parse_ranges(x->argc - 4, x->argv + 4, &asked.slots, asked.last_error)) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    struct slot_change change = {
+        .kind = SLOT_CHANGE_RENOUNCE, .slots = &asked.slots, .peer_id = asked.source};
+    uint64_t revision = tasks->renouncing == NULL ? slot_tasks__change(x->host, change) : 0;
+    if (revision == 0) {
+        resp_int(x->out, 0);
+        return;
+    }
+    SLOT_SET_EACH(slot, &asked.slots) {
+        if (tasks->importer != NULL && tasks->current->state != SLOT_TASK_CONNECTING &&
+            slot_set_has(&tasks->current->slots, slot))
+            slot_task_fail(tasks->current, "the source has given up the hand-over");
+    }
+    tasks->renounced_revision = revision;
+    tasks->renouncing = deferred_begin(x);
+}
+
 /* ---- CLUSTER SYNCSLOTS from this node's primary ---- */
 
 /* Redis sends CONF ASM-TASK text. Valkey sends ESTABLISH SOURCE id NAME job SLOTSRANGE first last ..., and later
@@ -199,8 +229,11 @@ void cmd_cluster_syncslots(struct exec *x) {
         const char *name;
         int argc_min;
         void (*run)(struct exec *x, struct slot_tasks *tasks);
-    } subcommands[] = {
-        {"conf", 5, on_conf}, {"sync", 6, on_sync}, {"rdbchannel", 4, on_rdbchannel}, {"ack", 5, on_ack}};
+    } subcommands[] = {{"conf", 5, on_conf},
+                       {"sync", 6, on_sync},
+                       {"rdbchannel", 4, on_rdbchannel},
+                       {"ack", 5, on_ack},
+                       {"renounce", 6, on_renounce}};
     struct shard *shard = x->host;
     if (x->is_from_primary) {
         if (shard->migration->tasks != NULL && slots_view(shard)->primary != CLUSTER_VIEW_NONE)

@@ -22,8 +22,7 @@ static bool is_key_paused(const struct shard *shard, struct bytes key) {
     return false;
 }
 
-static void apply_pause(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
-    struct key_pause *pause = (struct key_pause *)input; /* on_changed may change it */
+void key_pause_apply(struct shard *shard, struct key_pause *pause) {
     struct migration *local = shard->migration;
     size_t count = shard->migration->pauses.count;
     struct key_pause **pauses = shard->migration->pauses.items;
@@ -40,6 +39,10 @@ static void apply_pause(struct shard *shard, const void *input, ATTR_UNUSED void
     gate_pause_keys(shard, local->pauses.count != 0 ? is_key_paused : NULL);
     client_pause_recheck_retries(shard);
     shard_observe_changes(shard, &local->is_observing, local->pauses.count != 0);
+}
+
+static void apply_pause(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+    key_pause_apply(shard, (struct key_pause *)input); /* on_changed may change it */
 }
 
 static void on_pause_applied(struct shard *shard, struct scatter_gather *gather,

@@ -22,6 +22,9 @@ struct key_pause {
  * `pause` is borrowed while is_on or is_changing. */
 void key_pause_set(struct shard *shard, struct key_pause *pause, bool is_on);
 
+/* Starts or ends a pause that only this shard has, according to `is_on`. On any shard. */
+void key_pause_apply(struct shard *shard, struct key_pause *pause);
+
 /* Makes the shard's own thread call migration_run soon. */
 static inline void migration__wake(struct shard *shard) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);

@@ -6,6 +6,7 @@
  *   client's shard   postpones the command and sends a job to shard 0                         cmd_migrate.c
  *   shard 0          pauses writes to the keys                                                migrate_queue.c
  *   owners           serialize the values                                                     migrate_dump.c
+ *   shard 0          waits for min-replicas-to-ack replicas (repl_barrier.h)                  migrate_queue.c
  *   shard 0          sends them and returns the job                                           migrate_queue.c
  *   client's shard   routes the command, whose handler deletes the accepted keys and replies  cmd_migrate.c
  *   shard 0          ends the pause and frees the job                                         migrate_queue.c
@@ -18,13 +19,15 @@
 #include "net/outbound.h"
 #include "shards/migration/key_pause.h"
 #include "shards/migration/migration.h"
+#include "shards/replication/primary/repl_barrier.h"
 #include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
 
 enum migrate_step {
     MIGRATE_QUEUED,     /* waits for older jobs that share a key with it */
     MIGRATE_PAUSING,    /* the shards are pausing writes to the keys */
-    MIGRATE_CONNECTING, /* waits for the values to be serialized, and then connects */
+    MIGRATE_CONFIRMING, /* waits for the values to be serialized, and then for the replicas */
+    MIGRATE_CONNECTING, /* connects to the target */
     MIGRATE_SENDING,    /* exchanges commands and replies with the target */
     MIGRATE_DELETING,   /* the client's shard runs the command, which deletes the keys */
     MIGRATE_RESUMING,   /* the shards are ending the pause */
@@ -56,6 +59,8 @@ struct migrate_job {
     enum migrate_step step;
     struct key_pause pause;
     unsigned pending_dumps; /* shards that are still serializing values */
+    struct repl_barrier barrier;
+    int64_t polled_ms; /* when `barrier` was last advanced */
     struct migrate_socket *socket;
     int64_t progress_ms; /* when the transfer last made progress, for its timeout */
     uint64_t begun_ticks;

@@ -3,12 +3,14 @@
  * Jobs run concurrently, each on its own connection. One that shares a key with an older job waits for it. */
 #include "core/base/mem.h"
 #include "core/config/sections/network.h"
+#include "core/config/sections/replication.h"
 #include "core/config/sections/tls.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/migration/migrate_internal.h"
 #include "shards/runtime/cycles.h"
 
 enum { IDLE_SOCKETS_MAX = 64, IDLE_MS_MAX = 10000 }; /* as in Redis */
+enum { STALL_MS = 500 };
 
 struct migrate_socket {
     struct link link; /* while idle */
@@ -185,6 +187,29 @@ static enum migrate_step connect_job(struct shard *shard, struct migrate_job *jo
     return MIGRATE_SENDING;
 }
 
+/* I4 of migration.h. A primary that has been replaced could otherwise overwrite the target's newer values. */
+static enum migrate_step confirm_values(struct shard *shard, struct migrate_job *job) {
+    const struct config *config = shard->engine.config;
+    bool is_exempt = config_replication(config)->min_replicas_to_ack == 0 ||
+                     (shard->engine.is_replica && !config_replication(config)->replica_read_only);
+    if (migration__now_ms(shard) - job->polled_ms >
+        STALL_MS) /* a failover may have followed the acknowledgements */
+        job->barrier = (struct repl_barrier){0};
+    job->polled_ms = migration__now_ms(shard);
+    if (is_exempt || repl_barrier_pass(shard, &job->barrier, BYTES_LIT(""))) {
+        job->barrier = (struct repl_barrier){0};
+        job->progress_ms = migration__now_ms(shard);
+        return connect_job(shard, job);
+    }
+    if (!is_timed_out(shard, job))
+        return MIGRATE_CONFIRMING;
+    if (job->transfer.error.len == 0)
+        BUF_PUT_LIT(&job->transfer.error, "NOREPLICAS The keys were not sent, because too few replicas have "
+                                          "acknowledged them (min-replicas-to-ack)");
+    key_transfer_fail(&job->transfer, false);
+    return return_job(shard, job);
+}
+
 static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) {
     struct key_transfer *t = &job->transfer;
     struct migrate_socket *socket = job->socket;
@@ -210,7 +235,7 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
     /* The target has refused hashes with field TTLs in Redis's format, so they are sent again in Valkey's. */
     t->format = RDB_TARGET_VALKEY;
     migrate_dump__start(shard, job);
-    return MIGRATE_CONNECTING;
+    return MIGRATE_CONFIRMING;
 }
 
 /* Checks the user's permissions, and has the values serialized. The check is needed here because the keys leave before
@@ -225,7 +250,7 @@ static enum migrate_step read_keys(struct shard *shard, struct migrate_job *job)
     }
     migrate_dump__start(shard, job);
     job->progress_ms = migration__now_ms(shard);
-    return MIGRATE_CONNECTING;
+    return MIGRATE_CONFIRMING;
 }
 
 static void run_job(struct shard *shard, struct migrate_job *job) {
@@ -245,6 +270,7 @@ static void run_job(struct shard *shard, struct migrate_job *job) {
         job->step = MIGRATE_PAUSING;
         return;
     case MIGRATE_PAUSING: job->step = read_keys(shard, job); break;
+    case MIGRATE_CONFIRMING: job->step = confirm_values(shard, job); break;
     case MIGRATE_CONNECTING: job->step = connect_job(shard, job); break;
     case MIGRATE_SENDING: job->step = exchange(shard, job); break;
     case MIGRATE_DELETING: break;

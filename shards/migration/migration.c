@@ -10,11 +10,13 @@ void migration_init(struct shard *shard) {
     struct migration *local = shard->migration = mem_zalloc_aligned(sizeof *local, CACHE_LINE_BYTES);
     link_init_head(&local->jobs);
     link_init_head(&local->outputs);
+    local->slot_pause = mem_zalloc(sizeof *local->slot_pause);
     if (shard->index == 0)
         local->queue = migrate_queue__new(shard);
     if (shard->index == 0 && config_cluster(shard->engine.config)->cluster_enabled) {
         local->tasks = mem_zalloc(sizeof *local->tasks);
         link_init_head(&local->tasks->replies);
+        link_init_head(&local->tasks->question.sockets.all);
     }
 }
 
@@ -24,6 +26,7 @@ void migration_deinit(struct shard *shard) {
     if (shard->migration->tasks != NULL)
         slot_tasks__free(shard->migration->tasks);
     DYNARRAY_DEINIT(&shard->migration->pauses);
+    mem_free(shard->migration->slot_pause);
     mem_free(shard->migration);
 }
 

@@ -12,14 +12,16 @@
  *   connects, and asks for the slots       ------>    takes a snapshot of the slots, and keeps serving them
  *   runs the commands, like a replica      <------    sends the snapshot, and then the later writes
  *   acknowledges its progress              ------>    pauses writes once the destination is under 1 MiB behind
- *                                          <------    sends the last writes, and STREAM-EOF
- *   claims the slots on the cluster bus    ------>    gets the new view, ends the pause and deletes its keys
+ *                                          <------    sends the last writes; replicates the pause; sends STREAM-EOF
+ *   replicates its claim, and publishes it ------>    gets the new view, ends the pause and deletes its keys
  *
  * The paused writes are then redirected with -MOVED. Deleting the keys of whole slots is called *trimming*.
+ * cluster/gossip/moves.c says how the pause and the claim survive the failover of either side.
  *
  *   I1  A node has at most one task (slot_tasks.c), and that task has at most one importer or exporter at a time.
  *   I2  The destination hides the imported keys until it claims the slots, and trims them if the attempt fails.
- *   I3  The source runs no write to the slots from STREAM-EOF until it learns of the claim, or the pause times out. */
+ *   I3  The source runs no write to the slots from STREAM-EOF until it learns the outcome (slot_pause.c).
+ *   I4  No value leaves for good before min-replicas-to-ack replicas have acknowledged it to the current primary. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -39,9 +41,10 @@ struct migration {
     struct link jobs;                           /* struct migrate_job of this shard's clients */
     /* Data that this shard's connections are sending to the destination (slot_exporter.c). */
     struct link outputs;
-    struct task trim;            /* deletes the keys of lost slots in the background */
-    struct migrate_queue *queue; /* shard 0 only */
-    struct slot_tasks *tasks;    /* shard 0 in cluster mode, else NULL */
+    struct slot_pause *slot_pause; /* the pause that the cluster view demands */
+    struct task trim;              /* deletes the keys of lost slots in the background */
+    struct migrate_queue *queue;   /* shard 0 only */
+    struct slot_tasks *tasks;      /* shard 0 in cluster mode, else NULL */
 };
 
 /* These two create and free shard->migration. No thread is running. */
@@ -86,6 +89,9 @@ void migration_note_changed(struct shard *shard, int db, struct bytes key, uint6
 /* Call when the shard has a new cluster view. */
 void migration_note_view(struct shard *shard);
 
+/* On shard 0: this revision of the slot record is confirmed, and so are all earlier changes. */
+void migration_note_confirmed(struct shard *shard, uint64_t revision);
+
 /* A database has been flushed or replaced: cancels the slot migration. */
 void migration_note_flush(struct shard *shard);
 
@@ -109,7 +115,7 @@ void migration_trim(struct shard *shard, const struct slot_set *slots);
  * ASM-TASK or the RDB field cluster-asm-task. Does nothing if it is invalid, or outside cluster mode. */
 void migration_follow_task(struct shard *shard, struct bytes text);
 
-/* On shard 0 in cluster mode: true if the slot is part of the current task. */
+/* On shard 0 in cluster mode: true if the slot is part of the current task, or paused for a hand-over. */
 bool migration_is_moving(const struct shard *shard, unsigned slot);
 
 /* On shard 0: true if this primary has search indexes, but all slots belong to other nodes and no import is bringing

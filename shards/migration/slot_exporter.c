@@ -7,8 +7,8 @@
  *   I1  The channels stay on their shards, while the exporter runs on shard 0. An output message names a connection by
  *       its ID. It waits on that shard until its data has been passed to the socket or the connection is gone, and then
  *       returns. The exporter sends more data only after that.
- *   I2  After STREAM-EOF the destination may claim the slots, whatever happens to the connections. Only the claim or
- *       the pause timeout ends the pause.
+ *   I2  After STREAM-EOF the destination may claim the slots, whatever happens to the connections or to this node. So
+ *       it is sent only when the pause is confirmed in the slot record. From then on, slot_pause.c ends the pause.
  *   I3  Each shard writes the `key_counts` of its own slots. Meanwhile the counting is pending on the snapshot channel,
  *       so nothing is sent there. */
 #include "cluster/migration/slot_export.h"
@@ -23,6 +23,7 @@
 #include "shards/migration/slot_internal.h"
 #include "shards/replication/primary/repl_export.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/runtime/injected_bugs.h"
 
 /* A script that was admitted before the pause may run as a global transaction, which takes several steps. Each pass of
  * advance_handoff lets it advance by one. A retry that begins later waits for the pause (txn_retry.h). */
@@ -59,6 +60,8 @@ struct slot_exporter {
     int64_t ack_ms;    /* when the destination last made progress, for repl-timeout */
     struct key_pause pause;
     unsigned handoff_steps;
+    bool can_renounce;       /* the destination can be asked for the outcome */
+    uint64_t pause_revision; /* of the slot record, from the pause until STREAM-EOF; otherwise 0 */
 };
 
 /* ---- output (I1) ---- */
@@ -130,12 +133,14 @@ static struct export_channel channel_of(const struct request *request) {
 
 struct slot_exporter *slot_exporter__new(struct slot_task *task, const struct request *request) {
     struct slot_exporter *exporter = mem_alloc(sizeof *exporter);
-    *exporter = (struct slot_exporter){.task = task,
-                                       .main = channel_of(request),
-                                       .is_to_basalt = shard_conn_of(request->to.conn)->slot_peer->is_basalt,
-                                       .acked_bytes = -1,
-                                       .pause.has_key = export_has_key,
-                                       .has_new_ack = true};
+    *exporter =
+        (struct slot_exporter){.task = task,
+                               .main = channel_of(request),
+                               .is_to_basalt = shard_conn_of(request->to.conn)->slot_peer->is_basalt,
+                               .can_renounce = shard_conn_of(request->to.conn)->slot_peer->can_renounce,
+                               .acked_bytes = -1,
+                               .pause.has_key = export_has_key,
+                               .has_new_ack = true};
     repl_stream_init(&exporter->stream);
     return exporter;
 }
@@ -151,6 +156,10 @@ void slot_exporter__acknowledge(struct slot_exporter *exporter, const struct req
         return;
     exporter->acked_bytes = offset;
     exporter->has_new_ack = true;
+}
+
+bool slot_exporter__is_connected(const struct slot_exporter *exporter) {
+    return !exporter->main.is_closed;
 }
 
 /* ---- sending ---- */
@@ -249,6 +258,20 @@ static bool advance_handoff(struct shard *shard, struct slot_exporter *exporter)
     return false;
 }
 
+/* Puts the pause into the slot record, and returns true once that is confirmed (I2). The confirmation also shows that
+ * this node has every acknowledged write, and that the replicas have all writes that it has exported. */
+static bool confirm_pause(struct shard *shard, struct slot_exporter *exporter) {
+    struct slot_task *task = exporter->task;
+    if (INJECTED(EXPORT_UNCHECKED))
+        return true;
+    if (exporter->pause_revision == 0)
+        exporter->pause_revision = slot_tasks__change(
+            shard, (struct slot_change){SLOT_CHANGE_PAUSE, &task->slots, task->dest, exporter->can_renounce});
+    if (exporter->pause_revision == 0)
+        slot_task_fail(task, "the slots have changed their owner or state");
+    return exporter->pause_revision != 0 && shard->migration->tasks->confirmed >= exporter->pause_revision;
+}
+
 static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
     struct slot_task *task = exporter->task;
     struct buf piece = {0}, out = {0};
@@ -263,7 +286,9 @@ static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
         exporter->sent_bytes - exporter->acked_bytes <=
             (int64_t)config_cluster(shard->engine.config)->cluster_slot_migration_handoff_max_lag_bytes)
         set_state(shard, exporter, SLOT_TASK_HANDOFF);
-    if (task->state == SLOT_TASK_HANDOFF && advance_handoff(shard, exporter) && is_current) {
+    if (task->state == SLOT_TASK_HANDOFF && advance_handoff(shard, exporter) && is_current &&
+        confirm_pause(shard, exporter)) {
+        exporter->pause_revision = 0;
         slot_task_put_command(&out, "STREAM-EOF", 0);
         task->state = SLOT_TASK_STREAM_EOF;
     }
@@ -278,11 +303,11 @@ static const char *find_fault(const struct shard *shard, const struct slot_expor
     const struct config *config = shard->engine.config;
     enum slot_task_state state = exporter->task->state;
     int64_t now_ms = migration__now_ms(shard), waited_ms = now_ms - exporter->state_ms;
-    if (state >= SLOT_TASK_HANDOFF &&
-        waited_ms > config_cluster(config)->cluster_slot_migration_write_pause_timeout)
-        return "the destination did not claim the slots within cluster-slot-migration-write-pause-timeout";
-    if (state == SLOT_TASK_STREAM_EOF) /* I2 */
+    if (state >= SLOT_TASK_STREAM_EOF) /* I2 */
         return NULL;
+    if (state == SLOT_TASK_HANDOFF &&
+        waited_ms > config_cluster(config)->cluster_slot_migration_write_pause_timeout)
+        return "the hand-over was not ready within cluster-slot-migration-write-pause-timeout";
     if (exporter->main.is_closed || (exporter->snapshot.is_closed && state == SLOT_TASK_SEND_BULK_AND_STREAM))
         return "the destination closed the connection";
     if ((now_ms - exporter->ack_ms) / MS_PER_S > config_replication(config)->repl_timeout)
@@ -297,6 +322,9 @@ static const char *find_fault(const struct shard *shard, const struct slot_expor
 static bool try_end_export(struct shard *shard, struct slot_exporter *exporter) {
     bool is_closed = close_channel(shard, &exporter->main);
     is_closed &= close_channel(shard, &exporter->snapshot);
+    if (exporter->pause_revision != 0) /* the destination has not got STREAM-EOF */
+        (void)slot_tasks__change(shard, (struct slot_change){.kind = SLOT_CHANGE_RESUME});
+    exporter->pause_revision = 0;
     if (exporter->pause.is_on && !exporter->pause.is_changing) {
         exporter->task->write_pause_ms = migration__now_ms(shard) - exporter->state_ms;
         key_pause_set(shard, &exporter->pause, false); /* reaches each shard after the new view */
@@ -325,6 +353,9 @@ bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter) {
         send_snapshot(shard, exporter);
     if (task->state < SLOT_TASK_STREAM_EOF && exporter->main.pending == 0)
         send_stream(shard, exporter);
+    else if (task->state == SLOT_TASK_STREAM_EOF && exporter->main.pending == 0 &&
+             !exporter->main.is_closed && migration__now_ms(shard) - exporter->main.sent_ms >= PROBE_MS)
+        send_output(shard, &exporter->main, (struct buf){0});
     if (task->state >= SLOT_TASK_STREAM_EOF && exporter->source != NULL &&
         repl_export_close(shard, exporter->source))
         exporter->source = NULL;

@@ -221,18 +221,21 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     struct conn *conn = importer->conn = shard_new_primary_conn(
         shard, &importer->conn_host, atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
     snprintf(conn->addr, sizeof conn->addr, "%s:%d", source->ip, importer->source_port);
+    (void)slot_tasks__change(shard, (struct slot_change){.kind = SLOT_CHANGE_RECEIVE, .slots = &task->slots});
     slot_trim__update(shard, &task->slots, &task->slots);
     return importer;
 }
 
-/* Makes the imported keys visible and takes over the slots, unless slot_import_finish fails the attempt. */
+/* Makes the imported keys visible and claims the slots, unless slot_import_finish fails the attempt. The view has them
+ * once the claim is confirmed. */
 static void claim(struct shard *shard, struct slot_importer *importer) {
     struct slot_task *task = importer->import.task;
     slot_import_finish(&importer->import, shard->engine.config, io_fresh_ns(shard->io) / NS_PER_MS);
     if (task->state != SLOT_TASK_TAKEOVER)
         return;
     slot_trim__update(shard, NULL, NULL);
-    importer->has_claimed = shard->server->hooks->claim_slots(shard->server, &task->slots);
+    importer->has_claimed = slot_tasks__change(shard, (struct slot_change){.kind = SLOT_CHANGE_CLAIM,
+                                                                           .slots = &task->slots}) != 0;
     if (!importer->has_claimed)
         slot_task_fail(task, "this node has become a replica");
 }

@@ -3,7 +3,9 @@
 #pragma once
 
 #include "cluster/migration/slot_task.h"
+#include "cluster/view/slot_change.h"
 #include "core/base/dynarray.h"
+#include "net/outbound.h"
 #include "shards/migration/key_pause.h"
 #include "shards/migration/migration.h"
 #include "shards/runtime/server.h"
@@ -14,6 +16,25 @@
 struct slot_peer {
     char node_id[SLOT_TASK_ID_CHARS + 1]; /* from NODE-ID; empty until then */
     bool is_basalt;                       /* from CAPA */
+    bool can_renounce;                    /* from CAPA */
+};
+
+/* migration.slot_pause, on every shard. */
+struct slot_pause {
+    struct key_pause keys;
+    const struct shard *shard;
+};
+
+/* The source's attempts to learn the outcome of a hand-over (slot_pause.c). */
+struct slot_question {
+    bool is_paused;   /* since paused_ms, the destination may have STREAM-EOF */
+    bool has_resumed; /* the view that ends the pause is on its way */
+    bool is_logged;   /* that the pause outlasts its timeout */
+    int64_t paused_ms, asked_ms;
+    struct outbound_set sockets;
+    struct outbound *outbound; /* NULL: no question is open */
+    struct buf answer;
+    bool is_closed;
 };
 
 struct slot_tasks {
@@ -28,6 +49,11 @@ struct slot_tasks {
     bool expects_slots;      /* an import is receiving slots, or its claim is not yet in the view */
     struct link replies;     /* struct deferred, held until the attempt has been cleaned up */
     atomic_bool has_current; /* `current` is set; the atomics are for CLUSTER INFO, on any shard */
+
+    uint64_t confirmed; /* the last revision of the slot record that has been confirmed */
+    struct slot_question question;
+    struct deferred *renouncing; /* a SYNCSLOTS RENOUNCE that waits for renounced_revision, or NULL */
+    uint64_t renounced_revision;
 
     struct buf announcements; /* commands for the replicas, not yet in the stream */
     int64_t announced_ms;
@@ -45,6 +71,11 @@ struct slot_tasks {
 
 /* Copies the task, and makes it the current one. There must be none. */
 struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *task);
+
+/* Changes the slot record, and returns the revision that has the change; 0 if it is refused (gossip_change_slots). */
+static inline uint64_t slot_tasks__change(struct shard *shard, struct slot_change change) {
+    return shard->server->hooks->change_slots(shard->server, &change);
+}
 
 /* True if the task's destination is in this node's view. A source ignores the claim of a destination that it does not
  * know, and both would then serve the slots. */
@@ -74,15 +105,27 @@ void slot_exporter__acknowledge(struct slot_exporter *exporter, const struct req
                                 int64_t offset);
 bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter);
 
+/* False once the destination has closed the main channel. */
+bool slot_exporter__is_connected(const struct slot_exporter *exporter);
+
 /* Returns to shard 0 the exporter's output messages whose data this shard's connections have sent. On every shard's own
  * thread. */
 void slot_exporter__run_outputs(struct shard *shard);
 
+/* ---- slot_pause.c ---- */
+
+/* Starts or ends the pause of the slots that the shard's new view lists. */
+void slot_pause__note_view(struct shard *shard);
+
+/* Ends that pause if the destination has renounced the slots, or if it may time out. */
+void slot_pause__run(struct shard *shard, struct slot_tasks *tasks);
+
 /* ---- slot_trim.c ---- */
 
-/* True if commands may use the slot on this node. */
+/* True if commands may use the slot on this node, now or once its claim is confirmed. */
 static inline bool slot_trim__is_in_use(const struct cluster_view *view, unsigned slot) {
-    return cluster_view_holds(view, slot) || view->importing_from[slot] != CLUSTER_VIEW_NONE;
+    return cluster_view_holds(view, slot) || view->importing_from[slot] != CLUSTER_VIEW_NONE ||
+           slot_set_has(&view->claimed, slot);
 }
 
 /* Replaces the set of hidden, imported slots, and starts trimming others. NULL is the empty set. */

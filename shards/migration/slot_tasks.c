@@ -121,6 +121,22 @@ static void stop_following(struct shard *shard, struct slot_tasks *tasks, bool i
     tasks->primary_task = NULL;
 }
 
+/* On a promoted replica: deletes the keys only when its own slot record is confirmed. Until then another replica, which
+ * may have a claim to them, could be promoted. The slots that are this node's become visible at once. */
+static void end_inherited_task(struct shard *shard, struct slot_tasks *tasks) {
+    const struct cluster_view *view = slots_view(shard);
+    if (tasks->confirmed >= view->revision) {
+        stop_following(shard, tasks, true);
+    } else if (tasks->has_new_view) {
+        struct slot_set hidden = tasks->importing;
+        SLOT_SET_EACH(slot, &hidden) {
+            if (slot_trim__is_in_use(view, slot))
+                slot_set_remove(&hidden, slot);
+        }
+        slot_trim__update(shard, &hidden, NULL);
+    }
+}
+
 void migration_note_flush(struct shard *shard) {
     struct slot_tasks *tasks = shard->migration->tasks;
     if (tasks == NULL)
@@ -134,9 +150,18 @@ void migration_note_flush(struct shard *shard) {
 
 static bool holds_any_slot(const struct cluster_view *view) {
     for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
-        if (cluster_view_holds(view, slot))
+        if (cluster_view_holds(view, slot) || slot_set_has(&view->claimed, slot))
             return true;
     return false;
+}
+
+/* A source that is still a primary may also have lost the slot to the destination's successor. */
+static bool is_with_dest(const struct cluster_view *view, const struct slot_task *task, unsigned slot) {
+    unsigned owner = view->owner[slot];
+    if (owner == CLUSTER_VIEW_NONE)
+        return false;
+    return strcmp(view->nodes[owner].id, task->dest) == 0 ||
+           (!task->is_import && view->primary == CLUSTER_VIEW_NONE && owner != CLUSTER_VIEW_MYSELF);
 }
 
 /* Acts on a new cluster view, which may complete the current task or make it fail. */
@@ -144,8 +169,6 @@ static void check_view(struct shard *shard, struct slot_tasks *tasks) {
     const struct cluster_view *view = slots_view(shard);
     struct slot_task *task = tasks->current;
     char error[SLOT_TASK_ERROR_SIZE];
-    if (tasks->primary_task != NULL && view->primary == CLUSTER_VIEW_NONE)
-        stop_following(shard, tasks, true);
     if (tasks->expects_slots && holds_any_slot(view))
         tasks->expects_slots = false;
     if (task == NULL || slot_task_has_ended(task))
@@ -153,14 +176,15 @@ static void check_view(struct shard *shard, struct slot_tasks *tasks) {
     unsigned owner = slot_task_find_owner(&task->slots, view, error);
     bool has_moved = slot_task_is_committed(task);
     SLOT_SET_EACH(slot, &task->slots) {
-        has_moved &= view->owner[slot] != CLUSTER_VIEW_NONE &&
-                     strcmp(view->nodes[view->owner[slot]].id, task->dest) == 0;
+        has_moved &= is_with_dest(view, task, slot);
     }
     if (has_moved) {
         task->state = SLOT_TASK_COMPLETED;
         tasks->retry_at_ms = 0;
     } else if (view->primary != CLUSTER_VIEW_NONE) {
         slot_task_fail(task, "this node has become a replica");
+    } else if (task->state == SLOT_TASK_STREAM_EOF && view->paused_for == CLUSTER_VIEW_NONE) {
+        slot_task_fail(task, "the destination or the slots have been removed during the hand-over");
     } else if (!slot_task_is_committed(task) &&
                (owner == CLUSTER_VIEW_NONE || strcmp(view->nodes[owner].id, task->source) != 0)) {
         slot_task_fail(task, "the slots have changed their owner or state");
@@ -192,7 +216,9 @@ static void run_task(struct shard *shard, struct slot_tasks *tasks) {
     int64_t now_ms = migration__now_ms(shard);
     dcheck(tasks->importer == NULL || tasks->exporter == NULL); /* I1 of migration.h */
     if (tasks->importer == NULL && tasks->exporter == NULL) {
-        if (now_ms >= tasks->retry_at_ms)
+        bool has_inherited_task =
+            tasks->primary_task != NULL && slots_view(shard)->primary == CLUSTER_VIEW_NONE;
+        if (now_ms >= tasks->retry_at_ms && !has_inherited_task)
             start_import(shard, tasks);
     } else if (tasks->importer ? slot_importer__run(shard, tasks->importer)
                                : slot_exporter__run(shard, tasks->exporter)) {
@@ -212,11 +238,26 @@ static void run_task(struct shard *shard, struct slot_tasks *tasks) {
     }
 }
 
+static void answer_renounce(struct shard *shard, struct slot_tasks *tasks) {
+    bool is_confirmed = tasks->confirmed >= tasks->renounced_revision;
+    if (!is_confirmed && slots_view(shard)->primary == CLUSTER_VIEW_NONE &&
+        !atomic_load(&shard->server->is_stopping))
+        return;
+    buf_printf(&tasks->renouncing->reply, ":%d\r\n", is_confirmed);
+    deferred_reply(shard, tasks->renouncing);
+    tasks->renouncing = NULL;
+}
+
 void slot_tasks__run(struct shard *shard) {
     struct slot_tasks *tasks = shard->migration->tasks;
+    if (UNLIKELY(tasks->primary_task != NULL) && slots_view(shard)->primary == CLUSTER_VIEW_NONE)
+        end_inherited_task(shard, tasks);
     if (UNLIKELY(tasks->has_new_view))
         check_view(shard, tasks);
     tasks->has_new_view = false;
+    if (UNLIKELY(tasks->renouncing != NULL))
+        answer_renounce(shard, tasks);
+    slot_pause__run(shard, tasks);
     if (UNLIKELY(tasks->current != NULL))
         run_task(shard, tasks);
     if (UNLIKELY(tasks->announcements.len != 0) &&
@@ -234,7 +275,13 @@ void migration_stop_tasks(struct shard *shard) {
     if (tasks->current != NULL)
         slot_task_fail(tasks->current, "the server is shutting down");
     (void)slot_tasks__cancel(shard, "shutdown");
-    SHARD_WAIT_UNTIL(shard, tasks->current == NULL && tasks->pending_updates == 0);
+    SHARD_WAIT_UNTIL(shard, tasks->current == NULL && tasks->pending_updates == 0 &&
+                                tasks->renouncing == NULL && link_is_empty(&tasks->question.sockets.all));
+}
+
+void migration_note_confirmed(struct shard *shard, uint64_t revision) {
+    shard->migration->tasks->confirmed = revision;
+    migration__wake(shard);
 }
 
 void slot_tasks__free(struct slot_tasks *tasks) {
@@ -246,7 +293,8 @@ void slot_tasks__free(struct slot_tasks *tasks) {
 
 bool migration_is_moving(const struct shard *shard, unsigned slot) {
     const struct slot_task *task = shard->migration->tasks->current;
-    return task != NULL && slot_set_has(&task->slots, slot);
+    return (task != NULL && slot_set_has(&task->slots, slot)) ||
+           slot_set_has(&slots_view(shard)->paused, slot);
 }
 
 bool migration_has_stale_indexes(const struct shard *shard) {

@@ -56,6 +56,7 @@ void migration_note_view(struct shard *shard) {
     for (unsigned slot = 0; shard->engine.hidden_slots != NULL && slot < KEYHASH_SLOT_COUNT; slot++)
         if (slot_trim__is_in_use(slots_view(shard), slot)) /* I1 */
             hidden_slots_finish_trim(&shard->engine, slot);
+    slot_pause__note_view(shard);
     if (shard->index == 0) {
         shard->migration->tasks->has_new_view = true;
         migration__wake(shard);

@@ -13,6 +13,7 @@
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
 #include "shards/request/multi_batch.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
 #include "shards/txn/multi.h"
@@ -205,7 +206,8 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
 /* Refuses reads too on a stale replica or a superseded primary, and looks up scripts only in those states. A script
  * that could not start is refused here, because on its shard even that error might have to wait for replicas
  * (commit.h). A stale replica answers CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT, as in Redis. A superseded primary
- * refuses them like scripts, because a tool would conclude from its answer that a slot has no keys to move. */
+ * refuses them like scripts, because a tool would conclude from its answer that a slot has no keys to move. For the
+ * same reason it moves no slots. */
 static bool admission_stale(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
     if (LIKELY(!admission_gate_refuses(shard, CMD_STALE, 0, NULL)))
@@ -215,7 +217,9 @@ static bool admission_stale(struct shard *shard, const struct conn *conn, const 
     const struct command *command = request->command;
     bool reads_data = command_has(command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA | TRAIT_CALLS_FUNCTION) ||
                       (command->scope == SCOPE_ALL && !(command->flags & CMD_ADMIN));
-    return !reads_data || !gate_refuses(shard, GATE_FOR_SCRIPT, CMD_STALE, error);
+    bool moves_slots = command->id == COMMAND_CLUSTER_SETSLOT ||
+                       (command->id == COMMAND_CLUSTER_SYNCSLOTS && !INJECTED(EXPORT_UNCHECKED));
+    return !(reads_data || moves_slots) || !gate_refuses(shard, GATE_FOR_SCRIPT, CMD_STALE, error);
 }
 
 bool admission_check_server(struct shard *shard, struct conn *conn, const struct conn_request *request,

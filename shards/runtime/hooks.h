@@ -16,7 +16,7 @@ struct rdb_file_info;
 struct request;
 struct server;
 struct shard;
-struct slot_set;
+struct slot_change;
 struct snapshot;
 
 struct hooks {
@@ -30,9 +30,11 @@ struct hooks {
     uint64_t (*await_all)(struct shard *shard, const struct request *request);
     /* Called before a multicast with cross-shard writes is sent; see commit_attach_group. */
     void (*attach_commit_group)(struct outbox *outbox);
-    /* Read the cluster's shared secret, and claim slots; see gossip_host_secret and gossip_host_claim_slots. */
+    /* Reads the cluster's shared secret; see gossip_host_secret. */
     void (*get_cluster_secret)(struct server *server, char *secret_out);
-    bool (*claim_slots)(struct server *server, const struct slot_set *slots);
+    /* Change the slot record, and follow the primary's; see gossip_host_change_slots and gossip_host_follow_slots. */
+    uint64_t (*change_slots)(struct server *server, const struct slot_change *change);
+    bool (*follow_slots)(struct shard *shard, struct bytes text, bool is_snapshot);
     /* On a replica, hides the keys that its primary is importing; see migration_follow_task. */
     void (*follow_slot_task)(struct shard *shard, struct bytes text);
     /* True if this primary's search indexes may be out of date; see migration_has_stale_indexes. */

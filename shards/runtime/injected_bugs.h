@@ -69,6 +69,10 @@ enum injected {
     INJECTED_NO_RESTART_WAIT,   /* 56: the next command of a pipeline overtakes a long read */
     INJECTED_OWN_TERM_COUNTS,   /* 57: the term of a forced promotion is evidence of data at once */
     INJECTED_ANY_CLAIM_DEPOSES, /* 58: a caller's later term deposes a primary, even if it is another group's */
+    INJECTED_EXPORT_UNCHECKED, /* 59: a source hands slots over without asking whether it is still the primary */
+    INJECTED_CLAIM_UNREPLICATED, /* 60: a destination takes slots over before its replicas know of the claim */
+    INJECTED_PAUSE_FORGOTTEN,    /* 61: the successor of a source accepts writes during the hand-over */
+    INJECTED_OPEN_SLOT_FORGOTTEN, /* 62: a replica does not learn of open slots */
 };
 
 /* Defined only by the simulator, and by the benchmark that models many cores. */

@@ -14,6 +14,7 @@ void repl_history_init(struct server *server) {
 
 void repl_history_deinit(struct server *server) {
     repl_backlog_clear(&server->repl.history->backlog);
+    buf_deinit(&server->repl.history->slot_record);
     mem_free(server->repl.history);
 }
 
@@ -35,4 +36,27 @@ void repl_history_retire_id(struct repl_history *history) {
 bool repl_history_is_known(const struct repl_history *history, const char *id, int64_t first_byte) {
     return strcasecmp(id, history->id) == 0 ||
            (strcasecmp(id, history->previous_id) == 0 && first_byte <= history->previous_id_end);
+}
+
+/* ---- the slot record ---- */
+
+static const char slot_record_prefix[] = "slot-record=";
+
+void repl_history_keep_slot_record(struct repl_history *history, struct bytes text) {
+    history->slot_record.len = 0;
+    buf_put_bytes(&history->slot_record, text);
+}
+
+void repl_history_put_slot_record(const struct repl_history *history, struct buf *out) {
+    buf_printf(out, "*3\r\n$8\r\nREPLCONF\r\n$4\r\ncapa\r\n$%zu\r\n%s",
+               strlen(slot_record_prefix) + history->slot_record.len, slot_record_prefix);
+    buf_put_bytes(out, buf_bytes(&history->slot_record));
+    BUF_PUT_LIT(out, "\r\n");
+}
+
+struct bytes repl_history_find_slot_record(int argc, const struct bytes *argv) {
+    size_t len = strlen(slot_record_prefix);
+    if (argc != 3 || argv[2].len <= len || memcmp(argv[2].ptr, slot_record_prefix, len) != 0)
+        return BYTES_LIT("");
+    return bytes_of(argv[2].ptr + len, argv[2].len - len);
 }

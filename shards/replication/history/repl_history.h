@@ -47,6 +47,7 @@ struct repl_history {
     enum repl_offset_hold offset_hold;
     struct repl_backlog backlog; /* backlog.end is this server's offset */
     struct repl_versions versions;
+    struct buf slot_record; /* the last one in the stream (cluster/gossip/moves.c), for full syncs */
 
     /* The numbers of this server's own rounds (repl_round.c), which count from 1. */
     uint64_t started_round, merged_round;
@@ -68,3 +69,13 @@ void repl_history_retire_id(struct repl_history *history);
 
 /* True if a replica that asks to continue `id` at `first_byte`, counted from 1, has an earlier state of this data. */
 bool repl_history_is_known(const struct repl_history *history, const char *id, int64_t first_byte);
+
+/* Copies the text to history->slot_record. */
+void repl_history_keep_slot_record(struct repl_history *history, struct bytes text);
+
+/* Appends the command that carries history->slot_record: REPLCONF capa slot-record=TEXT. Every version of Redis and
+ * Valkey accepts and ignores a capability that it does not know. */
+void repl_history_put_slot_record(const struct repl_history *history, struct buf *out);
+
+/* Returns the slot record in the arguments of a REPLCONF, or an empty text. */
+struct bytes repl_history_find_slot_record(int argc, const struct bytes *argv);

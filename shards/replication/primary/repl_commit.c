@@ -346,7 +346,7 @@ static bool counts(const struct server *server, const struct repl_session *sessi
     return true;
 }
 
-static int count_acking_replicas(const struct server *server, int64_t offset) {
+int repl_commit__count_acks(const struct server *server, int64_t offset) {
     int count = 0;
     REPL_EACH_SESSION(session, server->repl.primary) {
         count += session->replica.ack.applied >= offset && counts(server, session);
@@ -360,7 +360,7 @@ static void advance_acked(struct shard *shard) {
     struct mark_array *ends = &server->repl.primary->goals->ends[GOAL_ACKED];
     int needed = config_replication(config)->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
     uint64_t round = 0;
-    while (ends->count != 0 && count_acking_replicas(server, (int64_t)ends->items[0].end) >= needed)
+    while (ends->count != 0 && repl_commit__count_acks(server, (int64_t)ends->items[0].end) >= needed)
         round = take_marks(ends, UINT64_MAX, ends->items[0].end).round;
     if (round != 0)
         publish(shard, GOAL_ACKED, round);
@@ -412,5 +412,5 @@ void repl_commit_run(struct shard *shard, struct repl_commit_facts facts) {
         set_acking_replicas(server, 0);
     else if (!facts.is_regrouping || atomic_load(&server->acking_replicas) <
                                          config_replication(shard->engine.config)->min_replicas_to_ack)
-        set_acking_replicas(server, count_acking_replicas(server, INT64_MIN));
+        set_acking_replicas(server, repl_commit__count_acks(server, INT64_MIN));
 }

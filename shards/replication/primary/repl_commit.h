@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct server;
 struct shard;
 
 /* ---- every shard ---- */
@@ -35,6 +36,9 @@ struct repl_goals *repl_commit__new_goals(const struct shard *shard);
 
 /* The writes of history->merged_round have just got their offsets. */
 void repl_commit__note_round(struct shard *shard);
+
+/* The number of replicas that count for min-replicas-to-ack and have acknowledged `offset`. */
+int repl_commit__count_acks(const struct server *server, int64_t offset);
 
 /* What the role knows, and the commit rule depends on. The role also keeps each session's `may_count` current. */
 struct repl_commit_facts {

@@ -488,6 +488,8 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     sync->pipe.snapshot.stream_db = server->repl.history->backlog.db;
     /* A replica keeps the file. When that is loaded, an ID ahead of the keys keeps the expired ones. */
     sync->pipe.snapshot.repl_id = sync->is_for_tools ? NULL : server->repl.history->id;
+    if (level == REPL_LEVEL_BASALT && !sync->is_for_tools)
+        sync->pipe.snapshot.slot_record = &server->repl.history->slot_record;
     sync->pipe.snapshot.target = level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA;
     sync->pipe.snapshot.version_max =
         level == REPL_LEVEL_VALKEY_9 ? RDB_VERSION_COMMON : repl_peer_rdb_version(level);
@@ -512,6 +514,11 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     }
     sync->io = (struct background_io){.work = open_sync_file, .done = on_opened};
     background_io_submit(shard, &sync->io);
+}
+
+bool repl_sync__awaits_offset(const struct server *server) {
+    const struct repl_sync *sync = server->repl.primary->sync;
+    return sync != NULL && !sync->has_offset;
 }
 
 bool repl_sync__can_start(const struct server *server) {

@@ -25,3 +25,6 @@ void repl_sync__note_closed(struct shard *shard, const struct repl_session *sess
 
 /* Frees a dropped session, as soon as no read refers to it. */
 void repl_sync__free_session(struct shard *shard, struct repl_session *session);
+
+/* True from the start of a full sync until its place in the stream is known. */
+bool repl_sync__awaits_offset(const struct server *server);

@@ -85,8 +85,9 @@ bool replica_apply__can_route(struct shard *shard) {
     const struct server *server = shard->server;
     const struct replica *replica = server->repl.replica;
     if (replica->conn == NULL || replica->stream.is_starved || replica->stream.is_corrupt ||
-        replica->fault != REPLICA_FAULT_NONE || replica_rounds__are_started(replica->rounds) ||
-        !reply_has_capacity(replica->conn) || turn_awaits_owner(shard, replica->conn))
+        replica->fault != REPLICA_FAULT_NONE || replica->is_saving_slots ||
+        replica_rounds__are_started(replica->rounds) || !reply_has_capacity(replica->conn) ||
+        turn_awaits_owner(shard, replica->conn))
         return false;
     return replica->state == REPLICA_LINK_PROMOTING ||
            (replica->state == REPLICA_LINK_UP && replica->target == REPLICA_TARGET_CURRENT &&
@@ -138,6 +139,17 @@ static bool take_descriptor(struct shard *shard, const struct conn_request *requ
     return true;
 }
 
+/* Passes the slot record in a REPLCONF, if it has one, to the cluster. Returns false until the cluster has saved it. */
+static bool take_slot_record(struct shard *shard, const struct conn_request *request) {
+    struct server *server = shard->server;
+    struct bytes text = repl_history_find_slot_record(request->argc, request->argv);
+    if (text.len == 0)
+        return true;
+    repl_history_keep_slot_record(server->repl.history, text);
+    server->repl.replica->is_saving_slots = !server->hooks->follow_slots(shard, text, false);
+    return !server->repl.replica->is_saving_slots;
+}
+
 /* Returns false if the command must wait. */
 static bool route_one(struct shard *shard, struct conn_request *request) {
     struct replica *replica = shard->server->repl.replica;
@@ -152,10 +164,10 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     if (UNLIKELY(replica->rounds != NULL))
         return false;
     if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
+        if (!take_slot_record(shard, request))
+            return false;
         kind = REPL_COMMAND_GETACK;
         answer(conn, BYTES_LIT("+OK\r\n"));
-    } else if (request->command != NULL && request->command->id == COMMAND_CLUSTER_SETSLOT) {
-        answer(conn, BYTES_LIT("+OK\r\n")); /* from Valkey; as in Redis, a replica tracks no open slots */
     } else if (!replica_policy__is_supported(request->command, request->argc)) {
         if (config_replication(shard->engine.config)->propagation_error_behavior != PROPAGATION_ERROR_IGNORE)
             replica_set_fault(replica, REPLICA_FAULT_COMMAND);

@@ -102,6 +102,7 @@ struct replica_load {
     struct buf indexes; /* search_persist.h */
     int64_t stream_db;
     struct buf slot_task; /* the slot migration that the primary is running, if any */
+    struct buf slot_record;
     struct replica_load_part *parts;
 };
 
@@ -270,6 +271,9 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "cluster-asm-task")) {
         load->slot_task.len = 0;
         buf_put_bytes(&load->slot_task, f->value.bytes);
+    } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "basalt-slot-record")) {
+        load->slot_record.len = 0;
+        buf_put_bytes(&load->slot_record, f->value.bytes);
     } else if (item == RDB_ITEM_MODULE_AUX) {
         logger_log(&load->server->logger, LOGLEVEL_WARNING,
                    "Full sync: skipping the metadata of module '%.*s'", (int)f->name.bytes.len,
@@ -461,6 +465,10 @@ static void end_loading(struct shard *shard, struct replica_load *load) {
     struct server *server = shard->server;
     if (load->is_accepted && load->slot_task.len != 0)
         server->hooks->follow_slot_task(shard, buf_bytes(&load->slot_task));
+    if (load->is_accepted) {
+        repl_history_keep_slot_record(server->repl.history, buf_bytes(&load->slot_record));
+        (void)server->hooks->follow_slots(shard, buf_bytes(&load->slot_record), true);
+    }
     if (load->must_flush && !load->is_accepted) {
         replica_set_data(server->repl.replica, REPLICA_DATA_LOST);
         logger_log(
@@ -656,6 +664,7 @@ static enum replica_load_result finish(struct replica_load *load) {
     buf_deinit(&load->received);
     buf_deinit(&load->writing);
     buf_deinit(&load->slot_task);
+    buf_deinit(&load->slot_record);
     buf_deinit(&load->indexes);
     mem_free(load->parts);
     mem_free(load);

@@ -138,6 +138,7 @@ struct replica {
     /* The primary as a client without a socket. */
     struct conn *conn;
     struct conn_host conn_host;
+    bool is_saving_slots; /* the next command is a slot record, which waits for nodes.conf */
 };
 
 /* Each of these asserts that the transition is allowed. */

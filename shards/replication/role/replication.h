@@ -118,10 +118,14 @@ struct replication_progress {
     bool has_role;    /* the one that was last set */
     bool is_complete; /* a replica's data is that of `offset` */
     int64_t offset;
-    int64_t link_idle_ms; /* -1: the link to the primary is not up */
+    int64_t link_idle_ms;   /* -1: the link to the primary is not up */
+    bool has_stock_primary; /* the link is up, and leads to Redis or Valkey */
 };
 
 struct replication_progress replication_progress(const struct shard *shard);
+
+/* Lets a replica's stream go on after hooks.follow_slots has returned false. */
+void replication_note_slots_saved(struct shard *shard);
 
 /* DEBUG CHANGE-REPL-ID: takes a new replication ID, and tells nobody. */
 void replication_change_id(struct server *server);

@@ -30,5 +30,12 @@ struct replication_progress replication_progress(const struct shard *shard) {
             history->is_active && !replica_has_diverged(replica) && !gate_is_loading(shard->server),
         .offset = history->backlog.end,
         .link_idle_ms = replica->state == REPLICA_LINK_UP ? repl_now_ms(shard) - replica->last_input_ms : -1,
+        .has_stock_primary = replica->state == REPLICA_LINK_UP && replica->target == REPLICA_TARGET_CURRENT &&
+                             !replica->handshake.is_basalt,
     };
+}
+
+void replication_note_slots_saved(struct shard *shard) {
+    shard->server->repl.replica->is_saving_slots = false;
+    repl_wake(shard);
 }

@@ -1,9 +1,7 @@
 """Atomic slot migration (CLUSTER MIGRATION). The protocol and the replies are those of Redis 8.8.0."""
 
-import contextlib
 import os
 import signal
-import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -17,88 +15,13 @@ from support.resp import Error, info_dict
 from support.sample_data import describe, fill, pairs
 from support.script_limits import MB, described, exceed_each_limit
 from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle, run
+from support.slot_migration import KEYS, SLOTS, start, start_until, status, stored_keys, wait_for_state  # noqa: F401
 from support.stall import ARGS as STALL_ARGS, stalled
 from support.wait import suspend, wait_until
 
 REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
 VALKEY = [peer for peer in NEWER_PEERS if peer.endswith("valkey-server")][:1]
-# The first of two nodes owns slots 0-8191. {b} is slot 3300, {f} is 3168 and {c}, which stays, is 7365.
-SLOTS = (0, 3200, 3300, 7000)
-KEYS = [f"{{{tag}}}{i}" for tag in "bf" for i in range(150)]
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 7 end)"
-
-
-def status(node):
-    tasks = node("CLUSTER", "MIGRATION", "STATUS", "ALL")
-    return {name.decode(): value.decode() if isinstance(value, bytes) else value for name, value in pairs(tasks[0] if tasks else []).items()}
-
-
-def start(node, slots=SLOTS):
-    assert isinstance(reply := node("CLUSTER", "MIGRATION", "IMPORT", *slots), bytes), reply
-    return reply.decode()
-
-
-def wait_for_state(node, state):
-    wait_until(lambda: status(node).get("state") == state)
-
-
-def stored_keys(node):
-    """Includes hidden keys."""
-    return int(info_dict(node("INFO", "keyspace")).get("db0", "keys=0").split(",")[0][5:])
-
-
-class Gate:
-    """A proxy before a node's client port. It holds each connection's data from `marker` on, or from a | in it, until opened."""
-
-    def __init__(self, node, marker):
-        self.node, self.reached, self.opened = node, threading.Event(), threading.Event()
-        self.marker, self.held_from = marker.replace("|", "").encode(), max(0, marker.find("|"))
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        with contextlib.suppress(OSError), self.listener:
-            while True:
-                ends = self.listener.accept()[0], socket.socket()
-                ends[1].connect_ex(("127.0.0.1", self.node.port))
-                for pair in (ends, ends[::-1]):
-                    threading.Thread(target=self.copy, args=pair, daemon=True).start()
-
-    def copy(self, source, sink):
-        tail = b""
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 16):
-                if (at := (tail + data).find(self.marker)) >= 0:
-                    passed = max(0, at + self.held_from - len(tail))
-                    sink.sendall(data[:passed])
-                    data = data[passed:]
-                    self.reached.set()
-                    self.opened.wait()
-                sink.sendall(data)
-                tail = (tail + data)[-len(self.marker):]
-        with contextlib.suppress(OSError):
-            sink.shutdown(socket.SHUT_RDWR)
-
-
-@pytest.fixture
-def start_until():
-    """Writes KEYS, starts their migration, and returns its Gate once the marker has been reached."""
-    gates = []
-
-    def run(source, dest, marker, slots=SLOTS):
-        gates.append(gate := Gate(source, marker))
-        assert set(source.client.pipeline(*[("SET", key, 1) for key in KEYS])) == {"OK"}
-        source("CONFIG", "SET", "cluster-announce-port", gate.port)
-        wait_until(lambda: f":{gate.port}@" in dest.nodes()[source.id].address)
-        start(dest, slots)
-        wait_until(gate.reached.is_set)
-        return gate
-
-    yield run
-    for gate in gates:
-        gate.opened.set()
-        gate.listener.shutdown(socket.SHUT_RDWR)
 
 
 def increment(nodes, key, done):

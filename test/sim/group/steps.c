@@ -421,9 +421,9 @@ const struct step steps[] = {
     {"restart-all",            restart_all,               TRAIT_FILES,     0,                NEVER,       NEVER},
     {"restore",                restore_backup,            TRAIT_SENTINEL,  TRAIT_TWO_GROUPS, NEVER,       WITH_FAULTS},
     {"save",                   save_and_rewrite,          TRAIT_FILES,     0,                NEVER,       NEVER},
-    {"import-slot",            import_slot,               TRAIT_CLUSTER,   0,                NEVER,       WITH_FAULTS},
-    {"import-and-cancel",      import_and_cancel,         TRAIT_CLUSTER,   0,                NEVER,       WITH_FAULTS},
-    {"move-slot-key-by-key",   move_slot_key_by_key,      TRAIT_CLUSTER,   0,                NEVER,       WITH_FAULTS},
+    {"import-slot",            import_slot,               TRAIT_CLUSTER,   0,                NEVER,       NEVER},
+    {"import-and-cancel",      import_and_cancel,         TRAIT_CLUSTER,   0,                NEVER,       NEVER},
+    {"move-slot-key-by-key",   move_slot_key_by_key,      TRAIT_CLUSTER,   0,                NEVER,       NEVER},
     {0},
 };
 /* clang-format on */

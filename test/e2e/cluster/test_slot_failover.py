@@ -1,0 +1,232 @@
+"""A change of slot ownership is a replicated write: it survives the failover of either side (cluster/gossip/moves.c)."""
+
+import contextlib
+import signal
+
+import pytest
+
+from support.barrier import has_no_reply, send_and_confirm
+from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
+from support.replication import NEWER_PEERS, info
+from support.resp import Error
+from support.server import REDIS
+from support.slot_migration import KEYS, start, start_until, status, stored_keys, wait_for_state  # noqa: F401
+from support.wait import suspend, wait_until
+
+VALKEY = [peer for peer in NEWER_PEERS if peer.endswith("valkey-server")][:1]
+SLOT = 3300  # of {b}
+PATIENT = {"cluster-node-timeout": 600000, "cluster-manual-failover-timeout": 600000, "cluster-slot-migration-write-pause-timeout": 600000}
+ACKED = PATIENT | {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 600000}
+
+
+def await_members(primary, *replicas):
+    wait_until(lambda: all(info(node, "member_replicas") == str(len(replicas)) for node in (primary, *replicas)))
+    wait_until(lambda: info(primary, "repl_acking_replicas") == str(len(replicas)))
+
+
+def saved(node):
+    return (node.server.data_dir / "nodes.conf").read_text()
+
+
+def fail_over(old, new, *options):
+    assert new("CLUSTER", "FAILOVER", *options) == "OK"
+    wait_until(lambda: old.follows(new))
+
+
+def owns(node, slot=SLOT):
+    return any(first <= slot <= last and owner[2].decode() == node.id for first, last, owner, *_ in node("CLUSTER", "SLOTS"))
+
+
+@contextlib.contextmanager
+def deaf(node):
+    """The node hears no heartbeat, and so does not learn of a failover. It still sends its own."""
+    assert node("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -2) == "OK"
+    yield
+    assert node("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == "OK"
+    node("DEBUG", "CLUSTERLINK", "KILL", "ALL", "ALL")  # its unanswered PINGs would not be repeated
+
+
+@contextlib.contextmanager
+def stopped(node):
+    suspend(node.server.process)
+    try:
+        yield
+    finally:
+        node.server.process.send_signal(signal.SIGCONT)
+
+
+# ---- key by key ----
+
+def move_counter(source, target):
+    """The first steps of redis-cli --cluster reshard."""
+    wait_until(lambda: source("MSET", "{b}stays", 1, "{b}n", 100) == "OK")
+    assert target("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id) == source("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id) == "OK"
+    assert source("MIGRATE", "127.0.0.1", target.port, "{b}n", 0, 600000) == "OK"
+
+
+def check_counter(source, target):
+    wait_until(lambda: source("GET", "{b}n") == f"ASK {SLOT} {target.address}")
+    wait_until(lambda: target.client.pipeline("ASKING", "GET {b}n")[1] == b"100")
+
+
+@pytest.mark.parametrize("args", [PATIENT, ACKED], ids=["asynchronous", "acknowledged"])
+def test_an_open_slot_survives_failovers_on_both_sides(new_server, args):
+    source, target, new_source, new_target = nodes = create_cluster(new_server, 2, 2, args=args)
+    if args is ACKED:
+        await_members(source, new_source), await_members(target, new_target)
+    move_counter(source, target)
+    for old, new in (source, new_source), (target, new_target):
+        wait_for_agreement(nodes)
+        fail_over(old, new)
+    check_counter(new_source, new_target)
+    wait_until(lambda: f"[{SLOT}-<-{new_source.id}]" in new_target.nodes()[new_target.id].slots)
+    wait_until(lambda: new_source("MIGRATE", "127.0.0.1", new_target.port, "{b}stays", 0, 600000, "REPLACE") == "OK")
+    for node in new_target, new_source:
+        assert node("CLUSTER", "SETSLOT", SLOT, "NODE", new_target.id) == "OK"
+    assert new_target("MGET", "{b}n", "{b}stays") == [b"100", b"1"]
+    wait_until(lambda: "migrating" not in saved(source) and "importing" not in saved(target))
+
+
+def test_a_replica_learns_an_open_slot_from_its_full_sync_and_keeps_it_through_restarts(new_server):
+    """The target is a new primary, which has no slots yet."""
+    args = PATIENT | {"appendonly": "yes"}
+    source, = create_cluster(new_server, 1, args=args)
+    meet(nodes := [source, target := Node(new_server, args), replica := Node(new_server, args)])
+    wait_for_agreement(nodes)
+    move_counter(source, target)
+    replicate(replica, target)
+    wait_until(lambda: f"importing:{source.id}:{SLOT}-{SLOT};" in saved(replica))
+    assert replica.server.terminate() == 0
+    replica.start()
+    wait_until(lambda: replica.follows(target))
+    fail_over(target, replica, "TAKEOVER")
+    check_counter(source, replica)
+    assert replica.server.terminate() == 0
+    replica.start()
+    check_counter(source, replica)
+
+
+@pytest.mark.parametrize("peer", VALKEY)
+def test_a_replica_of_valkey_learns_its_open_slots(new_server, peer):
+    source, target, new_source, new_target = create_cluster(new_server, [peer, peer], 2)
+    assert source("CLUSTER", "SETSLOT", 5, "MIGRATING", target.id) == source("CLUSTER", "SETSLOT", 5, "STABLE") == "OK"
+    move_counter(source, target)
+    wait_until(lambda: (stored_keys(new_source), stored_keys(new_target)) == (1, 1) and new_source.client.pipeline("READONLY", "EXISTS {b}stays")[1])
+    for old, new in (source, new_source), (target, new_target):
+        fail_over(old, new, "TAKEOVER")
+    check_counter(new_source, new_target)
+    assert [slots for slots in new_source.nodes()[new_source.id].slots if slots[0] == "["] == [f"[{SLOT}->-{new_target.id}]"]
+
+
+@pytest.mark.parametrize("peer", [REDIS, *VALKEY])
+def test_a_stock_replica_ignores_the_slot_record(new_server, peer):
+    source, target, replica = create_cluster(new_server, 2, [peer])
+    move_counter(source, target)
+    assert source.client.pipeline("SET {c} 1", "WAIT 1 0") == ["OK", 1]
+    assert (replica("DBSIZE"), info(replica, "unexpected_error_replies"), info(source, "sync_full")) == (2, "0", "1")
+
+
+def test_a_start_keeps_the_keys_of_an_abandoned_move(new_server):
+    source, target = create_cluster(new_server, 2, args=PATIENT | {"appendonly": "yes"})
+    move_counter(source, target)
+    assert target("CLUSTER", "SETSLOT", SLOT, "STABLE") == "OK"
+    assert target.server.terminate() == 0
+    target.start()
+    wait_until(lambda: "Keeping the keys of 1 slot" in target.server.log())
+    assert target("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id) == "OK"
+    check_counter(source, target)
+
+
+def test_setslot_and_migrate_wait_for_the_replica(new_server):
+    source, target, replica, target_replica = create_cluster(new_server, 2, 2, args=ACKED)
+    await_members(source, replica), await_members(target, target_replica)
+    assert source("SET", "{b}n", 100) == target("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id) == "OK"
+    operator = source.server.client()
+    with stopped(replica):
+        send_and_confirm(source.client, operator, "CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id)
+        wait_until(lambda: f"[{SLOT}->-" in saved(source))
+        assert source("MIGRATE", "127.0.0.1", target.port, "{b}n", 0, 1).code == "NOREPLICAS"
+        assert (source("GET", "{b}missing"), target("DBSIZE")) == (None, 0)
+        assert has_no_reply(source.client, operator)
+    assert (operator.reply(), source("GET", "{b}missing").code) == ("OK", "ASK")
+    with stopped(target_replica):
+        target("CONFIG", "SET", "min-replicas-ack-timeout", 1)
+        assert target("CLUSTER", "SETSLOT", SLOT, "NODE", target.id).code == "UNCONFIRMED"
+        assert not owns(target)
+    wait_until(lambda: owns(target))
+
+
+# ---- atomic migration ----
+
+def test_a_crashed_primary_gives_away_no_slot(new_server):
+    source, dest, replica, dest_replica = create_cluster(new_server, 2, 2, args=ACKED)
+    await_members(source, replica), await_members(dest, dest_replica)
+    assert set(source.client.pipeline(*[("SET", key, 1) for key in KEYS])) == {"OK"}
+    source.server.kill()
+    source.start()
+    wait_until(lambda: "superseded" in info(source, "health_status") and source.address in dest.nodes()[source.id].address)
+    start(dest)
+    wait_until(lambda: "MASTERDOWN" in status(dest)["last_error"] or status(dest)["state"] == "completed")
+    for line in f"GETKEYSINSLOT {SLOT} 1", f"COUNTKEYSINSLOT {SLOT}", f"SETSLOT {SLOT} NODE {dest.id}":
+        assert isinstance(reply := source.client.do("CLUSTER " + line), Error) and reply.code == "MASTERDOWN", line
+    fail_over(source, replica, "TAKEOVER")
+    replica("CONFIG", "SET", "min-replicas-to-ack", 0)  # its only replica has lost its data
+    wait_for_state(dest, "completed")
+    assert dest("DBSIZE") == len(KEYS)
+
+
+def test_a_replaced_destination_takes_no_slot(new_server, start_until):
+    source, dest, source_replica, successor = nodes = create_cluster(new_server, 2, 2, args=ACKED)
+    meet([*nodes, sibling := Node(new_server, ACKED)])
+    replicate(sibling, dest)
+    wait_for_agreement([*nodes, sibling])
+    await_members(source, source_replica), await_members(dest, successor, sibling)
+    gate = start_until(source, dest, "STREAM-EOF")
+    with deaf(dest):
+        fail_over(sibling, successor, "TAKEOVER")
+        gate.opened.set()
+        wait_until(lambda: status(dest)["state"] in ("takeover", "completed") or status(dest)["last_error"])
+        assert (source("INCR", KEYS[0]), owns(dest)) == (2, False)
+    wait_until(lambda: dest.follows(successor) and stored_keys(dest) == stored_keys(successor) == 0)
+    assert source("DBSIZE") == len(KEYS)
+
+
+def test_the_successor_of_a_source_loses_no_write_to_an_earlier_hand_over(new_server, start_until):
+    source, dest, _, successor = create_cluster(new_server, 3, 1, args=PATIENT)
+    gate = start_until(source, dest, "STREAM-EOF", slots=(3000, 4000))
+    with deaf(dest):
+        fail_over(source, successor)
+        send_and_confirm(successor.client, writer := successor.server.client(), "INCR", KEYS[0])
+        assert has_no_reply(successor.client, writer)  # the destination could still claim the slot
+    assert writer.reply() == 2
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    wait_until(lambda: successor("GET", KEYS[0]) == f"MOVED {SLOT} {dest.address}")
+    assert dest("GET", KEYS[0]) == b"2"
+
+
+def test_the_successor_of_a_destination_completes_its_claim(new_server, start_until):
+    source, dest, _, successor = create_cluster(new_server, 2, 2, args=PATIENT)
+    gate = start_until(source, dest, "STREAM-EOF")
+    wait_until(lambda: stored_keys(successor) == len(KEYS))
+    assert dest("CONFIG", "SET", "min-replicas-to-ack", 2) == "OK"  # so the claim is never confirmed
+    gate.opened.set()
+    wait_until(lambda: "claimed:" in saved(successor))
+    assert not owns(dest)
+    dest.server.kill()
+    assert successor("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
+    wait_until(lambda: (successor("DBSIZE"), stored_keys(source)) == (len(KEYS), 0))
+    assert (status(source)["state"], owns(successor)) == ("completed", True)
+
+
+def test_under_min_replicas_to_ack_only_the_destination_ends_the_pause(new_server, start_until):
+    source, dest, replica, dest_replica = create_cluster(new_server, 2, 2, args=ACKED)
+    await_members(source, replica), await_members(dest, dest_replica)
+    start_until(source, dest, "STREAM-EOF")
+    writer = source.server.client()
+    with stopped(dest):
+        source("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 0)
+        send_and_confirm(source.client, writer, "INCR", KEYS[0])
+        wait_until(lambda: "stay paused" in source.server.log())
+        assert has_no_reply(source.client, writer)
+    assert writer.reply() == 2
