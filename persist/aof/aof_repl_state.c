@@ -14,6 +14,10 @@ static void make_path(const struct manifest_location *location, char *path_out) 
     snprintf(path_out, MANIFEST_PATH_MAX, "%s/.%s.replication", location->dir, location->name);
 }
 
+static void make_temporary_path(const struct manifest_location *location, char *path_out) {
+    snprintf(path_out, MANIFEST_PATH_MAX, "%s/.%s.replication.tmp", location->dir, location->name);
+}
+
 static enum err checksum(const struct manifest_location *location, struct bytes state, uint64_t *crc_out) {
     struct manifest manifest = {0};
     char why[256], path[MANIFEST_PATH_MAX];
@@ -60,10 +64,10 @@ static uint64_t checksum_with_ends(const struct aof_repl_state_ends *ends, struc
 
 enum err aof_repl_state_replace(const struct manifest_location *location,
                                 const struct aof_repl_state_ends *ends, struct buf *state) {
-    char path[MANIFEST_PATH_MAX], temporary[MANIFEST_PATH_MAX + sizeof ".tmp"];
+    char path[MANIFEST_PATH_MAX], temporary[MANIFEST_PATH_MAX];
     uint64_t crc = checksum_with_ends(ends, buf_bytes(state));
     make_path(location, path);
-    snprintf(temporary, sizeof temporary, "%s.tmp", path);
+    make_temporary_path(location, temporary);
     buf_put(state, &crc, sizeof crc);
     struct atomic_file file = {.fs = location->fs, .path = path, .temporary = temporary};
     return atomic_file_replace(&file, buf_bytes(state));
@@ -92,6 +96,8 @@ void aof_repl_state_take(const struct manifest_location *location, const struct 
     uint64_t size = 0;
     size_t got = 0;
     int fd;
+    make_temporary_path(location, path);
+    ATTR_UNUSED enum err ignored = io_fs_unlink(location->fs, path); /* a crash may have left it */
     make_path(location, path);
     if (io_fs_open(location->fs, path, O_RDONLY, 0, &fd) != ERR_OK)
         return;

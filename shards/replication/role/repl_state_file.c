@@ -53,7 +53,7 @@ struct saved_state {
 /* How far the replica has got. Some field changes whenever it takes a write from its input. */
 struct apply_progress {
     int64_t offset, merged_end;
-    int64_t state, state_since_ms; /* of the link */
+    int64_t state, down_since_ms; /* of the link; an attempt to connect that fails leaves both as they were */
     int64_t has_stream_start;
 };
 
@@ -164,7 +164,7 @@ static struct file_version find_version(const struct server *server) {
         atomic_load(&server->unpropagated.has_writes))
         return (struct file_version){0};
     return (struct file_version){
-        .progress = {history->backlog.end, replica->merged_end, replica->state, replica->state_since_ms,
+        .progress = {history->backlog.end, replica->merged_end, replica->state, replica->down_since_ms,
                      replica->has_stream_start},
         .received_bytes = bytes,
         .aof_epoch = atomic_load(&server->aof->epoch),

@@ -1,6 +1,8 @@
 """Writes that a replica has received but not applied: on the standard stream, and across a crash (ADR 213)."""
 
 import contextlib
+import os
+import socket
 
 import pytest
 from test_shard_streams import KEYS, connect, counts_of, follow, node, proxied, syncs  # noqa: F401
@@ -101,3 +103,27 @@ def test_saved_writes_that_have_been_applied_since_are_not_applied_again(proxied
     replica.server.kill()
     (replica.server.data_dir / "appendonlydir/.appendonly.aof.replication").write_bytes(state)
     assert counts_of(connect(replica.server.start()), KEYS) == [2] * 4 and syncs(primary) == (1, 1)
+
+
+def test_the_saved_writes_are_not_written_again_for_each_attempt_to_connect(proxied, node):
+    replica = hold_unapplied(proxied, node)
+    path = replica.server.data_dir / "appendonlydir/.appendonly.aof.replication"
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(60)
+        assert replica("REPLICAOF", *listener.getsockname()) == "OK"
+
+        def is_file_kept():
+            with path.open() as before:
+                for _ in range(2):
+                    listener.accept()[0].close()
+                return path.stat().st_ino == os.fstat(before.fileno()).st_ino
+
+        wait_until(is_file_kept)  # the end of the link causes one more save
+
+
+def test_a_start_removes_the_file_of_an_interrupted_save(node):
+    server = node(1, appendonly="yes").server
+    server.kill()
+    leftover = server.data_dir / "appendonlydir/.appendonly.aof.replication.tmp"
+    leftover.write_bytes(b"x")
+    assert connect(server.start())("DBSIZE") == 0 and not leftover.exists()
