@@ -167,17 +167,26 @@ static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
     background_io_submit(shard, &host->save);
 }
 
-/* A restarted primary continues under a new replication ID. */
+static bool is_position(struct bytes position, const char *id, bool is_replica) {
+    struct buf text = {0};
+    format_position(id, is_replica, &text);
+    bool is_same = bytes_equal(buf_bytes(&text), position);
+    buf_deinit(&text);
+    return is_same;
+}
+
+/* A restarted primary continues under a new replication ID. It may also come back as a replica, if its configuration
+ * file is from before its promotion. It then keeps its term, as in a demotion. */
 static bool is_restored(const struct server *server, const struct acceptor_record *saved,
                         struct bytes position) {
     const struct repl_history *history = server->repl.history;
-    bool is_replica = atomic_load(&server->is_replica);
-    struct buf ours = {0};
-    format_position(is_replica ? history->id : history->previous_id, is_replica, &ours);
-    bool is_same = history->is_active && bytes_equal(buf_bytes(&ours), position) &&
-                   saved->offset == (is_replica ? history->backlog.end : history->previous_id_end - 1);
-    buf_deinit(&ours);
-    return is_same;
+    if (!history->is_active)
+        return false;
+    if (!atomic_load(&server->is_replica))
+        return is_position(position, history->previous_id, false) &&
+               saved->offset == history->previous_id_end - 1;
+    return (is_position(position, history->id, true) || is_position(position, history->id, false)) &&
+           saved->offset == history->backlog.end;
 }
 
 /* Starts the state machine from the file. A node whose file is lost takes a new ID, so no membership mistakes it for
