@@ -102,13 +102,13 @@ void sentinel_election_ask_again(struct sentinel_group *group) {
     sentinel_schedule_tick(group->sentinel, group->sentinel->now);
 }
 
-int64_t sentinel_election_delay_ms(const struct sentinel_group *group) {
+int64_t sentinel_election_delay_ms(const struct sentinel_group *group, int64_t round_ms) {
     int64_t rank = 0;
     for (size_t i = 0; i < group->peers.count; i++) {
         const struct sentinel_node *peer = group->peers.items[i];
         rank += !peer->sdown_at && peer->link->is_established && strcmp(peer->id, group->sentinel->id) < 0;
     }
-    return rank * CANDIDACY_STEP_MS;
+    return rank * (CANDIDACY_STEP_MS + 2 * round_ms);
 }
 
 void sentinel_election_update_odown(struct sentinel_group *group) {
@@ -123,7 +123,7 @@ void sentinel_election_update_odown(struct sentinel_group *group) {
     bool is_down = group->primary->sdown_at && agreeing >= group->quorum;
     if (is_down && !group->odown_at) {
         group->odown_at = s->now;
-        group->candidacy_at = s->now + sentinel_election_delay_ms(group);
+        group->candidacy_at = s->now + sentinel_election_delay_ms(group, 0);
         sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "+odown", " #quorum %" PRId64 "/%" PRId64,
                               agreeing, group->quorum);
     } else if (!is_down && group->odown_at) {
@@ -134,6 +134,24 @@ void sentinel_election_update_odown(struct sentinel_group *group) {
 
 int64_t sentinel_election_majority(const struct sentinel_group *group) {
     return ((int64_t)group->peers.count + 1) / 2 + 1;
+}
+
+/* Index 0 is our own vote. */
+static const struct sentinel_vote *vote_at(const struct sentinel_group *group, size_t index) {
+    return index == 0 ? &group->vote : &group->peers.items[index - 1]->vote;
+}
+
+/* A sentinel whose vote in this epoch is unknown counts for every candidate, because it may be reachable for them. */
+bool sentinel_election_is_split(const struct sentinel_group *group) {
+    for (size_t i = 0; i <= group->peers.count; i++) {
+        int64_t possible = 0;
+        for (size_t k = 0; k <= group->peers.count; k++)
+            possible += vote_at(group, k)->epoch != group->failover.epoch ||
+                        strcmp(vote_at(group, k)->leader, vote_at(group, i)->leader) == 0;
+        if (possible >= sentinel_election_majority(group))
+            return false;
+    }
+    return true;
 }
 
 static bool is_for_us(const struct sentinel_group *group, const struct sentinel_vote *vote) {

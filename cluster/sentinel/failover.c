@@ -125,11 +125,28 @@ static void await_odown(struct sentinel_group *group) {
         sentinel_failover_start(group, FAILOVER_AUTOMATIC);
 }
 
+/* A split vote has no leader to wait for, so the candidates try again in turn. One that has meanwhile voted in a
+ * later epoch does not. */
+static void retry_split_vote(struct sentinel_group *group) {
+    struct sentinel *s = group->sentinel;
+    if (group->failover.retry_at == 0)
+        group->failover.retry_at = s->now + sentinel_election_delay_ms(group, phase_age_ms(group));
+    sentinel_schedule_tick(s, group->failover.retry_at);
+    if (s->now < group->failover.retry_at)
+        return;
+    sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "-failover-abort-not-elected", " #split vote");
+    group->attempt_at = 0;
+    sentinel_group_clear_failover(group);
+}
+
 static void await_votes(struct sentinel_group *group) {
     const struct sentinel *s = group->sentinel;
     if (!group->failover.is_forced && !sentinel_election_is_won(group)) {
-        abort_after(group, MIN_OF(s->timing.election_timeout_ms, group->failover_timeout_ms),
-                    "-failover-abort-not-elected");
+        if (group->vote.epoch == group->failover.epoch && sentinel_election_is_split(group))
+            retry_split_vote(group);
+        else
+            abort_after(group, MIN_OF(s->timing.election_timeout_ms, group->failover_timeout_ms),
+                        "-failover-abort-not-elected");
         return;
     }
     sentinel_event_warning(group->primary, "+elected-leader");

@@ -141,7 +141,7 @@ static void consider_request(struct sentinel_group *group) {
     struct sentinel *s = group->sentinel;
     bool may_wait;
     const char *obstacle = find_obstacle(group, &may_wait);
-    int64_t start_at = group->primary->handover_at + sentinel_election_delay_ms(group) +
+    int64_t start_at = group->primary->handover_at + sentinel_election_delay_ms(group, 0) +
                        (may_wait ? SENTINEL_HANDOVER_PATIENCE_MS : 0);
     if (obstacle && !may_wait)
         decline_request(group->primary, obstacle);
@@ -149,6 +149,16 @@ static void consider_request(struct sentinel_group *group) {
         sentinel_schedule_tick(s, start_at);
     else if (!obstacle)
         sentinel_failover_start(group, FAILOVER_PLANNED);
+}
+
+/* A machine that shuts down stops its primary and its sentinel together, so a handover often loses its leader. The vote
+ * for that leader must not delay the ordinary failover. */
+static void forget_lost_leader(struct sentinel_group *group) {
+    const struct sentinel_node *leader = sentinel_group_find_peer(group, group->vote.leader);
+    if (!leader || !leader->sdown_at || !group->attempt_at)
+        return;
+    group->attempt_at = 0;
+    group->candidacy_at = group->sentinel->now + sentinel_election_delay_ms(group, 0);
 }
 
 void sentinel_handover_tick(struct sentinel_group *group) {
@@ -161,6 +171,10 @@ void sentinel_handover_tick(struct sentinel_group *group) {
         else if (node->handover == HANDOVER_ACCEPTED && node != group->primary)
             decline_request(node, "another node is the primary");
     }
-    if (sentinel_group_is_handing_over(group) && group->failover.phase == FAILOVER_NONE)
+    if (group->failover.phase != FAILOVER_NONE)
+        return;
+    if (sentinel_group_is_handing_over(group))
         consider_request(group);
+    else if (group->primary->handover == HANDOVER_DECLINED)
+        forget_lost_leader(group);
 }

@@ -1,6 +1,7 @@
 """A primary that is stopped has Basalt's sentinels replace it first (ADR 216). Redis and Valkey only wait for their replicas.
 
 Every timer is far longer than a test may wait. A failover or an exit that a test sees is therefore caused by the handover.
+The tests of what follows a handover that was cut short lower the timers afterwards.
 """
 
 import contextlib
@@ -45,6 +46,7 @@ def deploy(site, *lines_of_each, common=(), sentinels=({"quorum": 1},)):
         assert sentinel("SENTINEL", "SET", "m", "failover-timeout", NEVER_MS) == "OK"
         assert sentinel("SENTINEL", "DEBUG", "tilt-trigger", NEVER_MS, "election-timeout", NEVER_MS,
                         "min-link-reconnect-period", NEVER_MS) == "OK"
+        wait_until(lambda: sentinel.info()["sentinel_tilt"] == "0")  # it may have stalled under the default trigger
     site.wait_for_discovery()
     if "min-replicas-to-ack 1" in common:
         wait_until(lambda: all(state(node).get("member_replicas") == str(len(nodes) - 1) for node in nodes))
@@ -214,3 +216,69 @@ def test_a_replica_that_is_stopping_too_is_not_promoted(site):
     wait_until(lambda: "#no eligible replica has" in sentinel.log_since_start())
     leaf.kill()
     assert old.wait_for_exit() == 0 and middle.wait_for_exit() == 0
+
+
+def test_a_split_vote_is_repeated_at_once(site):
+    """Each of the other sentinels has already given its vote of epoch 1 to another candidate. No hello spreads that epoch."""
+    old, new = deploy(site, [], [], sentinels=[{}, {"quorum": 9}, {"quorum": 9}])
+    for voter, candidate in zip(site.sentinels[1:], (b"a" * 40, b"b" * 40)):
+        assert voter("SENTINEL", "DEBUG", "publish-period", NEVER_MS) == "OK"
+        assert voter("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", old.port, 1, candidate) == [0, candidate, 1]
+    old.process.terminate()
+    assert old.wait_for_exit() == 0
+    assert named_port(site.sentinels[0]) == new.port and site.sentinels[0].master()["config-epoch"] == "2"
+
+
+def test_a_vote_for_a_leader_that_has_stopped_too_does_not_delay_the_failover(site):
+    """A machine that shuts down stops its primary and its sentinel together."""
+    old, _ = deploy(site, [], [], sentinels=[{}, {"quorum": 9}])
+    leader, voter = site.sentinels
+    assert leader("SENTINEL", "SIMULATE-FAILURE", "crash-after-election") == "OK"
+    old.process.terminate()
+    assert leader.wait_for_exit() == 99 and old.wait_for_exit() == 0
+    assert voter("SENTINEL", "SET", "m", "quorum", 1, "down-after-milliseconds", 100) == "OK"
+    wait_until(lambda: "+try-failover" in voter.log_since_start())
+
+
+def increment_on_named_primary(site, key):
+    """Returns the new value, or None if the sentinels disagree or the primary refuses."""
+    ports = {named_port(sentinel) for sentinel in site.sentinels}
+    reply = next((ask(node, "INCR", key) for node in site.data if {node.port} == ports), None)
+    return None if isinstance(reply, Error) else reply
+
+
+@pytest.mark.parametrize("common", [[], SYNC], ids=["asynchronous", "synchronous"])
+def test_all_processes_can_be_stopped_at_once(site, common):
+    """The handover may get to any of its steps. No process waits for one that has gone, and the group works after its restart."""
+    nodes = deploy(site, [], [], [], common=[*common, "appendonly yes"], sentinels=[{}, {}, {}])
+    wait_until(lambda: all(state(node)["aof_rewrite_in_progress"] == state(node)["aof_rewrite_scheduled"] == "0" for node in nodes))
+    wait_until(lambda: nodes[0]("SET", "before", 1) == "OK")
+    wait_until(lambda: all(node("GET", "before") for node in nodes))
+    for node in nodes + site.sentinels:
+        node.process.terminate()
+    assert [node.wait_for_exit() for node in nodes + site.sentinels] == [0] * 6
+    for node in nodes:
+        node.start()
+    for sentinel in site.sentinels:
+        assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+        assert sentinel("SENTINEL", "SET", "m", "failover-timeout", 5000, "down-after-milliseconds", 5000) == "OK"
+    assert wait_until(lambda: increment_on_named_primary(site, "before"), seconds=90) > 1
+
+
+def test_a_successor_that_restarts_with_its_old_file_is_promoted_again(site):
+    """It was stopped before CONFIG REWRITE, or cannot write its file. The old primary stays away, so the proof needs the successor."""
+    old, new, _ = deploy(site, [], [], ["replica-priority 0"], common=[*SYNC, "appendonly yes"])
+    sentinel, original = site.sentinels[0], new.file.read_text()
+    wait_until(lambda: state(new)["aof_rewrite_in_progress"] == state(new)["aof_rewrite_scheduled"] == "0")
+    old.process.terminate()
+    assert old.wait_for_exit() == 0
+    wait_until(lambda: ask(new, "SET", "a", 1) == "OK")
+    sentinel.kill()
+    assert new.terminate() == 0
+    new.file.write_text(original)
+    new.start()
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == sentinel("SENTINEL", "SET", "m", "failover-timeout", 3000) == "OK"
+    site.detect_quickly()
+    wait_until(lambda: state(new)["role"] == "master", seconds=90)
+    site.wait_for_primary(new)
+    assert wait_until(lambda: increment_on_named_primary(site, "a"), seconds=90) > 1
