@@ -65,9 +65,10 @@ void gossip_host_secret(struct server *server, char *secret_out);
 /* See gossip_change_slots. The shards get the change with their next view, and migration_note_confirmed follows. */
 uint64_t gossip_host_change_slots(struct server *server, const struct slot_change *change);
 
-/* On shard 0: takes the slot record from the primary's stream or, with `is_snapshot`, from its full sync. Returns false
- * if the stream must wait for replication_note_slots_saved, and then pass the record again. Needs no cluster. */
-bool gossip_host_follow_slots(struct shard *shard, struct bytes text, bool is_snapshot);
+/* On shard 0, also outside cluster mode: takes the slot record from the primary. `snapshot_task` is NULL for a record
+ * in the stream. After a full sync it is the text for migration_follow_task, which may be empty. Returns false if the
+ * stream must wait for replication_note_slots_saved, and then pass the record again. */
+bool gossip_host_follow_slots(struct shard *shard, struct bytes text, const struct bytes *snapshot_task);
 
 /* DEBUG CLUSTERLINK, DROP-CLUSTER-PACKET-FILTER and INTERNAL_SECRET. */
 void gossip_host_debug(struct exec *x);

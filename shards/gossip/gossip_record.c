@@ -52,8 +52,11 @@ uint64_t gossip_host_change_slots(struct server *server, const struct slot_chang
 
 /* ---- on a replica ---- */
 
-bool gossip_host_follow_slots(struct shard *shard, struct bytes text, bool is_snapshot) {
+bool gossip_host_follow_slots(struct shard *shard, struct bytes text, const struct bytes *snapshot_task) {
     struct gossip_host *host = shard->server->gossip;
+    bool is_snapshot = snapshot_task != NULL;
+    if (is_snapshot && snapshot_task->len != 0)
+        migration_follow_task(shard, *snapshot_task);
     if (host == NULL || host->is_stopped || (INJECTED(OPEN_SLOT_FORGOTTEN) && record_has(text, "ing:")))
         return true;
     struct gossip_record *record = &host->record;

@@ -74,7 +74,7 @@ struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *t
 
 /* Changes the slot record, and returns the revision that has the change; 0 if it is refused (gossip_change_slots). */
 static inline uint64_t slot_tasks__change(struct shard *shard, struct slot_change change) {
-    return shard->server->hooks->slot_record.change(shard->server, &change);
+    return shard->server->hooks->change_slots(shard->server, &change);
 }
 
 /* True if the task's destination is in this node's view. A source ignores the claim of a destination that it does not

@@ -33,12 +33,8 @@ struct hooks {
     /* Reads the cluster's shared secret; see gossip_host_secret. */
     void (*get_cluster_secret)(struct server *server, char *secret_out);
     /* Change the slot record, and follow the primary's; see gossip_host_change_slots and gossip_host_follow_slots. */
-    struct {
-        uint64_t (*change)(struct server *server, const struct slot_change *change);
-        bool (*follow)(struct shard *shard, struct bytes text, bool is_snapshot);
-    } slot_record;
-    /* On a replica, hides the keys that its primary is importing; see migration_follow_task. */
-    void (*follow_slot_task)(struct shard *shard, struct bytes text);
+    uint64_t (*change_slots)(struct server *server, const struct slot_change *change);
+    bool (*follow_slots)(struct shard *shard, struct bytes text, const struct bytes *snapshot_task);
     /* True if this primary's search indexes may be out of date; see migration_has_stale_indexes. */
     bool (*has_stale_indexes)(const struct shard *shard);
     /* Route the commands of this server's primary; see route_streamed and route_replicated. */

@@ -146,7 +146,7 @@ static bool take_slot_record(struct shard *shard, const struct conn_request *req
     if (text.len == 0)
         return true;
     repl_history_keep_slot_record(server->repl.history, text);
-    server->repl.replica->is_saving_slots = !server->hooks->slot_record.follow(shard, text, false);
+    server->repl.replica->is_saving_slots = !server->hooks->follow_slots(shard, text, NULL);
     return !server->repl.replica->is_saving_slots;
 }
 

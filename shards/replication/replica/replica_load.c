@@ -463,11 +463,10 @@ static bool suspend_persistence(struct shard *shard) {
 
 static void end_loading(struct shard *shard, struct replica_load *load) {
     struct server *server = shard->server;
-    if (load->is_accepted && load->slot_task.len != 0)
-        server->hooks->follow_slot_task(shard, buf_bytes(&load->slot_task));
     if (load->is_accepted) {
         repl_history_keep_slot_record(server->repl.history, buf_bytes(&load->slot_record));
-        (void)server->hooks->slot_record.follow(shard, buf_bytes(&load->slot_record), true);
+        struct bytes task = buf_bytes(&load->slot_task);
+        (void)server->hooks->follow_slots(shard, buf_bytes(&load->slot_record), &task);
     }
     if (load->must_flush && !load->is_accepted) {
         replica_set_data(server->repl.replica, REPLICA_DATA_LOST);

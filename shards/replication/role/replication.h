@@ -124,7 +124,7 @@ struct replication_progress {
 
 struct replication_progress replication_progress(const struct shard *shard);
 
-/* Lets a replica's stream go on after hooks.slot_record.follow has returned false. */
+/* Lets a replica's stream go on after hooks.follow_slots has returned false. */
 void replication_note_slots_saved(struct shard *shard);
 
 /* DEBUG CHANGE-REPL-ID: takes a new replication ID, and tells nobody. */
