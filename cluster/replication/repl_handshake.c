@@ -54,7 +54,7 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     put_option(h, "capa", "psync2");
     put_option(h, "capa", "basalt");
     if (options->streams != REPL_STREAMS_UNUSED)
-        put_option(h, "capa", "shard-streams");
+        put_option(h, "capa", REPL_STREAMS_CAPABILITY);
     if (options->acceptor) /* last, for `check` */
         put_option(h, "acceptor", options->acceptor);
     h->check = options->check;
