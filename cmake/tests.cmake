@@ -211,7 +211,7 @@ set(first_seeds
     injected_3=8 injected_4=13 injected_5=18 injected_6=21 injected_9=152 injected_12=33 injected_13=44 injected_15=102
     injected_17=718 injected_18=56 injected_29=43 injected_51=57
     injected_20=50 injected_22=12 injected_23=12 injected_26=52 injected_28=14 injected_42=329 injected_43=37 injected_48=16
-    injected_50=22 cluster_injected_4=18 cluster_injected_8=116 cluster_injected_9=7
+    injected_50=22 cluster_injected_4=18 cluster_injected_7=178 cluster_injected_8=116 cluster_injected_9=7
     sentinel_injected_4=24 sentinel_injected_7=19 sentinel_injected_8=42 sentinel_injected_9=30 sentinel_injected_10=973
     sentinel_injected_11=39)
 
@@ -256,12 +256,12 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
 endif()
 
-# The same for test/sim/sync_group.h. Bugs 7, 10 and 11 need faults that are rare in cluster_sim.
+# The same for test/sim/sync_group.h. The last two bugs need faults that are rare in cluster_sim.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     foreach(bug RANGE 1 11)
         injected_test(sentinel_injected_${bug} sim sentinel_sim ${bug} 2000)
     endforeach()
-    foreach(bug 1 2 3 4 5 6 8 9)
+    foreach(bug RANGE 1 9)
         injected_test(cluster_injected_${bug} sim cluster_sim ${bug} 2000)
     endforeach()
 endif()

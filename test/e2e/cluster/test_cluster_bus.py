@@ -14,7 +14,7 @@ import pytest
 
 from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
 from support.resp import Error, info_dict
-from support.server import NEWER_PEERS, REDIS, Server, ServerDied, free_port
+from support.server import NEWER_PEERS, REDIS, Server, ServerDied, free_port, is_redis
 from support.wait import suspend, wait_until
 
 PEERS = [REDIS, *NEWER_PEERS]
@@ -206,7 +206,8 @@ def fail_over_under_load(primary, replica):
     wait_until(lambda: replies)
     assert replica("CLUSTER", "FAILOVER") == "OK"
     wait_until(lambda: primary.follows(replica) and not writer.is_alive())
-    assert {reply.code for reply in replies if isinstance(reply, Error)} == {"MOVED"}
+    codes = {reply.code for reply in replies if isinstance(reply, Error)}
+    assert codes == {"MOVED"} or (is_redis(primary.server.program) and codes <= {"MOVED", "CLUSTERDOWN"})  # seen of Redis 7.0 under load
     assert sum(int(replica("GET", key)) for key in keys) == before + sum(isinstance(reply, int) for reply in replies)
 
 
