@@ -218,6 +218,7 @@ static void hand_over_slot(struct gossip *g, const struct gossip_request *r, uns
         gossip_moves_claim(g, &slots);
         return;
     }
+    gossip_moves_withdraw_claim(g, slot);
     gossip_slot_open(g, slot, r->has_keys && node == me ? g->migrating[slot] : NULL, g->importing[slot]);
     gossip_slot_assign(g, slot, node);
     if (is_leaving && me->slot_count == 0 && g->settings.allows_migration)
@@ -234,6 +235,7 @@ static void run_setslot(struct gossip *g, const struct gossip_request *r) {
     } else if (r->argc == 5 && bytes_is_word(action, "node")) {
         hand_over_slot(g, r, slot);
     } else if (r->argc == 4 && bytes_is_word(action, "stable")) {
+        gossip_moves_withdraw_claim(g, slot);
         gossip_slot_open(g, slot, NULL, NULL);
         resp_ok(r->out);
     } else {

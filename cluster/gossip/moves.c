@@ -29,7 +29,7 @@
  *   I1  An open slot takes effect, STREAM-EOF is sent, and a claimed slot is taken only once its revision is confirmed.
  *   I2  A paused slot belongs to this primary. The pause ends when another shard has taken the slot, or the destination
  *       has confirmed that it renounces it. A timeout ends it only without min-replicas-to-ack, or if the destination
- *       cannot be asked.
+ *       cannot be asked. It also ends if the destination joins this shard, or its whole shard is forgotten.
  *   I3  A shard that has claimed a slot does not renounce it. No slot is both claimed and migrating or paused.
  *   I4  A claim takes the epoch after the one that was current when its revision began. So a primary that stalls after
  *       the confirmation cannot outbid a successor that is elected meanwhile.
@@ -146,6 +146,13 @@ void gossip_moves_claim(struct gossip *g, const struct slot_set *slots) {
     gossip_moves_revise(g);
     if (!g->settings.needs_acks)
         take_claimed_slots(g);
+}
+
+void gossip_moves_withdraw_claim(struct gossip *g, unsigned slot) {
+    if (!g->importing[slot] || !slot_set_has(&g->moves.claimed, slot))
+        return;
+    slot_set_remove(&g->moves.claimed, slot);
+    gossip_moves_revise(g);
 }
 
 /* I5. A replica defends the slot too, or it would follow the claimant of its shard's only slot. */
@@ -331,6 +338,30 @@ static void follow_peers(struct gossip *g) {
     g->moves.destination = successor;
 }
 
+/* I2. Any other node of the destination's shard may have the claim, and may yet be promoted. */
+void gossip_moves_forget_node(struct gossip *g, const struct gossip_node *forgotten) {
+    struct gossip_moves *m = &g->moves;
+    if (m->destination != forgotten)
+        return;
+    m->destination = NULL;
+    GOSSIP_EACH_NODE(node, g) {
+        if (node != forgotten && gossip_node_shares_shard(node, forgotten))
+            m->destination = node;
+    }
+    if (!m->destination)
+        m->paused = (struct slot_set){0};
+    gossip_moves_revise(g);
+}
+
+/* I2. A destination that has joined this shard has dropped its slot record, and as a replica it renounces nothing. */
+static void end_pause_for_own_shard(struct gossip *g) {
+    struct gossip_moves *m = &g->moves;
+    if (!has_any_slot(&m->paused) || !gossip_node_shares_shard(g->myself, m->destination))
+        return;
+    m->paused = (struct slot_set){0};
+    gossip_moves_revise(g);
+}
+
 /* A new primary confirms the record that it has inherited, because its predecessor may not have. */
 static void inherit_record(struct gossip *g) {
     struct gossip_moves *m = &g->moves;
@@ -363,6 +394,7 @@ void gossip_moves_update(struct gossip *g) {
         if (!was_primary)
             inherit_record(g);
         release_lost_slots(g);
+        end_pause_for_own_shard(g);
     } else if (was_primary) {
         m->owned = m->released = m->unconfirmed = (struct slot_set){0};
         m->is_claim_due = false;

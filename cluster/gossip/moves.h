@@ -12,6 +12,12 @@ void gossip_moves_open(struct gossip *g, unsigned slot, struct gossip_node *to, 
 /* Takes the slots under a new epoch, once the claim is confirmed. Only on a primary. */
 void gossip_moves_claim(struct gossip *g, const struct slot_set *slots);
 
+/* Drops the unconfirmed claim to an importing slot, if there is one, because a later SETSLOT replaces it. */
+void gossip_moves_withdraw_claim(struct gossip *g, unsigned slot);
+
+/* Call before a node is removed. */
+void gossip_moves_forget_node(struct gossip *g, const struct gossip_node *forgotten);
+
 /* Starts the time for which the claimed slots are defended. */
 void gossip_moves_begin_defense(struct gossip *g);
 

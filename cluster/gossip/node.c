@@ -85,11 +85,7 @@ void gossip_node_remove(struct gossip *g, struct gossip_node *node) {
         if (other->primary == node)
             gossip_node_make_replica(g, other, NULL);
     }
-    if (g->moves.destination == node) {
-        g->moves.destination = NULL;
-        g->moves.paused = (struct slot_set){0};
-        gossip_moves_revise(g);
-    }
+    gossip_moves_forget_node(g, node);
     if (g->manual.replica == node)
         g->manual = (struct gossip_manual_failover){0};
     g->nodes[node->index] = g->nodes[--g->node_count];

@@ -14,6 +14,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
+#include "core/config/sections/replication.h"
 #include "core/config/sections/tls.h"
 #include "net/outbound.h"
 #include "shards/durability/aof.h"
@@ -240,6 +241,14 @@ static void claim(struct shard *shard, struct slot_importer *importer) {
         slot_task_fail(task, "this node has become a replica");
 }
 
+/* Without its replicas this node could neither claim nor renounce the slots, and the source's pause would not end. */
+static void check_replicas(struct shard *shard, struct slot_task *task) {
+    if (task->state == SLOT_TASK_CONNECTING &&
+        atomic_load(&shard->server->acking_replicas) <
+            config_replication(shard->engine.config)->min_replicas_to_ack)
+        slot_task_fail(task, "this node has fewer working replicas than min-replicas-to-ack");
+}
+
 /* Closes the connections. Once nothing is in flight, frees the importer and returns true. */
 static bool try_end_import(struct shard *shard, struct slot_importer *importer, bool is_idle) {
     for (int i = 0; i < SLOT_IMPORT_CHANNELS; i++) {
@@ -268,6 +277,7 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
     if (import->has_everything && is_idle && import->task->state < SLOT_TASK_TAKEOVER &&
         gate_check(shard, GATE_FOR_IMPORT, CMD_WRITE, NULL) == GATE_RUN)
         claim(shard, importer);
+    check_replicas(shard, import->task);
     import->has_progress |= !importer->is_prepared;
     importer->is_prepared |=
         tasks->pending_updates == 0 && !tasks->is_trimming && !migration_has_stale_indexes(shard);

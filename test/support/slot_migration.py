@@ -70,14 +70,18 @@ class Gate:
 
 @pytest.fixture
 def start_until():
-    """Writes KEYS, starts their migration, and returns its Gate once the marker has been reached."""
+    """Writes KEYS, starts their migration, and returns its Gate once the marker has been reached.
+
+    The source's replicas also reconnect through the Gate. Pass them as `replicas` if the source needs their acknowledgements."""
     gates = []
 
-    def run(source, dest, marker, slots=SLOTS):
+    def run(source, dest, marker, slots=SLOTS, replicas=()):
         gates.append(gate := Gate(source, marker))
         assert set(source.client.pipeline(*[("SET", key, 1) for key in KEYS])) == {"OK"}
         source("CONFIG", "SET", "cluster-announce-port", gate.port)
         wait_until(lambda: f":{gate.port}@" in dest.nodes()[source.id].address)
+        for replica in replicas:
+            wait_until(lambda: replica.follows(gate))
         start(dest, slots)
         wait_until(gate.reached.is_set)
         return gate

@@ -109,6 +109,7 @@ def test_a_replica_learns_an_open_slot_from_its_full_sync_and_keeps_it_through_r
 @pytest.mark.parametrize("peer", VALKEY)
 def test_a_replica_of_valkey_learns_its_open_slots(new_server, peer):
     source, target, new_source, new_target = create_cluster(new_server, [peer, peer], 2)
+    wait_until(lambda: all("state=online" in info(node, "slave0") for node in (source, target)))  # only those get SETSLOT
     assert source("CLUSTER", "SETSLOT", 5, "MIGRATING", target.id) == source("CLUSTER", "SETSLOT", 5, "STABLE") == "OK"
     move_counter(source, target)
     wait_until(lambda: (stored_keys(new_source), stored_keys(new_target)) == (1, 1) and new_source.client.pipeline("READONLY", "EXISTS {b}stays")[1])
@@ -156,7 +157,55 @@ def test_setslot_and_migrate_wait_for_the_replica(new_server):
     wait_until(lambda: owns(target))
 
 
+def test_a_later_setslot_replaces_an_unconfirmed_claim(new_server):
+    source, target, replica, target_replica = create_cluster(new_server, 2, 2, args=ACKED)
+    await_members(source, replica), await_members(target, target_replica)
+    undoing = {SLOT: ["STABLE"], SLOT + 1: ["NODE", source.id]}
+    for slot in undoing:
+        assert target("CLUSTER", "SETSLOT", slot, "IMPORTING", source.id) == "OK"
+    with stopped(target_replica):
+        target("CONFIG", "SET", "min-replicas-ack-timeout", 1)
+        for slot, action in undoing.items():
+            for step in ["NODE", target.id], action:
+                assert target("CLUSTER", "SETSLOT", slot, *step).code == "UNCONFIRMED"
+        assert source("SET", "{b}n", 1) == "OK"
+        target("CONFIG", "SET", "min-replicas-ack-timeout", 600000)
+    assert target("CLUSTER", "SETSLOT", 0, "IMPORTING", source.id) == "OK"  # confirms the whole record
+    assert (owns(target), owns(target, SLOT + 1), source("GET", "{b}n")) == (False, False, b"1")
+
+
 # ---- atomic migration ----
+
+def test_a_destination_without_its_replicas_does_not_pause_the_source(new_server):
+    source, dest, replica = create_cluster(new_server, 2, 1, args=ACKED)
+    await_members(source, replica)
+    start(dest)
+    wait_until(lambda: status(dest)["last_error"] or status(dest)["state"] == "takeover")
+    assert "min-replicas-to-ack" in status(dest)["last_error"]
+    assert (status(source), source("INCR", KEYS[0])) == ({}, 1)
+    dest("CONFIG", "SET", "min-replicas-to-ack", 0)
+    wait_for_state(dest, "completed")
+
+
+def test_the_pause_ends_when_the_destination_becomes_a_replica_of_the_source(new_server, start_until):
+    source, = create_cluster(new_server, 1, args=PATIENT)
+    meet(nodes := [source, dest := Node(new_server, PATIENT)])
+    wait_for_agreement(nodes)
+    start_until(source, dest, "STREAM-EOF")
+    assert dest("CLUSTER", "REPLICATE", source.id) == "OK"
+    wait_until(lambda: "paused" not in saved(source))
+    assert source("INCR", KEYS[0]) == 2
+
+
+def test_the_pause_lasts_until_the_whole_shard_of_the_destination_is_forgotten(new_server, start_until):
+    source, dest, _, successor = create_cluster(new_server, 2, 2, args=PATIENT | {"cluster-require-full-coverage": "no"})
+    start_until(source, dest, "STREAM-EOF")
+    with stopped(dest), stopped(successor):
+        assert source("CLUSTER", "FORGET", dest.id) == "OK"
+        assert f"paused:{successor.id}:" in saved(source)  # it could have the claim
+        assert source("CLUSTER", "FORGET", successor.id) == "OK"
+        assert source("INCR", KEYS[0]) == 2
+
 
 def test_a_crashed_primary_gives_away_no_slot(new_server):
     source, dest, replica, dest_replica = create_cluster(new_server, 2, 2, args=ACKED)
@@ -181,7 +230,7 @@ def test_a_replaced_destination_takes_no_slot(new_server, start_until):
     replicate(sibling, dest)
     wait_for_agreement([*nodes, sibling])
     await_members(source, source_replica), await_members(dest, successor, sibling)
-    gate = start_until(source, dest, "STREAM-EOF")
+    gate = start_until(source, dest, "STREAM-EOF", replicas=[source_replica])
     with deaf(dest):
         fail_over(sibling, successor, "TAKEOVER")
         gate.opened.set()
@@ -222,7 +271,7 @@ def test_the_successor_of_a_destination_completes_its_claim(new_server, start_un
 def test_under_min_replicas_to_ack_only_the_destination_ends_the_pause(new_server, start_until):
     source, dest, replica, dest_replica = create_cluster(new_server, 2, 2, args=ACKED)
     await_members(source, replica), await_members(dest, dest_replica)
-    start_until(source, dest, "STREAM-EOF")
+    start_until(source, dest, "STREAM-EOF", replicas=[replica])
     writer = source.server.client()
     with stopped(dest):
         source("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 0)
