@@ -72,3 +72,9 @@ def test_unsent_values_count_against_the_output_limit(node):
     wait_until(lambda: primary.pipeline(*[("SET", "a", bytes(1 << 20))] * 4) and info(primary, "connected_slaves") == "0")
     assert info(primary, "client_output_buffer_limit_disconnections") == "1"
     replica.server.kill()
+
+
+def test_a_replica_with_another_format_is_offered_no_streams(new_server):
+    """Basalt 0.1.0 asks for `shard-streams`, and would read a value frame as records. It uses the standard stream instead."""
+    client = new_server(shards=2).client()
+    assert client("REPLCONF", "capa", "shard-streams") == "OK" and len(client("REPLCONF", "capa", "shard-streams-2").split()) == 4

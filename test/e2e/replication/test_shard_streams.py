@@ -489,12 +489,6 @@ def offer(client):
     return client("REPLCONF", "capa", "shard-streams-2").split()[3]
 
 
-def test_a_replica_with_another_format_is_offered_no_streams(new_server):
-    """Basalt 0.1.0 asks for `shard-streams`, and would read a value frame as records. It uses the standard stream instead."""
-    client = new_server(shards=2).client()
-    assert client("REPLCONF", "capa", "shard-streams") == "OK" and len(client("REPLCONF", "capa", "shard-streams-2").split()) == 4
-
-
 def test_a_stream_needs_the_token_and_the_user_of_its_link(node):
     """The token can appear in the slow log."""
     link = node(2)
