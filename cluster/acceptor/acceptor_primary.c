@@ -201,11 +201,11 @@ static void overrule_group(struct acceptor *w, uint64_t term) {
 /* A restored file may be older than the group's last elections, or missing. So the callers tell a primary whose data
  * has been accepted which term to exceed, and which group is its own if it has none. */
 static const char *overrule_caller(struct acceptor *w, const struct acceptor_record *call) {
-    if (!acceptor_term_is_plausible(call->promised, w->self.promised)) /* I10 */
+    if (!acceptor_term_is_plausible(latest_term(call), w->self.promised)) /* I10 */
         return TOO_FAR_AHEAD;
     if (w->self.group == 0)
         w->self.group = call->group;
-    overrule_group(w, call->promised);
+    overrule_group(w, latest_term(call));
     return NULL;
 }
 
@@ -282,6 +282,11 @@ bool acceptor_is_outdated(const struct acceptor *w, const struct acceptor_follow
            w->self.term < w->self.promised;
 }
 
+/* True if the replica has connected before this primary left its group, and so still follows that group's term. */
+static bool is_left_behind(const struct acceptor *w, const struct acceptor_follower *follower) {
+    return w->facts.needed != 0 && latest_term(&w->self) == 0 && follower->ticket.term != 0;
+}
+
 /* Announces a new member. An older one with its address is away from now on, unless it is still connected. Otherwise
  * both would count for a moment, and a failover in that moment would wait for the old one for ever. */
 static unsigned admit(struct acceptor *w, const struct acceptor_follower *follower) {
@@ -296,7 +301,7 @@ static unsigned admit(struct acceptor *w, const struct acceptor_follower *follow
 
 void acceptor_see(struct acceptor *w, const struct acceptor_follower *follower) {
     struct acceptor_record *r = &w->self;
-    if (!is_primary(w) || w->facts.needed == 0)
+    if (!is_primary(w) || w->facts.needed == 0 || is_left_behind(w, follower))
         return;
     if (follower->has_acked)
         w->followed_until_ms = w->facts.now_ms + PRESENT_MS;
@@ -319,7 +324,7 @@ void acceptor_see(struct acceptor *w, const struct acceptor_follower *follower) 
 
 bool acceptor_counts(const struct acceptor *w, const struct acceptor_follower *follower) {
     if (w->self.promised == 0 || w->facts.needed == 0)
-        return !acceptor_is_superseded(w);
+        return !acceptor_is_superseded(w) && !is_left_behind(w, follower);
     int index = acceptor_record_find(&w->self, member_id(follower));
     return is_leading(w) && acceptor_is_saved(w) && is_self_settled(w) && index >= 0 &&
            (unsigned)index < w->self.settled && w->presence[index].serial == follower->serial &&
@@ -345,7 +350,8 @@ const char *acceptor_accept_data(struct acceptor *w) {
     return NULL;
 }
 
-/* This is the first step of an ordinary change, so I4 still holds among the other members. */
+/* This is the first step of an ordinary change, so I4 still holds among the other members. The removed members could
+ * form a quorum of the old membership by themselves, so they must be gone for good. */
 const char *acceptor_remove(struct acceptor *w, struct bytes member) {
     struct acceptor_record *r = &w->self;
     struct acceptor_address address;

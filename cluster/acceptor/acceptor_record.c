@@ -158,8 +158,16 @@ struct acceptor_proof acceptor_proof_begin(const struct acceptor_record *candida
     return proof;
 }
 
+/* True if the record has a later membership without the candidate. After an ordinary change, such a candidate has no
+ * quorum anyway. But an operator can drop a whole quorum, whose members then still vouch for each other. */
+static bool shows_removal(const struct acceptor_record *record, const struct acceptor_record *candidate) {
+    return record->group != 0 && record->group == candidate->group && has_more_data(record, candidate) &&
+           acceptor_record_find(record, candidate->id) < 0;
+}
+
 void acceptor_proof_add(struct acceptor_proof *proof, const struct acceptor_record *record) {
     int index = acceptor_record_find(proof->candidate, record->id);
+    proof->is_removed |= record->term != 0 && shows_removal(record, proof->candidate);
     if (index < 0 || record->term == 0 || (proof->term != 0 && record->promised != proof->term) ||
         acceptor_record_is_foreign(record, proof->candidate->group))
         return;
@@ -175,7 +183,7 @@ static bool is_settled(const struct acceptor_record *record) {
 
 bool acceptor_proof_holds(const struct acceptor_proof *proof) {
     const struct acceptor_record *c = proof->candidate;
-    return c->term != 0 && !proof->is_foreign && is_settled(c) &&
+    return c->term != 0 && !proof->is_foreign && !proof->is_removed && is_settled(c) &&
            (proof->term == 0 || c->promised == proof->term) &&
            (unsigned)__builtin_popcount(proof->supporting) >= acceptor_quorum(c->count, c->needed);
 }
@@ -209,7 +217,7 @@ void acceptor_proof_explain(const struct acceptor_proof *proof, struct buf *text
         BUF_PUT_LIT(text, "the candidate is not known to be of this primary's group");
         return;
     }
-    if (!is_settled(c)) {
+    if (proof->is_removed || !is_settled(c)) {
         BUF_PUT_LIT(text, "the candidate is not a settled member");
         return;
     }

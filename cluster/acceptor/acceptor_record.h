@@ -99,6 +99,7 @@ struct acceptor_proof {
     uint64_t term;
     bool
         is_foreign; /* the elector sets this if it cannot tell that the candidate is of the failed primary's group */
+    bool is_removed;            /* another node has a later membership without the candidate */
     unsigned supporting, ahead; /* a bit per member: it has no more data than the candidate; it has more */
 };
 

@@ -664,6 +664,37 @@ Test(acceptor, accepted_data_becomes_the_groups_whatever_has_happened_to_the_pri
     }
 }
 
+Test(acceptor, calls_do_not_use_up_the_terms_of_a_primary_whose_data_has_been_accepted) {
+    struct group g;
+    start(&g, 2, 1);
+    uint64_t term = record_of(&g, 0).term;
+    cr_assert_null(acceptor_accept_data(&g.nodes[0].w));
+    for (int i = 0; i < 200; i++) {
+        (void)is_ignored(&g, 2, 0, UINT64_MAX);
+        (void)is_ignored(&g, 2, 0, term_after(acceptor_view(&g.nodes[0].w)->term, 1));
+    }
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 0), 1);
+    cr_assert_lt(acceptor_term_steps(term, record_of(&g, 0).term), 2 * ACCEPTOR_STEPS_MAX);
+}
+
+/* In its own membership of two, it needs nobody to vouch. */
+Test(acceptor, a_member_that_an_operator_has_dropped_loses_to_its_replacement) {
+    for (int accepts = 0; accepts <= 1; accepts++) {
+        struct group g;
+        struct acceptor *w = &g.nodes[0].w;
+        start(&g, 2, 1);
+        g.nodes[1].is_down = true;
+        point(&g, 2, 0);
+        run(&g, SETTLE_STEPS);
+        cr_assert_null(accepts ? acceptor_accept_data(w) : acceptor_remove(w, BYTES_LIT("h:2")));
+        add_writes(&g, 0, 100);
+        g.nodes[0].is_down = true;
+        g.nodes[1].is_down = false;
+        cr_assert(can_win(&g, 2) && !can_win(&g, 1));
+    }
+}
+
 Test(acceptor, the_replacement_of_an_only_replica_counts_once_the_old_one_is_removed) {
     struct group g;
     struct buf text = {0};
@@ -693,6 +724,18 @@ Test(acceptor, a_replaced_primary_cannot_shrink_its_quorum_by_removing_a_member)
     point(&g, 0, NONE);
     run(&g, 700);
     cr_assert(record_of(&g, 0).count == 3 && !can_win(&g, 0));
+}
+
+/* That replica would refuse it, and the sentinels would take the old members for strangers. */
+Test(acceptor, a_primary_that_leaves_founds_no_group_with_a_replica_of_the_old_one) {
+    struct group g;
+    start(&g, 3, 2);
+    g.nodes[2].is_down = true;
+    run(&g, SETTLE_STEPS);
+    cr_assert_null(acceptor_leave(&g.nodes[0].w));
+    cr_assert_eq(counted(&g, 0), 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(record_of(&g, 0).group == 0 && acceptor_is_superseded(&g.nodes[0].w) && can_win(&g, 1));
 }
 
 /* ---- the file ---- */
