@@ -370,7 +370,13 @@ def test_promises_from_before_a_run_without_the_setting_are_forgotten(site):
 
 def test_a_chained_replica_is_no_member_and_follows_through_a_failover(site, new_server):
     old, new, sentinel = deploy(site, [], [])
-    chained = new_server(args=SYNC | {"replicaof": ["127.0.0.1", new.port], "replica-priority": 0}).client()
+    server = new_server(args=SYNC | {"replicaof": ["127.0.0.1", new.port], "replica-priority": 0})
+
+    def chained(*command):
+        """Uses a new connection, because the sentinel may find this node and disconnect its clients."""
+        with server.client() as client:
+            return client(*command)
+
     assert increment(old) == 1
     wait_until(lambda: chained("GET", "a") == b"1")
     assert (state(old)["member_replicas"], state(chained)["member_replicas"]) == ("1", "0")
@@ -378,7 +384,7 @@ def test_a_chained_replica_is_no_member_and_follows_through_a_failover(site, new
     site.wait_for_primary(new)
     wait_for_membership(old, new, chained)
     assert increment(new) == 2
-    wait_until(lambda: chained("GET", "a") == b"2")
+    wait_until(lambda: ask(chained, "GET", "a") == b"2")
 
 
 def test_stock_sentinels_and_failover_still_work(site):
