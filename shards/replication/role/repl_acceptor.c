@@ -31,6 +31,7 @@
 #include <unistd.h>
 
 enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000, DOUBT_LOG_MS = 10000, AWAITED_LOG_MS = 60000 };
+enum { COPIES_CHECK_MS = 1000, COPIES_LOG_MS = 60000 };
 
 struct repl_acceptor {
     struct acceptor state;
@@ -41,6 +42,7 @@ struct repl_acceptor {
         uint64_t promised, term, version;
     } logged;
     int64_t awaited_log_at_ms;      /* the earliest time for the next line about absent members */
+    int64_t copies_check_at_ms;     /* the next search for replicas with the same ID */
     char local_host[CONN_ADDR_MAX]; /* at which the first replica has reached this node */
     int64_t regrouping_until_ms;    /* 0: the membership has never changed */
     int64_t doubt_log_at_ms;        /* the earliest time for the next line about an ignored order */
@@ -278,6 +280,33 @@ static void log_awaited(struct shard *shard, struct repl_acceptor *host) {
     buf_deinit(&members);
 }
 
+static bool is_copy(const struct repl_replica *a, const struct repl_replica *b) {
+    return a->state == REPL_STATE_ONLINE && b->state == REPL_STATE_ONLINE && a->peer.ticket.id != 0 &&
+           a->peer.ticket.id == b->peer.ticket.id &&
+           (a->peer.port != b->peer.port || strcmp(a->peer.host, b->peer.host) != 0);
+}
+
+/* Only the later of two connections with one ID counts, and either node could vouch in the other's place. */
+static void log_copies(struct shard *shard, struct repl_acceptor *host) {
+    if (repl_now_ms(shard) < host->copies_check_at_ms)
+        return;
+    host->copies_check_at_ms = repl_now_ms(shard) + COPIES_CHECK_MS;
+    REPL_EACH_SESSION(a, shard->server->repl.primary) {
+        REPL_EACH_SESSION(b, shard->server->repl.primary) {
+            if (!is_copy(&a->replica, &b->replica))
+                continue;
+            host->copies_check_at_ms = repl_now_ms(shard) + COPIES_LOG_MS;
+            logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                       "The replicas %s:%d and %s:%d have the same ID, so they count as one member. Unless "
+                       "they are one node whose address has just changed, one has a copy of the other's "
+                       "state file. Send REPLGROUP LEAVE to the one with the copy.",
+                       a->replica.peer.host, a->replica.peer.port, b->replica.peer.host,
+                       b->replica.peer.port);
+            return;
+        }
+    }
+}
+
 void repl_acceptor__report_superseded(struct server *server) {
     bool is_superseded = acceptor_is_superseded(repl_acceptor__state(server));
     if (gate_is_closed(server, GATE_SUPERSEDED) == is_superseded)
@@ -359,6 +388,7 @@ void repl_acceptor__run(struct shard *shard) {
     repl_acceptor__report_superseded(server);
     log_changes(server, host);
     log_awaited(shard, host);
+    log_copies(shard, host);
     save_if_due(shard, host);
 }
 

@@ -572,6 +572,18 @@ def test_an_empty_replacement_of_the_only_replica_counts_once_the_old_one_is_rem
     assert members(primary) == sorted([(own, "settled", "self"), (address, "settled", "up")])
 
 
+def test_a_primary_names_two_replicas_that_share_a_state_file(site, new_server):
+    primary, original, _ = deploy(site, [], [])
+    assert increment(primary) == 1  # so the file has the replica's ID
+    copy = new_server()
+    (copy.data_dir / f"witness-{copy.port}.state").write_bytes((original.data_dir / f"witness-{original.port}.state").read_bytes())
+    assert copy.client().pipeline(f"REPLICAOF 127.0.0.1 {primary.port}", "CONFIG SET min-replicas-to-ack 1") == ["OK", "OK"]
+    line = wait_until(lambda: next((line for line in primary.log_since_start().splitlines() if "have the same ID" in line), None))
+    assert f":{original.port} " in line and f":{copy.port} " in line and "REPLGROUP LEAVE" in line
+    assert copy.client()("REPLGROUP", "LEAVE") == "OK"
+    wait_for_membership(primary, original, replicas=2)
+
+
 def test_replgroup_is_for_administrators_of_a_node_with_the_setting(client):
     for command in ("REPLGROUP", "ACCEPT-DATA"), ("REPLGROUP", "LEAVE"), ("REPLGROUP", "MEMBERS"), ("REPLGROUP", "REMOVE", "h:1"):
         assert client(*command) == "ERR This node keeps no membership, because min-replicas-to-ack is 0"
