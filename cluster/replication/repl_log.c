@@ -173,6 +173,7 @@ void repl_log_seal(struct repl_log *log, void *ctx) {
     log->batch = NULL;
     log->tail = NULL;
     log->last_text_bytes = log->bytes - log->value_bytes;
+    log->sealed_value_bytes += log->value_bytes;
     log->bytes = log->value_bytes = 0;
 }
 

@@ -53,6 +53,7 @@ struct repl_log {
     struct repl_chunk *tail;      /* NULL: the next record starts a chunk */
     size_t bytes;                 /* appended since the last seal */
     size_t value_bytes;           /* the part of `bytes` that is large values */
+    size_t sealed_value_bytes;    /* the large values of all earlier log batches */
     size_t last_text_bytes;       /* appended between the last two seals, without large values */
     /* Points to the owner's variable for the blobs of the running command's arguments. That may be NULL. */
     const struct blob_list *const *arg_blobs;

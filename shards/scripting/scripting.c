@@ -65,9 +65,10 @@ size_t scripting_memory_limit(const struct config *config) {
     return CLAMP(maxmemory / SCRIPTING_MEMORY_DIVISOR, SCRIPTING_DEFAULT_MIN, SCRIPTING_DEFAULT_MAX);
 }
 
-/* Returns the size of the effects that wait for the end of the running request, for the AOF and the replicas. */
+/* Returns the size of the effects that wait for the end of the running request, for the AOF and the replicas.
+ * It includes earlier effects, so only the difference between two calls has a meaning. */
 static size_t scripting_effect_bytes(const struct shard *shard, const struct exec *x) {
-    size_t bytes = effect_log_savepoint(shard);
+    size_t bytes = effect_log_savepoint(shard) + effect_log_value_bytes(shard);
     if (x->engines != NULL) {
         SHARD_SET_FOR_EACH (i, &shard->stop->shards)
             bytes += x->engines[i]->effects.len;

@@ -60,6 +60,11 @@ static inline size_t effect_log_savepoint(const struct shard *shard) {
     return repl_log_savepoint(shard->repl_log);
 }
 
+/* The running total of the large values, which a savepoint counts only as references. */
+static inline size_t effect_log_value_bytes(const struct shard *shard) {
+    return shard->repl_log->sealed_value_bytes + shard->repl_log->value_bytes;
+}
+
 static inline void effect_log_rollback(struct shard *shard, size_t savepoint) {
     repl_log_rollback(shard->repl_log, savepoint);
 }
