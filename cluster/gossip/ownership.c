@@ -71,6 +71,13 @@ static bool yields_to(const struct gossip *g, unsigned slot, uint64_t epoch) {
     return !owner || owner->config_epoch < epoch || slot_set_has(&g->disowned, slot);
 }
 
+/* True if our keys in a slot outlast its loss to the claimant. `redis-cli --cluster fix` may give an open slot to its
+ * target first, and move the remaining keys afterwards. Without min-replicas-to-ack they are deleted, as in Redis. */
+static bool keeps_keys(const struct gossip *g, unsigned slot, const struct gossip_node *claimant) {
+    return g->settings.needs_acks && g->migrating[slot] &&
+           gossip_node_shares_shard(g->migrating[slot], claimant);
+}
+
 /* Returns another primary of our shard that has slots, or NULL. It has replaced `ours`, and may have given slots away
  * before we heard of it. */
 static struct gossip_node *find_our_successor(const struct gossip *g, const struct gossip_node *ours) {
@@ -95,7 +102,7 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
         if (!yields_to(g, slot, claim->epoch) || !gossip_moves_yield(g, slot, owner))
             continue;
         if (g->owners[slot] == g->myself)
-            slot_set_add(&g->lost, slot);
+            slot_set_add(keeps_keys(g, slot, owner) ? &g->moves.kept : &g->lost, slot);
         gossip_slot_assign(g, slot, owner);
     }
     if (ours->slot_count != 0 || owner == ours)

@@ -157,6 +157,19 @@ def test_setslot_and_migrate_wait_for_the_replica(new_server):
     wait_until(lambda: owns(target))
 
 
+def test_the_source_keeps_its_keys_when_fix_gives_the_slot_to_the_target(new_server):
+    """The steps of redis-cli --cluster fix if both nodes have keys, with a heartbeat in the middle."""
+    source, target, replica, target_replica = create_cluster(new_server, 2, 2, args=ACKED)
+    await_members(source, replica), await_members(target, target_replica)
+    move_counter(source, target)
+    assert target("CLUSTER", "SETSLOT", SLOT, "STABLE") == "OK"
+    assert target.client.pipeline("MULTI", f"CLUSTER DELSLOTS {SLOT}", f"CLUSTER ADDSLOTS {SLOT}", "CLUSTER BUMPEPOCH", "EXEC")[-1][:2] == ["OK", "OK"]
+    wait_until(lambda: not owns(source))
+    assert source("CLUSTER", "SETSLOT", SLOT, "NODE", target.id) == source("CLUSTER", "SETSLOT", SLOT, "IMPORTING", target.id) == "OK"
+    assert source("MIGRATE", "127.0.0.1", target.port, "{b}stays", 0, 600000) == "OK"
+    assert target("MGET", "{b}n", "{b}stays") == [b"100", b"1"]
+
+
 def test_a_later_setslot_replaces_an_unconfirmed_claim(new_server):
     source, target, replica, target_replica = create_cluster(new_server, 2, 2, args=ACKED)
     await_members(source, replica), await_members(target, target_replica)
