@@ -25,6 +25,7 @@ LEFT_OUT = {
     "migrate replicaof slaveof failover": "connect to other hosts",
     "sync psync": "turn the connection into a replication link",
     "cluster|* asking readonly readwrite trimslots": "need cluster mode",
+    "replgroup|*": "need a group under min-replicas-to-ack",
     "acl|load acl|save config|rewrite": "need a configuration file",
     "module|load module|loadex module|unload ft.synupdate": "always fail",
     "ft._restoreifnx": "is accepted only from a primary",
