@@ -341,7 +341,7 @@ def stage_dev(tier, tally):
     """Debug build with gcc; symbol rules; C tests"""
     build("dev", tier)
     check(tally, PYTHON, "cmake/rules.py", "--objects", "build/dev")
-    ctest("build/dev", tier.dev_labels, tally)
+    ctest("build/dev", tier.dev_labels, tally, env={"BASALT_LONG": tier.dev_share})
 
 
 def stage_clang(tier, _tally):
@@ -582,11 +582,12 @@ class Tier:
     stages: tuple = tuple(CI_STAGES)
     dev_target: str = "native"  # the asan stage has the other unit tests: cmake/tests.cmake
     dev_labels: str = "unit-native|sim|stress"
+    dev_share: str = "0.5"  # of the repetitions of unit tests: test/unit/seed.h
     release_target: str = "basalt-server"
     # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
     asan_flags: str = "-fsanitize-undefined-trap-on-error"
     asan_seeds: int = 10  # per simulator
-    asan_share: str = "0.1"  # of the repetitions of unit tests, which the dev stage runs in full: test/unit/seed.h
+    asan_share: str = "0.1"  # like dev_share
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
     e2e_matrix: int = 1
     e2e_preset: str = "release"
@@ -603,8 +604,8 @@ TIERS = {
     "ci": Tier(),
     # The matrix stages replace e2e.
     "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all",
-                 dev_labels="unit|sim|stress|long", release_target="all", asan_flags="", asan_seeds=300, asan_share="1",
-                 asan_matrix=0, e2e_matrix=0, model_arguments=("long",), tsan_flags="", has_new_seed=True),
+                 dev_labels="unit|sim|stress|long", dev_share="1", release_target="all", asan_flags="", asan_seeds=300,
+                 asan_share="1", asan_matrix=0, e2e_matrix=0, model_arguments=("long",), tsan_flags="", has_new_seed=True),
 }
 
 
