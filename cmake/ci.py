@@ -88,7 +88,8 @@ def build_commands(preset, tier, target=None):
     """Returns the commands that configure a preset and build one target, or by default all that the tier tests."""
     few_seeds = ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={FEW_SEEDS};{seed()}"]
     options = {"release": ["-DBASALT_WERROR=ON"],
-               "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds};{seed()}"],
+               "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds};{seed()}",
+                        f"-DBASALT_UNIT_USE_AFTER_RETURN={tier.asan_unit_use_after_return}"],
                "hostile": few_seeds,
                "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
@@ -588,6 +589,7 @@ class Tier:
     asan_flags: str = "-fsanitize-undefined-trap-on-error"
     asan_seeds: int = 10  # per simulator
     asan_share: str = "0.1"  # like dev_share
+    asan_unit_use_after_return: bool = False  # see cmake/tests.cmake
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
     e2e_matrix: int = 1
     e2e_preset: str = "release"
@@ -605,7 +607,8 @@ TIERS = {
     # The matrix stages replace e2e.
     "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all",
                  dev_labels="unit|sim|stress|long", dev_share="1", release_target="all", asan_flags="", asan_seeds=300,
-                 asan_share="1", asan_matrix=0, e2e_matrix=0, model_arguments=("long",), tsan_flags="", has_new_seed=True),
+                 asan_share="1", asan_unit_use_after_return=True, asan_matrix=0, e2e_matrix=0,
+                 model_arguments=("long",), tsan_flags="", has_new_seed=True),
 }
 
 

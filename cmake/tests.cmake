@@ -19,6 +19,8 @@ set(sanitizer_env
     "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1:${asan_traps}:${asan_savings}"
     "UBSAN_OPTIONS=log_path=${sanitizer_logs}/ubsan:print_stacktrace=1"
     "TSAN_OPTIONS=log_path=${sanitizer_logs}/tsan:suppressions=${CMAKE_SOURCE_DIR}/cmake/sanitizers/tsan.supp")
+# This check takes a third of the unit tests' time. The simulators and servers, which pass data between stacks, always have it.
+option(BASALT_UNIT_USE_AFTER_RETURN "ASan looks for uses of a stack frame after its return in unit tests too" ON)
 if(BASALT_SANITIZE)
     add_test(NAME sanitizer-logs-begin COMMAND ${CMAKE_COMMAND} -E rm -rf ${sanitizer_logs})
     add_test(NAME sanitizer-logs-dir COMMAND ${CMAKE_COMMAND} -E make_directory ${sanitizer_logs})
@@ -64,6 +66,9 @@ function(test_program source labels seconds)
     endif()
     if(labels STREQUAL unit)
         set_target_properties(${target} PROPERTIES BASALT_SAME_UNDER_ASAN ON)
+    endif()
+    if(label STREQUAL unit AND NOT BASALT_UNIT_USE_AFTER_RETURN)
+        string(REPLACE use_after_return=1 use_after_return=0 sanitizer_env "${sanitizer_env}")
     endif()
     set(arguments "")
     if(label STREQUAL sim)
