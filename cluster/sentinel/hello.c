@@ -30,19 +30,37 @@ enum {
     FIELD_COUNT
 };
 
+static const char *announced_host(const struct sentinel *s, const struct sentinel_node *to) {
+    return s->announce_ip ? s->announce_ip : to->link->local_ip;
+}
+
+static int announced_port(const struct sentinel *s) {
+    return s->announce_port ? (int)s->announce_port : s->port;
+}
+
 void sentinel_hello_send(struct sentinel_node *node) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
     const struct sentinel_address *primary = &sentinel_group_current_primary(group)->address;
     struct buf text = {0};
-    buf_printf(&text, "%s,%d,%s,%" PRId64 ",%s,%s,%d,%" PRId64,
-               s->announce_ip ? s->announce_ip : node->link->local_ip,
-               s->announce_port ? (int)s->announce_port : s->port, s->id, s->current_epoch, group->name,
-               sentinel_address_host(s, primary), primary->port, group->config_epoch);
+    buf_printf(&text, "%s,%d,%s,%" PRId64 ",%s,%s,%d,%" PRId64, announced_host(s, node), announced_port(s),
+               s->id, s->current_epoch, group->name, sentinel_address_host(s, primary), primary->port,
+               group->config_epoch);
     buf_put_char(&text, '\0');
     sentinel_link_send(node->link, node, NULL, SENTINEL_ARGS("PUBLISH", SENTINEL_HELLO_CHANNEL, text.ptr));
     node->hello_sent_at = s->now;
     buf_deinit(&text);
+}
+
+/* A replica that catches up repeats old hellos, including those of an earlier sentinel at this one's address. As a
+ * peer, that address would give this sentinel a second vote. */
+static bool is_own_address(const struct sentinel_group *group, const struct sentinel_address *address) {
+    const struct sentinel_node *node;
+    for (size_t i = 0;
+         address->port == announced_port(group->sentinel) && (node = sentinel_group_node(group, i)); i++)
+        if (strcmp(address->host, announced_host(group->sentinel, node)) == 0)
+            return true;
+    return false;
 }
 
 /* Keeps ids and addresses unique among the peers, so that no sentinel is counted twice. NULL: it cannot be added. */
@@ -52,6 +70,8 @@ static struct sentinel_node *find_or_add_peer(struct sentinel_group *group,
     bool is_new = !known;
     if (!address->ip[0] || (known && sentinel_address_equal(&known->address, address)))
         return known;
+    if (is_own_address(group, address))
+        return NULL;
     if (known) {
         sentinel_event_detail(group->primary, LOGLEVEL_NOTICE, "+sentinel-address-switch",
                               " ip %s port %d for %s", address->host, address->port, id);

@@ -405,6 +405,13 @@ def test_a_refused_change_applies_nothing(site):
     assert sentinel.master()["quorum"] == "2" and sentinel("ROLE") == [b"sentinel", [b"m"]]
 
 
+def test_the_hello_of_a_predecessor_does_not_make_a_sentinel_its_own_peer(site):
+    sentinel = site.add_sentinel("sentinel announce-ip 127.0.0.1", "sentinel announce-port 2")
+    hello(sentinel, A, 2)
+    hello(sentinel, B, 3)
+    assert [peer["port"] for peer in sentinel.members("SENTINELS")] == ["3"]
+
+
 def test_a_peer_is_counted_once_and_shares_its_link_between_groups(site):
     sentinel = site.add_sentinel("sentinel monitor n 127.0.0.1 4 1")
 
