@@ -138,10 +138,16 @@ struct acceptor_record acceptor_publish(const struct acceptor *w) {
     if (!acceptor_is_active(w))
         return (struct acceptor_record){0};
     identity.promised = w->saved.identity.id == identity.id ? w->saved.identity.promised : 0; /* I1 */
-    if (evidence(w)->term == 0 || w->facts.data != ACCEPTOR_DATA_INTACT)
-        return with_identity(&(struct acceptor_record){.needed = w->is_async ? 0 : w->facts.needed},
-                             identity);
-    return with_identity(evidence(w), identity);
+    if (evidence(w)->term != 0 && w->facts.data == ACCEPTOR_DATA_INTACT)
+        return with_identity(evidence(w), identity);
+    struct acceptor_record record = {.needed = w->is_async ? 0 : w->facts.needed};
+    /* No replica connects to a superseded primary, so a new sentinel can find them only in its record. */
+    if (acceptor_is_superseded(w)) {
+        record.count = w->self.count;
+        memcpy(record.members, w->self.members, sizeof record.members);
+        memcpy(record.addresses, w->self.addresses, sizeof record.addresses);
+    }
+    return with_identity(&record, identity);
 }
 
 const char *acceptor_fence(struct acceptor *w, uint64_t term) {

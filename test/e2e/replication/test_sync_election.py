@@ -106,6 +106,16 @@ def test_a_sentinel_refuses_while_a_replica_is_missing_and_can_be_forced(site):
     assert "failover-refusal" not in sentinel.master()
 
 
+def test_a_sentinel_that_knows_no_replica_replaces_a_crashed_primary(site):
+    old, replica, sentinel = deploy(site, [], [])
+    assert increment(old) == 1
+    old.kill()
+    assert sentinel("SENTINEL", "RESET", "m") == 1
+    old.start()
+    site.detect_quickly()
+    site.wait_for_primary(replica)
+
+
 def test_force_replaces_a_failover_that_is_waiting_for_a_proof(site):
     """Attempts repeat while the primary is down, so the remedy must not depend on arriving between two of them."""
     old, missing, left, sentinel = deploy(site, [], [], [])
