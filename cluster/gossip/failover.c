@@ -3,6 +3,8 @@
  *   I1  A voter votes once per epoch, and last_vote_epoch is durable before the vote leaves (gossip.h). Two majorities
  *       intersect, so an epoch has at most one winner.
  *   I2  A vote is refused to a replica whose claim is outdated, so the winner takes no slots from a newer owner.
+ *   I3  Under min-replicas-to-ack, the epoch follows the term (ADR 218). Unless an operator forces it, a replica asks
+ *       for an epoch only with a proof for a term, and takes both in one step.
  *
  * A replica waits 0.5 to 1 s before it asks, and another second for each sibling with more data. Safety does not
  * depend on these delays. They only make it likely that the replica with the most data asks first, and alone. */
@@ -63,6 +65,7 @@ static void on_vote_request(struct gossip *g, struct gossip_node *candidate, con
 
 static void promote(struct gossip *g, uint64_t epoch) {
     struct gossip_node *me = g->myself, *old = me->primary;
+    must(gossip_fencing_is_done(g)); /* I3 */
     gossip_log(g, LOGLEVEL_NOTICE, "Replacing the primary %s in epoch %" PRIu64, old->id, epoch);
     gossip_node_make_primary(g, me);
     gossip_slots_assign(g, gossip_node_slots(old), me);
@@ -99,6 +102,7 @@ static void schedule_election(struct gossip *g) {
 
 static void request_votes(struct gossip *g) {
     struct bus_packet packet;
+    must(gossip_fencing_is_done(g)); /* I3 */
     g->election.epoch = ++g->current_epoch;
     g->version++;
     gossip_log(g, LOGLEVEL_NOTICE, "Requesting votes in epoch %" PRIu64 " (rank %u, offset %" PRId64 ")",
@@ -185,7 +189,7 @@ static void on_vote(struct gossip *g, struct gossip_node *voter, uint64_t epoch)
 void gossip_failover_start(struct gossip *g, enum gossip_failover_mode mode) {
     g->manual = (struct gossip_manual_failover){.deadline_ms = g->now_ms + g->settings.manual_timeout_ms,
                                                 .is_ready = mode == FAILOVER_FORCE,
-                                                .is_forced = mode == FAILOVER_FORCE};
+                                                .is_forced = mode != FAILOVER_COORDINATED};
     g->election = (struct gossip_election){0};
     if (mode == FAILOVER_TAKEOVER) {
         promote(g, ++g->current_epoch);

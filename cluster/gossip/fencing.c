@@ -78,11 +78,15 @@ static void fence(struct gossip *g, uint64_t term) {
     g->role.orders.fence = term;
 }
 
+bool gossip_fencing_is_done(const struct gossip *g) {
+    struct acceptor_proof proof = prove(g, g->myself, g->election.term);
+    return !gossip_fencing_is_needed(g) || (g->election.term != 0 && acceptor_proof_holds(&proof));
+}
+
 bool gossip_fencing_run(struct gossip *g) {
     struct gossip_election *e = &g->election;
-    struct acceptor_proof proof = prove(g, g->myself, e->term);
     uint64_t latest = 0;
-    if (!gossip_fencing_is_needed(g) || (e->term != 0 && acceptor_proof_holds(&proof)))
+    if (gossip_fencing_is_done(g))
         return true;
     for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
         if (node->acceptor.promised != e->term && !is_foreign(g, node) &&

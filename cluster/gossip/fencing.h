@@ -13,7 +13,10 @@ bool gossip_fencing_is_provable(const struct gossip *g, const struct gossip_node
 /* False if an election needs a proof and fencing would not give this replica one. Appends why, unless `why` is NULL. */
 bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why);
 
-/* Starts or continues fencing for g->election. True if it has a proof, or needs none. */
+/* True if this replica has a proof for the term of g->election, or needs none. Only then may it take an epoch. */
+bool gossip_fencing_is_done(const struct gossip *g);
+
+/* Starts or continues fencing for g->election. Returns gossip_fencing_is_done. */
 bool gossip_fencing_run(struct gossip *g);
 
 /* Once per tick: repeats a candidate's request. */

@@ -108,7 +108,7 @@ struct gossip_manual_failover {
     bool has_offset;             /* the primary has paused */
     int64_t offset;              /* on the replica: the offset at which the primary paused */
     bool is_ready;               /* on the replica: it may request votes */
-    bool is_forced;              /* CLUSTER FAILOVER FORCE: no proof of the data is needed */
+    bool is_forced;              /* CLUSTER FAILOVER FORCE or TAKEOVER: no proof is needed */
 };
 
 /* The attempts of a primary that cannot serve (struct gossip_fitness) to have itself replaced. */

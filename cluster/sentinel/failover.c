@@ -2,7 +2,10 @@
  * Steps read only the current INFO reports and votes, so a lost reply delays a failover but cannot leave it stuck.
  *
  * The commit point is the INFO reply in which the chosen replica reports that it is a primary. Before it, a timeout
- * aborts the failover. After it, the new configuration is advertised and a timeout completes the failover. */
+ * aborts the failover. After it, the new configuration is advertised and a timeout completes the failover.
+ *
+ *   I1  Under min-replicas-to-ack, the epoch follows the term (ADR 218). Unless an operator forces it, a replica is
+ *       chosen only with a proof for the failover's term, and is advertised only once it reports that term. */
 #include "cluster/sentinel/failover.h"
 
 #include "cluster/sentinel/election.h"
@@ -42,7 +45,19 @@ const char *sentinel_failover_phase_name(enum sentinel_phase phase) {
     return phases[phase].name;
 }
 
+/* True if the reports are those that I1 requires at the start of the phase. */
+static bool follows_term(const struct sentinel_group *group, enum sentinel_phase phase) {
+    const struct sentinel_failover *failover = &group->failover;
+    if (failover->term == 0)
+        return phase != FAILOVER_PROMOTE || failover->may_lose_writes || !sentinel_fencing_is_needed(group);
+    if (phase != FAILOVER_PROMOTE)
+        return phase != FAILOVER_RECONFIGURE || failover->promoted->report.acceptor.term == failover->term;
+    struct acceptor_proof proof = sentinel_fencing_prove(failover->promoted, failover->term);
+    return acceptor_proof_holds(&proof);
+}
+
 static void enter(struct sentinel_group *group, enum sentinel_phase phase) {
+    must(follows_term(group, phase)); /* I1 */
     group->failover.phase = phase;
     group->failover.phase_at = group->sentinel->now;
     if (phase == FAILOVER_PROMOTE || phase == FAILOVER_AWAIT_PROMOTION)
