@@ -167,16 +167,18 @@ if(BASALT_YIELD)
     set_source_files_properties(${light_sources} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
     add_library(sim_seeds OBJECT EXCLUDE_FROM_ALL ${CMAKE_SOURCE_DIR}/test/sim/harness/seeds.c
                 ${CMAKE_SOURCE_DIR}/test/sim/harness/coro.c)
-    # group_sim runs whole server processes. The linker redirects each function that has a WRAP in system_calls.c.
-    set(system_calls ${CMAKE_SOURCE_DIR}/test/sim/group/system_calls.c)
+    # group_sim runs whole server processes. The linker redirects each function that has a WRAP in these files.
+    set(wrappers ${CMAKE_SOURCE_DIR}/test/sim/group/system_calls.c ${CMAKE_SOURCE_DIR}/test/sim/group/terms.c)
     file(GLOB sim_group CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/group/*.c)
     add_library(sim_group OBJECT EXCLUDE_FROM_ALL ${sim_group})
     compile_by_directory(sim_group)
-    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${system_calls})
-    file(READ ${system_calls} text)
-    string(REGEX MATCHALL "\nWRAP\\([^,]+, [a-z_]+" wrapped "${text}")
-    list(TRANSFORM wrapped REPLACE "^.*, " "LINKER:--wrap=")
-    target_link_options(sim_group INTERFACE ${wrapped})
+    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${wrappers})
+    foreach(source ${wrappers})
+        file(READ ${source} text)
+        string(REGEX MATCHALL "\nWRAP\\([^,]+, [a-z_]+" wrapped "${text}")
+        list(TRANSFORM wrapped REPLACE "^.*, " "LINKER:--wrap=")
+        target_link_options(sim_group INTERFACE ${wrapped})
+    endforeach()
     foreach(library sim_harness sim_seeds sim_group)
         target_include_directories(${library} PRIVATE ${CMAKE_SOURCE_DIR})
         target_link_libraries(${library} PRIVATE basalt_flags shards_runtime)
@@ -232,11 +234,8 @@ endfunction()
 
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
-    set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55) # these take seconds to find
+    set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55 60 61) # these take seconds to find
     foreach(bug RANGE 1 62)
-        if(bug EQUAL 60 OR bug EQUAL 61) # no seed is known to find these
-            continue()
-        endif()
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52)
             set(program crash_sim)
@@ -258,6 +257,8 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set_tests_properties(sim/injected_57 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel;SIM_STEPS=detach-replica")
     set_tests_properties(sim/injected_58 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel-with-two-groups;SIM_STEPS=visit-other-group")
     set_tests_properties(sim/injected_59 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=crash;SIM_PERSISTENCE=none")
+    set_tests_properties(sim/injected_60 sim/injected_61 PROPERTIES ENVIRONMENT
+                         "SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=hung-disk,failover;SIM_PERSISTENCE=none")
     set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
 endif()
 

@@ -44,7 +44,10 @@ static void confirm_revision(struct shard *shard, struct gossip_host *host) {
 }
 
 uint64_t gossip_host_change_slots(struct server *server, const struct slot_change *change) {
-    uint64_t revision = gossip_change_slots(gossip_host__lock(server->gossip), change);
+    struct gossip *g = gossip_host__lock(server->gossip);
+    uint64_t revision = gossip_change_slots(g, change);
+    if (INJECTED(CLAIM_UNREPLICATED) && change->kind == SLOT_CHANGE_CLAIM)
+        (void)gossip_moves_confirm(g, revision);
     gossip_host__unlock(server->gossip);
     gossip_host__wake(server->gossip);
     return revision;
@@ -57,7 +60,8 @@ bool gossip_host_follow_slots(struct shard *shard, struct bytes text, const stru
     bool is_snapshot = snapshot_task != NULL;
     if (is_snapshot && snapshot_task->len != 0)
         migration_follow_task(shard, *snapshot_task);
-    if (host == NULL || host->is_stopped || (INJECTED(OPEN_SLOT_FORGOTTEN) && record_has(text, "ing:")))
+    if (host == NULL || host->is_stopped || (INJECTED(OPEN_SLOT_FORGOTTEN) && record_has(text, "ing:")) ||
+        (INJECTED(PAUSE_FORGOTTEN) && record_has(text, "paused:")))
         return true;
     struct gossip_record *record = &host->record;
     if (!is_snapshot && bytes_equal(text, buf_bytes(&record->followed)))

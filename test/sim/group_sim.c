@@ -8,9 +8,12 @@
  *   2. The nodes of a group must reach equal data.
  *   3. That data must have every acknowledged write, and no write twice.
  *
+ * All the while, group/terms.c checks who acknowledges writes, and whom the epochs name.
+ *
  * See seeds.h for usage, and README.md for the environment variables. */
 #include "test/sim/group/moment.h"
 #include "test/sim/group/round.h"
+#include "test/sim/group/terms.h"
 #include "test/sim/harness/seeds.h"
 
 #include <stdio.h>
@@ -21,12 +24,11 @@ enum { ROUNDS = 4, WRITABLE_S = 30, WHOLE_S = 60, CONVERGED_S = 10, DRAWS_MAX = 
 static const struct layout {
     const char *name;
     unsigned traits;
-    enum when known_bug;
 } layouts[] = {
-    {"sentinel", TRAIT_SENTINEL, NEVER},
-    {"sentinel-with-two-groups", TRAIT_SENTINEL | TRAIT_TWO_GROUPS, NEVER},
-    {"cluster", TRAIT_CLUSTER | TRAIT_TWO_GROUPS | TRAIT_THIRD_VOTER, NEVER},
-    {"cluster-of-two", TRAIT_CLUSTER | TRAIT_TWO_GROUPS, NEVER},
+    {"sentinel", TRAIT_SENTINEL},
+    {"sentinel-with-two-groups", TRAIT_SENTINEL | TRAIT_TWO_GROUPS},
+    {"cluster", TRAIT_CLUSTER | TRAIT_TWO_GROUPS | TRAIT_THIRD_VOTER},
+    {"cluster-of-two", TRAIT_CLUSTER | TRAIT_TWO_GROUPS},
 };
 
 static const struct persistence {
@@ -67,8 +69,7 @@ static const struct step *choose_step(void) {
         count++;
     for (unsigned i = 0; i < DRAWS_MAX; i++) {
         const struct step *step = &steps[random_below(count)];
-        if (deployment_has(step->needs) && (deployment.traits & step->excludes) == 0 &&
-            is_selected("SIM_STEPS", step->name) && !is_avoided(step->known_bug, false))
+        if (deployment_has(step->needs) && is_selected("SIM_STEPS", step->name))
             return step;
     }
     return &steps[0];
@@ -129,7 +130,7 @@ static void *run_fault(void *ctx) {
 /* A second fault mostly begins while the first lasts. */
 static void *run_faults(void *ctx) {
     struct round *round = ctx;
-    struct moment moment = moment_await();
+    struct moment moment = moment_await(&round->is_awaiting_faults);
     struct planned_fault first = plan_fault(round, moment.first);
     struct planned_fault second = plan_fault(round, random_one_in(4) ? NULL : moment.second);
     second.delay_ms = random_scale(1, random_one_in(4) ? 2 * first.ms : first.ms);
@@ -142,7 +143,18 @@ static void *run_faults(void *ctx) {
     return NULL;
 }
 
-void round_await_faults(const struct round *round) {
+void round_give_up_guarantee(void) {
+    writers_expect_loss();
+    terms_allow_force(true);
+}
+
+void round_linger(void) {
+    thread_sleep_ms(random_scale(50, 4000));
+}
+
+void round_await_faults(struct round *round) {
+    round->is_awaiting_faults = true;
+    simulation_log("the operator waits for the faults to end");
     if (round->faults != NULL)
         thread_join(round->faults);
 }
@@ -176,8 +188,9 @@ static bool check_recovery(bool may_stay_down) {
     if (!is_met && !may_stay_down)
         deployment_fail("no convergence: %s", deployment.problem);
     writers_resume();
+    terms_allow_force(false);
     for (unsigned i = 0; i < deployment.node_count; i++)
-        deployment.nodes[i].is_amnesic = false;
+        deployment.nodes[i].is_amnesic = deployment.nodes[i].has_had_bad_disk = false;
     for (unsigned i = 0; i < GROUPS_MAX; i++)
         deployment.groups[i].has_had_visitor = false;
     return is_met;
@@ -185,11 +198,10 @@ static bool check_recovery(bool may_stay_down) {
 
 static struct round plan_round(void) {
     struct round round = {.tag = random_below(TAGS)};
-    unsigned index = round.tag % deployment.group_count;
-    if (deployment_has(TRAIT_CLUSTER))
-        index = !node_owns_slot(deployment.groups[0].primary, writers_slot(round.tag));
-    round.group = &deployment.groups[index];
-    round.other = &deployment.groups[(index + 1) % deployment.group_count];
+    round.group = writers_find_group(round.tag);
+    round.other = &deployment.groups[(round.group - deployment.groups + 1) % deployment.group_count];
+    for (unsigned tag = 0; tag < TAGS; tag++)
+        round.tags |= (unsigned)(writers_find_group(tag) == round.group) << tag;
     return round;
 }
 
@@ -201,11 +213,10 @@ static bool play_round(void) {
     moment_forget_words();
     writers_hurry(round.tag);
     thread_sleep_ms(random_scale(50, 400));
-    bool has_faults = !is_avoided(step->known_bug, true) && choose_fault() != NULL &&
-                      (step == &steps[0] || !random_one_in(6));
+    bool has_faults = choose_fault() != NULL && (step == &steps[0] || !random_one_in(6));
     round.may_stay_down = has_faults && step->gives_up != NEVER;
     if (applies(step->gives_up, has_faults))
-        writers_expect_loss();
+        round_give_up_guarantee();
     if (has_faults)
         round.faults = thread_start(run_faults, &round);
     step->run(&round);
@@ -226,8 +237,7 @@ static void *operate(ATTR_UNUSED void *ctx) {
         must(draws++ < DRAWS_MAX);
         layout = &layouts[random_below(COUNT_OF(layouts))];
         persistence = &persistences[random_below(COUNT_OF(persistences))];
-    } while (!is_selected("SIM_LAYOUTS", layout->name) || is_avoided(layout->known_bug, true) ||
-             !is_selected("SIM_PERSISTENCE", persistence->name));
+    } while (!is_selected("SIM_LAYOUTS", layout->name) || !is_selected("SIM_PERSISTENCE", persistence->name));
     deployment_tell("layout %s, persistence %s", layout->name, persistence->name);
     deployment_start(layout->traits | persistence->traits, persistence->lines);
     writers_start();
@@ -237,9 +247,14 @@ static void *operate(ATTR_UNUSED void *ctx) {
     return NULL;
 }
 
+static void on_send(unsigned from_host, unsigned to_host, struct bytes data) {
+    moment_on_send(from_host, to_host, data);
+    terms_on_send(from_host, data);
+}
+
 static bool group_one(uint64_t seed) {
     deployment.seed = seed;
-    simulation_run(seed, operate, moment_on_send);
+    simulation_run(seed, operate, on_send);
     return !deployment.has_failed;
 }
 

@@ -3,10 +3,12 @@
  * The timeouts are about a quarter of the usual ones, because a run costs CPU time for each simulated second. */
 #include "test/sim/group/deployment.h"
 
+#include "core/base/time_units.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { FIND_PRIMARY_S = 15, STOP_S = 40, JOIN_S = 20, DIGEST_SIZE = 64 };
+enum { FIND_PRIMARY_S = 15, STOP_S = 40, JOIN_S = 20, JOINS_MAX = 8, DIGEST_SIZE = 64 };
 
 struct deployment deployment;
 
@@ -67,8 +69,11 @@ void node_stop(struct node *node) {
     node->is_held = true;
     node->is_amnesic |= !deployment_has(TRAIT_FILES);
     machine_terminate(node->machine);
-    if (node->machine->is_running)
-        thread_wait_for_event(node->machine, until_ns);
+    while (node->machine->is_running && simulation_now_ns() < until_ns) {
+        thread_wait_for_event(node->machine, simulation_now_ns() + NS_PER_S);
+        if (node->has_had_bad_disk)
+            machine_terminate(node->machine);
+    }
     if (simulation_now_ns() >= until_ns)
         deployment_fail("%d does not exit after SIGTERM", node->machine->port);
 }
@@ -76,6 +81,11 @@ void node_stop(struct node *node) {
 void node_release(struct node *node) {
     node->is_held = false;
     node_start(node);
+}
+
+void node_insist(const struct node *node, const char *command) {
+    bool is_done;
+    POLL(is_done, PATIENCE_S, order(node->machine, "%s", command));
 }
 
 static bool info_follows(const char *info, const struct node *primary) {
@@ -87,17 +97,16 @@ bool node_follows(const struct node *node, const struct node *primary) {
     return info_follows(ask(node->machine, "INFO replication"), primary);
 }
 
-bool node_read_id(const struct node *node, char id_out[NODE_ID_SIZE]) {
-    return sscanf(ask(node->machine, "CLUSTER MYID"), "$40 %40s", id_out) == 1;
+static bool node_read_id(struct node *node) {
+    return sscanf(ask(node->machine, "CLUSTER MYID"), "$40 %40s", node->id) == 1;
 }
 
 bool node_replicate(const struct node *node, const struct node *primary) {
-    char id[NODE_ID_SIZE];
     if (node == primary)
         return true;
     if (deployment_has(TRAIT_SENTINEL))
         return order(node->machine, "REPLICAOF 127.0.0.1 %d", primary->machine->port);
-    return node_read_id(primary, id) && order(node->machine, "CLUSTER REPLICATE %s", id);
+    return order(node->machine, "CLUSTER REPLICATE %s", primary->id);
 }
 
 bool node_owns_slot(const struct node *node, unsigned slot) {
@@ -127,7 +136,7 @@ static void node_deploy(struct node *node, struct buf *lines) {
         buf_put_bytes(&text, buf_bytes(&deployment.settings));
     }
     buf_put_bytes(&text, buf_bytes(lines));
-    must(machine_write_file(node->machine, MACHINE_CONFIG_FILE, buf_bytes(&text)) == ERR_OK);
+    machine_install_file(node->machine, MACHINE_CONFIG_FILE, buf_bytes(&text));
     buf_deinit(&text);
     buf_deinit(lines);
     node->is_deployed = true;
@@ -161,11 +170,12 @@ struct node *group_find_primary(struct group *group) {
 }
 
 struct node *group_pick_replica(const struct group *group) {
-    for (;;) {
+    while (group_size(group) > group->primary->is_deployed) {
         struct node *node = group->nodes[random_below(GROUP_NODES_MAX)];
         if (node->is_deployed && node != group->primary)
             return node;
     }
+    return group->primary;
 }
 
 bool group_is_whole(struct group *group) {
@@ -185,9 +195,30 @@ bool group_is_whole(struct group *group) {
     return true;
 }
 
-static void cluster_meet_all(const struct node *node) {
+bool group_await_whole(struct group *group) {
+    bool is_whole;
+    POLL(is_whole, PATIENCE_S, group_is_whole(group));
+    return is_whole;
+}
+
+void group_configure(const struct group *group, const char *setting) {
+    char command[64];
+    unsigned first = random_below(GROUP_NODES_MAX);
+    snprintf(command, sizeof command, "CONFIG SET %s", setting);
+    for (unsigned i = 0; i < GROUP_NODES_MAX; i++) {
+        const struct node *node = group->nodes[(first + i) % GROUP_NODES_MAX];
+        for (bool is_saved = !node->is_deployed; !is_saved; thread_sleep_ms(random_scale(1, 300))) {
+            unsigned end_count = node->machine->end_count;
+            node_insist(node, command);
+            node_insist(node, "CONFIG REWRITE");
+            is_saved = node->machine->end_count == end_count;
+        }
+    }
+}
+
+static void cluster_meet_all(struct node *node) {
     bool is_up;
-    POLL(is_up, JOIN_S, ask(node->machine, "PING")[0] == '+');
+    POLL(is_up, JOIN_S, node_read_id(node));
     EACH_NODE(other) {
         if (other != node)
             (void)ask(node->machine, "CLUSTER MEET 127.0.0.1 %d", other->machine->port);
@@ -200,18 +231,38 @@ void group_add(struct group *group, struct node *node) {
     machine_delete_files(node->machine, "/");
     if (deployment_has(TRAIT_SENTINEL))
         buf_printf(&lines, "replicaof 127.0.0.1 %d\n", group->primary->machine->port);
+    if (group ==
+        &deployment.groups[deployment.group_count]) /* it stays a group when it loses its last slot */
+        BUF_PUT_LIT(&lines, "cluster-allow-replica-migration no\n");
     node_deploy(node, &lines);
-    for (is_done = deployment_has(TRAIT_SENTINEL); !is_done;) {
+    is_done = deployment_has(TRAIT_SENTINEL);
+    for (unsigned i = 0; i < JOINS_MAX && !is_done; i++) {
         cluster_meet_all(node);
-        POLL(is_done, 2, node_replicate(node, group_find_primary(group)));
+        POLL(is_done, 2,
+             node_replicate(node, group_size(group) > 2 ? group_find_primary(group) : group->primary));
     }
 }
 
+static struct group *group_init(unsigned index) {
+    struct group *group = &deployment.groups[index];
+    snprintf(group->name, sizeof group->name, "%c", 'a' + index % GROUPS_MAX);
+    for (unsigned i = 0; i < GROUP_NODES_MAX; i++)
+        if (group->nodes[i] == NULL)
+            group->nodes[i] = node_new(group);
+    group->primary = group->nodes[0];
+    return group;
+}
+
+struct group *group_add_to_cluster(void) {
+    struct group *group = group_init(deployment.group_count);
+    for (unsigned i = 0; i < GROUP_NODES_MAX - 1; i++)
+        group_add(group, group->nodes[i]);
+    return group;
+}
+
 void group_remove(struct node *node) {
-    char id[NODE_ID_SIZE] = "";
+    const char *id = node->id;
     bool is_done;
-    if (deployment_has(TRAIT_CLUSTER))
-        POLL(is_done, JOIN_S, node_read_id(node, id));
     node_stop(node);
     node->is_deployed = false;
     EACH_NODE(other) {
@@ -296,7 +347,8 @@ static void choose_settings(const char *persistence) {
     static const char *const loads[] = {"disabled", "disabled", "swapdb", "on-empty-db"};
     struct buf *text = &deployment.settings;
     buf_printf(text, "%s\nmin-replicas-to-ack 1\nenable-debug-command yes\n", persistence);
-    buf_printf(text, "repl-timeout 8\nrepl-ping-replica-period 2\nshutdown-timeout 3\n");
+    buf_printf(text,
+               "repl-timeout 8\nrepl-ping-replica-period 2\nshutdown-timeout 3\naof-timestamp-enabled yes\n");
     buf_printf(text, "repl-diskless-sync-delay 0\nrepl-diskless-sync %s\n", random_one_in(3) ? "no" : "yes");
     buf_printf(text, "repl-diskless-load %s\n", loads[random_below(COUNT_OF(loads))]);
     buf_printf(text, "visiting %s\n", random_one_in(4) ? "no" : "yes");
@@ -305,20 +357,24 @@ static void choose_settings(const char *persistence) {
                    "cluster-enabled yes\ncluster-node-timeout 1500\ncluster-replica-validity-factor 0\n");
 }
 
+void node_deploy_sentinel(struct node *node) {
+    struct buf lines = {0};
+    for (const struct group *group = deployment.groups; group < deployment.groups + deployment.group_count;
+         group++) {
+        buf_printf(&lines, "sentinel monitor %s 127.0.0.1 %d %u\n", group->name,
+                   group->primary->machine->port, deployment.sentinel_count / 2 + 1);
+        buf_printf(&lines, "sentinel down-after-milliseconds %s 1000\n", group->name);
+        buf_printf(&lines, "sentinel failover-timeout %s 3000\n", group->name);
+    }
+    node_deploy(node, &lines);
+}
+
 static void start_sentinels(void) {
     deployment.sentinel_count = random_one_in(2) ? 1 : SENTINELS_MAX;
     for (unsigned i = 0; i < deployment.sentinel_count; i++) {
-        struct buf lines = {0};
-        for (const struct group *group = deployment.groups;
-             group < deployment.groups + deployment.group_count; group++) {
-            buf_printf(&lines, "sentinel monitor %s 127.0.0.1 %d %u\n", group->name,
-                       group->primary->machine->port, deployment.sentinel_count / 2 + 1);
-            buf_printf(&lines, "sentinel down-after-milliseconds %s 1000\n", group->name);
-            buf_printf(&lines, "sentinel failover-timeout %s 3000\n", group->name);
-        }
         deployment.sentinels[i] = node_new(NULL);
         deployment.sentinels[i]->machine->is_sentinel = true;
-        node_deploy(deployment.sentinels[i], &lines);
+        node_deploy_sentinel(deployment.sentinels[i]);
     }
 }
 
@@ -337,6 +393,7 @@ static void create_cluster(void) {
     must(order(deployment.groups[1].primary->machine, "CLUSTER ADDSLOTSRANGE 8192 %d",
                16383 - (voter != NULL)));
     EACH_NODE(node) {
+        must(node_read_id(node));
         must(order(node->machine, "CLUSTER SET-CONFIG-EPOCH %u", node->machine->host));
     }
     for (const struct node *node = deployment.nodes; node < deployment.nodes + deployment.node_count; node++)
@@ -354,11 +411,7 @@ void deployment_start(unsigned traits, const char *persistence) {
     deployment.group_count = deployment_has(TRAIT_TWO_GROUPS) ? 2 : 1;
     choose_settings(persistence);
     for (unsigned g = 0; g < deployment.group_count; g++) {
-        struct group *group = &deployment.groups[g];
-        snprintf(group->name, sizeof group->name, "%c", 'a' + g % GROUPS_MAX);
-        for (unsigned i = 0; i < GROUP_NODES_MAX; i++)
-            group->nodes[i] = node_new(group);
-        group->primary = group->nodes[0];
+        struct group *group = group_init(g);
         for (unsigned i = 0; i < GROUP_NODES_MAX - 1; i++) {
             struct buf lines = {0};
             if (i != 0 && deployment_has(TRAIT_SENTINEL))

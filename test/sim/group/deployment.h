@@ -6,7 +6,8 @@
 
 #include "test/sim/group/client.h"
 
-enum { GROUPS_MAX = 2, GROUP_NODES_MAX = 4, SENTINELS_MAX = 3, NODE_ID_SIZE = 41, POLL_MS = 250 };
+enum { GROUPS_MAX = 3, GROUP_NODES_MAX = 4, SENTINELS_MAX = 3, NODE_ID_SIZE = 41, POLL_MS = 250 };
+enum { PATIENCE_S = 30 }; /* for how long an operator waits, or repeats a command */
 
 /* What a row of a table needs; all bits must be present in deployment.traits. */
 enum trait {
@@ -22,10 +23,13 @@ enum trait {
 
 struct node {
     struct machine *machine;
-    struct group *group; /* NULL for a sentinel and the third voter */
-    bool is_deployed;    /* otherwise it is a spare machine */
-    bool is_held;        /* the operator has stopped it, so nothing else starts it */
-    bool is_amnesic;     /* it has lost data in this round, and cannot vouch until it has caught up */
+    struct group *group;      /* NULL for a sentinel and the third voter */
+    char id[NODE_ID_SIZE];    /* in a cluster */
+    bool is_deployed;         /* otherwise it is a spare machine */
+    bool is_held;             /* the operator has stopped it, so nothing else starts it */
+    bool is_amnesic;          /* it has lost data in this round, and cannot vouch until it has caught up */
+    bool has_had_bad_disk;    /* in this round, so it may refuse to stop */
+    bool has_had_wrong_clock; /* in this run */
 };
 
 struct group {
@@ -41,7 +45,7 @@ struct deployment {
     struct node nodes[MACHINES_MAX];
     unsigned node_count;
     struct group groups[GROUPS_MAX];
-    unsigned group_count;
+    unsigned group_count; /* without the one that a growing cluster has for a while */
     struct node *sentinels[SENTINELS_MAX];
     unsigned sentinel_count;
     struct buf settings; /* the configuration lines that all data nodes share */
@@ -89,11 +93,20 @@ unsigned group_size(const struct group *group);
 /* Waits for a primary that a replica acknowledges, and returns it. After a timeout, returns the last known one. */
 struct node *group_find_primary(struct group *group);
 
-/* Returns a deployed node other than the last known primary. */
+/* Returns a deployed node other than the last known primary, if there is one. */
 struct node *group_pick_replica(const struct group *group);
 
 /* True if the group has one primary, which all its replicas follow, and all of them know the members. */
 bool group_is_whole(struct group *group);
+
+/* Returns false if the group does not become whole within PATIENCE_S. */
+bool group_await_whole(struct group *group);
+
+/* Changes a setting on all nodes of the group, in a random order, and saves it in their files. */
+void group_configure(const struct group *group, const char *setting);
+
+/* Adds a primary without slots and two replicas to the cluster. The step must remove all three again. */
+struct group *group_add_to_cluster(void);
 
 /* Deploys a machine with an empty disk as a replica. Does not wait for its sync. */
 void group_add(struct group *group, struct node *node);
@@ -115,6 +128,12 @@ void node_stop(struct node *node);
 /* Ends the hold and starts the node. */
 void node_release(struct node *node);
 
+/* Repeats the command until the node accepts it, for at most PATIENCE_S. */
+void node_insist(const struct node *node, const char *command);
+
+/* Starts a sentinel from a new file, which names the last known primaries. */
+void node_deploy_sentinel(struct node *node);
+
 bool node_follows(const struct node *node, const struct node *primary);
 
 /* Sends REPLICAOF or CLUSTER REPLICATE. Returns false if that fails. */
@@ -122,6 +141,3 @@ bool node_replicate(const struct node *node, const struct node *primary);
 
 /* True if the cluster node lists the slot as its own. */
 bool node_owns_slot(const struct node *node, unsigned slot);
-
-/* Returns false if the cluster node does not answer. */
-bool node_read_id(const struct node *node, char id_out[NODE_ID_SIZE]);

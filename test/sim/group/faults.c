@@ -3,6 +3,10 @@
  * A fault that takes data from a node sets its is_amnesic. A group with two such nodes need not recover by itself. */
 #include "test/sim/group/round.h"
 
+#include "core/base/time_units.h"
+
+#include <limits.h>
+
 static void crash(struct node *victim, int64_t ms) {
     victim->is_amnesic = true;
     machine_kill(victim->machine);
@@ -43,6 +47,53 @@ static void pause_process(struct node *victim, int64_t ms) {
     victim->machine->is_paused = victim->machine->is_running;
     thread_sleep_ms(ms);
     victim->machine->is_paused = false;
+}
+
+/* As a long command or a busy host does. */
+static void stall_threads(struct node *victim, int64_t ms) {
+    machine_stall_threads(victim->machine, ms);
+    thread_sleep_ms(ms);
+}
+
+/* A process may exit because of its disk, and its supervisor then starts it again. A stop counts as a crash. */
+static void break_disk(struct node *victim, int64_t ms, struct io_sim_faults disk) {
+    unsigned end_count = victim->machine->end_count;
+    victim->has_had_bad_disk = true;
+    *machine_disk_faults(victim->machine) = disk;
+    thread_sleep_ms(ms);
+    *machine_disk_faults(victim->machine) = (struct io_sim_faults){0};
+    while (reply_has(ask(victim->machine, "PING"), "-TIMEOUT"))
+        thread_sleep_ms(POLL_MS);
+    thread_sleep_ms(POLL_MS);
+    victim->is_amnesic |= victim->machine->end_count != end_count;
+    node_start(victim);
+}
+
+static void fill_disk(struct node *victim, int64_t ms) {
+    break_disk(victim, ms, (struct io_sim_faults){.capacity_bytes = 1});
+}
+
+static void fail_disk(struct node *victim, int64_t ms) {
+    struct io_sim_faults disk = {0};
+    *(random_one_in(3) ? &disk.fail_fsyncs : &disk.fail_writes) = random_one_in(3) ? 1 : UINT_MAX;
+    break_disk(victim, ms, disk);
+}
+
+static void hang_disk(struct node *victim, int64_t ms) {
+    machine_disk_faults(victim->machine)->stall_until_ns = simulation_now_ns() + ms * NS_PER_MS;
+    victim->has_had_bad_disk = true;
+    thread_sleep_ms(ms);
+}
+
+/* The wall clock jumps by up to a day in either direction. Half of the time it stays wrong. */
+static void skew_clock(struct node *victim, int64_t ms) {
+    victim->machine->clock_error_ms = random_scale(100, 24 * 3600 * MS_PER_S) * (random_one_in(2) ? 1 : -1);
+    victim->has_had_wrong_clock = true;
+    simulation_log("the clock of %d is off by %lld ms", victim->machine->port,
+                   (long long)victim->machine->clock_error_ms);
+    thread_sleep_ms(ms);
+    if (random_one_in(2))
+        victim->machine->clock_error_ms = 0;
 }
 
 /* Separates the machines whose bit is set in `side` from the others. Clients still reach all. */
@@ -93,6 +144,11 @@ const struct fault faults[] = {
     {.name = "power-cut-of-all", .run = cut_all_power, .needs = TRAIT_FSYNC_ALWAYS, .known_bug = ALWAYS},
     {.name = "restart", .run = restart},
     {.name = "pause", .run = pause_process},
+    {.name = "stalled-threads", .run = stall_threads},
+    {.name = "full-disk", .run = fill_disk},
+    {.name = "failing-disk", .run = fail_disk},
+    {.name = "hung-disk", .run = hang_disk},
+    {.name = "clock-skew", .run = skew_clock},
     {.name = "isolation", .run = isolate},
     {.name = "split", .run = split_network},
     {.name = "cut-link", .run = cut_one_link},

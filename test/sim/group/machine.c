@@ -21,12 +21,16 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 enum { THREADS_MAX = 160, STEP_NS = 2000, SPIN_NS = 50000, PREEMPTION_NS_MAX = NS_PER_MS };
+
+/* A round number, so that the servers' logs show the simulated time in their last digits. */
+#define WALL_BASE_MS INT64_C(1000000000000)
 
 struct simulation simulation;
 
@@ -49,6 +53,8 @@ int64_t simulation_now_ms(void) {
 }
 
 void simulation_log(const char *format, ...) {
+    simulation.actions++;
+    thread_notify(&simulation.actions);
     if (!simulation.is_logging)
         return;
     va_list args;
@@ -146,7 +152,8 @@ static int64_t thread_ready_ns(const struct thread *thread) {
         at = CONTAINER_OF(thread->io, struct sim_io, base)->is_awake ? 0 : io_sim_due_ns(thread->io);
     else if (thread->fd != 0)
         at = io_sim_net__readable_at(io_sim__fd_object(simulation.sim, thread->fd, SIM_FD_END));
-    return MIN_OF(at, thread->wake_ns);
+    at = MIN_OF(at, thread->wake_ns);
+    return MAX_OF(at, thread->stalled_until_ns);
 }
 
 static void scheduler_resume(struct thread *thread) {
@@ -155,6 +162,7 @@ static void scheduler_resume(struct thread *thread) {
         return;
     simulation.current = thread;
     io_sim_use_host(simulation.sim, machine != NULL ? machine->host : 0);
+    simulation.sim->wall_jump_ms = machine != NULL ? machine->clock_error_ms : 0;
     io_sim_advance(simulation.sim, STEP_NS);
     coro_resume(thread->coro);
     simulation.current = NULL;
@@ -195,7 +203,7 @@ void simulation_run(uint64_t seed, void *(*run)(void *ctx),
     simulation.is_logging = getenv("SIM_LOG") != NULL;
     int64_t delay_ns = random_scale(50 * NS_PER_US, 4 * NS_PER_MS);
     simulation.sim = io_sim_new(&(struct io_sim_options){.seed = seed,
-                                                         .wall_start_ms = MS_PER_S,
+                                                         .wall_start_ms = WALL_BASE_MS + MS_PER_S,
                                                          .net_whole = true,
                                                          .net_delay_min_ns = delay_ns / 8,
                                                          .net_delay_max_ns = delay_ns,
@@ -258,6 +266,20 @@ struct machine *machine_new(void) {
 
 struct io_fs *machine_disk(const struct machine *machine) {
     return io_sim_fs(simulation.sim, machine->host);
+}
+
+struct io_sim_faults *machine_disk_faults(const struct machine *machine) {
+    return io_sim_faults(simulation.sim, machine->host);
+}
+
+bool machine_has_good_disk(const struct machine *machine) {
+    const struct io_sim_faults *disk = machine_disk_faults(machine);
+    return disk->capacity_bytes == 0 && disk->fail_writes == 0 && disk->fail_fsyncs == 0 &&
+           disk->stall_until_ns <= simulation_now_ns();
+}
+
+int64_t machine_wall_ns(const struct machine *machine) {
+    return simulation_now_ns() + (WALL_BASE_MS + machine->clock_error_ms) * NS_PER_MS;
 }
 
 static void process_require(bool is_done, const struct buf *error) {
@@ -329,9 +351,16 @@ void machine_kill(struct machine *machine) {
     io_sim_close_host(simulation.sim, machine->host);
     machine->is_running = machine->is_paused = false;
     machine->server = NULL;
+    machine->end_count++;
     thread_notify(machine);
     if (simulation.current->machine == machine)
         thread_wait(MACHINE_NEVER); /* the scheduler ends it */
+}
+
+void machine_stall_threads(const struct machine *machine, int64_t ms) {
+    for (unsigned i = 0; i < scheduler.thread_count; i++)
+        if (scheduler.threads[i]->machine == machine && random_one_in(2))
+            scheduler.threads[i]->stalled_until_ns = simulation_now_ns() + ms * NS_PER_MS;
 }
 
 /* ---- the network and the power ---- */
@@ -360,8 +389,7 @@ void machine_set_power(struct machine *machine, bool is_on) {
 
 /* ---- files ---- */
 
-bool machine_read_file(const struct machine *machine, const char *path, struct buf *text) {
-    struct io_fs *fs = machine_disk(machine);
+static bool read_file(struct io_fs *fs, const char *path, struct buf *text) {
     uint64_t bytes;
     int fd;
     if (io_fs_open(fs, path, O_RDONLY, 0, &fd) != ERR_OK)
@@ -372,11 +400,24 @@ bool machine_read_file(const struct machine *machine, const char *path, struct b
     return true;
 }
 
-enum err machine_write_file(const struct machine *machine, const char *path, struct bytes text) {
-    char temporary[128];
+static enum err write_file(struct io_fs *fs, const char *path, struct bytes text) {
+    char temporary[PATH_MAX];
     snprintf(temporary, sizeof temporary, "%s.tmp", path);
-    struct atomic_file file = {.fs = machine_disk(machine), .path = path, .temporary = temporary};
+    struct atomic_file file = {.fs = fs, .path = path, .temporary = temporary};
     return atomic_file_replace(&file, text);
+}
+
+bool machine_read_file(const struct machine *machine, const char *path, struct buf *text) {
+    return read_file(machine_disk(machine), path, text);
+}
+
+enum err machine_write_file(const struct machine *machine, const char *path, struct bytes text) {
+    return write_file(machine_disk(machine), path, text);
+}
+
+void machine_install_file(const struct machine *machine, const char *path, struct bytes text) {
+    while (machine_write_file(machine, path, text) != ERR_OK)
+        thread_sleep_ms(100);
 }
 
 struct file_list {
@@ -387,6 +428,36 @@ struct file_list {
 static void file_list_add(void *ctx, const char *name) {
     struct file_list *list = ctx;
     buf_printf(&list->paths, "%s/%s%c", list->dir, name, '\0');
+}
+
+static int compare_names(const void *a, const void *b) {
+    return strcmp(((const struct archived_file *)a)->name, ((const struct archived_file *)b)->name);
+}
+
+/* A real directory has no fixed order, so the files are sorted. */
+void archive_pack(struct archive *archive, struct io_fs *fs, const char *dir) {
+    struct file_list list = {.dir = dir};
+    if (io_fs_list(fs, dir, file_list_add, &list) != ERR_OK)
+        return;
+    for (size_t at = 0; at < list.paths.len; at += strlen(list.paths.ptr + at) + 1) {
+        struct archived_file file = {0};
+        snprintf(file.name, sizeof file.name, "%s", strrchr(list.paths.ptr + at, '/') + 1);
+        if (read_file(fs, list.paths.ptr + at, &file.text))
+            DYNARRAY_PUSH(&archive->files, file);
+    }
+    if (archive->files.count != 0)
+        qsort(archive->files.items, archive->files.count, sizeof *archive->files.items, compare_names);
+    buf_deinit(&list.paths);
+}
+
+void archive_unpack(const struct archive *archive, struct io_fs *fs, const char *dir) {
+    char path[256];
+    if (io_fs_mkdir(fs, dir) == ERR_OK)
+        must(atomic_file_sync_parent(fs, dir) == ERR_OK);
+    for (size_t i = 0; i < archive->files.count; i++) {
+        snprintf(path, sizeof path, "%s/%s", dir, archive->files.items[i].name);
+        must(write_file(fs, path, buf_bytes(&archive->files.items[i].text)) == ERR_OK);
+    }
 }
 
 static void delete_files_in(struct io_fs *fs, const char *dir, const char *prefix) {

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/base/dynarray.h"
 #include "core/base/rng.h"
 #include "core/io/io_sim.h"
 
@@ -23,6 +24,8 @@ struct machine {
     bool is_running; /* its process exists */
     bool is_paused;  /* as by SIGSTOP */
     bool is_off;
+    int64_t clock_error_ms;          /* of its wall clock */
+    unsigned end_count;              /* of its processes */
     int exit_status;                 /* of the last process that has ended by itself */
     unsigned cuts[IO_SIM_HOSTS_MAX]; /* by host: the number of partitions that separate the two */
     struct server *server;           /* NULL until the process can receive signals */
@@ -34,7 +37,8 @@ struct thread {
     struct machine *machine; /* NULL: the operator or a client */
     void *(*run)(void *ctx);
     void *ctx;
-    struct buf reply; /* the last one that it has received (client.h) */
+    int64_t stalled_until_ns; /* it does not run before then, whatever happens */
+    struct buf reply;         /* the last one that it has received (client.h) */
 
     /* It continues when the first of these happens. */
     int64_t wake_ns;
@@ -48,6 +52,7 @@ struct simulation {
     struct rng rng;
     struct thread *current; /* NULL in the scheduler */
     uint64_t log_lines;     /* of all processes; its address is notified for each line */
+    uint64_t actions;       /* the calls of simulation_log; its address is notified for each */
     bool is_logging;
 };
 
@@ -61,7 +66,7 @@ _Noreturn void simulation_stop(void);
 int64_t simulation_now_ns(void);
 int64_t simulation_now_ms(void);
 
-/* With SIM_LOG, prints a line among those of the servers. */
+/* Notes an action of the operator or of a fault. With SIM_LOG, prints it among the lines of the servers. */
 void simulation_log(const char *format, ...) ATTR_PRINTF(1, 2);
 
 /* ---- random numbers ---- */
@@ -92,6 +97,12 @@ void thread_sleep_ms(int64_t ms);
 struct machine *machine_new(void);
 
 struct io_fs *machine_disk(const struct machine *machine);
+struct io_sim_faults *machine_disk_faults(const struct machine *machine);
+
+/* True if the disk is neither full, nor failing, nor hung. */
+bool machine_has_good_disk(const struct machine *machine);
+
+int64_t machine_wall_ns(const struct machine *machine);
 
 /* Starts a process from MACHINE_CONFIG_FILE. */
 void machine_start(struct machine *machine);
@@ -102,17 +113,41 @@ void machine_terminate(struct machine *machine);
 /* Ends the process as SIGKILL does. A thread of that process does not return from it. */
 void machine_kill(struct machine *machine);
 
+/* Keeps a random half of the process's threads from running for that long. */
+void machine_stall_threads(const struct machine *machine, int64_t ms);
+
 /* Turning the power off ends the process, loses unsynced data, and leaves the peers without an answer. */
 void machine_set_power(struct machine *machine, bool is_on);
 
 /* Begins or ends a partition. Partitions may overlap. */
 void machine_cut(struct machine *a, struct machine *b, bool is_cut);
 
+/* ---- files ---- */
+
 /* Reads a whole file into the empty `text`. */
 bool machine_read_file(const struct machine *machine, const char *path, struct buf *text);
 
 /* Replaces a file atomically and durably. */
 enum err machine_write_file(const struct machine *machine, const char *path, struct bytes text);
+
+/* Like machine_write_file, for the operator, who waits until the disk works. */
+void machine_install_file(const struct machine *machine, const char *path, struct bytes text);
+
+/* The files of one directory, in memory. */
+struct archived_file {
+    char name[96];
+    struct buf text;
+};
+
+struct archive {
+    struct DYNARRAY(struct archived_file) files;
+};
+
+/* Adds the files of a directory, without its subdirectories. */
+void archive_pack(struct archive *archive, struct io_fs *fs, const char *dir);
+
+/* Writes the files durably, and creates the directory if it is missing. The disk must work. */
+void archive_unpack(const struct archive *archive, struct io_fs *fs, const char *dir);
 
 /* Durably deletes all files except MACHINE_CONFIG_FILE whose path begins with `prefix`. */
 void machine_delete_files(const struct machine *machine, const char *prefix);

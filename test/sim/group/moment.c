@@ -1,14 +1,17 @@
 /* moment.c: three ways to choose a moment, none of which knows a protocol.
  *
  * A fault at a random time rarely falls between two messages of a protocol. So a fault may also follow a line in any
- * log, or a *new word*: a word in capitals, such as PSYNC, that no node has sent to another in this round. */
+ * log, or a *new word*: a word in capitals, such as PSYNC, that no node has sent to another lately.
+ *
+ * Each way looks only a few seconds ahead. To reach the later parts of a long step, some of the operator's actions may
+ * pass first. */
 #include "test/sim/group/moment.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
-enum { WAIT_MS_MAX = 4000, COUNT_MS_MAX = 1500, LINES_MAX = 32, NEW_WORDS_MAX = 16 };
+enum { WAIT_MS_MAX = 4000, COUNT_MS_MAX = 1500, LINES_MAX = 32, NEW_WORDS_MAX = 16, ACTIONS_MAX = 32 };
 enum { WORD_BYTES_MIN = 3, SCANNED_BYTES = 96, WORD_BUCKETS = 1024 };
 
 static struct {
@@ -80,7 +83,12 @@ static struct moment await_new_word(void) {
     return random_one_in(4) ? (struct moment){sender, receiver} : (struct moment){receiver, sender};
 }
 
-struct moment moment_await(void) {
+struct moment moment_await(const bool *has_step_ended) {
     static struct moment (*const ways[])(void) = {await_time, await_log_line, await_new_word, await_new_word};
+    uint64_t action = simulation.actions + (random_one_in(2) ? 0 : (uint64_t)random_scale(1, ACTIONS_MAX));
+    while (simulation.actions < action && !*has_step_ended) {
+        thread_wait_for_event(&simulation.actions, MACHINE_NEVER);
+        moment_forget_words();
+    }
     return ways[random_below(COUNT_OF(ways))]();
 }

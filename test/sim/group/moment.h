@@ -8,8 +8,9 @@ struct moment {
     struct node *first, *second;
 };
 
-/* Blocks until a random moment in the next few seconds. */
-struct moment moment_await(void);
+/* Blocks until a random moment of the step, or of the few seconds after it. The operator logs an action when it sets
+ * `*has_step_ended`. */
+struct moment moment_await(const bool *has_step_ended);
 
 /* Call it shortly before a step, so that the messages of that step count as new. */
 void moment_forget_words(void);

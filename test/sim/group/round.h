@@ -6,27 +6,33 @@
 struct round {
     unsigned tag;                /* the hash tag that gets most writes, and whose slot a migration moves */
     struct group *group;         /* the group that has this tag */
+    unsigned tags;               /* one bit for each tag that this group has at the start */
     struct group *other;         /* the other group, or the same if there is only one */
     const struct thread *faults; /* runs them; NULL if the round has none */
     bool has_had_fault;
-    bool may_stay_down; /* the guide does not promise that the groups recover without help */
+    bool is_awaiting_faults; /* the step does nothing more until they have ended */
+    bool may_stay_down;      /* the guide does not promise that the groups recover without help */
 };
 
 /* Returns when the faults have ended. */
-void round_await_faults(const struct round *round);
+void round_await_faults(struct round *round);
 
 /* True if the round has may_stay_down, or a group has had two amnesic nodes. */
 bool round_may_stay_down(const struct round *round);
+
+/* From now until the end of the round, writes may be lost and nodes be promoted without a proof. */
+void round_give_up_guarantee(void);
+
+/* Waits for as long as an operator might between two commands. */
+void round_linger(void);
 
 enum when { NEVER, WITH_FAULTS, ALWAYS };
 
 struct step {
     const char *name;
     void (*run)(struct round *round);
-    unsigned needs;      /* enum trait */
-    unsigned excludes;   /* enum trait */
-    enum when gives_up;  /* the guide says that the step gives up the guarantee */
-    enum when known_bug; /* the server still fails then, so only SIM_KNOWN_BUGS tries it */
+    unsigned needs;     /* enum trait */
+    enum when gives_up; /* the guide says that the step gives up the guarantee */
 };
 
 struct fault {
@@ -34,7 +40,7 @@ struct fault {
     /* Returns when the fault has ended, after about `ms`. */
     void (*run)(struct node *victim, int64_t ms);
     unsigned needs;      /* enum trait */
-    enum when known_bug; /* as for a step */
+    enum when known_bug; /* the server still fails then, so only SIM_KNOWN_BUGS tries it */
 };
 
 /* Each ends with a row without a name. */

@@ -7,40 +7,11 @@
 #include "test/sim/group/round.h"
 
 #include "core/base/min_max.h"
+#include "test/sim/group/restore.h"
 
 #include <stdio.h>
 
-enum { PATIENCE_S = 30, IMPORTS_MAX = 8 };
-
-static void linger(void) {
-    thread_sleep_ms(random_scale(50, 4000));
-}
-
-static bool await_whole(struct group *group) {
-    bool is_whole;
-    POLL(is_whole, PATIENCE_S, group_is_whole(group));
-    return is_whole;
-}
-
-/* Repeats the command until the node accepts it. */
-static void insist(const struct node *node, const char *command) {
-    bool is_done;
-    POLL(is_done, PATIENCE_S, order(node->machine, "%s", command));
-}
-
-static void set_needed_replicas(const struct group *group, unsigned count) {
-    char command[64];
-    unsigned first = random_below(GROUP_NODES_MAX);
-    snprintf(command, sizeof command, "CONFIG SET min-replicas-to-ack %u", count);
-    for (unsigned i = 0; i < GROUP_NODES_MAX; i++) {
-        const struct node *node = group->nodes[(first + i) % GROUP_NODES_MAX];
-        if (!node->is_deployed)
-            continue;
-        insist(node, command);
-        insist(node, "CONFIG REWRITE");
-        thread_sleep_ms(random_scale(1, 300));
-    }
-}
+enum { IMPORTS_MAX = 8 };
 
 static void do_nothing(ATTR_UNUSED struct round *round) {
 }
@@ -51,6 +22,24 @@ static void fail_over(struct round *round) {
     (void)group_fail_over(round->group, "");
 }
 
+/* The excluded replica may have the most data. The failover is then refused until the exclusion ends. */
+static void exclude_replica(struct round *round) {
+    const struct node *replica = group_pick_replica(round->group);
+    node_insist(replica, "CONFIG SET replica-priority 0 cluster-replica-no-failover yes");
+    fail_over(round);
+    round_linger();
+    round_await_faults(round);
+    node_insist(replica, "CONFIG SET replica-priority 100 cluster-replica-no-failover no");
+    node_insist(replica, "CONFIG REWRITE");
+}
+
+static void pause_clients(struct round *round) {
+    const struct machine *machine = round->group->primary->machine;
+    (void)order(machine, "CLIENT PAUSE 4000 %s", random_one_in(3) ? "ALL" : "WRITE");
+    round_linger();
+    (void)order(machine, "CLIENT UNPAUSE");
+}
+
 static void force_failover(struct round *round) {
     (void)group_fail_over(round->group,
                           deployment_has(TRAIT_CLUSTER) && random_one_in(2) ? "TAKEOVER" : "FORCE");
@@ -58,17 +47,20 @@ static void force_failover(struct round *round) {
 
 /* After a change of roles by hand, a restart would return to the roles in the configuration files. */
 static void save_roles(struct group *group) {
-    (void)await_whole(group);
+    (void)group_await_whole(group);
     EACH_NODE(node) {
         if (node->group == group)
-            insist(node, "CONFIG REWRITE");
+            node_insist(node, "CONFIG REWRITE");
     }
 }
 
 /* The guide recommends this only without sentinels. The other replicas stay chained until a sentinel moves them. */
 static void exchange_roles(struct round *round) {
+    char target[32] = "";
     round->may_stay_down = round->faults != NULL;
-    (void)order(round->group->primary->machine, "FAILOVER TIMEOUT 2000");
+    if (random_one_in(2))
+        snprintf(target, sizeof target, "TO 127.0.0.1 %d", group_pick_replica(round->group)->machine->port);
+    (void)order(round->group->primary->machine, "FAILOVER %s TIMEOUT 2000", target);
     thread_sleep_ms(POLL_MS);
     save_roles(round->group);
 }
@@ -83,7 +75,7 @@ static void abort_exchange(struct round *round) {
 static void point_at_primary(struct node *node) {
     bool is_done;
     POLL(is_done, PATIENCE_S, node_replicate(node, group_find_primary(node->group)));
-    insist(node, "CONFIG REWRITE");
+    node_insist(node, "CONFIG REWRITE");
 }
 
 /* Either the operator or a sentinel corrects the mistake. */
@@ -91,7 +83,7 @@ static void detach_replica(struct round *round) {
     struct node *replica = group_pick_replica(round->group);
     replica->is_amnesic = true;
     (void)order(replica->machine, "REPLICAOF NO ONE");
-    linger();
+    round_linger();
     if (random_one_in(2))
         point_at_primary(replica);
 }
@@ -102,13 +94,13 @@ static void chain_replica(struct round *round) {
         return;
     replica->is_amnesic = true;
     (void)order(replica->machine, "REPLICAOF 127.0.0.1 %d", upstream->machine->port);
-    linger();
+    round_linger();
     point_at_primary(replica);
 }
 
 static void promote_by_hand(struct round *round) {
     struct node *chosen = group_pick_replica(round->group);
-    insist(chosen, "REPLICAOF NO ONE");
+    node_insist(chosen, "REPLICAOF NO ONE");
     EACH_NODE(node) {
         if (node->group == round->group && node != chosen)
             (void)order(node->machine, "REPLICAOF 127.0.0.1 %d", chosen->machine->port);
@@ -137,10 +129,10 @@ static void visit_other_group(struct round *round) {
     replica->is_amnesic = round->other->has_had_visitor = true;
     if (random_one_in(2) && group_fail_over(round->other, "")) { /* so that it has had more elections */
         thread_sleep_ms(1000);
-        (void)await_whole(round->other);
+        (void)group_await_whole(round->other);
     }
     (void)node_replicate(replica, round->other->primary);
-    linger();
+    round_linger();
     POLL(is_done, PATIENCE_S, bring_back(replica, round->other));
     round_await_faults(round);
     EACH_NODE(node) { /* they have also forgotten any node that a failover has left behind */
@@ -154,18 +146,38 @@ static void visit_other_group(struct round *round) {
         deployment_fail("a replica that has visited another group stops the writes: %s", deployment.problem);
 }
 
+/* ---- sentinels ---- */
+
+/* A sentinel finds the replicas only through the primary. If that is down meanwhile, it must come back by itself. */
+static void reset_sentinels(struct round *round) {
+    bool is_whole = true;
+    for (unsigned i = 0; i < deployment.sentinel_count && is_whole; i++) {
+        (void)order(deployment.sentinels[i]->machine, "SENTINEL RESET %s", round->group->name);
+        POLL(is_whole, PATIENCE_S, deployment_is_whole());
+    }
+}
+
+static void replace_sentinel(ATTR_UNUSED struct round *round) {
+    struct node *sentinel = deployment.sentinels[random_below(deployment.sentinel_count)];
+    node_stop(sentinel);
+    round_linger();
+    for (unsigned i = 0; i < deployment.group_count; i++)
+        (void)group_find_primary(&deployment.groups[i]);
+    node_deploy_sentinel(sentinel);
+}
+
 /* ---- the setting ---- */
 
 static void raise_and_lower_setting(struct round *round) {
-    set_needed_replicas(round->group, 2);
-    linger();
-    set_needed_replicas(round->group, 1);
+    group_configure(round->group, "min-replicas-to-ack 2");
+    round_linger();
+    group_configure(round->group, "min-replicas-to-ack 1");
 }
 
 static void turn_setting_off_and_on(struct round *round) {
-    set_needed_replicas(round->group, 0);
-    linger();
-    set_needed_replicas(round->group, 1);
+    group_configure(round->group, "min-replicas-to-ack 0");
+    round_linger();
+    group_configure(round->group, "min-replicas-to-ack 1");
 }
 
 /* ---- members ---- */
@@ -208,8 +220,53 @@ static void retire_replica(struct round *round) {
     POLL(is_done, 3,
          order(group_find_primary(round->group)->machine, "REPLGROUP REMOVE 127.0.0.1:%d",
                replica->machine->port));
-    linger();
+    round_linger();
     group_add(round->group, replica);
+}
+
+/* "A replica is gone for good" in HIGH_AVAILABILITY.md, if no old replica is left. */
+static void replace_all_replicas(struct round *round) {
+    struct group *group = round->group;
+    struct node *primary = group->primary;
+    bool is_done;
+    if (round->faults != NULL) /* a fault may hit the only copy */
+        round_give_up_guarantee();
+    EACH_NODE(node) {
+        if (node->group != group || node == primary)
+            continue;
+        node->is_amnesic = round->faults != NULL;
+        group_remove(node);
+        POLL(is_done, 3, order(primary->machine, "REPLGROUP REMOVE 127.0.0.1:%d", node->machine->port));
+    }
+    while (group_size(group) < GROUP_NODES_MAX - 1)
+        group_add(group, find_spare(group));
+}
+
+static void lose_node(struct node *node) {
+    simulation_log("%d is lost", node->machine->port);
+    node->is_held = true;
+    machine_kill(node->machine);
+}
+
+/* The primary does not return after a failover, and an empty node takes its place. */
+static void replace_primary(struct round *round) {
+    struct node *old = round->group->primary;
+    old->is_amnesic = true;
+    lose_node(old);
+    if (group_find_primary(round->group) == old) {
+        node_release(old);
+        return;
+    }
+    group_remove(old);
+    group_add(round->group, find_spare(round->group));
+}
+
+/* "Taking a node out of its group" in HIGH_AVAILABILITY.md. The operator is slow, so a sentinel takes it back. */
+static void take_replica_out(struct round *round) {
+    struct node *replica = group_pick_replica(round->group);
+    replica->is_amnesic = true;
+    (void)order(replica->machine, "REPLICAOF NO ONE");
+    (void)order(replica->machine, "REPLGROUP LEAVE");
 }
 
 static void make_replica_leave(struct round *round) {
@@ -223,6 +280,39 @@ static void accept_data(struct round *round) {
     (void)order(round->group->primary->machine, "REPLGROUP ACCEPT-DATA");
 }
 
+/* "Forcing a failover" in HIGH_AVAILABILITY.md, if no other member is left. */
+static void rebuild_from_replica(struct round *round) {
+    struct group *group = round->group;
+    struct node *survivor = group_pick_replica(group);
+    EACH_NODE(node) {
+        if (node->group == group && node != survivor) {
+            lose_node(node);
+            node->is_deployed = false;
+        }
+    }
+    for (unsigned i = 0; i < PATIENCE_S && !reply_has(ask(survivor->machine, "ROLE"), "master"); i++) {
+        (void)group_fail_over(group, "FORCE");
+        thread_sleep_ms(1000);
+    }
+    node_insist(survivor, "REPLGROUP ACCEPT-DATA");
+    for (group->primary = survivor; group_size(group) < GROUP_NODES_MAX - 1;)
+        group_add(group, find_spare(group));
+}
+
+/* "All nodes have crashed" in HIGH_AVAILABILITY.md. */
+static void accept_after_crashes(struct round *round) {
+    const struct node *primary = round->group->primary;
+    for (unsigned i = 0; i < GROUP_NODES_MAX; i++)
+        lose_node(round->group->nodes[i]);
+    round_linger();
+    for (unsigned i = 0; i < GROUP_NODES_MAX; i++)
+        node_release(round->group->nodes[i]);
+    thread_sleep_ms(POLL_MS);
+    round_linger();
+    if (reply_has(ask(primary->machine, "INFO"), "health_status:superseded"))
+        (void)order(primary->machine, "REPLGROUP ACCEPT-DATA");
+}
+
 /* ---- restarts ---- */
 
 static void restart_node(struct node *node, bool keeps_files) {
@@ -231,7 +321,7 @@ static void restart_node(struct node *node, bool keeps_files) {
         node->is_amnesic = true;
         machine_delete_files(node->machine, "/");
     }
-    linger();
+    round_linger();
     node_release(node);
 }
 
@@ -272,56 +362,63 @@ static void restart_one_without_files(struct round *round) {
     restart_node(random_one_in(2) ? round->group->primary : group_pick_replica(round->group), false);
 }
 
-/* With NOW, the primary neither waits for its replicas nor hands over. */
+/* With NOW, the primary neither waits for its replicas nor hands over. SIGTERM follows if it refuses an option. */
 static void shut_primary_down(struct round *round) {
+    static const char *const options[] = {"", "NOW", "NOSAVE", "FORCE", "FAILOVER", "SAFE"};
+    const char *option = options[random_below(COUNT_OF(options))];
     struct node *primary = round->group->primary;
     primary->is_held = true;
-    (void)order(primary->machine, random_one_in(2) ? "SHUTDOWN" : "SHUTDOWN NOW");
+    primary->is_amnesic |= strcmp(option, "NOSAVE") == 0 && !deployment_has(TRAIT_AOF);
+    (void)order(primary->machine, "SHUTDOWN %s", option);
     restart_node(primary, true);
 }
 
-/* The replicas stop last, so that the primary can wait for them. */
+static void abort_shutdown(struct round *round) {
+    struct node *primary = round->group->primary;
+    machine_terminate(primary->machine);
+    thread_sleep_ns(random_scale(10000, 100000000));
+    if (!order(primary->machine, "SHUTDOWN ABORT"))
+        restart_node(primary, true);
+}
+
+/* "Changing the number of shards" in OPERATIONS.md. */
+static void change_shard_count(struct round *round) {
+    struct node *node = random_one_in(2) ? round->group->primary : group_pick_replica(round->group);
+    struct buf text = {0};
+    node_stop(node);
+    must(machine_read_file(node->machine, MACHINE_CONFIG_FILE, &text));
+    buf_printf(&text, "shards %u\n", 1 + random_below(4));
+    machine_install_file(node->machine, MACHINE_CONFIG_FILE, buf_bytes(&text));
+    buf_deinit(&text);
+    node_release(node);
+}
+
+/* The replicas stop last, so that the primary can wait for them. The operator may forget to stop the sentinels. */
 static void restart_all(struct round *round) {
+    unsigned sentinel_count = random_one_in(2) ? deployment.sentinel_count : 0;
+    for (unsigned i = 0; i < sentinel_count; i++)
+        node_stop(deployment.sentinels[i]);
     node_stop(round->group->primary);
     EACH_NODE(node) {
         if (node->group == round->group)
             node_stop(node);
     }
-    linger();
+    round_linger();
     EACH_NODE(node) {
         if (node->group == round->group)
             node_release(node);
     }
+    for (unsigned i = 0; i < sentinel_count; i++)
+        node_release(deployment.sentinels[i]);
 }
 
-/* "Backing up a snapshot" and "Restoring a snapshot" in OPERATIONS.md. */
-static void restore_backup(struct round *round) {
-    struct node *primary = round->group->primary;
-    struct buf backup = {0};
-    writers_pause();
-    writers_mark();
-    bool has_backup =
-        order(primary->machine, "SAVE") && machine_read_file(primary->machine, "dump.rdb", &backup);
-    writers_resume();
-    if (!has_backup)
-        return;
-    linger();
-    writers_pause();
-    for (unsigned i = 0; i < deployment.sentinel_count; i++)
-        node_stop(deployment.sentinels[i]);
-    node_stop(primary);
-    machine_delete_files(primary->machine, "/appendonlydir/");
-    must(machine_write_file(primary->machine, "dump.rdb", buf_bytes(&backup)) == ERR_OK);
-    buf_deinit(&backup);
-    writers_roll_back();
-    node_release(primary);
-    round_await_faults(round);
-    insist(primary, "REPLGROUP ACCEPT-DATA");
-    (void)await_whole(round->group);
-    for (unsigned i = 0; i < deployment.sentinel_count; i++)
-        node_release(deployment.sentinels[i]);
-    (void)await_whole(round->group);
-    writers_resume();
+/* A node that restarts meanwhile loads an old AOF. */
+static void turn_aof_off_and_on(struct round *round) {
+    struct node *node = random_one_in(2) ? round->group->primary : group_pick_replica(round->group);
+    node->is_amnesic = true;
+    (void)order(node->machine, "CONFIG SET appendonly no");
+    round_linger();
+    group_configure(round->group, "appendonly yes");
 }
 
 static void save_and_rewrite(struct round *round) {
@@ -372,20 +469,22 @@ static bool migrate_keys(const struct node *source, const struct node *target, u
     }
 }
 
+static bool open_slot(const struct node *source, const struct node *target, unsigned slot) {
+    return order(target->machine, "CLUSTER SETSLOT %u IMPORTING %s", slot, source->id) &&
+           order(source->machine, "CLUSTER SETSLOT %u MIGRATING %s", slot, target->id);
+}
+
 /* Does what redis-cli --cluster reshard does. Repeating it does what --cluster fix does. */
 static bool try_to_move_slot(struct round *round) {
     const struct node *source = round->group->primary, *target = round->other->primary;
     unsigned slot = writers_slot(round->tag);
-    char source_id[NODE_ID_SIZE], target_id[NODE_ID_SIZE];
-    if (!node_read_id(source, source_id) || !node_read_id(target, target_id))
+    if (ask(target->machine, "PING")[0] != '+')
         return false;
     if (!node_owns_slot(target, slot) &&
-        !(order(target->machine, "CLUSTER SETSLOT %u IMPORTING %s", slot, source_id) &&
-          order(source->machine, "CLUSTER SETSLOT %u MIGRATING %s", slot, target_id) &&
-          migrate_keys(source, target, slot)))
+        !(open_slot(source, target, slot) && migrate_keys(source, target, slot)))
         return false;
-    return order(target->machine, "CLUSTER SETSLOT %u NODE %s", slot, target_id) &&
-           order(source->machine, "CLUSTER SETSLOT %u NODE %s", slot, target_id);
+    return order(target->machine, "CLUSTER SETSLOT %u NODE %s", slot, target->id) &&
+           order(source->machine, "CLUSTER SETSLOT %u NODE %s", slot, target->id);
 }
 
 static void move_slot_key_by_key(struct round *round) {
@@ -395,35 +494,96 @@ static void move_slot_key_by_key(struct round *round) {
              group_is_whole(round->group) && group_is_whole(round->other) && try_to_move_slot(round));
 }
 
+/* The operator changes its mind before a key has moved. The slot's keys exist, so no client is sent to the target. */
+static void open_and_close_slot(struct round *round) {
+    unsigned slot = writers_slot(round->tag);
+    const struct node *source = round->group->primary, *target = round->other->primary;
+    bool is_done;
+    if (reply_number(ask(source->machine, "CLUSTER COUNTKEYSINSLOT %u", slot), ":") != LISTS_PER_TAG)
+        return;
+    (void)open_slot(source, target, slot);
+    round_linger();
+    POLL(is_done, PATIENCE_S,
+         order(group_find_primary(round->group)->machine, "CLUSTER SETSLOT %u STABLE", slot) &&
+             order(group_find_primary(round->other)->machine, "CLUSTER SETSLOT %u STABLE", slot));
+    (void)order(round->other->primary->machine, "TRIMSLOTS RANGES 1 %u %u", slot, slot);
+}
+
+/* Returns true if the group has the slot, and otherwise tries to import it. */
+static bool fetch_slot(struct group *group, unsigned slot) {
+    if (node_owns_slot(group_find_primary(group), slot))
+        return true;
+    (void)run_import(group->primary, slot);
+    return false;
+}
+
+/* "Grow" and "Shrink" in CLUSTER.md. The new nodes stay if the cluster is down. */
+static void grow_and_shrink(struct round *round) {
+    struct group *added = group_add_to_cluster();
+    unsigned slot = writers_slot(round->tag);
+    bool is_done;
+    if (group_await_whole(added))
+        (void)fetch_slot(added, slot);
+    round_linger();
+    (void)fetch_slot(round->group, slot);
+    round_await_faults(round);
+    POLL(is_done, PATIENCE_S,
+         deployment_is_whole() && group_is_whole(added) && fetch_slot(round->group, slot) &&
+             !node_owns_slot(added->primary, slot));
+    EACH_NODE(node) {
+        if (is_done && node->group == added && node != added->primary)
+            group_remove(node);
+    }
+    if (is_done)
+        group_remove(added->primary);
+}
+
 /* clang-format off */
 const struct step steps[] = {
-    /* name                    run                        needs            excludes          gives_up     known_bug */
-    {"nothing",                do_nothing,                0,               0,                NEVER,       NEVER},
-    {"failover",               fail_over,                 0,               0,                NEVER,       NEVER},
-    {"forced-failover",        force_failover,            0,               0,                ALWAYS,      NEVER},
-    {"exchange-roles",         exchange_roles,            TRAIT_SENTINEL,  0,                NEVER,       NEVER},
-    {"abort-exchange",         abort_exchange,            TRAIT_SENTINEL,  0,                ALWAYS,      NEVER},
-    {"detach-replica",         detach_replica,            TRAIT_SENTINEL,  0,                NEVER,       NEVER},
-    {"chain-replica",          chain_replica,             TRAIT_SENTINEL,  0,                NEVER,       NEVER},
-    {"promote-by-hand",        promote_by_hand,           TRAIT_SENTINEL,  0,                ALWAYS,      NEVER},
-    {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, 0,               NEVER,       NEVER},
-    {"raise-setting",          raise_and_lower_setting,   0,               0,                WITH_FAULTS, NEVER},
-    {"setting-off-and-on",     turn_setting_off_and_on,   0,               0,                WITH_FAULTS, NEVER},
-    {"add-or-remove-replica",  add_or_remove_replica,     0,               0,                NEVER,       NEVER},
-    {"replace-replica",        replace_replica,           0,               0,                NEVER,       NEVER},
-    {"retire-replica",         retire_replica,            0,               0,                NEVER,       NEVER},
-    {"leave",                  make_replica_leave,        0,               0,                NEVER,       NEVER},
-    {"accept-data",            accept_data,               0,               0,                WITH_FAULTS, NEVER},
-    {"upgrade",                upgrade,                   0,               0,                NEVER,       NEVER},
-    {"upgrade-without-files",  upgrade_without_files,     TRAIT_SENTINEL,  0,                NEVER,       NEVER},
-    {"restart-without-files",  restart_one_without_files, TRAIT_SENTINEL,  0,                NEVER,       NEVER},
-    {"shutdown",               shut_primary_down,         0,               0,                NEVER,       NEVER},
-    {"restart-all",            restart_all,               TRAIT_FILES,     0,                NEVER,       NEVER},
-    {"restore",                restore_backup,            TRAIT_SENTINEL,  TRAIT_TWO_GROUPS, NEVER,       WITH_FAULTS},
-    {"save",                   save_and_rewrite,          TRAIT_FILES,     0,                NEVER,       NEVER},
-    {"import-slot",            import_slot,               TRAIT_CLUSTER,   0,                NEVER,       NEVER},
-    {"import-and-cancel",      import_and_cancel,         TRAIT_CLUSTER,   0,                NEVER,       NEVER},
-    {"move-slot-key-by-key",   move_slot_key_by_key,      TRAIT_CLUSTER,   0,                NEVER,       NEVER},
+    /* name                    run                        needs             gives_up */
+    {"nothing",                do_nothing,                0,                NEVER},
+    {"failover",               fail_over,                 0,                NEVER},
+    {"exclude-replica",        exclude_replica,           0,                NEVER},
+    {"pause-clients",          pause_clients,             0,                NEVER},
+    {"forced-failover",        force_failover,            0,                ALWAYS},
+    {"exchange-roles",         exchange_roles,            TRAIT_SENTINEL,   NEVER},
+    {"abort-exchange",         abort_exchange,            TRAIT_SENTINEL,   ALWAYS},
+    {"detach-replica",         detach_replica,            TRAIT_SENTINEL,   NEVER},
+    {"chain-replica",          chain_replica,             TRAIT_SENTINEL,   NEVER},
+    {"promote-by-hand",        promote_by_hand,           TRAIT_SENTINEL,   ALWAYS},
+    {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, NEVER},
+    {"reset-sentinels",        reset_sentinels,           TRAIT_SENTINEL,   NEVER},
+    {"replace-sentinel",       replace_sentinel,          TRAIT_SENTINEL,   NEVER},
+    {"raise-setting",          raise_and_lower_setting,   0,                WITH_FAULTS},
+    {"setting-off-and-on",     turn_setting_off_and_on,   0,                WITH_FAULTS},
+    {"add-or-remove-replica",  add_or_remove_replica,     0,                NEVER},
+    {"replace-replica",        replace_replica,           0,                NEVER},
+    {"retire-replica",         retire_replica,            0,                NEVER},
+    {"replace-all-replicas",   replace_all_replicas,      0,                NEVER},
+    {"replace-primary",        replace_primary,           0,                NEVER},
+    {"take-replica-out",       take_replica_out,          TRAIT_SENTINEL,   NEVER},
+    {"leave",                  make_replica_leave,        0,                NEVER},
+    {"accept-data",            accept_data,               0,                WITH_FAULTS},
+    {"rebuild-from-replica",   rebuild_from_replica,      TRAIT_SENTINEL,   ALWAYS},
+    {"accept-after-crashes",   accept_after_crashes,      TRAIT_FILES,      ALWAYS},
+    {"upgrade",                upgrade,                   0,                NEVER},
+    {"upgrade-without-files",  upgrade_without_files,     TRAIT_SENTINEL,   NEVER},
+    {"restart-without-files",  restart_one_without_files, TRAIT_SENTINEL,   NEVER},
+    {"shutdown",               shut_primary_down,         0,                NEVER},
+    {"abort-shutdown",         abort_shutdown,            0,                NEVER},
+    {"change-shards",          change_shard_count,        0,                NEVER},
+    {"restart-all",            restart_all,               TRAIT_FILES,      NEVER},
+    {"restore-snapshot",       restore_snapshot,          0,                NEVER},
+    {"restore-aof",            restore_aof,               TRAIT_AOF,        NEVER},
+    {"go-back-in-time",        restore_earlier_time,      TRAIT_AOF,        NEVER},
+    {"undo-flushall",          restore_before_flushall,   TRAIT_AOF,        NEVER},
+    {"aof-off-and-on",         turn_aof_off_and_on,       TRAIT_AOF,        NEVER},
+    {"save",                   save_and_rewrite,          TRAIT_FILES,      NEVER},
+    {"import-slot",            import_slot,               TRAIT_CLUSTER,    NEVER},
+    {"import-and-cancel",      import_and_cancel,         TRAIT_CLUSTER,    NEVER},
+    {"move-slot-key-by-key",   move_slot_key_by_key,      TRAIT_CLUSTER,    NEVER},
+    {"open-and-close-slot",    open_and_close_slot,       TRAIT_CLUSTER,    NEVER},
+    {"grow-and-shrink",        grow_and_shrink,           TRAIT_CLUSTER,    NEVER},
     {0},
 };
 /* clang-format on */

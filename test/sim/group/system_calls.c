@@ -1,10 +1,4 @@
-/* system_calls.c: what a simulated process gets instead of threads, clocks, sockets and files.
- *
- * The linker redirects the server's calls of each function with a WRAP here (ld --wrap; see cmake/tests.cmake), so the
- * server needs no hooks for them. It can redirect only calls between translation units, and a directory is compiled as
- * one unit. A function of the server can therefore be wrapped only for the callers in other directories.
- *
- * Outside a simulated process, each wrapper calls the real function. */
+/* system_calls.c: what a simulated process gets instead of threads, clocks, sockets and files. */
 #include "core/base/time_units.h"
 #include "core/io/io_sim_internal.h"
 #include "core/os/whole_file.h"
@@ -12,7 +6,7 @@
 #include "net/listener.h"
 #include "net/outbound.h"
 #include "shards/runtime/yield.h"
-#include "test/sim/group/machine.h"
+#include "test/sim/group/wrap.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -25,21 +19,6 @@
 #include <unistd.h>
 
 enum { SAVE_NS_MIN = 50 * NS_PER_US, SAVE_NS_MAX = 2 * NS_PER_MS };
-
-/* The machine of the calling thread, or NULL. */
-static struct machine *calling_machine(void) {
-    return simulation.current != NULL ? simulation.current->machine : NULL;
-}
-
-/* Begins the definition of the simulated version of a function. `arguments` repeats the names of the `parameters`. */
-#define WRAP(type, name, parameters, arguments)                                                              \
-    type __real_##name parameters;                                                                           \
-    type __wrap_##name parameters;                                                                           \
-    static type simulated_##name parameters;                                                                 \
-    type __wrap_##name parameters {                                                                          \
-        __extension__({ return (calling_machine() != NULL ? simulated_##name : __real_##name) arguments; }); \
-    }                                                                                                        \
-    static type simulated_##name parameters
 
 /* A wrapper has the parameters of the real function, whether it needs them or not. */
 #pragma GCC diagnostic push
@@ -73,16 +52,18 @@ WRAP(ssize_t, getrandom, (void *to, size_t len, unsigned flags), (to, len, flags
 
 /* ---- clocks ---- */
 
-/* The wall clock starts at the same value as the others. Threads use no CPU time. */
+/* Threads use no CPU time. */
 WRAP(int, clock_gettime, (clockid_t clock, struct timespec *now), (clock, now)) {
     int64_t ns = clock == CLOCK_THREAD_CPUTIME_ID ? 0 : simulation_now_ns();
+    if (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)
+        ns = machine_wall_ns(calling_machine());
     *now = (struct timespec){ns / NS_PER_S, ns % NS_PER_S};
     return 0;
 }
 
 /* The server never passes a pointer. */
 WRAP(time_t, time, (time_t *unused), (unused)) {
-    return simulation_now_ns() / NS_PER_S;
+    return machine_wall_ns(calling_machine()) / NS_PER_S;
 }
 
 WRAP(int, nanosleep, (const struct timespec *span, struct timespec *left), (span, left)) {
@@ -292,18 +273,31 @@ WRAP(enum err, workdir_resolve, (const char *dir, char *path_out), (dir, path_ou
 
 static void wait_for_disk(void) {
     thread_sleep_ns(random_scale(SAVE_NS_MIN, SAVE_NS_MAX));
+    while (simulation_now_ns() < machine_disk_faults(calling_machine())->stall_until_ns)
+        thread_wait(machine_disk_faults(calling_machine())->stall_until_ns);
 }
 
-/* The process may end before or after the new text has become durable. */
-WRAP(bool, whole_file_replace, (const char *path, struct bytes text), (path, text)) {
+/* The process may end before or after the new text has become durable. Overwriting a file needs no free space. */
+static bool save_small_file(const char *path, struct bytes text, bool may_overwrite) {
+    struct io_sim_faults *disk = machine_disk_faults(calling_machine());
+    struct buf old = {0};
     wait_for_disk();
+    uint64_t capacity_bytes = disk->capacity_bytes;
+    if (may_overwrite && capacity_bytes != 0 && machine_read_file(calling_machine(), path, &old))
+        disk->capacity_bytes = 0;
     enum err e = machine_write_file(calling_machine(), path, text);
+    disk->capacity_bytes = capacity_bytes;
+    buf_deinit(&old);
     wait_for_disk();
     return is_ok_or_set_errno(e);
 }
 
+WRAP(bool, whole_file_replace, (const char *path, struct bytes text), (path, text)) {
+    return save_small_file(path, text, false);
+}
+
 WRAP(bool, whole_file_save_state, (const char *path, struct bytes text), (path, text)) {
-    return simulated_whole_file_replace(path, text);
+    return save_small_file(path, text, true);
 }
 
 /* clang-format on */

@@ -7,6 +7,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "test/sim/group/terms.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,6 +21,7 @@ struct list {
     char key[16];
     struct DYNARRAY(unsigned) acknowledged; /* the number at each position; 0: unknown */
     size_t marked_count;
+    unsigned undone_from, undone_to; /* the numbers that a restore has removed */
 };
 
 struct writer {
@@ -33,13 +35,18 @@ static struct {
     int64_t hurry_until_ms[TAGS];
     int64_t written_ms[TAGS]; /* when the last acknowledged write began */
     unsigned last_number, marked_number;
-    unsigned undone_from, undone_to; /* the numbers that a restore has removed */
     unsigned in_flight;
     bool is_paused, is_loss_expected;
 } workload;
 
 unsigned writers_slot(unsigned tag) {
     return keyhash_slot(bytes_cstr(tag_names[tag]));
+}
+
+struct group *writers_find_group(unsigned tag) {
+    if (deployment_has(TRAIT_SENTINEL))
+        return &deployment.groups[tag % deployment.group_count];
+    return &deployment.groups[!node_owns_slot(deployment.groups[0].primary, writers_slot(tag))];
 }
 
 static void writer_move(struct writer *writer, int port) {
@@ -94,6 +101,7 @@ static void writer_write(struct writer *writer) {
             writer_try_another_node(writer);
         return;
     }
+    terms_check_acknowledgement(writer->connection.port, begun_ms);
     list_acknowledge(list, known_count, (size_t)reply_number(reply, ":"), number, writer->connection.port);
     workload.written_ms[writer->tag] = MAX_OF(begun_ms, workload.written_ms[writer->tag]);
 }
@@ -161,7 +169,7 @@ static void list_check(struct list *list, const char *reply, bool *is_seen) {
     char *at;
     size_t length = strtoul(reply + 1, &at, 10);
     if (workload.is_loss_expected)
-        list->acknowledged.count = 0;
+        list->acknowledged.count = list->undone_to = 0;
     if (length < list->acknowledged.count)
         deployment_fail("acknowledged writes are lost: %s has %zu elements of %zu", list->key, length,
                         list->acknowledged.count);
@@ -176,7 +184,7 @@ static void list_check(struct list *list, const char *reply, bool *is_seen) {
                             *place);
         if (is_seen[number])
             deployment_fail("a write is doubled: %s has %u twice", list->key, number);
-        if (number >= workload.undone_from && number < workload.undone_to)
+        if (number >= list->undone_from && number < list->undone_to)
             deployment_fail("the restore is undone: %s has %u, which is later than the backup", list->key,
                             number);
         is_seen[number] = true;
@@ -214,10 +222,13 @@ void writers_mark(void) {
             workload.lists[tag][i].marked_count = workload.lists[tag][i].acknowledged.count;
 }
 
-void writers_roll_back(void) {
-    workload.undone_from = workload.marked_number + 1;
-    workload.undone_to = workload.last_number + 1;
-    for (unsigned tag = 0; tag < TAGS; tag++)
-        for (unsigned i = 0; i < LISTS_PER_TAG; i++)
-            workload.lists[tag][i].acknowledged.count = workload.lists[tag][i].marked_count;
+void writers_roll_back(unsigned tags) {
+    for (unsigned tag = 0; tag < TAGS; tag++) {
+        for (unsigned i = 0; i < LISTS_PER_TAG && (tags >> tag & 1); i++) {
+            struct list *list = &workload.lists[tag][i];
+            list->undone_from = workload.marked_number + 1;
+            list->undone_to = workload.last_number + 1;
+            list->acknowledged.count = list->marked_count;
+        }
+    }
 }

@@ -13,6 +13,9 @@ void writers_start(void);
 
 unsigned writers_slot(unsigned tag);
 
+/* Returns the group that has a tag. The deployment must be whole. */
+struct group *writers_find_group(unsigned tag);
+
 /* Makes the writers of a tag much faster for a few seconds. */
 void writers_hurry(unsigned tag);
 
@@ -30,7 +33,7 @@ void writers_expect_loss(void);
  * be paused. Returns false if a list cannot be read. */
 bool writers_check(void);
 
-/* Remembers the acknowledged writes. After writers_roll_back, the lists must have those and no later one. The writers
- * must be paused for both calls. */
+/* Remembers the acknowledged writes. After writers_roll_back, the lists of the tags whose bit is set must have those
+ * and no later one. The writers must be paused for both calls. */
 void writers_mark(void);
-void writers_roll_back(void);
+void writers_roll_back(unsigned tags);

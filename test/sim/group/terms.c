@@ -1,0 +1,138 @@
+/* terms.c: watches the acceptors of all nodes, and fails the run if one of these is broken:
+ *
+ *   I1  At most one node counts the acknowledgements of replicas in a term.
+ *   I2  Once a write is acknowledged in a term, no write that begins later is acknowledged in an earlier one.
+ *   I3  Each epoch that a sentinel publishes names a node that has won a term, and no term serves two epochs.
+ *   I4  A cluster replica becomes a primary only together with a new term, which it has promised.
+ *
+ * A term may last only milliseconds, so INFO could miss it. This file therefore wraps the server's functions. */
+#include "test/sim/group/terms.h"
+
+#include "cluster/acceptor/acceptor.h"
+#include "cluster/gossip/gossip.h"
+#include "test/sim/group/wrap.h"
+
+#include <stdio.h>
+
+/* A node that has counted replicas in a term. */
+struct tenure {
+    uint64_t group, term;
+    int port;
+    int64_t acknowledged_ms; /* when a client first had a reply; MACHINE_NEVER until then */
+};
+
+struct watched_node {
+    size_t tenure; /* 1 + the index of its latest; 0: it has last counted replicas without a term */
+    unsigned unpublished_terms;       /* that it has won, and no epoch has used yet */
+    struct DYNARRAY(uint64_t) epochs; /* that name it */
+    struct DYNARRAY(uint64_t) promises;
+    const struct gossip *gossip; /* of the process that `role` is from */
+    struct gossip_role role;
+};
+
+static struct {
+    struct DYNARRAY(struct tenure) tenures;
+    struct watched_node nodes[MACHINES_MAX + 1]; /* by host */
+    bool is_force_allowed;
+} terms;
+
+static bool has_number(const uint64_t *numbers, size_t count, uint64_t number) {
+    while (count != 0 && numbers[count - 1] != number)
+        count--;
+    return count != 0;
+}
+
+void terms_allow_force(bool is_allowed) {
+    for (size_t i = 0; i < terms.tenures.count && terms.is_force_allowed; i++)
+        terms.tenures.items[i].acknowledged_ms = MACHINE_NEVER;
+    terms.is_force_allowed = is_allowed;
+}
+
+/* I1. Returns 1 + the index of the tenure. */
+static size_t note_tenure(const struct acceptor_record *record, int port) {
+    for (size_t i = terms.tenures.count; i > 0; i--) {
+        const struct tenure *tenure = &terms.tenures.items[i - 1];
+        if (tenure->group != record->group || tenure->term != record->term)
+            continue;
+        if (tenure->port != port)
+            deployment_fail("%d and %d count replicas in the same term", tenure->port, port);
+        return i;
+    }
+    DYNARRAY_PUSH(&terms.tenures, ((struct tenure){record->group, record->term, port, MACHINE_NEVER}));
+    return terms.tenures.count;
+}
+
+/* I2 */
+void terms_check_acknowledgement(int port, int64_t begun_ms) {
+    size_t index = terms.nodes[port - MACHINE_FIRST_PORT].tenure;
+    if (index == 0 || terms.is_force_allowed)
+        return;
+    struct tenure *own = &terms.tenures.items[index - 1];
+    for (size_t i = 0; i < terms.tenures.count; i++) {
+        const struct tenure *other = &terms.tenures.items[i];
+        if (other->group == own->group && other->term > own->term && other->acknowledged_ms < begun_ms)
+            deployment_fail("%d acknowledges a write after %d has done so in a later term", port,
+                            other->port);
+    }
+    if (own->acknowledged_ms == MACHINE_NEVER)
+        own->acknowledged_ms = simulation_now_ms();
+}
+
+/* I3. A hello ends with the primary's port and its epoch. */
+void terms_on_send(unsigned from_host, struct bytes data) {
+    static const char channel[] = "__sentinel__:hello\r\n$";
+    if (from_host == 0 || !deployment.nodes[from_host - 1].machine->is_sentinel)
+        return;
+    const char *hello = memmem(data.ptr, data.len, channel, strlen(channel));
+    char text[160];
+    unsigned port, epoch;
+    if (hello == NULL)
+        return;
+    snprintf(text, sizeof text, "%.*s", (int)(data.ptr + data.len - hello), hello);
+    if (sscanf(text, "%*[^,],%*u,%*[^,],%*u,%*[^,],%*[^,],%u,%u", &port, &epoch) != 2 || epoch == 0)
+        return;
+    struct watched_node *node = &terms.nodes[port - MACHINE_FIRST_PORT];
+    if (has_number(node->epochs.items, node->epochs.count, epoch))
+        return;
+    if (node->unpublished_terms == 0 && !terms.is_force_allowed)
+        deployment_fail("epoch %u names %u, which has won no term for it", epoch, port);
+    node->unpublished_terms -= node->unpublished_terms != 0;
+    DYNARRAY_PUSH(&node->epochs, epoch);
+}
+
+/* clang-format off */
+
+WRAP(bool, acceptor_counts, (const struct acceptor *w, const struct acceptor_follower *follower), (w, follower)) {
+    const struct machine *machine = calling_machine();
+    const struct acceptor_record *record = acceptor_view(w);
+    if (!__real_acceptor_counts(w, follower))
+        return false;
+    bool has_term = record->promised != 0 && record->needed != 0;
+    terms.nodes[machine->host].tenure = has_term ? note_tenure(record, machine->port) : 0;
+    return true;
+}
+
+WRAP(void, acceptor_lead, (struct acceptor *w, uint64_t term), (w, term)) {
+    __real_acceptor_lead(w, term);
+    terms.nodes[calling_machine()->host].unpublished_terms += acceptor_view(w)->term == term;
+}
+
+WRAP(void, acceptor_note_saved, (struct acceptor *w, const struct acceptor_file *saved), (w, saved)) {
+    __real_acceptor_note_saved(w, saved);
+    DYNARRAY_PUSH(&terms.nodes[calling_machine()->host].promises, saved->record.promised);
+}
+
+/* I4. The server reads its role for each version of nodes.conf, before another node can hear of that version. */
+WRAP(struct gossip_role, gossip_role, (const struct gossip *g), (g)) {
+    struct watched_node *node = &terms.nodes[calling_machine()->host];
+    struct gossip_role role = __real_gossip_role(g);
+    bool has_term = role.orders.lead != node->role.orders.lead &&
+                    has_number(node->promises.items, node->promises.count, role.orders.lead);
+    if (g == node->gossip && node->role.is_replica && !role.is_replica && !has_term && !terms.is_force_allowed)
+        deployment_fail("%d takes an epoch without a term", calling_machine()->port);
+    node->gossip = g;
+    node->role = role;
+    return role;
+}
+
+/* clang-format on */

@@ -1,0 +1,13 @@
+/* terms.h: checks that only the term decides who may write, and that the epochs follow it (ADR 218). */
+#pragma once
+
+#include "test/sim/group/deployment.h"
+
+/* While force is allowed, an epoch may name a node without an election, and an earlier term may go on. */
+void terms_allow_force(bool is_allowed);
+
+/* Call it when the node at this port has acknowledged a write that a client began at `begun_ms`. */
+void terms_check_acknowledgement(int port, int64_t begun_ms);
+
+/* For io_sim_options.on_send. */
+void terms_on_send(unsigned from_host, struct bytes data);
