@@ -5,7 +5,8 @@
  *
  *   - A sentinel or a cluster replica collects the votes, and terms are unique by chance, not by one vote per term.
  *   - The stream carries no terms. A replica adopts a term and membership from the handshake, once it has caught up.
- *   - The data need not survive a crash. A crashed node keeps its promise, and abstains until it has caught up.
+ *   - The data need not survive a crash. A crashed node keeps its promise, and abstains until it has caught up,
+ *     unless it has a checkpoint (I12).
  *   - An operator can begin a term without an election.
  *
  * Only the term gives the right to acknowledge writes. An epoch of Sentinel or of the cluster tells clients where that
@@ -33,6 +34,8 @@
  *       one election per CANDIDACY_STEP_MS on average. Using up all terms therefore takes more than a year.
  *   I11 a record of another group changes nothing. A replica joins another group only after it has been pointed at
  *       another node, and with another ID. It takes an ID back only together with the promise that it made under it.
+ *   I12 a crashed node's checkpoint is evidence of its data, but gives it no term. It leads again only with a proof
+ *       from after the crash, because an earlier proof may have seen more data than has survived.
  *
  * Four events begin a provisional term: a group's first term, a forced promotion such as REPLICAOF NO ONE,
  * min-replicas-to-ack 0 on a primary, and acceptor_accept_data. By I7, a replica that is promoted by mistake returns as
@@ -96,8 +99,10 @@ void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_file
     acceptor__forget(w);
     if (saved->record.id != 0 && facts->needed != 0)
         w->self = saved->record;
-    if (!is_intact)
+    if (!is_intact) {
+        w->crash_promised = w->self.promised;
         acceptor__leave_term(w);
+    }
     if (latest_term(&w->self) == 0)
         w->self = (struct acceptor_record){.id = w->self.id};
     reset_presence(w);
@@ -129,6 +134,29 @@ bool acceptor_should_save(const struct acceptor *w) {
     const struct acceptor_record *r = &w->self;
     return !acceptor_is_saved(w) || (r->promised != 0 && w->saved.upstream != w->upstream) ||
            (r->term != 0 && (r->term != w->saved.term || r->version != w->saved.version));
+}
+
+/* ---- checkpoints ---- */
+
+const struct acceptor_record *acceptor_find_evidence(const struct acceptor *w) {
+    bool is_valid = evidence(w)->term != 0 && w->facts.data == ACCEPTOR_DATA_INTACT && acceptor_is_saved(w);
+    return is_valid ? evidence(w) : NULL;
+}
+
+/* Only a primary with a confirmed term makes an offer, and its data has every acknowledged write. */
+bool acceptor_gives_up_data(const struct acceptor *w) {
+    if (is_primary(w) || w->self.promised == 0)
+        return evidence(w)->term == 0;
+    return w->offer.term == 0 &&
+           (w->facts.data == ACCEPTOR_DATA_SYNCING || (w->facts.is_link_up && evidence(w)->term == 0));
+}
+
+bool acceptor_recover(struct acceptor *w, const struct acceptor_record *checkpoint) {
+    if (checkpoint->id != w->self.id || checkpoint->term == 0 || checkpoint->term > w->self.promised)
+        return false;
+    if (w->self.term == 0) /* I12 */
+        w->prior = *checkpoint;
+    return true;
 }
 
 /* ---- elections ---- */
@@ -164,7 +192,8 @@ const char *acceptor_fence(struct acceptor *w, uint64_t term) {
 }
 
 bool acceptor_can_lead(const struct acceptor *w, uint64_t term) {
-    return acceptor_is_saved(w) && w->self.promised == term && acceptor_publish(w).term != 0;
+    return acceptor_is_saved(w) && w->self.promised == term && acceptor_publish(w).term != 0 &&
+           term != w->crash_promised; /* I12 */
 }
 
 void acceptor__begin_term(struct acceptor *w, uint64_t term) {

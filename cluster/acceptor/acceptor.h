@@ -64,6 +64,7 @@ struct acceptor {
         struct acceptor_identity identity;
         uint64_t term, version, upstream;
     } saved;
+    uint64_t crash_promised; /* its promise when it crashed; 0: its last stop was clean */
     struct acceptor_identity checked; /* as of the last acceptor_check, which follows every update */
     int64_t
         fenced_until_ms; /* until then it neither calls nor starts a candidacy, so that an election can finish */
@@ -108,6 +109,18 @@ bool acceptor_is_saved(const struct acceptor *w);
 
 /* True if any part of the file is outdated. Nothing waits for the membership to be saved. */
 bool acceptor_should_save(const struct acceptor *w);
+
+/* ---- for a host whose data survives a crash (ADR 222) ---- */
+
+/* The record to keep with the data as a checkpoint, or NULL if there is none at the moment. */
+const struct acceptor_record *acceptor_find_evidence(const struct acceptor *w);
+
+/* True if earlier checkpoints must go, because the node takes or has data that may lack acknowledged writes. */
+bool acceptor_gives_up_data(const struct acceptor *w);
+
+/* Call after acceptor_init, with the last checkpoint. The data must have every acknowledged write up to it, and the
+ * node must have acknowledged none beyond it. Returns false, and changes nothing, if it is not of this identity. */
+bool acceptor_recover(struct acceptor *w, const struct acceptor_record *checkpoint);
 
 /* ---- for operators (ADR 219). Each command returns NULL, or a static text that says why it has done nothing. ---- */
 

@@ -46,6 +46,7 @@ bool sentinel_election_vote(struct sentinel_group *group, const char *candidate,
         group->vote = previous;
         return false;
     }
+    group->refused_at = 0;
     group->attempt_at = s->now + (int64_t)rng_below(&s->rng, RETRY_JITTER_MS);
     sentinel_event(s, group, "+vote-for-leader", "%s %" PRId64, candidate, epoch);
     return true;

@@ -130,9 +130,15 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
     return true;
 }
 
+/* True if the replicas that this sentinel's last attempt has missed are back. That attempt has changed no node, and the
+ * other sentinels are still waiting for it, so the next one disturbs nothing. */
+static bool has_refusal_ended(const struct sentinel_group *group) {
+    return group->refused_at != 0 && sentinel_replicas_select(group, &(uint64_t){0}) != NULL;
+}
+
 static void await_odown(struct sentinel_group *group) {
     struct sentinel *s = group->sentinel;
-    if (!group->odown_at || s->save_failed_at || sentinel_failover_is_too_soon(group))
+    if (!group->odown_at || s->save_failed_at || (sentinel_failover_is_too_soon(group) && !has_refusal_ended(group)))
         return;
     if (s->now < group->candidacy_at)
         sentinel_schedule_tick(s, group->candidacy_at);
@@ -213,6 +219,8 @@ static void select_replica(struct sentinel_group *group) {
         choose(group, best);
     } else if (needs_proof) {
         refuse_after(group, 2 * wait_ms);
+        if (group->failover.phase == FAILOVER_NONE)
+            group->refused_at = group->sentinel->now;
     } else {
         abort_after(group, wait_ms, "-failover-abort-no-good-slave");
     }

@@ -145,6 +145,7 @@ static bool is_acceptor(const struct sentinel_node *node) {
 struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term) {
     const struct sentinel_group *group = candidate->group;
     int64_t since = MAX_OF(group->failover.started_at, group->primary->handover_at);
+    since = MAX_OF(since, group->refused_at);
     struct acceptor_proof proof = acceptor_proof_begin(&candidate->report.acceptor, term);
     proof.is_foreign = proof.candidate->group != 0 && proof.candidate->group != group->data_group;
     for (size_t i = 0; i <= group->replicas.count; i++) {

@@ -117,7 +117,9 @@ void sentinel_replica_repair(struct sentinel_node *node) {
     const struct sentinel *s = group->sentinel;
     /* A replaced primary under min-replicas-to-ack may fail PING until it is a replica. */
     bool is_down = node->sdown_at && !(node->report.is_primary && node->report.acceptor.id != 0);
-    if (sentinel_replica_follows(node, group->primary) || is_down || !is_primary_healthy(group))
+    /* A superseded node serves nobody, and only as a replica can it succeed a primary that is down too. */
+    bool may_change = is_primary_healthy(group) || node->report.is_superseded;
+    if (sentinel_replica_follows(node, group->primary) || is_down || !may_change)
         return;
     /* The primary itself, known under a second address, must not be made its own replica. */
     if (node->id[0] && strcmp(node->id, group->primary->id) == 0)

@@ -97,6 +97,7 @@ struct sentinel_report {
         handover_offset; /* a primary asks to be replaced by a replica that has this offset; -1: it does not */
     bool is_stopping;    /* the node is shutting down */
     bool is_announced;
+    bool is_superseded; /* a primary serves no data, and waits to be replaced */
     bool has_unresolved_replica; /* a primary lists a replica whose hostname is not resolved yet */
     struct acceptor_record acceptor;
 };
@@ -193,6 +194,7 @@ struct sentinel_group {
     int64_t odown_at;          /* 0: not ODOWN */
     int64_t candidacy_at;      /* odown_at plus sentinel_election_delay_ms */
     int64_t attempt_at;        /* the last failover that we started or voted for, plus jitter */
+    int64_t refused_at; /* when that attempt, if it was this sentinel's, found no replica with a proof */
     struct sentinel_failover failover;
     /* Why the last failover under this primary found no proof; may be empty. */
     char refusal[SENTINEL_REFUSAL_SIZE];

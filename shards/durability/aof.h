@@ -113,6 +113,7 @@ struct aof_options {
     struct tail_entry tail; /* taken */
     struct io_fs *fs;
     uint64_t id;        /* of the segment, as in the manifest */
+    uint64_t generation; /* the number of the segment's generation */
     uint64_t offset;    /* where the next frame goes */
     uint64_t seq;       /* of the segment's last frame */
     uint64_t write_seq; /* of its last frame that is not a marker */
@@ -160,8 +161,8 @@ void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation);
 /* Like aof_rotate_begin, to disable the AOF: later frames will be discarded, and no reply waits for them. */
 void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *rotation);
 
-/* Continues in the segment given by fd, tail, id and offset of `next`. Commits all frames of the old segment, even
- * if it failed; in that case they must be in a snapshot, or the AOF must be abandoned. */
+/* Continues in the segment given by fd, tail, id, generation and offset of `next`. Commits all frames of the old
+ * segment, even if it failed; in that case they must be in a snapshot, or the AOF must be abandoned. */
 void aof_rotate_commit(struct shard *shard, const struct aof_options *next);
 
 /* Cancels the rotation and continues in the old segment. */

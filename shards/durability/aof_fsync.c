@@ -9,6 +9,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
+#include "persist/aof/aof_checkpoint.h"
 #include "shards/commit/state/commit.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
@@ -176,6 +177,7 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     struct aof_writer_options writer = aof__writer_options(shard, options->fs, options);
     writer.seq = options->seq;
     aof->shard = shard;
+    aof->generation = options->generation;
     aof->sync = options->sync;
     aof->last_seq = aof->acked = options->seq;
     aof->write_seq = options->write_seq;
@@ -232,11 +234,21 @@ static void flush_writer(struct aof *aof) {
         fsync_delay_begin(&aof->fsync_delay);
 }
 
+static void publish_acked_end(struct aof *aof) {
+    atomic_uint_fast64_t *published = &aof->shard->aof_status->acked_end;
+    uint64_t acked = aof__count_acked(aof), base_seq = aof->writer.base_seq;
+    uint64_t end = aof_checkpoint_end(aof->generation, acked > base_seq ? acked - base_seq : 0);
+    if (end != atomic_load_explicit(published, memory_order_relaxed))
+        atomic_store_explicit(published, end, memory_order_relaxed);
+}
+
 void aof_flush(struct shard *shard) {
     struct aof *aof = shard->aof;
     aof__end_frame(aof);
     aof_write(shard);
     flush_writer(aof);
+    if (aof->sync == AOF_SYNC_ALWAYS)
+        publish_acked_end(aof);
     if (UNLIKELY(aof->rotation != NULL))
         aof__check_rotation(aof);
     bool is_held_up = aof->sync != AOF_SYNC_ALWAYS && aof_writer_buffered(&aof->writer) != 0;

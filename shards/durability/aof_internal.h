@@ -24,6 +24,7 @@ struct aof_reservation {
 struct aof {
     struct shard *shard;
     struct aof_writer writer;
+    uint64_t generation; /* of the writer's segment */
     enum aof_sync sync;  /* the appendfsync policy as of the last marker */
     struct link queue;   /* struct aof_reservation (I1) */
     size_t queued_bytes; /* memory of the queued frames that were not reserved */

@@ -80,7 +80,7 @@ struct aof_rewrite_part {
     struct aof_rotation rotation;
     int fd;                 /* the new segment; aof_rotate_commit takes it */
     struct tail_entry tail; /* aof_rotate_commit takes it too */
-    uint64_t id;            /* of the new segment */
+    uint64_t id, generation; /* of the new segment */
     uint64_t offset;        /* where the first frame goes */
 };
 
@@ -315,7 +315,7 @@ static void part_on_rotate(struct shard *shard, struct message *message) {
     if (part->fd >= 0)
         aof_rotate_commit(shard,
                           &(struct aof_options){
-                              .fd = part->fd, .tail = part->tail, .id = part->id, .offset = part->offset});
+                              .fd = part->fd, .tail = part->tail, .id = part->id, .generation = part->generation, .offset = part->offset});
     else
         aof_rotate_abort(shard);
     if (part->run->is_manifest_uncertain)
@@ -439,6 +439,7 @@ static enum err run_open_segments(struct aof_rewrite_run *run) {
         struct aof_rewrite_part *part = &run->parts[i];
         manifest_segment_path(&run->location, g, i, path);
         part->id = g->segments[i].id;
+        part->generation = g->number;
         e = io_fs_open(run->location.fs, path, O_RDWR, 0, &part->fd);
         if (e == ERR_OK)
             e = io_fs_size(run->location.fs, part->fd, &part->offset);

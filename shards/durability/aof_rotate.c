@@ -78,6 +78,7 @@ void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     writer.seq = writer.base_seq = aof->writer.appended;
     aof_writer_close(&aof->writer);
     aof_writer_open(&aof->writer, &writer);
+    aof->generation = next->generation;
     aof__reset_errors(shard);
     aof__commit(aof);
     end_rotation(aof);

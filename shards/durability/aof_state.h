@@ -12,6 +12,8 @@ struct aof_status {
     atomic_uint_fast64_t durable_epoch;  /* the last marker that is durable */
     atomic_bool is_held_up; /* unwritten frames wait for a file operation, and the policy is not `always` */
     atomic_uint_fast64_t file_bytes; /* published copy of aof_sizes.file_bytes */
+    /* Under appendfsync always: the last frame that any recovery will keep, as an aof_checkpoint_end. */
+    atomic_uint_fast64_t acked_end;
 };
 
 /* Per server. Any thread may use the atomic fields; the others belong to shard 0. */

@@ -84,6 +84,7 @@ void recovery_free(struct recovery *r) {
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_unapplied);
+    buf_deinit(&r->server->loading->checkpoint);
     config_free(r->config);
     pthread_barrier_destroy(&r->barrier);
     mem_free(r);
@@ -452,6 +453,7 @@ static void recovery_open_aof(struct recovery *r, struct shard *shard) {
         .fd = fd,
         .fs = r->location.fs,
         .id = s->reader.header.id,
+        .generation = r->generation->number,
         .offset = s->tail.end,
         .seq = s->tail.seq,
         .write_seq = segment_scan_last_write(&s->scan, s->tail.seq),
@@ -506,6 +508,7 @@ static void recovery_finish(struct recovery *r) {
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_unapplied);
+    buf_deinit(&r->server->loading->checkpoint);
     gate_open(server, GATE_LOADING);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " key%s, %" PRIu64 " AOF command%s, %.1f MB)",
@@ -700,6 +703,7 @@ static void recovery_take_repl_state(struct recovery *r) {
             r->generation->segments[k].id,
             segment_scan_last_write(&r->segments[k].scan, r->segments[k].tail.seq)};
     aof_repl_state_take(&r->location, &ends, &r->repl_state);
+    recovery__read_checkpoint(r);
 }
 
 /* Chooses and prepares the next step, on shard 0. CONFIG SET works during loading, so the appendfsync policy is read

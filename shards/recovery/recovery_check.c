@@ -7,6 +7,7 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/config/sections/aof.h"
+#include "persist/aof/aof_checkpoint.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"
 #include "shards/recovery/loading.h"
@@ -153,6 +154,7 @@ static bool recovery_cut_open(struct recovery *r) {
     for (unsigned k = 0; k < count; k++) {
         r->segments[k].reader = readers[k]; /* aof_cut may have reallocated the reader's buffer */
         r->segments[k].tail = tails[k];
+        r->server->loading->is_copy |= scans[k].is_copy;
     }
     mem_free(readers);
     mem_free(scans);
@@ -295,4 +297,27 @@ void recovery__truncate(struct recovery *r, unsigned k) {
         io_fs_close(r->location.fs, fd);
     if (e != ERR_OK)
         recovery__fail(r, path, err_explain(e));
+}
+
+/* ---- the checkpoint ---- */
+
+void recovery__read_checkpoint(struct recovery *r) {
+    struct loading *loading = r->server->loading;
+    struct aof_checkpoint_ends ends = {.count = r->segment_count};
+    for (unsigned k = 0; k < ends.count; k++)
+        ends.segments[k] = aof_checkpoint_end(r->generation->number, r->segments[k].tail.seq);
+    enum err e = aof_checkpoint_read(&r->location, &ends, &loading->checkpoint);
+    bool lacks_writes = e == ERR_TRUNCATED || r->is_short || atomic_load(&loading->skipped) != 0;
+    if (e == ERR_NOTFOUND || (e == ERR_OK && !lacks_writes && !loading->is_copy))
+        return;
+    buf_deinit(&loading->checkpoint);
+    logger_log(&r->server->logger, LOGLEVEL_WARNING,
+               "Removing the checkpoint in %s, because %s. This node takes part in failovers again once it has "
+               "synced. If no primary is left, see 'All nodes have crashed' in HIGH_AVAILABILITY.md",
+               r->location.dir,
+               lacks_writes       ? "the AOF has lost writes"
+               : loading->is_copy ? "the AOF is a copy and may be old"
+                                  : "it is unreadable");
+    if ((e = aof_checkpoint_remove(&r->location)) != ERR_OK)
+        recovery__fail(r, r->location.dir, err_explain(e));
 }

@@ -206,3 +206,6 @@ void recovery__keep_dropped(struct recovery *r, unsigned k);
 
 /* Truncates segment k to the cut and makes the rest durable. */
 void recovery__truncate(struct recovery *r, unsigned k);
+
+/* After the last generation's truncation: fills loading.checkpoint, or removes a checkpoint that is no longer true. */
+void recovery__read_checkpoint(struct recovery *r);

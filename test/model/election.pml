@@ -9,6 +9,9 @@
  *   R1 announce  the primary lists a new member, or stops counting one, by itself or for REPLGROUP REMOVE
  *   R2 complete  once a settled replica has adopted that, it settles the member or removes it
  *   X  crash     a node loses its data and its term, and keeps its promise
+ *   S  save      with CHECKPOINTS, a node saves its record, at the latest when it acknowledges or counts (ADR 222)
+ *   Y  power cut it returns with that record. It has its data, the data that it had then, or as a primary only the
+ *                acknowledged writes. It continues only with a full sync or a new proof.
  *
  * Any step may happen at any time or never, which covers delays, partitions and rival electors. Data is a bit per write.
  * Property: of the data of any two acknowledgements, one contains the other. */
@@ -35,12 +38,26 @@ byte listed[CHANGES + 1], settled[CHANGES + 1], versions;
 byte winner[TERMS + 1];
 byte writes, acked;
 
+#ifdef CHECKPOINTS
+byte saved_term[3], saved_version[3], saved_data[3];
+bool is_recovered[3];
+#define OFFSET(n)       (is_recovered[n] -> COUNT(saved_data[n]) : COUNT(data[n]))
+#define IS_RECOVERED(n) is_recovered[n]
+#define CONTINUE(n)     is_recovered[n] = false
+#define SAVE(n)         saved_term[n] = term[n]; saved_version[n] = version[n]; saved_data[n] = data[n]
+#else
+#define OFFSET(n)       COUNT(data[n])
+#define IS_RECOVERED(n) false
+#define CONTINUE(n)     skip
+#define SAVE(n)         skip
+#endif
+
 #ifdef IGNORE_TERM
-#define RANK(n) (version[n] * 4 + COUNT(data[n]))
+#define RANK(n) (version[n] * 4 + OFFSET(n))
 #elif defined IGNORE_OFFSET
 #define RANK(n) (term[n] * 32 + version[n] * 4)
 #else
-#define RANK(n) (term[n] * 32 + version[n] * 4 + COUNT(data[n]))
+#define RANK(n) (term[n] * 32 + version[n] * 4 + OFFSET(n))
 #endif
 
 #ifdef NO_FENCE
@@ -105,7 +122,7 @@ inline elect(n, t) {
         winner[t] = n
     }
     :: d_step { t <= TERMS && winner[t] == n && term[n] != 0 && term[n] < t -> /* L */
-        term[n] = t; is_primary[n] = true; close(n) }
+        term[n] = t; is_primary[n] = true; CONTINUE(n); close(n) }
     fi
 }
 
@@ -113,18 +130,24 @@ inline replicate(r, p) {
     if
     :: d_step { LEADS(p) && MAY_FOLLOW(r, p) -> /* H */
         is_primary[r] = false; promised[r] = term[p]; link[r] = p; offer_version[r] = version[p]; offer_data[r] = data[p] }
-    :: d_step { LINKED(r, p) && data[r] != data[p] -> /* C */
+    :: d_step { LINKED(r, p) && (data[r] != data[p] || IS_RECOVERED(r)) -> /* C */
         if
-        :: !WITHIN(data[r], data[p]) -> term[r] = 0; version[r] = 0
+        :: !WITHIN(data[r], data[p]) || IS_RECOVERED(r) -> term[r] = 0; version[r] = 0; CONTINUE(r)
         :: else
         fi;
         data[r] = (WITHIN(data[r], data[p]) && data[p] == 3 && data[r] == 0 -> 1 : data[p]) }
     :: d_step { /* A */
-        LINKED(r, p) && HAS_CAUGHT_UP(r, p) ->
+        LINKED(r, p) && HAS_CAUGHT_UP(r, p) && !IS_RECOVERED(r) ->
         term[r] = promised[r];
         version[r] = offer_version[r];
+#ifndef ACK_UNSAVED
+        SAVE(r);
+#endif
         if
         :: LEADS(p) && COUNTS(r, p) && WITHIN(data[r], data[p]) ->
+#ifndef COUNT_UNSAVED
+            SAVE(p);
+#endif
             assert(WITHIN(acked, data[r]) || WITHIN(data[r], acked));
             acked = acked | data[r]
         :: else
@@ -135,15 +158,30 @@ inline replicate(r, p) {
     :: d_step { LEADS(p) && versions < CHANGES && settled[version[p]] == 7 ->
         change(p, 7, 7 & ~BIT(r)) }
     :: d_step { LEADS(p) && versions < CHANGES && UNSETTLED(p) && IS_TOLD(r, p) -> /* R2 */
-        change(p, listed[version[p]], listed[version[p]]) }
+        SAVE(p); change(p, listed[version[p]], listed[version[p]]) }
     :: d_step { LEADS(p) && versions < CHANGES && UNSETTLED(p) && IS_TOLD(r, p) ->
-        change(p, settled[version[p]], settled[version[p]]) }
+        SAVE(p); change(p, settled[version[p]], settled[version[p]]) }
     fi
+}
+
+inline cut_power(n, kept) {
+    data[n] = kept; term[n] = saved_term[n]; version[n] = saved_version[n];
+    is_recovered[n] = true; is_primary[n] = false; close(n);
+#ifndef LEAD_AFTER_CRASH
+    winner[2] = (winner[2] == n -> NONE + 1 : winner[2]);
+    winner[TERMS] = (winner[TERMS] == n -> NONE + 1 : winner[TERMS])
+#endif
 }
 
 inline act(n, a, b) {
     if
     :: d_step { LEADS(n) && writes < WRITES -> data[n] = data[n] | BIT(writes); writes++ }
+#ifdef CHECKPOINTS
+    :: d_step { term[n] != 0 && !is_recovered[n] -> SAVE(n) } /* S */
+    :: d_step { !is_recovered[n] -> cut_power(n, data[n]) }   /* Y */
+    :: d_step { !is_recovered[n] -> cut_power(n, saved_data[n]) }
+    :: d_step { is_primary[n] -> cut_power(n, data[n] & acked) }
+#else
     :: d_step { /* X */
         term[n] != 0 || data[n] != 0 ->
         data[n] = 0; is_primary[n] = false; close(n);
@@ -154,6 +192,7 @@ inline act(n, a, b) {
         promised[n] = 0;
 #endif
     }
+#endif
     :: elect(n, 2)
     :: elect(n, 3)
     :: replicate(n, a)
@@ -167,7 +206,8 @@ init {
         for (i : 0 .. 2) {
             link[i] = NONE;
             promised[i] = MEMBERS >> i & 1;
-            term[i] = promised[i]
+            term[i] = promised[i];
+            SAVE(i)
         }
         for (i : 0 .. TERMS) { winner[i] = NONE }
         i = 0;

@@ -132,6 +132,10 @@ model=election.pml
 start one_election holds -DTERMS=2 -DCHANGES=1
 if [ "$tier" = long ]; then
     start two_elections holds
+    start power_cuts holds -DCHECKPOINTS -DTERMS=2
+    for name in ACK_UNSAVED COUNT_UNSAVED LEAD_AFTER_CRASH; do
+        start $name found -D$name -DCHECKPOINTS -DTERMS=2
+    done
     start member_leaves holds -DTERMS=2 -DCHANGES=2
     start member_joins holds -DTERMS=2 -DCHANGES=2 -DMEMBERS=3
     for name in NO_FENCE SMALL_QUORUM IGNORE_OFFSET FOLLOW_ANY TERM_AFTER_CRASH VOLATILE_PROMISE; do

@@ -354,13 +354,13 @@ int repl_commit__count_acks(const struct server *server, int64_t offset) {
     return count;
 }
 
-static void advance_acked(struct shard *shard) {
+static void advance_acked(struct shard *shard, int64_t limit) {
     struct server *server = shard->server;
     const struct config *config = shard->engine.config;
     struct mark_array *ends = &server->repl.primary->goals->ends[GOAL_ACKED];
     int needed = config_replication(config)->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
     uint64_t round = 0;
-    while (ends->count != 0 && repl_commit__count_acks(server, (int64_t)ends->items[0].end) >= needed)
+    while (ends->count != 0 && (int64_t)ends->items[0].end <= limit && repl_commit__count_acks(server, (int64_t)ends->items[0].end) >= needed)
         round = take_marks(ends, UINT64_MAX, ends->items[0].end).round;
     if (round != 0)
         publish(shard, GOAL_ACKED, round);
@@ -398,7 +398,7 @@ void repl_commit_run(struct shard *shard, struct repl_commit_facts facts) {
     struct repl_primary *primary = server->repl.primary;
     struct repl_goals *goals = primary->goals;
     if (config_replication(shard->engine.config)->min_replicas_to_ack != 0)
-        advance_acked(shard);
+        advance_acked(shard, facts.count_limit);
     else if (goals->ends[GOAL_ACKED].count != 0) /* not overdue when the setting is turned on */
         goals->ends[GOAL_ACKED].items[0].since_ns = io_now_ns(shard->io);
     if (history->is_following && !facts.is_role_changing && atomic_load(&server->is_replica))

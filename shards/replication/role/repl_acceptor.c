@@ -3,7 +3,7 @@
  * The *position* in the file is the replication ID and the role that the file's term is valid for.
  *
  *   I1  the file has a position only from a clean stop until the next start. After a crash the data may be older than
- *       what this node has acknowledged. */
+ *       what this node has acknowledged, unless it has a checkpoint (repl_checkpoint.c). */
 #include "shards/replication/role/repl_acceptor.h"
 
 #include "core/base/keyhash.h"
@@ -21,6 +21,7 @@
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_checkpoint.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
@@ -36,7 +37,11 @@ enum { COPIES_CHECK_MS = 1000, COPIES_LOG_MS = 60000 };
 struct repl_acceptor {
     struct acceptor state;
     bool is_started, is_supervised;
-    bool owes_ack; /* the last one was withheld */
+    bool owes_ack;        /* the last one was withheld, or was behind the offset */
+    int64_t acked_offset; /* in the last one */
+    struct repl_checkpoint *checkpoint; /* NULL until the acceptor has started */
+    /* The checkpoint that the data was loaded with, until that data has a replication history. Otherwise term 0. */
+    struct acceptor_record recovered;
     struct acceptor_orders orders;
     struct {
         uint64_t promised, term, version;
@@ -73,7 +78,13 @@ void repl_acceptor__init(struct server *server) {
 
 void repl_acceptor__deinit(struct server *server) {
     buf_deinit(&server->repl.role->acceptor->call);
+    repl_checkpoint__free(server->repl.role->acceptor->checkpoint);
     mem_free(server->repl.role->acceptor);
+}
+
+void repl_acceptor__restore(struct server *server, struct bytes checkpoint) {
+    if (checkpoint.len != 0 && config_replication(server->config)->min_replicas_to_ack != 0)
+        (void)acceptor_record_parse(checkpoint, &server->repl.role->acceptor->recovered);
 }
 
 const struct acceptor *repl_acceptor__state(const struct server *server) {
@@ -90,7 +101,8 @@ static enum acceptor_data classify_data(const struct server *server) {
     const struct replica *replica = server->repl.replica;
     if (!atomic_load(&server->is_replica))
         return ACCEPTOR_DATA_INTACT;
-    if (!server->repl.history->is_active || replica->data != REPLICA_DATA_INTACT ||
+    bool is_known = server->repl.history->is_active || server->repl.role->acceptor->recovered.term != 0;
+    if (!is_known || replica->data != REPLICA_DATA_INTACT ||
         replica->stream.error[0] != '\0')
         return ACCEPTOR_DATA_LOST;
     return replica->load != NULL ? ACCEPTOR_DATA_SYNCING : ACCEPTOR_DATA_INTACT;
@@ -114,14 +126,27 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
     };
 }
 
-static struct acceptor_follower follower_of(const struct repl_session *session) {
+int64_t repl_acceptor__count_limit(const struct server *server) {
+    const struct repl_acceptor *host = server->repl.role->acceptor;
+    return host->is_started ? repl_checkpoint__limit(host->checkpoint, &host->state) : INT64_MAX;
+}
+
+/* The offset that a replica may acknowledge as of the last update; -1: none. */
+static int64_t find_ack_offset(const struct server *server) {
+    const struct repl_acceptor *host = server->repl.role->acceptor;
+    int64_t limit = !host->is_started || acceptor_may_ack(&host->state) ? repl_acceptor__count_limit(server) : -1;
+    return MIN_OF(limit, server->repl.history->backlog.end);
+}
+
+/* A change of the membership, like a write, needs this node's own checkpoint as well as the acknowledgements. */
+static struct acceptor_follower follower_of(const struct server *server, const struct repl_session *session) {
     const struct repl_replica *replica = &session->replica;
     return (struct acceptor_follower){
         .ticket = replica->peer.ticket,
         .host = replica->peer.host,
         .port = replica->peer.port,
         .serial = session->conn_id,
-        .has_acked = replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0,
+        .has_acked = replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0 && repl_acceptor__count_limit(server) >= 0,
     };
 }
 
@@ -212,6 +237,7 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
     acceptor_init(&host->state, server_random(), &saved, is_intact, facts);
     if (has_old_position) /* it acknowledges nothing until the file has been replaced */
         acceptor_note_saved(&host->state, &(struct acceptor_file){0});
+    host->checkpoint = repl_checkpoint__new(server, acceptor_recover(&host->state, &host->recovered));
     host->is_started = true;
     buf_deinit(&text);
 }
@@ -225,6 +251,8 @@ static struct acceptor *update_acceptor(struct shard *shard) {
         return &host->state;
     if (!host->is_started)
         start_acceptor(server, &facts);
+    if (server->repl.history->is_active)
+        host->recovered.term = 0;
     host->is_supervised &= facts.upstream == 0;
     acceptor_update(&host->state, &facts);
     return &host->state;
@@ -234,6 +262,8 @@ void repl_acceptor__stop(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_acceptor *host = server->repl.role->acceptor;
     SHARD_WAIT_UNTIL(shard, !host->is_saving);
+    if (host->is_started)
+        repl_checkpoint__stop(host->checkpoint);
     struct acceptor_file file = acceptor_export(update_acceptor(shard));
     struct buf position = {0};
     if (file.record.term == 0 || classify_data(server) != ACCEPTOR_DATA_INTACT)
@@ -365,7 +395,7 @@ void repl_acceptor__run(struct shard *shard) {
         return;
     struct acceptor *w = update_acceptor(shard);
     REPL_EACH_SESSION(session, server->repl.primary) {
-        struct acceptor_follower follower = follower_of(session);
+        struct acceptor_follower follower = follower_of(server, session);
         if (session->replica.is_tool)
             continue;
         acceptor_see(w, &follower);
@@ -380,7 +410,9 @@ void repl_acceptor__run(struct shard *shard) {
         host->regrouping_until_ms = repl_now_ms(shard) + REGROUP_MS;
         repl_wake(shard);
     }
-    if (host->owes_ack && acceptor_may_ack(w)) {
+    if (host->is_started)
+        repl_checkpoint__run(host->checkpoint, w);
+    if (host->owes_ack && find_ack_offset(server) > host->acked_offset) {
         host->owes_ack = false;
         server->repl.replica->stream.is_ack_due = true;
         repl_wake(shard);
@@ -395,7 +427,7 @@ void repl_acceptor__run(struct shard *shard) {
 bool repl_acceptor__counts(const struct server *server, const struct repl_session *session) {
     if (!server->repl.role->acceptor->is_started)
         return true;
-    struct acceptor_follower follower = follower_of(session);
+    struct acceptor_follower follower = follower_of(server, session);
     return acceptor_counts(repl_acceptor__state(server), &follower);
 }
 
@@ -445,10 +477,12 @@ void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *opt
 }
 
 int64_t repl_acceptor__ack_offset(struct shard *shard) {
-    const struct repl_history *history = shard->server->repl.history;
-    const struct repl_role *role = shard->server->repl.role;
-    role->acceptor->owes_ack = role->acceptor->is_started && !acceptor_may_ack(update_acceptor(shard));
-    return role->acceptor->owes_ack ? -1 : history->backlog.end;
+    struct repl_acceptor *host = shard->server->repl.role->acceptor;
+    if (host->is_started)
+        (void)update_acceptor(shard);
+    host->acked_offset = find_ack_offset(shard->server);
+    host->owes_ack = host->acked_offset < shard->server->repl.history->backlog.end;
+    return host->acked_offset;
 }
 
 /* ---- electors ---- */
@@ -472,7 +506,7 @@ void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *order
  * absent. */
 static void see_replicas(struct shard *shard, struct acceptor *w) {
     REPL_EACH_SESSION(session, shard->server->repl.primary) {
-        struct acceptor_follower follower = follower_of(session);
+        struct acceptor_follower follower = follower_of(shard->server, session);
         if (!session->replica.is_tool)
             acceptor_see(w, &follower);
     }

@@ -25,6 +25,9 @@ struct acceptor_record repl_acceptor_record(struct shard *shard);
 void repl_acceptor__init(struct server *server);
 void repl_acceptor__deinit(struct server *server);
 
+/* Copies the text of the checkpoint that was found with the data, which may be empty. */
+void repl_acceptor__restore(struct server *server, struct bytes checkpoint);
+
 /* On the shard's own thread, before the replicas are served. */
 void repl_acceptor__run(struct shard *shard);
 
@@ -49,6 +52,9 @@ void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *opt
 
 /* The offset that a replica may acknowledge; -1: none. */
 int64_t repl_acceptor__ack_offset(struct shard *shard);
+
+/* The offset up to which a primary may count acknowledgements; -1: none. */
+int64_t repl_acceptor__count_limit(const struct server *server);
 
 /* True if this replica's acknowledgements count for min-replicas-to-ack. */
 bool repl_acceptor__counts(const struct server *server, const struct repl_session *session);

@@ -19,6 +19,7 @@
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/replica/replica_apply.h"
 #include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_state_file.h"
 #include "shards/replication/role/replication.h"
@@ -113,6 +114,7 @@ void replication_restore(struct shard *shard, struct bytes state) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
+    repl_acceptor__restore(server, buf_bytes(&server->loading->checkpoint));
     if (!repl_state_file__adopt(server, state) && !adopt_fields(server, server->loading))
         return;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,

@@ -22,7 +22,8 @@ static void cut_power(struct node *victim, int64_t ms) {
     node_start(victim);
 }
 
-/* With appendfsync always, no node loses an acknowledged write, so none counts as amnesic. */
+/* With appendfsync always, no node loses an acknowledged write, so none counts as amnesic. But the primaries must be
+ * replaced, and that needs all their replicas. */
 static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
     EACH_NODE(node) {
         machine_set_power(node->machine, false);
@@ -141,7 +142,7 @@ static void fail_over_meanwhile(struct node *victim, ATTR_UNUSED int64_t ms) {
 const struct fault faults[] = {
     {.name = "crash", .run = crash},
     {.name = "power-cut", .run = cut_power},
-    {.name = "power-cut-of-all", .run = cut_all_power, .needs = TRAIT_FSYNC_ALWAYS, .known_bug = ALWAYS},
+    {.name = "power-cut-of-all", .run = cut_all_power, .needs = TRAIT_FSYNC_ALWAYS},
     {.name = "restart", .run = restart},
     {.name = "pause", .run = pause_process},
     {.name = "stalled-threads", .run = stall_threads},

@@ -1,0 +1,26 @@
+/* repl_checkpoint.h: keeps a node's acceptor record through a crash, under appendfsync always (ADR 222).
+ *
+ * Thread: the holder of shard 0's baton. */
+#pragma once
+
+#include "cluster/acceptor/acceptor.h"
+
+struct repl_checkpoint;
+struct server;
+struct shard;
+
+/* Gives the state of a node whose acceptor starts. `is_valid`: the acceptor has taken the file's record as its own.
+ * Any other file will be removed. Blocks. */
+struct repl_checkpoint *repl_checkpoint__new(struct server *server, bool is_valid);
+
+/* `checkpoint` may be NULL. */
+void repl_checkpoint__free(struct repl_checkpoint *checkpoint);
+
+/* Starts the next file operation, if one is due. On the shard's own thread, after acceptor_update. */
+void repl_checkpoint__run(struct repl_checkpoint *checkpoint, const struct acceptor *w);
+
+/* Waits for the current operation, and closes the file. Runs the event loop. */
+void repl_checkpoint__stop(struct repl_checkpoint *checkpoint);
+
+/* The greatest offset that a replica may acknowledge, or for which a primary may count acknowledgements. -1: none. */
+int64_t repl_checkpoint__limit(const struct repl_checkpoint *checkpoint, const struct acceptor *w);

@@ -1,0 +1,176 @@
+"""Under min-replicas-to-ack, what a group does when its nodes restart from their files (ADR 222)."""
+
+import concurrent.futures
+import contextlib
+import shutil
+import signal
+
+import pytest
+from test_sync_election import ask, deploy, increment, site, state, term_of, wait_for_membership  # noqa: F401
+
+from support.cluster import create_cluster
+from support.mounts import mounted
+from support.resp import Closed, Error
+from support.wait import wait_until
+
+ALWAYS = ["appendonly yes", "appendfsync always"]
+KEYS = [f"key{i}" for i in range(8)]
+SCRIPT = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end return tonumber(redis.call('GET', KEYS[1]))"
+
+
+def checkpoint(node):
+    return node.data_dir / "appendonlydir/.appendonly.aof.checkpoint"
+
+
+def write_to_all(primary, replicas):
+    value = increment(primary)
+    with primary.client() as client:
+        wait_until(lambda: client.pipeline("SET b 1", f"WAIT {replicas} 0") == ["OK", replicas])
+    return value
+
+
+def crash(*nodes):
+    for node in nodes:
+        node.process.send_signal(signal.SIGSTOP)
+    for node in nodes:
+        node.kill()
+
+
+def await_failover(site, nodes):
+    """Returns the node that accepts writes."""
+    site.detect_quickly()
+    primary = wait_until(lambda: next((node for node in nodes if ask(node, "SET", "b", 1) == "OK"), None), seconds=90)
+    site.wait_for_primary(primary)
+    return primary
+
+
+def crash_during_writes(primary, nodes):
+    """Increments all KEYS together, and returns the last value that was acknowledged."""
+    values = []
+
+    def write():
+        with contextlib.suppress(Closed, OSError), primary.client() as client:
+            while True:
+                script, *_, transaction = client.pipeline(("EVAL", SCRIPT, len(KEYS), *KEYS), "MULTI", *(("INCR", key) for key in KEYS), "EXEC")
+                if not isinstance(script, Error) and not isinstance(transaction, Error):
+                    values.append(transaction[0])
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        pool.submit(write)
+        try:
+            wait_until(lambda: len(values) > 10)
+        finally:
+            crash(*nodes)
+    return values[-1]
+
+
+@pytest.mark.parametrize("shards", [2, pytest.param(16, marks=pytest.mark.slow)])
+def test_a_group_returns_by_itself_after_all_nodes_have_crashed(site, shards, tiered):
+    """A later crash comes as soon as writes work, when the former primary may not have synced yet."""
+    *nodes, _ = deploy(site, *[[*ALWAYS, f"shards {shards}"]] * 3)
+    primary = nodes[0]
+    write_to_all(primary, 2)
+    for _ in range(tiered(2, 10)):
+        acknowledged = crash_during_writes(primary, nodes)
+        for node in nodes:
+            node.start()
+        primary = await_failover(site, nodes)
+        (value,) = set(ask(primary, "MGET", *KEYS))
+        assert int(value) >= acknowledged
+
+
+def test_the_replica_with_the_writes_replaces_a_primary_that_does_not_return(site):
+    """That replica starts last, with another number of shards, and after the sentinel has given up."""
+    old, behind, current, sentinel = deploy(site, ALWAYS, [*ALWAYS, "replica-priority 1"], ALWAYS)
+    assert write_to_all(old, 2) == 1
+    behind.kill()
+    assert increment(old) == 2
+    rewrites = current.info()["aof_rewrites"]
+    assert not isinstance(current("BGREWRITEAOF"), Error)
+    wait_until(lambda: current.info()["aof_rewrites"] != rewrites)
+    crash(old, current)
+    behind.start()
+    assert sentinel("SENTINEL", "SET", "m", "failover-timeout", 600000) == "OK"
+    site.detect_quickly()
+    wait_until(lambda: "-failover-abort-no-proof" in sentinel.log_since_start())
+    current.flags = ["--shards", "3"]
+    current.start()
+    site.wait_for_primary(current)
+    assert increment(current) == 3
+
+
+def test_a_cluster_returns_by_itself_after_all_nodes_have_crashed(new_server, monkeypatch):
+    nodes = create_cluster(new_server, 1, 2, args={"min-replicas-to-ack": 1, "appendonly": "yes", "appendfsync": "always"})
+    wait_for_membership(*nodes)
+    wait_until(lambda: nodes[0].client.pipeline("SET a 1", "WAIT 2 0") == ["OK", 2])
+    crash(*(node.server for node in nodes))
+    for node in nodes:
+        monkeypatch.setattr("support.server.free_port", lambda: node.port)
+        node.server.args["cluster-node-timeout"] = 1000
+        node.start()
+    wait_until(lambda: any(node("GET", "a") == b"1" for node in nodes), seconds=90)
+
+
+@pytest.mark.parametrize("name, off, on", [("appendfsync", "everysec", "always"), ("appendonly", "no", "yes")])
+def test_a_node_has_a_checkpoint_only_while_its_writes_are_durable(site, name, off, on):
+    *nodes, _ = deploy(site, ALWAYS, ALWAYS)
+    assert increment(nodes[0]) == 1
+    for node in nodes:
+        assert checkpoint(node).exists() and node("CONFIG", "SET", name, off) == "OK"
+        assert increment(nodes[0]) > 1 and not checkpoint(node).exists()
+    for node in nodes:
+        assert node("CONFIG", "SET", name, on) == "OK"
+        wait_until(checkpoint(node).exists)
+    assert increment(nodes[0]) == 4
+    crash(*nodes)
+    assert term_of(nodes[1].start()) != 0 and nodes[1]("GET", "a") == b"4"
+
+
+def truncate(directory):
+    (segment,) = directory.glob("*.seg")
+    data = segment.read_bytes()
+    segment.write_bytes(data[:data.lower().index(b"incr")])
+
+
+def replace_by_copy(directory):
+    shutil.copytree(directory.rename(directory.with_name("original")), directory)
+
+
+def damage_checkpoint(directory):
+    file = directory / ".appendonly.aof.checkpoint"
+    file.write_bytes(file.read_bytes().replace(b"127.0.0.1", b"127.0.0.2"))
+
+
+@pytest.mark.parametrize("change, reason", [(truncate, "has lost writes"), (replace_by_copy, "is a copy"), (damage_checkpoint, "is unreadable")])
+def test_a_crashed_replica_proves_nothing_with_changed_files(site, change, reason):
+    primary, replica, _ = deploy(site, [], [*ALWAYS, "shards 1"])
+    assert write_to_all(primary, 1) == 1
+    crash(primary, replica)
+    change(checkpoint(replica).parent)
+    assert term_of(replica.start()) == 0 and not checkpoint(replica).exists()
+    wait_until(lambda: reason in replica.log_since_start())
+
+
+def test_a_proof_from_before_a_crash_promotes_nobody(site):
+    primary, replica, _ = deploy(site, [], ALWAYS)
+    assert increment(primary) == 1
+    primary.kill()
+    term = 7 << 32
+    assert replica("REPLCONF", "FENCE", term) == "OK"
+    wait_until(lambda: state(replica)["acceptor"].split("-")[1] == str(term))
+    replica.kill()
+    assert term_of(replica.start()) != 0 and replica("REPLCONF", "LEAD", term).code == "ERR"
+
+
+def test_a_replica_with_a_full_disk_vouches_after_a_crash(site, tmp_path):
+    with mounted("-t", "tmpfs", "-o", "size=16m", "tmpfs", tmp_path):
+        *nodes, _ = old, new, full, _ = deploy(site, ALWAYS, ALWAYS, [*ALWAYS, f"dir {tmp_path}", "replica-priority 0"])
+        assert write_to_all(old, 2) == 1
+        with pytest.raises(OSError):
+            (tmp_path / "filler").write_bytes(bytes(16 << 20))
+        assert old("SET", "large", bytes(2 << 20)) == "OK" and increment(old) == 2
+        wait_until(lambda: full.info()["health_status"] == "replica-aof-error")
+        crash(*nodes)
+        for node in nodes:
+            node.start()
+        assert await_failover(site, nodes) is new and increment(new) == 3
