@@ -36,6 +36,9 @@
  *       another node, and with another ID. It takes an ID back only together with the promise that it made under it.
  *   I12 a crashed node's checkpoint is evidence of its data, but gives it no term. It leads again only with a proof
  *       from after the crash, because an earlier proof may have seen more data than has survived.
+ *   I13 a primary that continues after a clean stop skips a random number of versions before it answers a member. So
+ *       if its files are restored and started again, each replica of the first run has a version that the second never
+ *       had. The primary lets no such replica follow it, and gives up its term unless another member has called first.
  *
  * Four events begin a provisional term: a group's first term, a forced promotion such as REPLICAOF NO ONE,
  * min-replicas-to-ack 0 on a primary, and acceptor_accept_data. By I7, a replica that is promoted by mistake returns as
@@ -100,11 +103,14 @@ void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_file
     if (saved->record.id != 0 && facts->needed != 0)
         w->self = saved->record;
     if (!is_intact) {
-        w->crash_promised = w->self.promised;
+        w->crash.promised = w->self.promised;
+        w->crash.version = acceptor_record_is_leading(&w->self) ? w->self.version : 0;
         acceptor__leave_term(w);
     }
     if (latest_term(&w->self) == 0)
         w->self = (struct acceptor_record){.id = w->self.id};
+    if (is_leading(w))
+        w->skip.state = ACCEPTOR_SKIP_DUE;
     reset_presence(w);
 }
 
@@ -193,7 +199,7 @@ const char *acceptor_fence(struct acceptor *w, uint64_t term) {
 
 bool acceptor_can_lead(const struct acceptor *w, uint64_t term) {
     return acceptor_is_saved(w) && w->self.promised == term && acceptor_publish(w).term != 0 &&
-           term != w->crash_promised; /* I12 */
+           term != w->crash.promised; /* I12 */
 }
 
 void acceptor__begin_term(struct acceptor *w, uint64_t term) {
@@ -201,6 +207,7 @@ void acceptor__begin_term(struct acceptor *w, uint64_t term) {
     w->offer.term = w->prior.term = 0;
     w->upstream = 0;
     w->is_async = w->is_raising = false;
+    w->skip.state = ACCEPTOR_SKIP_NONE;
     w->superseded_until_ms = 0;
     reset_presence(w);
 }

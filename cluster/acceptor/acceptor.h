@@ -64,7 +64,10 @@ struct acceptor {
         struct acceptor_identity identity;
         uint64_t term, version, upstream;
     } saved;
-    uint64_t crash_promised; /* its promise when it crashed; 0: its last stop was clean */
+    struct {
+        uint64_t promised;
+        uint64_t version; /* of the membership, if it was in the term that it had promised */
+    } crash; /* from its file; all zeros if its last stop was clean */
     struct acceptor_identity checked; /* as of the last acceptor_check, which follows every update */
     int64_t
         fenced_until_ms; /* until then it neither calls nor starts a candidacy, so that an election can finish */
@@ -78,6 +81,11 @@ struct acceptor {
     /* A primary. */
     struct acceptor_address address;
     uint64_t candidacy; /* the term with which it tries to succeed itself */
+    /* A primary that continues its term after a clean stop skips the versions between these two (I13). */
+    struct {
+        enum { ACCEPTOR_SKIP_NONE, ACCEPTOR_SKIP_DUE, ACCEPTOR_SKIP_DONE } state;
+        uint64_t from, to;
+    } skip;
     bool is_raising;    /* a greater `needed` waits to be completed */
     int64_t superseded_until_ms;
     int64_t

@@ -254,13 +254,42 @@ void acceptor_set_address(struct acceptor *w, const struct acceptor_address *add
     w->address = *address;
 }
 
+/* I13. True if the caller has had a later membership than this primary's files, and not from this process. */
+static bool shows_rollback(const struct acceptor *w, const struct acceptor_record *call) {
+    uint64_t term = call->term != 0 ? call->term : call->promised;
+    if (!is_primary(w) || w->skip.state == ACCEPTOR_SKIP_NONE || w->self.term == 0 || call->version == 0 ||
+        call->group != w->self.group)
+        return false;
+    if (term != w->self.term)
+        return call->term == 0 && acceptor_term_is_later(term, w->self.term); /* or see shows_successor */
+    return call->version > w->self.version || (call->version > w->skip.from && call->version < w->skip.to);
+}
+
+/* I13 */
+static void skip_versions(struct acceptor *w) {
+    w->skip.state = ACCEPTOR_SKIP_DONE;
+    w->skip.from = w->self.version;
+    w->self.version += SKIPPED_VERSIONS_MIN + rng_below(&w->rng, SKIPPED_VERSIONS_MIN);
+    acceptor__change_membership(w);
+    w->skip.to = w->self.version;
+}
+
 struct acceptor_record acceptor_answer(struct acceptor *w, const struct acceptor_record *call,
                                        struct acceptor_ticket *ticket_out, const char **doubt_out) {
+    bool is_rolled_back = shows_rollback(w, call);
+    if (w->skip.state == ACCEPTOR_SKIP_DUE && is_rolled_back)
+        acceptor__drop_term(w);
+    if (w->skip.state == ACCEPTOR_SKIP_DUE && is_leading(w) && acceptor_record_is_settled(&w->self, call->id))
+        skip_versions(w);
     *doubt_out = is_primary(w) ? note_call(w, call) : NULL;
+    if (is_rolled_back && *doubt_out == NULL && !acceptor_is_superseded(w))
+        *doubt_out = "it has later writes than the files that this primary has started from";
     int index = acceptor_record_find(&w->self, w->self.id);
     if (is_primary(w) && index >= 0 && *doubt_out == NULL)
         note_address(w, (unsigned)index, w->address.host, w->address.port);
     struct acceptor_record answer = w->self;
+    if (is_rolled_back) /* no replica follows a primary without a term */
+        answer.term = 0;
     if (answer.term == 0)
         answer.needed = w->is_async ? 0 : w->facts.needed;
     *ticket_out = is_primary(w) ? (struct acceptor_ticket){call->id, answer.term, answer.version}

@@ -17,7 +17,10 @@ struct acceptor_record acceptor_call(struct acceptor *w) {
     w->link_id = active_id(w);
     w->link_promised = w->self.promised;
     w->offer.term = 0;
-    return acceptor_publish(w);
+    struct acceptor_record call = acceptor_publish(w);
+    if (call.term == 0 && call.promised == w->crash.promised) /* it proves nothing, but its files may have writes (I13) */
+        call.version = w->crash.version;
+    return call;
 }
 
 /* True if the answer is from the group that this node has left last, which still lists it. By I4, the membership might

@@ -16,6 +16,7 @@
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/gate/gate.h"
+#include "shards/recovery/loading.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary.h"
@@ -203,7 +204,9 @@ static bool is_position(struct bytes position, const char *id, bool is_replica) 
 }
 
 /* A restarted primary continues under a new replication ID. It may also come back as a replica, if its configuration
- * file is from before its promotion. It then keeps its term, as in a demotion. */
+ * file is from before its promotion. It then keeps its term, as in a demotion.
+ *
+ * Copied files may be an old backup. A primary learns that from its replicas, but nobody would tell a replica. */
 static bool is_restored(const struct server *server, const struct acceptor_record *saved,
                         struct bytes position) {
     const struct repl_history *history = server->repl.history;
@@ -213,7 +216,7 @@ static bool is_restored(const struct server *server, const struct acceptor_recor
         return is_position(position, history->previous_id, false) &&
                saved->offset == history->previous_id_end - 1;
     return (is_position(position, history->id, true) || is_position(position, history->id, false)) &&
-           saved->offset == history->backlog.end;
+           saved->offset == history->backlog.end && !server->loading->is_copy;
 }
 
 /* Starts the state machine from the file. A node whose file is lost takes a new ID, so no membership mistakes it for

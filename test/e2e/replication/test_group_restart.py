@@ -174,3 +174,73 @@ def test_a_replica_with_a_full_disk_vouches_after_a_crash(site, tmp_path):
         for node in nodes:
             node.start()
         assert await_failover(site, nodes) is new and increment(new) == 3
+
+
+# ---- a whole directory goes back in time ----
+
+
+def snapshot_volume(node):
+    """Returns the function that restores it. The files keep their inodes, so the server cannot tell."""
+    contents = {file: file.read_bytes() for file in node.data_dir.rglob("*") if file.is_file() and file != node.log_path}
+    return lambda: [file.write_bytes(content) for file, content in contents.items()]
+
+
+def stop_and_snapshot(primary, sentinel):
+    """The counter is 1 in the snapshot. Afterwards it is 2, and the primary and the sentinel are stopped."""
+    assert sentinel.terminate() == primary.terminate() == 0
+    restore = snapshot_volume(primary)
+    assert increment(primary.start()) == 2 and primary.terminate() == 0
+    return restore
+
+
+def wait_for_refusal(replica):
+    wait_until(lambda: "ACCEPT-DATA" in state(replica).get("master_link_error", "") or replica("GET", "a") == b"1")
+    assert replica("GET", "a") == b"2"
+
+
+@pytest.mark.parametrize("line, has_crashed", [("save 3600 1", False), ("appendonly yes", True)])
+def test_a_primary_with_the_directory_of_an_earlier_stop_erases_nothing(site, line, has_crashed):
+    primary, replica, sentinel = deploy(site, [line], [line])
+    assert increment(primary) == 1
+    stop_and_snapshot(primary, sentinel)()
+    if has_crashed:
+        replica.kill()
+        replica.start()
+    primary.start()
+    wait_for_refusal(replica)
+    wait_until(lambda: primary.info()["health_status"] == "superseded")
+    assert primary("REPLGROUP", "ACCEPT-DATA") == "OK"
+    wait_until(lambda: replica("GET", "a") == b"1")
+
+
+def test_a_replica_keeps_its_writes_if_another_has_followed_the_restored_primary(site):
+    primary, behind, current, sentinel = deploy(site, *[["appendonly yes"]] * 3)
+    assert write_to_all(primary, 2) == 1 and behind.terminate() == 0
+    stop_and_snapshot(primary, sentinel)()
+    assert current.terminate() == 0
+    for node in primary, behind:
+        node.start()
+    wait_until(lambda: primary("SET", "large", "x" * 10000) == "OK")
+    wait_for_refusal(current.start())
+    wait_until(lambda: "it has later writes than the files" in primary.log_since_start())
+
+
+@pytest.mark.parametrize("restored", [0, 1], ids=["primary", "replica"])
+def test_a_node_that_is_restored_after_a_crash_of_all_erases_nothing(site, restored):
+    *nodes, _ = deploy(site, ALWAYS, [*ALWAYS, "replica-priority 1"], ALWAYS)
+    assert write_to_all(nodes[0], 2) == 1
+    restore = snapshot_volume(nodes[restored])
+    assert write_to_all(nodes[0], 2) == 2
+    crash(*nodes)
+    restore()
+    for node in nodes:
+        node.start()
+    assert increment(await_failover(site, nodes)) == 3
+
+
+def test_a_copy_of_a_stopped_replicas_aof_proves_nothing(site):
+    primary, replica, _ = deploy(site, [], ALWAYS)
+    assert increment(primary) == 1 and replica.terminate() == 0
+    primary.kill()
+    replace_by_copy(checkpoint(replica).parent)
+    assert term_of(replica.start()) == 0
