@@ -22,6 +22,7 @@
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_acceptor_path.h"
 #include "shards/replication/role/repl_checkpoint.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/request/scatter_gather.h"
@@ -53,7 +54,7 @@ struct repl_acceptor {
     int64_t regrouping_until_ms;    /* 0: the membership has never changed */
     int64_t doubt_log_at_ms;        /* the earliest time for the next line about an ignored order */
     struct buf call;                /* the text in the handshake */
-    char path[sizeof "witness-65535.state"];
+    struct repl_acceptor_path path; /* open once the acceptor has started */
 
     /* While replicas reconnect to learn the membership, the backlog keeps what they need for a partial resync. */
     struct {
@@ -71,14 +72,17 @@ struct repl_acceptor {
 /* A server that runs without the setting leaves its group's elections, and must not find old promises later. */
 void repl_acceptor__init(struct server *server) {
     struct repl_acceptor *host = server->repl.role->acceptor = mem_zalloc(sizeof *host);
-    snprintf(host->path, sizeof host->path, "witness-%u.state",
-             (uint16_t)config_replication_port(server->config));
-    if (config_replication(server->config)->min_replicas_to_ack == 0 && server->sim == NULL)
-        (void)unlink(host->path);
+    host->path.lock = -1;
+    if (config_replication(server->config)->min_replicas_to_ack != 0 || server->sim != NULL || server->config->is_sentinel)
+        return;
+    repl_acceptor_path__open(server, &host->path);
+    (void)unlink(host->path.name);
+    repl_acceptor_path__close(&host->path);
 }
 
 void repl_acceptor__deinit(struct server *server) {
     buf_deinit(&server->repl.role->acceptor->call);
+    repl_acceptor_path__close(&server->repl.role->acceptor->path);
     repl_checkpoint__free(server->repl.role->acceptor->checkpoint);
     mem_free(server->repl.role->acceptor);
 }
@@ -168,7 +172,7 @@ static int write_state_file(const char *path, const struct acceptor_file *file, 
 
 static void save_work(struct background_io *op) {
     struct repl_acceptor *host = CONTAINER_OF(op, struct repl_acceptor, save);
-    host->save_error = write_state_file(host->path, &host->saving, BYTES_NONE); /* I1 */
+    host->save_error = write_state_file(host->path.name, &host->saving, BYTES_NONE); /* I1 */
 }
 
 static void on_saved(struct shard *shard, struct background_io *op) {
@@ -179,7 +183,7 @@ static void on_saved(struct shard *shard, struct background_io *op) {
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                    "Cannot save %s: %s. Until it can, this node acknowledges no writes of a new term, and "
                    "does not vote.",
-                   host->path, err_explain_errno(host->save_error));
+                   host->path.name, err_explain_errno(host->save_error));
     host->save_at_ms = host->save_error ? repl_now_ms(shard) + SAVE_RETRY_MS : 0;
     host->is_saving = false;
     repl_wake(shard);
@@ -226,16 +230,17 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
     struct acceptor_file saved = {0};
     struct bytes position = BYTES_NONE;
     struct buf text = {0};
-    bool is_read = whole_file_read(host->path, &text), is_missing = !is_read && errno == ENOENT;
+    repl_acceptor_path__open(server, &host->path);
+    bool is_read = whole_file_read(host->path.name, &text), is_missing = !is_read && errno == ENOENT;
     if (!is_missing && !(is_read && acceptor_file_parse(buf_bytes(&text), &saved, &position)))
         logger_log(
             &server->logger, LOGLEVEL_WARNING,
             "%s is unreadable or damaged, so this node joins its group as a new member. If it is the "
             "primary, a failover replaces it. If it was the only replica, send REPLGROUP REMOVE with its "
             "address to the primary.",
-            host->path);
+            host->path.name);
     bool has_old_position =
-        position.len != 0 && write_state_file(host->path, &saved, BYTES_NONE) != 0; /* I1 */
+        position.len != 0 && write_state_file(host->path.name, &saved, BYTES_NONE) != 0; /* I1 */
     bool is_intact = position.len != 0 && !has_old_position && is_restored(server, &saved.record, position);
     acceptor_init(&host->state, server_random(), &saved, is_intact, facts);
     if (has_old_position) /* it acknowledges nothing until the file has been replaced */
@@ -273,11 +278,11 @@ void repl_acceptor__stop(struct shard *shard) {
         return;
     file.record.offset = MIN_OF(file.record.offset, server->repl.primary->final_offset);
     format_position(server->repl.history->id, atomic_load(&server->is_replica), &position);
-    int error = write_state_file(host->path, &file, buf_bytes(&position));
+    int error = write_state_file(host->path.name, &file, buf_bytes(&position));
     buf_deinit(&position);
     if (error != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Cannot save %s: %s. The next start counts as after a crash.", host->path,
+                   "Cannot save %s: %s. The next start counts as after a crash.", host->path.name,
                    err_explain_errno(error));
 }
 

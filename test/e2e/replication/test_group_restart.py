@@ -6,11 +6,12 @@ import shutil
 import signal
 
 import pytest
-from test_sync_election import ask, deploy, increment, site, state, term_of, wait_for_membership  # noqa: F401
+from test_sync_election import STATE_FILE, ask, deploy, increment, site, state, term_of, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
 from support.mounts import mounted
 from support.resp import Closed, Error
+from support.server import free_port
 from support.wait import wait_until
 
 ALWAYS = ["appendonly yes", "appendfsync always"]
@@ -244,3 +245,35 @@ def test_a_copy_of_a_stopped_replicas_aof_proves_nothing(site):
     primary.kill()
     replace_by_copy(checkpoint(replica).parent)
     assert term_of(replica.start()) == 0
+
+
+# ---- the name of the state file ----
+
+
+def identity(server):
+    """The ID and the promise."""
+    with server.client() as client:
+        return state(client)["acceptor"].split("-")[:2]
+
+
+def test_a_node_keeps_its_identity_on_another_port(site):
+    """Its file first has the name of 0.1.0."""
+    primary, replica, _ = deploy(site, [], [])
+    assert increment(primary) == 1
+    before = identity(replica)
+    replica.kill()
+    (replica.data_dir / STATE_FILE).rename(replica.data_dir / f"witness-{replica.port}.state")
+    assert identity(replica.start()) == before
+    replica.kill()
+    replica.port = free_port()
+    replica.flags = ["--port", str(replica.port)]
+    assert identity(replica.start()) == before and increment(primary) == 2
+
+
+def test_nodes_that_share_a_directory_keep_their_own_identities(site, new_server, tmp_path):
+    primary, *replicas, _ = deploy(site, [], *[[f"dir {tmp_path}"]] * 2)
+    assert write_to_all(primary, 2) == 1
+    before = [identity(node) for node in replicas]
+    new_server(data_dir=tmp_path)  # it lacks the setting, and so removes its own state file
+    crash(*replicas)
+    assert [identity(node.start()) for node in reversed(replicas)] == before[::-1]

@@ -15,6 +15,7 @@ from support.server import can_listen_on, program_under_test
 from support.sync_failover import GROUPS, Setup
 from support.wait import suspend, wait_until
 
+STATE_FILE = "group-dump.rdb.state"
 SYNC = {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 60000}
 SYNC_LINES = [f"{name} {value}" for name, value in SYNC.items()]
 
@@ -205,7 +206,7 @@ def test_the_user_of_a_replica_cannot_give_the_orders_of_a_sentinel(site):
 def test_a_forged_record_changes_nothing(site, permissions):
     primary, member, _, sentinel = deploy(site, [f"user copy on >c {permissions}"], [], [])
     assert increment(primary) == 1
-    file = primary.data_dir / f"witness-{primary.port}.state"
+    file = primary.data_dir / STATE_FILE
     saved, term = file.read_text().split("-")[:3], term_of(primary)  # the membership may still be on its way to the file
     own_id, member_id = (state(node)["acceptor"].split("-")[0] for node in (primary, member))
     with primary.client() as client:
@@ -239,7 +240,7 @@ def test_a_replica_with_a_damaged_promise_does_not_use_up_the_terms(site, new_se
     assert sentinel.terminate() == 0
     site.sentinels.clear()
     damaged = new_server(args={"replica-priority": 0})
-    (damaged.data_dir / f"witness-{damaged.port}.state").write_text(f"2-{2**64 - 1}-0-0-0-0-0\n")
+    (damaged.data_dir / STATE_FILE).write_text(f"2-{2**64 - 1}-0-0-0-0-0\n")
     assert damaged.client().pipeline("REPLICAOF 127.0.0.1 1", "CONFIG SET min-replicas-to-ack 1") == ["OK", "OK"]
     assert state(damaged.client())["acceptor"].startswith(f"2-{2**64 - 1}-")
     sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {damaged.port}", "sentinel failover-timeout m 600000", quorum=1)
@@ -290,7 +291,7 @@ def test_a_crashed_replica_proves_nothing_even_if_its_file_was_read_only_at_the_
     """Its RDB file is still that of the clean stop, and lacks a write that it has acknowledged since."""
     primary, replica, _ = deploy(site, [], ["save 3600 1"])
     assert increment(primary) == 1 and replica.terminate() == 0
-    file = replica.data_dir / f"witness-{replica.port}.state"
+    file = replica.data_dir / STATE_FILE
     with mounted("--bind", "-o", "ro", file, file):
         replica.start()
         wait_until(lambda: state(replica)["master_link_status"] == "up")
@@ -319,7 +320,7 @@ def test_a_primary_that_restarts_empty_is_replaced_and_empties_no_replica(site, 
     wait_until(lambda: new("GET", "a") == b"1")
     old.kill()
     if not keeps_files:
-        (old.data_dir / f"witness-{old.port}.state").unlink()
+        (old.data_dir / STATE_FILE).unlink()
     old.start()
     wait_until(lambda: "it may lack acknowledged writes" in state(new).get("master_link_error", ""))
     wait_until(lambda: isinstance(old("PING"), Error))
@@ -535,7 +536,7 @@ def restore_snapshot(primary):
 
 def restore_empty_directory(primary):
     restore = restore_snapshot(primary)
-    return lambda: ((primary.data_dir / f"witness-{primary.port}.state").unlink(), restore())
+    return lambda: ((primary.data_dir / STATE_FILE).unlink(), restore())
 
 
 def restore_aof(primary):
@@ -572,7 +573,7 @@ def test_an_empty_replacement_of_the_only_replica_counts_once_the_old_one_is_rem
     assert members(primary) == sorted([(own, "settled", "self"), (address, "settled", "up")])
     assert "still connected" in primary("REPLGROUP", "REMOVE", address) and "Fail over first" in primary("REPLGROUP", "LEAVE")
     replica.kill()
-    (replica.data_dir / f"witness-{replica.port}.state").write_text("damaged")
+    (replica.data_dir / STATE_FILE).write_text("damaged")
     replica.start()
     wait_until(lambda: "is unreadable or damaged" in replica.log_since_start())
     wait_until(lambda: f"these are away: {address}." in primary.log_since_start())
@@ -586,7 +587,7 @@ def test_a_primary_names_two_replicas_that_share_a_state_file(site, new_server):
     primary, original, _ = deploy(site, [], [])
     assert increment(primary) == 1  # so the file has the replica's ID
     copy = new_server()
-    (copy.data_dir / f"witness-{copy.port}.state").write_bytes((original.data_dir / f"witness-{original.port}.state").read_bytes())
+    (copy.data_dir / STATE_FILE).write_bytes((original.data_dir / STATE_FILE).read_bytes())
     assert copy.client().pipeline(f"REPLICAOF 127.0.0.1 {primary.port}", "CONFIG SET min-replicas-to-ack 1") == ["OK", "OK"]
     line = wait_until(lambda: next((line for line in primary.log_since_start().splitlines() if "have the same ID" in line), None))
     assert f":{original.port} " in line and f":{copy.port} " in line and "REPLGROUP LEAVE" in line
@@ -643,7 +644,7 @@ def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(
     assert old("CLUSTER", "SAVECONFIG") == "OK"
     old.server.kill()
     wait_until(lambda: can_listen_on(old.port))
-    monkeypatch.setattr("support.server.free_port", lambda: old.port)  # the state file is named after the port
+    monkeypatch.setattr("support.server.free_port", lambda: old.port)
     old.start()
     wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))  # or a vote could be lost
     assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
