@@ -39,6 +39,11 @@ const struct command *repl_names_find(const struct engine *engine, bool is_from_
     return command_names_find_either(engine->names, prefers_renamed, argc, argv);
 }
 
+struct bytes repl_names_translate(const struct engine *engine, int argc, const struct bytes *argv) {
+    const struct command *command = repl_names_find(engine, true, argc, argv);
+    return command == repl_names_find(engine, false, argc, argv) ? argv[0] : original_name(command);
+}
+
 void repl_names_resolve(const struct engine *engine, bool is_from_stock, struct conn_request *request) {
     const struct command *command = repl_names_find(engine, is_from_stock, request->argc, request->argv);
     if (command == request->command)

@@ -22,5 +22,8 @@ bool repl_names_can_relay(const struct engine *engine, const struct conn_request
 const struct command *repl_names_find(const struct engine *engine, bool is_from_stock, int argc,
                                       const struct bytes *argv);
 
+/* Returns the name that means in Basalt's streams what argv[0] means in one of Redis or Valkey. */
+struct bytes repl_names_translate(const struct engine *engine, int argc, const struct bytes *argv);
+
 /* Corrects a request that was looked up and prefetched like a client's. */
 void repl_names_resolve(const struct engine *engine, bool is_from_stock, struct conn_request *request);

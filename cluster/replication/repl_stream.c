@@ -164,6 +164,26 @@ void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *ou
     resp_parser_deinit(&parser);
 }
 
+void repl_stream_translate(const struct engine *engine, struct buf *commands, size_t start) {
+    struct resp_parser parser;
+    struct buf translated = {0};
+    if (engine->names == NULL || commands->len == start)
+        return;
+    resp_parser_init(&parser);
+    for (struct bytes rest = bytes_of(commands->ptr + start, commands->len - start);
+         take_command(&parser, &rest).len != 0;) {
+        struct bytes name = repl_names_translate(engine, parser.argc, parser.argv);
+        const char *after_name = parser.argv[0].ptr + parser.argv[0].len;
+        buf_printf(&translated, "*%d\r\n$%zu\r\n", parser.argc, name.len);
+        buf_put_bytes(&translated, name);
+        buf_put(&translated, after_name, (size_t)(rest.ptr - after_name));
+    }
+    commands->len = start;
+    buf_put_bytes(commands, buf_bytes(&translated));
+    buf_deinit(&translated);
+    resp_parser_deinit(&parser);
+}
+
 void repl_stream_remove_db(struct buf *commands, int db) {
     struct resp_parser parser;
     struct buf kept = {0};

@@ -341,6 +341,8 @@ static void copy_from_link(const struct server *server, struct buf *out) {
     size_t first = out->len, start = 0;
     if (replica->conn != NULL && replica->fault == REPLICA_FAULT_NONE)
         repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
+    if (!replica->handshake.is_basalt)
+        repl_stream_translate(&server->shards[0]->engine, out, first);
     buf_put_bytes(&earlier, replica_unapplied_view(&replica->unapplied));
     if (earlier.len != 0 && out->len != first)
         repl_stream_subtract(&earlier, &start, bytes_of(out->ptr + first, out->len - first));

@@ -14,7 +14,7 @@
  * A replica that is behind on a standard stream, for example because it waits for its search indexes, keeps the rest of
  * the link's input in the same way.
  *
- *   I1  The commands are a standard stream of whole transactions.
+ *   I1  The commands are a standard stream of whole transactions, with the names that a Basalt primary would send.
  *   I2  They hold no write of the history up to `offset`, so none is applied twice.
  *
  * Thread: the holder of shard 0's baton. */
@@ -22,6 +22,7 @@
 
 #include "core/base/buf.h"
 
+struct engine;
 struct repl_backlog;
 
 /* Fields are private. All zero: there are none. */
@@ -44,8 +45,9 @@ void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *com
 /* Forgets all commands, and frees their memory. */
 void replica_unapplied_clear(struct replica_unapplied *unapplied);
 
-/* Removes the writes that the backlog has gained since the last call (I2). */
-void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog);
+/* Removes the writes that the backlog has gained since the last call (I2). If they are from Redis or Valkey,
+ * `stock_names` is the engine whose rename-command lines apply to them; otherwise it is NULL. */
+void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog, const struct engine *stock_names);
 
 /* Removes the writes to one database. */
 void replica_unapplied_remove_db(struct replica_unapplied *unapplied, int db);

@@ -5,9 +5,11 @@ import os
 import socket
 
 import pytest
+from test_replica_names import SWAP, renames
 from test_shard_streams import KEYS, connect, counts_of, follow, node, proxied, syncs  # noqa: F401
 
-from support.replication import info
+from support.replication import info, start_replica
+from support.server import REDIS
 from support.stream_proxy import LINK
 from support.wait import wait_until
 
@@ -54,6 +56,22 @@ def test_a_replica_that_is_behind_on_the_standard_stream_keeps_what_it_has_recei
         replica = connect(replica.server.start())
     assert replica.pipeline("REPLICAOF NO ONE", "CLIENT UNPAUSE", "SELECT 1") == ["OK"] * 3
     assert counts_of(replica, KEYS) == [2] * 4
+
+
+@pytest.mark.parametrize("event", ["promotion", "lost link", "resumed"])
+def test_the_unapplied_writes_of_a_stock_primary_keep_their_meaning_under_exchanged_names(new_server, event):
+    server = new_server(program=REDIS, args=renames(*SWAP) | {"repl-diskless-sync-delay": 0})
+    primary, replica = server.client(), start_replica(new_server, server, None, renames(*SWAP))
+    hold_back(primary, replica)
+    assert primary("LPUSH", "list", 1, 2) == 2
+    wait_until_received(replica, primary)
+    if event != "promotion":
+        assert replica("CLIENT", "KILL", "TYPE", "master") == 1
+        wait_until(lambda: syncs(primary) == (1, 1) and info(replica, "master_link_status") == "up")
+        wait_until_received(replica, primary)
+    if event == "resumed":
+        assert replica("CLIENT", "UNPAUSE") == "OK" and primary("WAIT", 1, 0) == 1
+    assert replica.pipeline("REPLICAOF NO ONE", "CLIENT UNPAUSE", "LRANGE list 0 -1") == ["OK", "OK", [b"1", b"2"]]
 
 
 def saved_state(replica):
