@@ -66,8 +66,8 @@ struct acceptor {
     } saved;
     struct {
         uint64_t promised;
-        uint64_t version; /* of the membership, if it was in the term that it had promised */
-    } crash; /* from its file; all zeros if its last stop was clean */
+        uint64_t version;             /* of the membership, if it was in the term that it had promised */
+    } crash;                          /* from its file; all zeros if its last stop was clean */
     struct acceptor_identity checked; /* as of the last acceptor_check, which follows every update */
     int64_t
         fenced_until_ms; /* until then it neither calls nor starts a candidacy, so that an election can finish */
@@ -86,7 +86,7 @@ struct acceptor {
         enum { ACCEPTOR_SKIP_NONE, ACCEPTOR_SKIP_DUE, ACCEPTOR_SKIP_DONE } state;
         uint64_t from, to;
     } skip;
-    bool is_raising;    /* a greater `needed` waits to be completed */
+    bool is_raising; /* a greater `needed` waits to be completed */
     int64_t superseded_until_ms;
     int64_t
         accepted_until_ms; /* an operator has accepted its data, and the term for that is not confirmed yet */

@@ -11,7 +11,7 @@ enum {
     ADDRESS_KEPT_MS = 10000, /* so that two nodes with one ID do not change the membership all the time */
     CANDIDACY_STEP_MS = 10,
     SKIPPED_VERSIONS_MIN = 1 << 24, /* and at most twice as many */
-    FORCED_STEPS = 1024, /* beyond the promises of failed elections that this node has not seen */
+    FORCED_STEPS = 1024,            /* beyond the promises of failed elections that this node has not seen */
 };
 
 #define TOO_FAR_AHEAD "its term is implausibly far ahead"

@@ -18,7 +18,8 @@ struct acceptor_record acceptor_call(struct acceptor *w) {
     w->link_promised = w->self.promised;
     w->offer.term = 0;
     struct acceptor_record call = acceptor_publish(w);
-    if (call.term == 0 && call.promised == w->crash.promised) /* it proves nothing, but its files may have writes (I13) */
+    if (call.term == 0 &&
+        call.promised == w->crash.promised) /* it proves nothing, but its files may have writes (I13) */
         call.version = w->crash.version;
     return call;
 }

@@ -138,7 +138,8 @@ static bool has_refusal_ended(const struct sentinel_group *group) {
 
 static void await_odown(struct sentinel_group *group) {
     struct sentinel *s = group->sentinel;
-    if (!group->odown_at || s->save_failed_at || (sentinel_failover_is_too_soon(group) && !has_refusal_ended(group)))
+    if (!group->odown_at || s->save_failed_at ||
+        (sentinel_failover_is_too_soon(group) && !has_refusal_ended(group)))
         return;
     if (s->now < group->candidacy_at)
         sentinel_schedule_tick(s, group->candidacy_at);

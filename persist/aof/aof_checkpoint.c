@@ -47,7 +47,8 @@ static size_t checkpoint_size(const struct checkpoint_slot *slot) {
 }
 
 static uint64_t checkpoint_crc(const struct checkpoint_slot *slot) {
-    return htole64(crc64_feed(0, (const char *)slot + sizeof slot->crc, checkpoint_size(slot) - sizeof slot->crc));
+    return htole64(
+        crc64_feed(0, (const char *)slot + sizeof slot->crc, checkpoint_size(slot) - sizeof slot->crc));
 }
 
 /* Returns NULL if no slot is valid. */

@@ -112,12 +112,12 @@ struct aof_options {
     int fd;                 /* taken */
     struct tail_entry tail; /* taken */
     struct io_fs *fs;
-    uint64_t id;        /* of the segment, as in the manifest */
+    uint64_t id;         /* of the segment, as in the manifest */
     uint64_t generation; /* the number of the segment's generation */
-    uint64_t offset;    /* where the next frame goes */
-    uint64_t seq;       /* of the segment's last frame */
-    uint64_t write_seq; /* of its last frame that is not a marker */
-    uint64_t epoch;     /* the last epoch that is durable in all segments */
+    uint64_t offset;     /* where the next frame goes */
+    uint64_t seq;        /* of the segment's last frame */
+    uint64_t write_seq;  /* of its last frame that is not a marker */
+    uint64_t epoch;      /* the last epoch that is durable in all segments */
     enum aof_sync sync;
 };
 

@@ -78,10 +78,10 @@ struct aof_rewrite_part {
     struct message message;
     struct aof_rewrite_run *run;
     struct aof_rotation rotation;
-    int fd;                 /* the new segment; aof_rotate_commit takes it */
-    struct tail_entry tail; /* aof_rotate_commit takes it too */
+    int fd;                  /* the new segment; aof_rotate_commit takes it */
+    struct tail_entry tail;  /* aof_rotate_commit takes it too */
     uint64_t id, generation; /* of the new segment */
-    uint64_t offset;        /* where the first frame goes */
+    uint64_t offset;         /* where the first frame goes */
 };
 
 struct aof_rewrite_run {
@@ -313,9 +313,11 @@ static void part_on_rotated(struct shard *shard, struct message *message) {
 static void part_on_rotate(struct shard *shard, struct message *message) {
     struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
     if (part->fd >= 0)
-        aof_rotate_commit(shard,
-                          &(struct aof_options){
-                              .fd = part->fd, .tail = part->tail, .id = part->id, .generation = part->generation, .offset = part->offset});
+        aof_rotate_commit(shard, &(struct aof_options){.fd = part->fd,
+                                                       .tail = part->tail,
+                                                       .id = part->id,
+                                                       .generation = part->generation,
+                                                       .offset = part->offset});
     else
         aof_rotate_abort(shard);
     if (part->run->is_manifest_uncertain)

@@ -37,7 +37,7 @@ struct loading {
     int64_t repl_offset, repl_db;
     struct buf repl_unapplied; /* a replica's unapplied writes (ADR 149); freed when the load ends */
     struct buf checkpoint; /* the text of the AOF's valid checkpoint (ADR 222); freed when the load ends */
-    bool is_copy; /* the AOF's files are not those that a server has written, but copies */
+    bool is_copy;          /* the AOF's files are not those that a server has written, but copies */
     struct loading_thread threads[SHARDS_MAX];
 };
 

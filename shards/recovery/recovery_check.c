@@ -311,13 +311,14 @@ void recovery__read_checkpoint(struct recovery *r) {
     if (e == ERR_NOTFOUND || (e == ERR_OK && !lacks_writes && !loading->is_copy))
         return;
     buf_deinit(&loading->checkpoint);
-    logger_log(&r->server->logger, LOGLEVEL_WARNING,
-               "Removing the checkpoint in %s, because %s. This node takes part in failovers again once it has "
-               "synced. If no primary is left, see 'All nodes have crashed' in HIGH_AVAILABILITY.md",
-               r->location.dir,
-               lacks_writes       ? "the AOF has lost writes"
-               : loading->is_copy ? "the AOF is a copy and may be old"
-                                  : "it is unreadable");
+    logger_log(
+        &r->server->logger, LOGLEVEL_WARNING,
+        "Removing the checkpoint in %s, because %s. This node takes part in failovers again once it has "
+        "synced. If no primary is left, see 'All nodes have crashed' in HIGH_AVAILABILITY.md",
+        r->location.dir,
+        lacks_writes       ? "the AOF has lost writes"
+        : loading->is_copy ? "the AOF is a copy and may be old"
+                           : "it is unreadable");
     if ((e = aof_checkpoint_remove(&r->location)) != ERR_OK)
         recovery__fail(r, r->location.dir, err_explain(e));
 }

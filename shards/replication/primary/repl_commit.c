@@ -360,7 +360,8 @@ static void advance_acked(struct shard *shard, int64_t limit) {
     struct mark_array *ends = &server->repl.primary->goals->ends[GOAL_ACKED];
     int needed = config_replication(config)->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
     uint64_t round = 0;
-    while (ends->count != 0 && (int64_t)ends->items[0].end <= limit && repl_commit__count_acks(server, (int64_t)ends->items[0].end) >= needed)
+    while (ends->count != 0 && (int64_t)ends->items[0].end <= limit &&
+           repl_commit__count_acks(server, (int64_t)ends->items[0].end) >= needed)
         round = take_marks(ends, UINT64_MAX, ends->items[0].end).round;
     if (round != 0)
         publish(shard, GOAL_ACKED, round);

@@ -44,7 +44,7 @@ int repl_commit__count_acks(const struct server *server, int64_t offset);
 struct repl_commit_facts {
     bool is_role_changing; /* a promotion or demotion waits for the shards */
     bool is_regrouping;    /* replicas are reconnecting on purpose, so writes should wait rather than fail */
-    int64_t count_limit; /* no write beyond this offset counts as acknowledged yet */
+    int64_t count_limit;   /* no write beyond this offset counts as acknowledged yet */
 };
 
 /* Tells the shards how far the replicas are. On its own thread, before they are served. */

@@ -78,7 +78,8 @@ void replica_apply__collect(struct shard *shard) {
     link_remove(&conn->output_link);
     backlog->db = conn->db; /* read only while idle */
     replica->conn_host.now_ms = shard->host.now_ms;
-    replica_unapplied__subtract(&replica->unapplied, backlog, replica->handshake.is_basalt ? NULL : &shard->engine);
+    replica_unapplied__subtract(&replica->unapplied, backlog,
+                                replica->handshake.is_basalt ? NULL : &shard->engine);
 }
 
 bool replica_apply__can_route(struct shard *shard) {

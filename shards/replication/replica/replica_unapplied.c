@@ -21,7 +21,8 @@ void replica_unapplied_clear(struct replica_unapplied *unapplied) {
 }
 
 /* A partial resync brings the writes again, among others. The primary may die before it has brought them all. */
-void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog, const struct engine *stock_names) {
+void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog,
+                                 const struct engine *stock_names) {
     if (LIKELY(replica_unapplied_is_empty(unapplied)) || unapplied->offset == backlog->end)
         return;
     struct buf applied = {0};

@@ -47,7 +47,8 @@ void replica_unapplied_clear(struct replica_unapplied *unapplied);
 
 /* Removes the writes that the backlog has gained since the last call (I2). If they are from Redis or Valkey,
  * `stock_names` is the engine whose rename-command lines apply to them; otherwise it is NULL. */
-void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog, const struct engine *stock_names);
+void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog,
+                                 const struct engine *stock_names);
 
 /* Removes the writes to one database. */
 void replica_unapplied_remove_db(struct replica_unapplied *unapplied, int db);

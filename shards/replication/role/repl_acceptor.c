@@ -39,6 +39,7 @@ enum { COPIES_CHECK_MS = 1000, COPIES_LOG_MS = 60000 };
 struct repl_acceptor {
     struct acceptor state;
     bool is_started, is_supervised;
+    bool may_have_file;   /* from an earlier run; it matters only until the acceptor has started */
     bool owes_ack;        /* the last one was withheld, or was behind the offset */
     int64_t acked_offset; /* in the last one */
     struct repl_checkpoint *checkpoint; /* NULL until the acceptor has started */
@@ -69,12 +70,16 @@ struct repl_acceptor {
     int64_t save_at_ms; /* after a failure; otherwise 0 */
 };
 
-/* A server that runs without the setting leaves its group's elections, and must not find old promises later. */
 void repl_acceptor__init(struct server *server) {
     struct repl_acceptor *host = server->repl.role->acceptor = mem_zalloc(sizeof *host);
     host->path.lock = -1;
-    if (config_replication(server->config)->min_replicas_to_ack != 0 || server->sim != NULL || server->config->is_sentinel)
-        return;
+    host->may_have_file = server->sim == NULL && !server->config->is_sentinel;
+}
+
+/* A server that runs without the setting leaves its group's elections, and must not find old promises later. An offline
+ * tool also creates a server, but runs no event loop, and so does not get here. */
+static ATTR_NOINLINE void remove_state_file(const struct server *server, struct repl_acceptor *host) {
+    host->may_have_file = false;
     repl_acceptor_path__open(server, &host->path);
     (void)unlink(host->path.name);
     repl_acceptor_path__close(&host->path);
@@ -107,8 +112,7 @@ static enum acceptor_data classify_data(const struct server *server) {
     if (!atomic_load(&server->is_replica))
         return ACCEPTOR_DATA_INTACT;
     bool is_known = server->repl.history->is_active || server->repl.role->acceptor->recovered.term != 0;
-    if (!is_known || replica->data != REPLICA_DATA_INTACT ||
-        replica->stream.error[0] != '\0')
+    if (!is_known || replica->data != REPLICA_DATA_INTACT || replica->stream.error[0] != '\0')
         return ACCEPTOR_DATA_LOST;
     return replica->load != NULL ? ACCEPTOR_DATA_SYNCING : ACCEPTOR_DATA_INTACT;
 }
@@ -139,7 +143,8 @@ int64_t repl_acceptor__count_limit(const struct server *server) {
 /* The offset that a replica may acknowledge as of the last update; -1: none. */
 static int64_t find_ack_offset(const struct server *server) {
     const struct repl_acceptor *host = server->repl.role->acceptor;
-    int64_t limit = !host->is_started || acceptor_may_ack(&host->state) ? repl_acceptor__count_limit(server) : -1;
+    int64_t limit =
+        !host->is_started || acceptor_may_ack(&host->state) ? repl_acceptor__count_limit(server) : -1;
     return MIN_OF(limit, server->repl.history->backlog.end);
 }
 
@@ -151,7 +156,8 @@ static struct acceptor_follower follower_of(const struct server *server, const s
         .host = replica->peer.host,
         .port = replica->peer.port,
         .serial = session->conn_id,
-        .has_acked = replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0 && repl_acceptor__count_limit(server) >= 0,
+        .has_acked = replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0 &&
+                     repl_acceptor__count_limit(server) >= 0,
     };
 }
 
@@ -399,8 +405,11 @@ int64_t repl_acceptor__kept_offset(const struct repl_acceptor *host) {
 void repl_acceptor__run(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_acceptor *host = server->repl.role->acceptor;
-    if (LIKELY(!host->is_started && config_replication(shard->engine.config)->min_replicas_to_ack == 0))
+    if (LIKELY(!host->is_started && config_replication(shard->engine.config)->min_replicas_to_ack == 0)) {
+        if (UNLIKELY(host->may_have_file))
+            remove_state_file(server, host);
         return;
+    }
     struct acceptor *w = update_acceptor(shard);
     REPL_EACH_SESSION(session, server->repl.primary) {
         struct acceptor_follower follower = follower_of(server, session);

@@ -27,14 +27,16 @@ static bool lacks_file(struct io_fs *fs, const char *name) {
 static bool lock_name(struct io_fs *fs, struct repl_acceptor_path *path) {
     char hash[sizeof "0123456789abcdef"], why[1];
     snprintf(hash, sizeof hash, "%" PRIx64, crc64_feed(0, path->name, strlen(path->name)));
-    return aof_files_lock_existing(&(struct manifest_location){fs, ".", hash}, &path->lock, why, sizeof why) != ERR_AGAIN;
+    return aof_files_lock_existing(&(struct manifest_location){fs, ".", hash}, &path->lock, why,
+                                   sizeof why) != ERR_AGAIN;
 }
 
 void repl_acceptor_path__open(const struct server *server, struct repl_acceptor_path *path_out) {
     struct io_fs *fs = server->fs;
     char by_port[sizeof "witness-65535.state"];
     snprintf(by_port, sizeof by_port, "witness-%u.state", (uint16_t)config_replication_port(server->config));
-    snprintf(path_out->name, sizeof path_out->name, "group-%.200s.state", config_snapshots(server->config)->dbfilename);
+    snprintf(path_out->name, sizeof path_out->name, "group-%.200s.state",
+             config_snapshots(server->config)->dbfilename);
     path_out->lock = -1;
     bool has_port_file = !lacks_file(fs, by_port);
     bool is_free = (!has_port_file || lacks_file(fs, path_out->name)) && lock_name(fs, path_out);

@@ -92,8 +92,10 @@ void repl_checkpoint__free(struct repl_checkpoint *c) {
 
 static enum durability find_durability(const struct server *server) {
     bool is_loadable = aof_rewrite_is_aof_loadable(server);
-    if (!config_aof(server->config)->appendonly || config_aof(server->config)->appendfsync != APPENDFSYNC_ALWAYS ||
-        server->repl.replica->data == REPLICA_DATA_DIVERGED || (!is_loadable && !aof_toggle_is_replacing(server)))
+    if (!config_aof(server->config)->appendonly ||
+        config_aof(server->config)->appendfsync != APPENDFSYNC_ALWAYS ||
+        server->repl.replica->data == REPLICA_DATA_DIVERGED ||
+        (!is_loadable && !aof_toggle_is_replacing(server)))
         return DURABILITY_NONE;
     return is_loadable && atomic_load(&server->aof->is_always) && gate_aof_fault(server) == ERR_OK
                ? DURABILITY_FULL
@@ -131,10 +133,11 @@ static void end_operation(struct repl_checkpoint *c, enum err result, enum check
     if (result == ERR_OK)
         return;
     if (c->retry_at_ms == 0)
-        logger_log(&c->server->logger, LOGLEVEL_WARNING,
-                   "Cannot update the checkpoint in %s: %s. This node acknowledges writes again once it has removed "
-                   "the file. Until the disk is repaired, it cannot take part in a failover after a crash.",
-                   config_aof(c->server->config)->appenddirname, err_explain(result));
+        logger_log(
+            &c->server->logger, LOGLEVEL_WARNING,
+            "Cannot update the checkpoint in %s: %s. This node acknowledges writes again once it has removed "
+            "the file. Until the disk is repaired, it cannot take part in a failover after a crash.",
+            config_aof(c->server->config)->appenddirname, err_explain(result));
     /* Acknowledgements wait for the removal, so only a failed removal delays the next one. */
     c->retry_at_ms = repl_now_ms(shard) + (state == CHECKPOINT_ABSENT ? CHECKPOINT_RETRY_MS : 1);
     close_checkpoint(c, CHECKPOINT_OBSOLETE); /* I3 */

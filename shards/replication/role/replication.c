@@ -163,7 +163,7 @@ static void serve_replicas(struct shard *shard) {
         mark_counting_sessions(server);
     repl_commit_run(shard, (struct repl_commit_facts){.is_role_changing = role->state == REPL_ROLE_CHANGING,
                                                       .is_regrouping = repl_acceptor__is_regrouping(shard),
-.count_limit = repl_acceptor__count_limit(server)});
+                                                      .count_limit = repl_acceptor__count_limit(server)});
     if (server->repl.history->is_active)
         run_primary_side(shard);
     if (!link_is_empty(&primary->sessions) || primary->is_pacing)

@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import shutil
 import signal
+import subprocess
 
 import pytest
 from test_sync_election import STATE_FILE, ask, deploy, increment, site, state, term_of, wait_for_membership  # noqa: F401
@@ -257,14 +258,15 @@ def identity(server):
 
 
 def test_a_node_keeps_its_identity_on_another_port(site):
-    """Its file first has the name of 0.1.0."""
-    primary, replica, _ = deploy(site, [], [])
+    """Its file first has the name of 0.1.0. An offline tool, which runs without the setting, leaves the file alone."""
+    primary, replica, _ = deploy(site, [], ["appendonly yes"])
     assert increment(primary) == 1
     before = identity(replica)
     replica.kill()
     (replica.data_dir / STATE_FILE).rename(replica.data_dir / f"witness-{replica.port}.state")
     assert identity(replica.start()) == before
     replica.kill()
+    subprocess.run([replica.program, "--check-aof", "appendonlydir"], cwd=replica.data_dir, check=True)
     replica.port = free_port()
     replica.flags = ["--port", str(replica.port)]
     assert identity(replica.start()) == before and increment(primary) == 2
