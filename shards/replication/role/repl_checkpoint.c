@@ -23,7 +23,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/aof_toggle.h"
-#include "shards/gate/gate.h"
+#include "shards/health/health.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_state.h"
@@ -42,7 +42,7 @@ enum checkpoint_state {
 /* Whether a power cut would keep the writes that the node has applied. */
 enum durability {
     DURABILITY_NONE,
-    DURABILITY_AWAITED, /* the AOF is starting, is being replaced, or waits for space */
+    DURABILITY_AWAITED, /* the AOF is starting, or is being replaced */
     DURABILITY_FULL,
 };
 
@@ -97,9 +97,7 @@ static enum durability find_durability(const struct server *server) {
         server->repl.replica->data == REPLICA_DATA_DIVERGED ||
         (!is_loadable && !aof_toggle_is_replacing(server)))
         return DURABILITY_NONE;
-    return is_loadable && atomic_load(&server->aof->is_always) && gate_aof_fault(server) == ERR_OK
-               ? DURABILITY_FULL
-               : DURABILITY_AWAITED;
+    return is_loadable && atomic_load(&server->aof->is_always) ? DURABILITY_FULL : DURABILITY_AWAITED;
 }
 
 /* The offset up to which the checkpoint covers the record's term and membership, or -1. */
@@ -208,7 +206,8 @@ static void write_if_outdated(struct repl_checkpoint *c, const struct acceptor_r
     bool is_covered = covered_offset(c, record) == record->offset;
     if (is_covered && repl_now_ms(shard) < c->ends_at_ms)
         return;
-    if (!update_ends(c) && is_covered)
+    /* I2: a former primary may still have writes of its own that wait for the disk. */
+    if ((health_check(c->server).effects & HEALTH_STOPS_STREAM) || (!update_ends(c) && is_covered))
         return;
     acceptor_record_put(record, &text);
     uint64_t offset = aof_checkpoint_encode(&c->file, &c->ends, buf_bytes(&text), &c->data);
