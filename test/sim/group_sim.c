@@ -163,7 +163,8 @@ void round_await_faults(struct round *round) {
 bool round_may_stay_down(const struct round *round) {
     unsigned counts[GROUPS_MAX] = {0};
     for (unsigned i = 0; i < GROUPS_MAX; i++)
-        counts[i] = deployment.groups[i].has_had_visitor;
+        if ((counts[i] = deployment.groups[i].has_had_visitor + deployment.groups[i].has_had_crash) > 1)
+            return true;
     for (const struct node *node = deployment.nodes; node < deployment.nodes + deployment.node_count; node++)
         if (node->is_amnesic && node->group != NULL && ++counts[node->group - deployment.groups] > 1)
             return true;
@@ -192,7 +193,7 @@ static bool check_recovery(bool may_stay_down) {
     for (unsigned i = 0; i < deployment.node_count; i++)
         deployment.nodes[i].is_amnesic = deployment.nodes[i].has_had_bad_disk = false;
     for (unsigned i = 0; i < GROUPS_MAX; i++)
-        deployment.groups[i].has_had_visitor = false;
+        deployment.groups[i].has_had_visitor = deployment.groups[i].has_had_crash = false;
     return is_met;
 }
 

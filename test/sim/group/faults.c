@@ -7,25 +7,32 @@
 
 #include <limits.h>
 
+/* With appendfsync always, no node loses data. All crashes in a group then count as one fault. */
+static void note_crash(struct node *victim) {
+    if (!deployment_has(TRAIT_FSYNC_ALWAYS))
+        victim->is_amnesic = true;
+    else if (victim->group != NULL)
+        victim->group->has_had_crash = true;
+}
+
 static void crash(struct node *victim, int64_t ms) {
-    victim->is_amnesic = true;
+    note_crash(victim);
     machine_kill(victim->machine);
     thread_sleep_ms(random_one_in(2) ? ms : ms / 100);
     node_start(victim);
 }
 
 static void cut_power(struct node *victim, int64_t ms) {
-    victim->is_amnesic = true;
+    note_crash(victim);
     machine_set_power(victim->machine, false);
     thread_sleep_ms(ms);
     machine_set_power(victim->machine, true);
     node_start(victim);
 }
 
-/* With appendfsync always, no node loses an acknowledged write, so none counts as amnesic. But the primaries must be
- * replaced, and that needs all their replicas. */
 static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
     EACH_NODE(node) {
+        note_crash(node);
         machine_set_power(node->machine, false);
     }
     thread_sleep_ms(ms);
