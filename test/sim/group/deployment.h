@@ -36,7 +36,7 @@ struct group {
     char name[8]; /* for the sentinels */
     struct node *nodes[GROUP_NODES_MAX];
     struct node *primary; /* as last seen */
-    bool has_had_crash; /* in this round, under appendfsync always */
+    bool has_had_crash;   /* in this round, under appendfsync always */
     bool has_had_visitor; /* in this round; the member that has left counts like an amnesic node */
 };
 
