@@ -225,7 +225,7 @@ static bool is_restored(const struct server *server, const struct acceptor_recor
     if (!atomic_load(&server->is_replica))
         return is_position(position, history->previous_id, false) &&
                saved->offset <
-                   history->previous_id_end; /* its last writes are merged after the file is saved */
+                   history->previous_id_end; /* the last writes are merged after the file is saved */
     return (is_position(position, history->id, true) || is_position(position, history->id, false)) &&
            saved->offset == history->backlog.end && !server->loading->is_copy;
 }
