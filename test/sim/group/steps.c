@@ -189,6 +189,15 @@ static struct node *find_spare(const struct group *group) {
     return NULL;
 }
 
+/* If the primary is replaced before it has seen the new replica, no sentinel knows that replica or repoints it. */
+static void add_replica(struct round *round, struct node *node) {
+    const struct node *named = round->group->primary;
+    group_add(round->group, node);
+    round_await_faults(round);
+    if (!group_await_whole(round->group) && round->group->primary != named && node_follows(node, named))
+        point_at_primary(node);
+}
+
 static void remove_replica(struct group *group) {
     (void)group_find_primary(group);
     struct node *replica = group_pick_replica(group);
@@ -199,7 +208,7 @@ static void remove_replica(struct group *group) {
 static void add_or_remove_replica(struct round *round) {
     struct node *spare = find_spare(round->group);
     if (spare != NULL)
-        group_add(round->group, spare);
+        add_replica(round, spare);
     else
         remove_replica(round->group);
 }
@@ -208,7 +217,7 @@ static void add_or_remove_replica(struct round *round) {
 static void replace_replica(struct round *round) {
     struct node *spare = find_spare(round->group);
     remove_replica(round->group);
-    group_add(round->group, spare != NULL && random_one_in(2) ? spare : find_spare(round->group));
+    add_replica(round, spare != NULL && random_one_in(2) ? spare : find_spare(round->group));
 }
 
 /* The operator does not wait for repl-timeout. */
@@ -258,7 +267,7 @@ static void replace_primary(struct round *round) {
         return;
     }
     group_remove(old);
-    group_add(round->group, find_spare(round->group));
+    add_replica(round, find_spare(round->group));
 }
 
 /* "Taking a node out of its group" in HIGH_AVAILABILITY.md. The operator is slow, so a sentinel takes it back. */
