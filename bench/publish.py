@@ -41,6 +41,7 @@ RUNS = {
     "replication": f"replication/replication.py {ALL} --shards 0",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",
     **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},
+    "operator_rounds": "replication/operator_rounds.py --write",
     "model": f"model/model.py table --only {MODELLED} --shards 1 --shards 4 --shards 16 --shards 64 --write model",
 }
 

@@ -34,6 +34,7 @@ import skips
 
 ROOT = Path(__file__).resolve().parent.parent
 PYTHON = sys.executable
+SUDO = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
 JOBS = str(len(os.sched_getaffinity(0)))
 # End-to-end tests often wait for timers, so extra workers keep the CPUs busy. test/support/server.py has 8 port ranges.
 PYTEST_WORKERS = str(min(int(JOBS) + 4, 8))
@@ -472,6 +473,12 @@ def stage_soak_pipelines(tier, tally):
           env=servers("release", tier))
 
 
+def stage_soak_operator(tier, tally):
+    """An operator's procedures on real processes, overlapped with faults"""
+    check(tally, *SUDO, PYTHON, "bench/replication/operator_rounds.py", "--seed", seed(),
+          "--server", f"basalt={servers('release', tier)['BASALT_SERVER']}")
+
+
 def search_with_generator(name, tally, server):
     check(tally, PYTHON, "test/generators/run.py", name, "--minutes", SOAK_MINUTES, "--seed", seed(), "--server", server)
 
@@ -515,9 +522,8 @@ def pytest_stage(summary, *arguments, marks="not long_tools", **env):
 def portability_stage(target):
     """Returns a stage that runs one target of portability.py, in the roots that BASALT_ROOTS keeps or in new ones."""
     def stage(_tier, tally):
-        sudo = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
         roots = ["--roots", os.environ["BASALT_ROOTS"]] if "BASALT_ROOTS" in os.environ else []
-        check(tally, *sudo, PYTHON, "cmake/portability.py", *roots, target)
+        check(tally, *SUDO, PYTHON, "cmake/portability.py", *roots, target)
     stage.__doc__ = f"cmake/portability.py {target}"
     return stage
 
@@ -569,7 +575,7 @@ STAGES = {
                                 "--matrix=1", marks=SCALED, BASALT_LONG="10"),
     "soak-e2e": pytest_stage("Longer end-to-end tests, and those that are too slow for CI", "test/e2e", "--matrix=1",
                              marks=SCALED, BASALT_LONG="5"),
-    **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines),
+    **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines, stage_soak_operator),
     **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_tenant_costs, stage_model),
     **{f"bare-{target}": portability_stage(target) for target in portability.TARGETS},
 }

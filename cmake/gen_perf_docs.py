@@ -211,6 +211,11 @@ def block_failover():
     return comparison("Measurement", rows)
 
 
+def block_operator_rounds():
+    rounds = data("operator_rounds")
+    return "\n\n".join(report.table(table["header"], table["rows"]) for table in rounds["tables"])
+
+
 def block_model():
     results = data("model")["results"]
     rows = [[title, *(report.number(result["million_ops_per_s"]) for result in row.values())] for title, row in results.items()]

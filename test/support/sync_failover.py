@@ -6,11 +6,14 @@
 Each process has its own host. The *electors* are three sentinels, or the two other primaries of a cluster. No node has persistence.
 One client stays with the old primary, on its host; another, outside, writes to whichever node accepts. A transaction swaps two
 registers for its own number and adds that to a set. The set shows lost writes, and test/history checks the registers.
+
+operator_rounds.py uses the same groups and clients for an operator's procedures.
 """
 
 import contextlib
 import dataclasses
 import itertools
+import os
 import random
 import shutil
 import signal
@@ -20,13 +23,15 @@ import threading
 import time
 from pathlib import Path
 
+from support.mounts import Disk
 from support.resp import Client, Closed, Error, info_dict
 from support.sentinel import FAST, fields
-from support.wait import WAIT_SECONDS_MAX, let_time_pass, suspend
+from support.wait import let_time_pass, suspend
 
 DATA, SENTINEL = 6379, 26379
 REGISTERS, UNANSWERED, WAIT_SECONDS_MAX = 4, 2**63 - 1, 180
 FAULTS = ("kill", "pause", "partition", "partition from the electors", "restart")
+SENTINEL_TIMING = (*FAST, "info-period", 1000, "ping-period", 500, "publish-period", 500)
 STOP = "planned stop"  # SIGTERM, while all links are up
 
 
@@ -39,6 +44,8 @@ class Setup:
     uses_wait: bool = False  # a write is acknowledged only if the WAIT 1 after it confirms it
     timeout_ms: int = 1500  # down-after-milliseconds or cluster-node-timeout
     rate: int = 20  # transactions per second and client
+    settings: object = lambda: ["shards 2"]  # returns the lines of configuration for one more Basalt data node
+    has_disks: bool = False  # each node has a file system of its own, whose power can be cut
 
 
 @dataclasses.dataclass
@@ -60,141 +67,160 @@ class Outcome:
     anomaly: str  # from the history checker; empty if it accepts
 
 
-def call(host, port, *args):
-    with Client(port, host=host.ip, timeout=5) as client:
-        reply = client(*args)
-    if isinstance(reply, Error):
-        raise ConnectionError(reply)
-    return reply
+class Node:
+    """A host, its files and its server process. One thread may stop and start it while another injects a fault."""
+
+    def __init__(self, group, port):
+        self.group, self.port, self.host, self.program = group, port, group.network.add_host(), group.setup.program
+        self.ip, self.process = self.host.ip, None
+        self.is_enabled = False  # the process should run
+        self.lock = threading.RLock()  # held to change the process or the files, and throughout a crash
+        self.directory = group.directory / self.ip
+        self.directory.mkdir()
+        self.disk = Disk(self.directory) if group.setup.has_disks else None
+        if self.disk:
+            self.disk.mount()
+            self.directory = self.disk.data_dir
+
+    def __repr__(self):
+        return self.ip
+
+    def __call__(self, *args, timeout=5):
+        """Raises OSError or Closed unless the command succeeds."""
+        with Client(self.port, host=self.ip, timeout=timeout) as client:
+            reply = client(*args)
+        if isinstance(reply, Error):
+            raise ConnectionError(f"{self}: {reply}")
+        return reply
+
+    def change_files(self, delete=(), write=()):
+        """Deletes the files that match some patterns, and writes (name, bytes) pairs. Both survive a power cut."""
+        with self.lock:
+            for path in [path for pattern in delete for path in self.directory.glob(pattern)]:
+                (shutil.rmtree if path.is_dir() else os.unlink)(path)
+            for name, data in write:
+                (self.directory / name).write_bytes(data)
+            if self.disk:
+                subprocess.run(["sync", ".", *dict(write)], cwd=self.directory, check=True)
+
+    def deploy(self, *lines):
+        """Starts the process with this configuration and no other files."""
+        text = "\n".join([f"bind {self.ip}", f"port {self.port}", "protected-mode no", *lines, ""])
+        self.change_files(delete=["*"], write=[("node.conf", text.encode())])
+        self.start()
+
+    def start(self):
+        argv = [self.program, str(self.directory / "node.conf"), *(["--sentinel"] if self.port == SENTINEL else self.group.setup.extra)]
+        with self.lock, self.host.entered(), open(self.group.directory / f"{self}.log", "ab") as log:
+            process = self.process = subprocess.Popen(argv, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.is_enabled = True
+        if self.port == SENTINEL:
+            self.group.wait_for("a sentinel to start", lambda: process.poll() is not None or self("SENTINEL", "DEBUG", *SENTINEL_TIMING))
+
+    def terminate(self):
+        """Does not wait for the exit."""
+        with self.lock:
+            self.is_enabled = False
+            self.process.terminate()
+
+    def kill(self):
+        with self.lock:
+            process, self.process = self.process, None
+            if process:
+                process.kill()
+                process.wait()
+
+    def has_failed(self):
+        """Whether the process has exited unasked, or with an error. SIGTERM kills one that has not yet installed its handler."""
+        is_enabled, process = self.is_enabled, self.process
+        status = process and process.poll()
+        return status is not None and process is self.process and (is_enabled and self.is_enabled or status not in (0, -signal.SIGTERM))
 
 
 class Writer(threading.Thread):
-    """After an error or a timeout, whose outcome it treats as unknown, it connects to the next server."""
+    """After an error or a timeout, whose outcome it treats as unknown, it connects to the next server, or to the one that ASK names."""
 
-    def __init__(self, group, host, servers):
+    def __init__(self, workload, host, servers):
         super().__init__(daemon=True)
-        self.group, self.host, self.servers, self.stopping = group, host, itertools.cycle(servers), threading.Event()
+        self.workload, self.host, self.servers = workload, host, servers
+        self.wake, self.is_stopping, self.asked = threading.Event(), False, None
         self.start()
 
+    def pace(self):
+        """Waits until the next transaction is due. Returns False if there is to be none."""
+        if not self.is_stopping and time.monotonic() >= self.workload.hurried_until:
+            self.wake.wait(1 / self.workload.setup.rate)
+            self.wake.clear()
+        return not self.is_stopping
+
     def run(self):
+        turns = itertools.count()
         with self.host.entered():
-            while not self.stopping.wait(1 / self.group.setup.rate):
-                server, connection = next(self.servers), next(self.group.numbers)
+            while self.pace():
+                servers, connection = self.servers(), next(self.workload.numbers)
+                asked, self.asked = [server for server in servers if server.ip == self.asked], None
+                server = asked[0] if asked else servers[next(turns) % len(servers)]
                 with contextlib.suppress(OSError, Closed), Client(DATA, host=server.ip, timeout=0.5) as client:
-                    while self.write(client, server, connection) and not self.stopping.wait(1 / self.group.setup.rate):
+                    if asked:
+                        client("ASKING")
+                    while self.write(client, server, connection) and self.pace():
                         pass
 
     def write(self, client, server, connection):
-        group = self.group
-        txn = Transaction(next(group.numbers), connection, random.sample(range(REGISTERS), 2), time.monotonic_ns())
-        group.history.append(txn)
-        swaps = [("SET", group.key(key), txn.number, "GET") for key in txn.keys]
-        replies = client.pipeline("MULTI", *swaps, ("SADD", group.key("all"), txn.number), "EXEC", *["WAIT 1 400"] * group.setup.uses_wait)
+        load = self.workload
+        txn = Transaction(next(load.numbers), connection, random.sample(range(REGISTERS), 2), time.monotonic_ns())
+        load.history.append(txn)
+        swaps = [("SET", load.key(key), txn.number, "GET") for key in txn.keys]
+        replies = client.pipeline("MULTI", *swaps, ("SADD", load.key("all"), txn.number), "EXEC", *["WAIT 1 400"] * load.setup.uses_wait)
+        if all(isinstance(reply, Error) and reply.code == "ASK" for reply in replies[1:4]):
+            self.asked = replies[1].split()[2].partition(":")[0]
         if not isinstance(replies[4], list) or replies[5:] not in ([], [1], [2]):
             return False
-        txn.seen, txn.server, txn.replied_ns = [int(value or 0) for value in replies[4][:2]], server, time.monotonic_ns()
+        txn.server, txn.replied_ns, txn.seen = server, time.monotonic_ns(), [int(value or 0) for value in replies[4][:2]]
         return True
 
 
-class Group:
-    elector_count, tag = 0, ""
+def read_from_all(nodes, *commands):
+    """The replies to commands that return arrays, if all nodes give the same. SMEMBERS gives a set."""
+    states = []
+    for node in nodes:
+        with Client(DATA, host=node.ip, timeout=5) as client:
+            replies = client.pipeline("READONLY", *commands)[1:]
+        if not all(isinstance(reply, list) for reply in replies):
+            return None
+        states.append([set(reply) if command[0] == "SMEMBERS" else reply for command, reply in zip(commands, replies)])
+    return states.count(states[0]) == len(states) and states[0]
 
-    def __init__(self, setup, network):
-        self.setup, self.network, self.processes = setup, network, {}
-        self.directory = Path(tempfile.mkdtemp(prefix="sync-failover-"))
-        self.nodes, self.electors = ([network.add_host() for _ in range(count)] for count in (3, self.elector_count))
-        self.outside, self.numbers, self.round, self.history = network.add_host(), itertools.count(1), 0, []
 
-    def __enter__(self):
-        with contextlib.ExitStack() as failure:
-            failure.push(self)
-            self.deploy()
-            failure.pop_all()
-        return self
+class Workload:
+    """The keys with one prefix, their writers and their history. `clients` has each writer's host, and a function that lists its servers."""
 
-    def __exit__(self, kind, *_):
-        for host in list(self.processes):
-            self.kill(host)
-        if kind is None:
-            shutil.rmtree(self.directory)
-
-    def deploy(self):
-        raise NotImplementedError
-
-    def electors_name(self, primary):
-        """Whether they all take this node for the primary, and see no failure."""
-        raise NotImplementedError
+    def __init__(self, setup, prefix, clients):
+        self.setup, self.prefix, self.clients = setup, prefix, clients
+        self.numbers, self.history, self.writers, self.hurried_until = itertools.count(1), [], [], 0
 
     def key(self, name):
-        return f"{self.tag}{self.round}:{name}"
+        return f"{self.prefix}:{name}"
 
-    def start(self, host, *lines):
-        """Without `lines`, restarts the process on its files."""
-        directory = self.directory / host.ip
-        if lines:
-            directory.mkdir()
-            (directory / "node.conf").write_text("\n".join([f"bind {host.ip}", "protected-mode no", *lines, ""]))
-        (directory / "dump.rdb").unlink(missing_ok=True)
-        is_sentinel = "sentinel monitor" in (directory / "node.conf").read_text()
-        argv = [self.setup.program, str(directory / "node.conf"), *(["--sentinel"] if is_sentinel else self.setup.extra)]
-        with host.entered(), open(directory / "log", "ab") as log:
-            self.processes[host] = subprocess.Popen(argv, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    def start(self):
+        self.writers = self.writers or [Writer(self, *client) for client in self.clients]
 
-    def start_data(self, host, *lines):
-        own = ["shards 2", "min-replicas-to-ack 1"] * self.setup.is_basalt
-        self.start(host, 'save ""', "repl-diskless-sync-delay 0", *own, *lines)
-        self.wait_for("a node to start", lambda: call(host, DATA, "PING"))
+    def stop(self):
+        writers, self.writers = self.writers, []
+        for writer in writers:
+            writer.is_stopping = True
+            writer.wake.set()
+        for writer in writers:
+            writer.join()
 
-    def kill(self, host):
-        process = self.processes.pop(host)
-        process.kill()
-        process.wait()
+    def hurry(self, seconds):
+        """Makes the writers send without pauses for that long."""
+        self.hurried_until = time.monotonic() + seconds
+        for writer in self.writers:
+            writer.wake.set()
 
-    def wait_for(self, what, condition):
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
-        while time.monotonic() < deadline and all(process.poll() is None for process in self.processes.values()):
-            with contextlib.suppress(OSError, Closed):
-                if value := condition():
-                    return value
-            let_time_pass(0.2, "each attempt opens connections, so poll less often")
-        raise AssertionError(f"timed out, or a server exited, while waiting for {what}; the logs are in {self.directory}")
-
-    def agreed_primary(self):
-        states = {host: info_dict(call(host, DATA, "INFO", "replication")) for host in self.nodes}
-        primary = next((host for host, state in states.items() if state["role"] == "master"), None)
-        links = [(state.get("master_host"), state.get("master_link_status")) for host, state in states.items() if host is not primary]
-        has_membership = not self.setup.is_basalt or all(state.get("member_replicas") == "2" for state in states.values())
-        return primary and links == [(primary.ip, "up")] * 2 and has_membership and self.electors_name(primary) and primary
-
-    def inject(self, fault, host):
-        """Returns the function that ends the fault."""
-        if fault == STOP:
-            process = self.processes.pop(host)
-            process.terminate()
-            return lambda: (process.wait(), self.start(host))
-        if fault in ("kill", "restart"):
-            self.kill(host)
-            if fault == "kill":
-                return lambda: self.start(host)
-            self.start(host)
-        elif fault == "pause":
-            suspend(self.processes[host])
-            return lambda: self.processes[host].send_signal(signal.SIGCONT)
-        elif fault == "partition":
-            self.network.isolate(host)
-        else:
-            self.network.partition([host], [*self.electors, self.outside])
-        return self.network.heal
-
-    def final_state(self):
-        """The set and the registers, if all nodes have the same."""
-        commands = ["READONLY", ("SMEMBERS", self.key("all")), ("MGET", *map(self.key, range(REGISTERS)))]
-        states = []
-        for host in self.nodes:
-            with Client(DATA, host=host.ip, timeout=5) as client:
-                replies = client.pipeline(*commands)[1:]
-            states.append(all(isinstance(reply, list) for reply in replies) and (set(map(int, replies[0])), [int(v or 0) for v in replies[1]]))
-        return states.count(states[0]) == len(states) and states[0]
+    def acknowledged(self, sent_after_ns=0):
+        return [txn for txn in self.history if txn.seen and txn.sent_ns > sent_after_ns]
 
     def check(self, kept, registers):
         """Transactions without a reply that have left no trace are omitted."""
@@ -210,78 +236,211 @@ class Group:
         assert result.returncode in (0, 1), result.stdout + result.stderr
         return result.stdout if result.returncode else ""
 
+    def verify(self, nodes):
+        """Returns the numbers of acknowledged and of lost writes and the anomaly, or None unless these nodes all have the same data."""
+        state = read_from_all(nodes, ("SMEMBERS", self.key("all")), ("MGET", *map(self.key, range(REGISTERS))))
+        if not state:
+            return None
+        kept, acknowledged = set(map(int, state[0])), {txn.number for txn in self.acknowledged()}
+        return len(acknowledged), len(acknowledged - kept), self.check(kept, [int(value or 0) for value in state[1]])
+
+
+def replication_states(nodes):
+    """INFO replication of each node, or {} if it does not answer."""
+    states = {node: {} for node in nodes}
+    for node in states:
+        with contextlib.suppress(OSError, Closed):
+            states[node] = info_dict(node("INFO", "replication", timeout=0.5))
+    return states
+
+
+def followers(states, primary):
+    """The replicas whose link to `primary` is up, as both ends say."""
+    listed = "".join(line for field, line in states[primary].items() if field.startswith("slave") and "state=online" in line)
+    return [node for node, state in states.items()
+            if (state.get("master_host"), state.get("master_link_status")) == (primary.ip, "up") and f"ip={node}," in listed]
+
+
+def working_primary(states):
+    """The only primary that has a replica, or None."""
+    primaries = [node for node, state in states.items() if state.get("role") == "master" and followers(states, node)]
+    return primaries[0] if len(primaries) == 1 else None
+
+
+class Group:
+    elector_ports, tag = (), ""
+
+    def __init__(self, setup, network):
+        self.setup, self.network, self.machines = setup, network, []
+        self.directory = Path(tempfile.mkdtemp(prefix="sync-failover-"))
+        self.nodes, self.electors = [self.add_node() for _ in range(3)], [self.add_node(port) for port in self.elector_ports]
+        self.outside, self.rounds = network.add_host(), itertools.count(1)
+
+    def __enter__(self):
+        with contextlib.ExitStack() as failure:
+            failure.push(self)
+            self.deploy()
+            failure.pop_all()
+        return self
+
+    def __exit__(self, kind, *_):
+        for node in self.machines:
+            node.kill()
+        if kind is None:
+            shutil.rmtree(self.directory)
+
+    def deploy(self):
+        raise NotImplementedError
+
+    def deploy_data(self, node, primary=None):
+        """Starts an empty data node. It may need point() to become a replica of `primary`."""
+        raise NotImplementedError
+
+    def point(self, node, primary):
+        """One attempt to make the node a replica of `primary`."""
+        raise NotImplementedError
+
+    def electors_name(self, primary, replica_count):
+        """Whether they all take this node for the primary, and see no failure."""
+        raise NotImplementedError
+
+    def add_node(self, port=DATA):
+        self.machines.append(Node(self, port))
+        return self.machines[-1]
+
+    def enabled(self):
+        return [node for node in self.machines if node.is_enabled]
+
+    def data_settings(self):
+        own = ["min-replicas-to-ack 1", *self.setup.settings()] if self.setup.is_basalt else []
+        return ['save ""', "repl-diskless-sync-delay 0", *own]
+
+    def wait_for(self, what, condition, seconds=WAIT_SECONDS_MAX):
+        started, last_error = time.monotonic(), None
+        while (waited := time.monotonic() - started) < seconds:
+            for node in self.machines:
+                assert not node.has_failed(), f"{node} has exited; the logs are in {self.directory}"
+            try:
+                if value := condition():
+                    return value
+            except (OSError, Closed) as error:
+                last_error = error
+            let_time_pass(min(0.02 + waited / 2, 0.3), "each attempt opens connections, so poll less often")
+        raise AssertionError(f"timed out while waiting for {what} (last error: {last_error}); the logs are in {self.directory}")
+
+    def agreed_primary(self, nodes=None):
+        """The primary, if all other nodes are its replicas and members, and the electors know that."""
+        states = replication_states(nodes or self.nodes)
+        primary, count = working_primary(states), len(states) - 1
+        members = {state.get("witness_replicas", str(count)) for state in states.values()}  # the name of member_replicas that 0.1.0 has too
+        return primary and len(followers(states, primary)) == count and members == {str(count)} and self.electors_name(primary, count) and primary
+
+    def inject(self, fault, node):
+        """Returns the function that ends the fault."""
+        def start_empty():
+            node.change_files(delete=["dump.rdb"])
+            node.start()
+
+        if fault == STOP:
+            node.terminate()
+            return lambda: (node.process.wait(), start_empty())
+        if fault in ("kill", "restart"):
+            node.kill()
+            if fault == "kill":
+                return start_empty
+            start_empty()
+        elif fault == "pause":
+            if process := node.process:
+                suspend(process)
+                return lambda: process.send_signal(signal.SIGCONT)
+        elif fault == "partition":
+            self.network.isolate(node.host)
+        else:
+            self.network.partition([node], [other for other in [*self.electors, self.outside] if other is not node])
+        return self.network.heal
+
     def fail_over(self, fault):
         """One replica is cut off from the primary shortly before any fault but STOP, so that the two differ."""
         old = self.wait_for("one primary", self.agreed_primary)
-        self.round, self.history = self.round + 1, []
-        writers = [Writer(self, self.outside, self.nodes), Writer(self, old, [old])]
+        load = Workload(self.setup, f"{self.tag}{next(self.rounds)}", [(self.outside, lambda: self.nodes), (old.host, lambda: [old])])
+        load.start()
         try:
-            self.wait_for("an acknowledged write", lambda: any(txn.seen for txn in self.history))
+            self.wait_for("an acknowledged write", load.acknowledged)
             let_time_pass(random.random() / 2, "the partition comes at a random moment")
             if fault != STOP:
-                self.network.partition([old], [random.choice([host for host in self.nodes if host is not old])])
+                self.network.partition([old], [random.choice([node for node in self.nodes if node is not old])])
             let_time_pass(0.1 + random.random() / 4, "the fault comes at a random moment")
             signaled = time.monotonic_ns()
             repair = self.inject(fault, old)
             began = signaled if fault == STOP else time.monotonic_ns()
             if fault == "restart":
                 self.network.heal()
-            resumed = self.wait_for("a successor", lambda: [txn.replied_ns for txn in self.history if txn.seen and txn.sent_ns > began
-                                                            and (txn.server is not old or fault == "restart")])[0]
+            resumed = self.wait_for("a successor", lambda: [txn.replied_ns for txn in load.acknowledged(began)
+                                                            if txn.server is not old or fault == "restart"])[0]
             repair()
             self.network.heal()
             self.wait_for("one primary", self.agreed_primary)
         finally:
-            for writer in writers:
-                writer.stopping.set()
-                writer.join()
-        kept, registers = self.wait_for("equal data", self.final_state)
-        acknowledged = {txn.number for txn in self.history if txn.seen}
-        return Outcome((resumed - began) / 1e9, len(acknowledged), len(acknowledged - kept), self.check(kept, registers))
+            load.stop()
+        return Outcome((resumed - began) / 1e9, *self.wait_for("equal data", lambda: load.verify(self.nodes)))
 
 
 class SentinelGroup(Group):
-    elector_count = 3
+    elector_ports = (SENTINEL,) * 3
 
     def deploy(self):
         first = self.nodes[0]
-        for host in self.nodes:
-            self.start_data(host, *[f"replicaof {first.ip} {DATA}"] * (host is not first))
-        for host in self.electors:
-            self.start(host, f"port {SENTINEL}", f"sentinel monitor m {first.ip} {DATA} 2", "sentinel failover-timeout m 3000",
-                       f"sentinel down-after-milliseconds m {self.setup.timeout_ms}")
-            self.wait_for("a sentinel to start", lambda: call(host, SENTINEL, "SENTINEL", "DEBUG", *FAST, "info-period", 1000,
-                                                              "ping-period", 500, "publish-period", 500))
+        for node in self.nodes:
+            self.deploy_data(node, None if node is first else first)
+            self.wait_for("a node to start", lambda: node("PING"))
+        for node in self.electors:
+            node.deploy(f"sentinel monitor m {first} {DATA} 2", "sentinel failover-timeout m 3000",
+                        f"sentinel down-after-milliseconds m {self.setup.timeout_ms}")
 
-    def electors_name(self, primary):
-        for host in self.electors:
-            seen = [fields(member) for kind in (["MASTERS"], ["REPLICAS", "m"], ["SENTINELS", "m"])
-                    for member in call(host, SENTINEL, "SENTINEL", *kind)]
-            if seen[0]["ip"] != primary.ip or [member["flags"] for member in seen] != ["master"] + ["slave"] * 2 + ["sentinel"] * 2:
+    def deploy_data(self, node, primary=None):
+        node.deploy(*self.data_settings(), *[f"replicaof {primary} {DATA}"] * bool(primary))
+
+    def point(self, node, primary):
+        return node("REPLICAOF", primary, DATA) and node("CONFIG", "REWRITE")
+
+    def electors_name(self, primary, replica_count):
+        for node in self.electors:
+            seen = [fields(member) for kind in (["MASTERS"], ["REPLICAS", "m"], ["SENTINELS", "m"]) for member in node("SENTINEL", *kind)]
+            if seen[0]["ip"] != primary.ip or [member["flags"] for member in seen] != ["master"] + ["slave"] * replica_count + ["sentinel"] * 2:
                 return False
         return True
 
 
 class ClusterGroup(Group):
-    elector_count, tag = 2, "{b}"  # slot 3300
+    elector_ports, tag = (DATA,) * 2, "{b}"  # slot 3300
 
     def deploy(self):
         first = self.nodes[0]
-        for host in self.nodes + self.electors:
-            self.start_data(host, "cluster-enabled yes", f"cluster-node-timeout {self.setup.timeout_ms}", "cluster-allow-replica-migration no")
-        for i, host in enumerate([first, *self.electors]):
-            call(host, DATA, "CLUSTER", "SET-CONFIG-EPOCH", i + 1)
-            call(host, DATA, "CLUSTER", "ADDSLOTSRANGE", i * 16384 // 3, (i + 1) * 16384 // 3 - 1)
-        for host in self.nodes[1:] + self.electors:
-            call(first, DATA, "CLUSTER", "MEET", host.ip, DATA)
-        for host in self.nodes[1:]:
-            self.wait_for("a replica", lambda: call(host, DATA, "CLUSTER", "REPLICATE", call(first, DATA, "CLUSTER", "MYID")))
+        for node in self.nodes + self.electors:
+            self.deploy_data(node)
+            self.wait_for("a node to start", lambda: node("PING"))
+        for i, node in enumerate([first, *self.electors]):
+            node("CLUSTER", "SET-CONFIG-EPOCH", i + 1)
+            node("CLUSTER", "ADDSLOTSRANGE", i * 16384 // 3, (i + 1) * 16384 // 3 - 1)
+        for node in self.nodes[1:] + self.electors:
+            first("CLUSTER", "MEET", node, DATA)
+        for node in self.nodes[1:]:
+            self.wait_for("a replica", lambda: self.point(node, first))
 
-    def electors_name(self, primary):
-        name = call(primary, DATA, "CLUSTER", "MYID")
-        for host in self.nodes + self.electors:
-            nodes = call(host, DATA, "CLUSTER", "NODES")
-            if nodes.count(b"slave " + name) != 2 or b"fail" in nodes or b"cluster_state:ok" not in call(host, DATA, "CLUSTER", "INFO"):
+    def deploy_data(self, node, primary=None):
+        node.deploy(*self.data_settings(), "cluster-enabled yes", f"cluster-node-timeout {self.setup.timeout_ms}", "cluster-allow-replica-migration no")
+
+    def point(self, node, primary):
+        name = primary("CLUSTER", "MYID")
+        if name not in node("CLUSTER", "NODES"):
+            node("CLUSTER", "MEET", primary, DATA)
+        return node("CLUSTER", "REPLICATE", name)
+
+    def electors_name(self, primary, replica_count):
+        name = primary("CLUSTER", "MYID")
+        for node in self.enabled():
+            view = node("CLUSTER", "NODES").replace(b",nofailover", b"")
+            if view.count(b"slave " + name) != replica_count or b"fail" in view or b"cluster_state:ok" not in node("CLUSTER", "INFO"):
                 return False
         return True
 

@@ -2,11 +2,12 @@
 
 import contextlib
 import itertools
+import os
 import signal
 
 import pytest
 
-from support import network
+from support import network, operator_rounds
 from support.cluster import Node, create_cluster, meet, replicate
 from support.mounts import mounted
 from support.resp import Closed, Error, info_dict
@@ -75,6 +76,31 @@ def test_failovers_between_namespaces_lose_nothing(mode, long, history_program):
         for fault in ["partition from the electors", "restart", "pause", "partition", "kill"][:int(long)]:
             outcome = group.fail_over(fault)
             assert outcome.acknowledged > 0 and (outcome.lost, outcome.anomaly) == (0, "")
+
+
+@pytest.fixture
+def play_round(history_program, tmp_path):
+    if os.geteuid() != 0 or not network.is_available():
+        pytest.skip("needs root and network namespaces")
+    with mounted("-t", "tmpfs", "none", tmp_path):  # skips the test where mounts are denied
+        pass
+
+    def play(plan, *extra):
+        [result] = operator_rounds.play_all([plan], Setup(program_under_test(), str(history_program), extra=extra), tmp_path)
+        return result
+    return play
+
+
+@pytest.mark.slow
+def test_a_crash_during_resharding_loses_nothing(play_round):
+    result = play_round(operator_rounds.Plan(1, "cluster", "reshard key by key", "kill", step=3))
+    assert result.acknowledged > 0 and (result.failure, result.excuse) == ("", "")
+
+
+@pytest.mark.slow
+def test_a_round_reports_the_losses_of_asynchronous_replication(play_round):
+    result = play_round(operator_rounds.Plan(1, "Sentinel", "add a replica", "partition"), "--min-replicas-to-ack", "0")
+    assert result.lost > 0 and result.anomaly and "lost" in result.failure
 
 
 def test_the_preferred_replica_is_not_promoted_without_the_writes(site):
