@@ -28,6 +28,7 @@ static void on_installed(struct shard *shard, void *ctx) {
 
 static void install(struct shard *shard, struct cluster_view *view) {
     shard->server->gossip->busy_count++;
+    health_set(shard->server, HEALTH_CLUSTER_DOWN, !view->is_ok);
     slots_install(shard, view, on_installed, shard->server->gossip);
 }
 

@@ -10,6 +10,7 @@
 #include "core/keyspace/keyspace_slots.h"
 #include "core/os/whole_file.h"
 #include "shards/gossip/gossip_internal.h"
+#include "shards/health/health.h"
 #include "shards/request/scatter_gather.h"
 
 #include <errno.h>
@@ -174,6 +175,7 @@ static bool open_listeners(struct gossip_host *host) {
 bool gossip_host_start(struct shard *shard) {
     struct gossip_host *host = shard->server->gossip;
     host->server = shard->server;
+    health_set(shard->server, HEALTH_CLUSTER_DOWN, true); /* until the first view */
     resolver_init(&host->resolver, shard);
     if (!open_listeners(host))
         return false;

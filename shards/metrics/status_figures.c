@@ -14,7 +14,6 @@
 #include "shards/memory/eviction.h"
 #include "shards/metrics/metrics_state.h"
 #include "shards/runtime/server.h"
-#include "shards/slots/slots.h"
 
 #include <inttypes.h>
 

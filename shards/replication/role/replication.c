@@ -46,6 +46,14 @@ static void report_health(struct server *server) {
     health_set(server, HEALTH_LINK_DOWN, is_replica && !atomic_load(&server->is_link_up));
 }
 
+static void report_too_few_replicas(struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    bool needs_replicas = config_replication(config)->min_replicas_to_ack != 0 ||
+                          config_replication(config)->min_replicas_to_write != 0;
+    health_set(shard->server, HEALTH_TOO_FEW_REPLICAS,
+               needs_replicas && !config->is_sentinel && gate_is_in_force(shard, GATE_TOO_FEW_REPLICAS));
+}
+
 void replication_init(struct shard *shard) {
     struct server *server = shard->server;
     shard->engine.is_replica =
@@ -184,6 +192,7 @@ void replication_run(struct shard *shard) {
         repl_acceptor__run(shard);
         report_health(shard->server);
         serve_replicas(shard);
+        report_too_few_replicas(shard);
         if (UNLIKELY(shard->server->repl.role->handover != REPL_HANDOVER_NONE))
             repl_handover__run(shard);
     }

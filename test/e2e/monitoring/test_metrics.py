@@ -268,6 +268,30 @@ def test_a_restarted_cluster_replica_is_not_ready_before_its_link_is_up(new_serv
     wait_for_readiness(replica.server, 200, "ready")
 
 
+@pytest.mark.parametrize("setting", ["min-replicas-to-write", "min-replicas-to-ack"])
+def test_a_primary_is_ready_only_with_the_replicas_that_writes_need(new_server, setting):
+    """PING succeeds throughout, because a failover would not help."""
+    primary = start_with_metrics(new_server, {setting: 1, "repl-diskless-sync-delay": 0}, shards=2)
+    client, refused = primary.client(), (503, "writes are refused: too few replicas")
+    wait_for_readiness(primary, *refused)
+    assert client("SET", "a", 1).code == "NOREPLICAS" and client("PING") == "PONG"
+    replica = start_with_metrics(new_server, {setting: 1, "replicaof": ["127.0.0.1", primary.port]}, shards=1)
+    for server in (primary, replica):
+        wait_for_readiness(server, 200, "ready")
+    assert replica.client()("REPLICAOF", "NO", "ONE") == "OK"
+    for server in (primary, replica):
+        wait_for_readiness(server, *refused)
+
+
+def test_a_node_is_ready_only_while_its_cluster_is_up(new_server):
+    node = Node(new_server, {"metrics-port": free_port()})
+    wait_for_readiness(node.server, 503, "the cluster is down")
+    assert node("PING") == "PONG" and node("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == "OK"
+    wait_for_readiness(node.server, 200, "ready")
+    assert node("CLUSTER", "DELSLOTS", 0) == "OK"
+    wait_for_readiness(node.server, 503, "the cluster is down")
+
+
 def test_cluster_slots(new_server):
     node = Node(new_server, {"metrics-port": free_port()})
     node("CLUSTER", "ADDSLOTSRANGE", 0, 99)
