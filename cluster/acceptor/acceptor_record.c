@@ -224,7 +224,10 @@ void acceptor_proof_explain(const struct acceptor_proof *proof, struct buf *text
     buf_printf(text, "%u of the %u members must vouch for the candidate but only %d can",
                acceptor_quorum(c->count, c->needed), c->count, __builtin_popcount(proof->supporting));
     unsigned missing = ((1U << c->count) - 1) & ~(proof->supporting | proof->ahead | anonymous);
+    int primary = acceptor_record_find(c, proof->primary_id);
+    if (primary >= 0)
+        missing &= ~(1U << primary);
     put_members(c, missing, "missing or not caught up", text);
-    put_members(c, proof->ahead, "with more data than the candidate", text);
+    put_members(c, proof->ahead, "possibly with more data than the candidate", text);
     put_members(c, anonymous, "not Basalt or without min-replicas-to-ack", text);
 }

@@ -97,6 +97,7 @@ static inline unsigned acceptor_quorum(unsigned count, unsigned needed) {
 struct acceptor_proof {
     const struct acceptor_record *candidate; /* borrowed */
     uint64_t term;
+    uint64_t primary_id; /* the elector may set this, so that the failed primary is not named as missing */
     bool
         is_foreign; /* the elector sets this if it cannot tell that the candidate is of the failed primary's group */
     bool is_removed;            /* another node has a later membership without the candidate */

@@ -3,7 +3,7 @@
  *
  *   header     "RCmb", length 4, version 2, port 2, type 2, entry count 2, current epoch 8, config epoch 8, offset 8,
  *              sender 40, slots 2048, primary 40, IP 46, extension count 2, unused 30, TLS port 2, bus port 2, flags 2,
- *              cluster state 1, options 1, unused 1, is_acceptor 1 (bit 7)
+ *              cluster state 1, options 1, unused 1, marks 1
  *   heartbeat  entries, then extensions
  *   entry      ID 40, ping time 4, pong time 4, IP 46, port 2, bus port 2, flags 2, TLS port 2, unused 2
  *   extension  length 4 (a multiple of 8, with these 8 bytes), type 2, unused 2, data
@@ -16,7 +16,7 @@
 
 #define BUS_SIGNATURE "RCmb"
 
-enum { VERSION = 1, ENTRY_BYTES = 104, EXTENSION_HEADER_BYTES = 8, ACCEPTOR_BIT = 0x80 };
+enum { VERSION = 1, ENTRY_BYTES = 104, EXTENSION_HEADER_BYTES = 8 };
 
 _Static_assert(sizeof(struct slot_set) == 2048 && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
                "a slot set is copied to and from the wire");
@@ -169,7 +169,7 @@ static void read_header(struct reader *r, struct bus_packet *p) {
     p->flags = read_u16(r);
     p->is_cluster_down = read_int(r, 1) != 0;
     p->options = (uint8_t)read_int(r, 1);
-    p->is_acceptor = read_int(r, 2) & ACCEPTOR_BIT;
+    p->marks = (uint8_t)read_int(r, 2);
     expect(r, strcmp(p->sender, p->primary) != 0, "the sender replicates itself");
 }
 
@@ -268,7 +268,7 @@ static void put_header(struct buf *out, const struct bus_packet *p) {
     put_int(out, p->flags, 2);
     put_int(out, p->is_cluster_down, 1);
     put_int(out, p->options, 1);
-    put_int(out, p->is_acceptor ? ACCEPTOR_BIT : 0, 2);
+    put_int(out, p->marks, 2);
 }
 
 void bus_encode(struct buf *out, const struct bus_packet *p) {

@@ -53,6 +53,13 @@ enum bus_option {
     BUS_HAS_EXTENSIONS = 4, /* the sender understands extensions; the packet may have none */
 };
 
+/* What a Basalt node says about itself, in bits of the header that other servers ignore and leave zero. */
+enum bus_mark {
+    BUS_MARK_ACCEPTOR = 0x80, /* it has min-replicas-to-ack, and understands BUS_EXT_ACCEPTOR */
+    BUS_MARK_ABSTAINS = 0x40, /* a replica that would not stand for election, because of its own data */
+    BUS_MARK_RECEIVING = 0x20, /* a replica that is applying its primary's writes */
+};
+
 enum bus_extension_type {
     BUS_EXT_HOSTNAME,
     BUS_EXT_NODENAME,
@@ -60,7 +67,7 @@ enum bus_extension_type {
     BUS_EXT_SHARD_ID,
     BUS_EXT_SECRET,
     BUS_EXT_OTHER,
-    BUS_EXT_ACCEPTOR = 0x4257, /* Basalt's own; only for nodes with is_acceptor */
+    BUS_EXT_ACCEPTOR = 0x4257, /* Basalt's own; only for nodes with BUS_MARK_ACCEPTOR */
 };
 
 struct bus_address {
@@ -93,7 +100,7 @@ struct bus_packet {
     uint16_t flags;
     uint8_t options;
     bool is_cluster_down;
-    bool is_acceptor; /* the sender is Basalt with min-replicas-to-ack; other servers ignore this bit */
+    uint8_t marks; /* enum bus_mark */
     char sender[BUS_ID_SIZE];
     char primary[BUS_ID_SIZE]; /* empty: the sender is a primary */
     struct bus_address address;

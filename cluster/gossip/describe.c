@@ -2,7 +2,7 @@
  * the server's threads redirect commands. */
 #include "cluster/gossip/describe.h"
 
-#include "cluster/gossip/failover.h"
+#include "cluster/gossip/forecast.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/nodes_file.h"
 #include "core/base/mem.h"
@@ -54,10 +54,7 @@ void gossip_put_info(const struct gossip *g, struct buf *text) {
     put_counters(text, g->sent, "sent");
     put_counters(text, g->received, "received");
     buf_printf(text, "total_cluster_links_buffer_limit_exceeded:%" PRIu64 "\r\n", g->overflow_count);
-    struct buf why = {0};
-    if (g->myself->acceptor.needed != 0 && gossip_failover_is_refused(g, &why))
-        buf_printf(text, "cluster_failover_refusal:%.*s\r\n", (int)why.len, why.ptr);
-    buf_deinit(&why);
+    gossip_forecast_put_cluster_info(g, text);
 }
 
 void gossip_describe_info(struct gossip *g, const struct gossip_request *r) {

@@ -2,6 +2,7 @@
  * data. */
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
+#include "cluster/gossip/forecast.h"
 #include "cluster/gossip/health.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
@@ -126,6 +127,7 @@ void gossip_tick(struct gossip *g) {
     gossip_expire_bans(g);
     gossip_health_tick(g);
     gossip_failover_migrate(g);
+    gossip_forecast_tick(g);
     gossip_failover_make_way(g);
     gossip_fencing_tick(g);
     gossip_moves_tick(g);
@@ -169,6 +171,7 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     if (progress->role_serial != g->role.serial)
         return;
     g->myself->acceptor = progress->acceptor;
+    g->is_link_up = progress->link_idle_ms >= 0;
     if (!g->role.is_replica || !progress->is_complete)
         g->replicated_ms = 0;
     else if (progress->link_idle_ms >= 0)

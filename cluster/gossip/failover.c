@@ -129,19 +129,14 @@ static bool has_successor(const struct gossip *g, int64_t offset_min) {
 
 /* A replica that cannot serve but has the data is not refused. It only ranks last, because it cannot know whether its
  * siblings are too stale to stand. */
-bool gossip_failover_is_refused(const struct gossip *g, struct buf *why) {
-    const struct gossip_node *primary = g->myself->primary;
+const char *gossip_failover_find_abstention(const struct gossip *g) {
     int64_t age_max_ms = g->settings.data_age_max_ms;
-    if (!primary || !gossip_moves_need_primary(g) || !(primary->flags & NODE_FAIL))
-        return false;
     if (g->fitness.has_stopped && (age_max_ms != 0 || has_successor(g, 1)))
-        BUF_PUT_LIT(why, "this node has stopped applying its writes");
-    else if (age_max_ms != 0 && !gossip_fencing_is_needed(g) &&
-             (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
-        BUF_PUT_LIT(why, "the data is incomplete or older than cluster-replica-validity-factor allows");
-    else
-        return !gossip_fencing_can_succeed(g, why);
-    return true;
+        return "this node has stopped applying its writes";
+    if (age_max_ms != 0 && !gossip_fencing_is_needed(g) &&
+        (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
+        return "the data is incomplete or older than cluster-replica-validity-factor allows";
+    return NULL;
 }
 
 static bool is_candidate(struct gossip *g) {
@@ -151,7 +146,10 @@ static bool is_candidate(struct gossip *g) {
         return false;
     if (!g->manual.is_ready && (!(primary->flags & NODE_FAIL) || (g->myself->flags & NODE_NO_FAILOVER)))
         return false;
-    if (g->manual.is_ready ? gossip_fencing_can_succeed(g, &why) : !gossip_failover_is_refused(g, &why))
+    const char *abstention = g->manual.is_ready ? NULL : gossip_failover_find_abstention(g);
+    if (abstention)
+        buf_put_bytes(&why, bytes_cstr(abstention));
+    else if (gossip_fencing_can_succeed(g, &why))
         return true;
     if (!g->election.is_refusal_logged)
         gossip_log(g, LOGLEVEL_WARNING,
@@ -277,10 +275,6 @@ void gossip_failover_make_way(struct gossip *g) {
             *r = (struct gossip_resignation){.sampled_ms = g->now_ms,
                                              .offsets = {r->offsets[1], g->myself->offset}};
         return;
-    }
-    GOSSIP_EACH_REPLICA(node, g->myself) { /* in a large cluster their last offsets can be old */
-        if (node->ping_ms == 0 && g->now_ms - node->input_ms > timeout_ms / 2)
-            gossip_heartbeat_ping(g, node);
     }
     int64_t failing_ms = r->failing_ms ? g->now_ms - r->failing_ms : 0;
     if ((failing_ms <= timeout_ms && g->fitness.stuck_ms <= timeout_ms) || g->manual.replica ||

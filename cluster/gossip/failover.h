@@ -18,8 +18,8 @@ void gossip_failover_on_packet(struct gossip *g, struct gossip_node *sender, con
 /* Advances this node's election and manual failover. O(1) if there is none. */
 void gossip_failover_run(struct gossip *g);
 
-/* True, with the reason appended, if the primary has failed and this replica must not replace it. */
-bool gossip_failover_is_refused(const struct gossip *g, struct buf *why);
+/* Returns NULL, or a static text that says why this replica's own data keeps it from replacing a failed primary. */
+const char *gossip_failover_find_abstention(const struct gossip *g);
 
 /* Moves this replica to a primary that has no working one, if it is the designated spare. O(nodes). */
 void gossip_failover_migrate(struct gossip *g);

@@ -19,16 +19,6 @@
 /* The first character of BUS_EXT_ACCEPTOR: no request, or a request to promise for an automatic or manual failover. */
 enum { MARK_PLAIN = 'w', MARK_AUTOMATIC = 'a', MARK_MANUAL = 'm' };
 
-/* Iterates over this node's shard: the primary, then its replicas. Pass NULL to begin; returns NULL at the end. */
-static const struct gossip_node *next_in_shard(const struct gossip *g, const struct gossip_node *node) {
-    const struct gossip_node *primary = gossip_primary_of(g->myself);
-    if (!node)
-        return primary;
-    if (node == primary)
-        return LINK_FIRST(struct gossip_node, &primary->replicas, sibling);
-    return LINK_NEXT(struct gossip_node, node, &primary->replicas, sibling);
-}
-
 /* True if a candidate asks this node for a promise. It asks the primary only in a manual failover. */
 static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
     return !(node->flags & NODE_FAILING) && (node->primary || g->manual.is_ready);
@@ -42,7 +32,7 @@ static bool is_foreign(const struct gossip *g, const struct gossip_node *node) {
 bool gossip_fencing_is_needed(const struct gossip *g) {
     if (g->manual.is_forced)
         return false;
-    for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
+    for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
         if (node->acceptor.needed != 0 && (node == g->myself->primary || !(node->flags & NODE_FAILING)))
             return true;
     return false;
@@ -52,8 +42,9 @@ bool gossip_fencing_is_needed(const struct gossip *g) {
 static struct acceptor_proof prove(const struct gossip *g, const struct gossip_node *candidate,
                                    uint64_t term) {
     struct acceptor_proof proof = acceptor_proof_begin(&candidate->acceptor, term);
+    proof.primary_id = gossip_primary_of(g->myself)->acceptor.id;
     proof.is_foreign = candidate != g->myself && is_foreign(g, candidate);
-    for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
+    for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
         if (term != 0 || is_asked(g, node))
             acceptor_proof_add(&proof, &node->acceptor);
     return proof;
@@ -88,7 +79,7 @@ bool gossip_fencing_run(struct gossip *g) {
     uint64_t latest = 0;
     if (gossip_fencing_is_done(g))
         return true;
-    for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
+    for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
         if (node->acceptor.promised != e->term && !is_foreign(g, node) &&
             acceptor_term_is_plausible(node->acceptor.promised, g->myself->acceptor.promised))
             latest = MAX_OF(latest, node->acceptor.promised);
@@ -109,13 +100,13 @@ static bool is_requesting(const struct gossip *g) {
 void gossip_fencing_tick(struct gossip *g) {
     if (g->election.epoch != 0 || !is_requesting(g))
         return;
-    for (const struct gossip_node *node = NULL; (node = next_in_shard(g, node));)
+    for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
         if (is_asked(g, node))
             gossip_heartbeat_send(node->outbound, BUS_PING);
 }
 
 void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, struct buf *text) {
-    if (!to->is_acceptor || g->myself->acceptor.id == 0 ||
+    if (!(to->marks & BUS_MARK_ACCEPTOR) || g->myself->acceptor.id == 0 ||
         gossip_primary_of(to) != gossip_primary_of(g->myself))
         return;
     buf_put_char(text, !is_requesting(g) ? MARK_PLAIN : g->manual.is_ready ? MARK_MANUAL : MARK_AUTOMATIC);

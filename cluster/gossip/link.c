@@ -94,7 +94,7 @@ void gossip_packet_init(const struct gossip *g, enum bus_type type, struct bus_p
         .flags = (uint16_t)me->flags,
         .options =
             (uint8_t)(BUS_HAS_EXTENSIONS | (g->manual.replica && g->manual.has_offset ? BUS_PAUSED : 0)),
-        .is_acceptor = me->acceptor.id != 0,
+        .marks = (uint8_t)(me->marks | (me->acceptor.id != 0 ? BUS_MARK_ACCEPTOR : 0)),
         .is_cluster_down = !g->is_up,
         .address = gossip_wire_address(g, me->address),
         .current_epoch = g->current_epoch,

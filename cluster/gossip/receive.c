@@ -117,7 +117,7 @@ static void on_peer_packet(struct gossip *g, struct gossip_node *sender, const s
     gossip_raise_epoch(g, &g->current_epoch, p->current_epoch);
     if (bus_is_heartbeat(p->type)) {
         sender->has_extensions = p->options & BUS_HAS_EXTENSIONS;
-        sender->is_acceptor = p->is_acceptor;
+        sender->marks = p->marks;
         sender->is_valkey = p->flags & NODE_VALKEY;
         gossip_node_set_flags(g, sender, NODE_NO_FAILOVER, p->flags);
         on_entries(g, sender, p->entries);

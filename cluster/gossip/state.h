@@ -66,7 +66,8 @@ struct gossip_node {
     struct hashtable_node by_id;
     char id[BUS_ID_SIZE], shard_id[BUS_ID_SIZE];
     struct bus_address address;
-    bool has_extensions, is_acceptor, is_valkey; /* from its last heartbeat */
+    bool has_extensions, is_valkey; /* from its last heartbeat */
+    unsigned marks; /* enum bus_mark, from its last heartbeat; forecast.c sets our own */
     struct buf hostname, nodename;
     unsigned index; /* in gossip.nodes */
 
@@ -185,6 +186,7 @@ struct gossip {
     /* After a restart or partition, a primary stays down until then, to learn whether it was replaced. */
     int64_t down_until_ms;
     int64_t replicated_ms; /* when a replica's data was last known to be current */
+    bool is_link_up; /* the replication link, as last reported */
     struct gossip_role role;
     struct gossip_election election;
     struct gossip_manual_failover manual;
@@ -209,6 +211,16 @@ struct gossip {
 /* The node whose slots and epoch `node` advertises: its primary, or itself. */
 static inline const struct gossip_node *gossip_primary_of(const struct gossip_node *node) {
     return node->primary ? node->primary : node;
+}
+
+/* Iterates over this node's shard: the primary, then its replicas. Pass NULL to begin; returns NULL at the end. */
+static inline struct gossip_node *gossip_next_in_shard(const struct gossip *g, const struct gossip_node *node) {
+    struct gossip_node *primary = g->myself->primary ? g->myself->primary : g->myself;
+    if (!node)
+        return primary;
+    if (node == primary)
+        return LINK_FIRST(struct gossip_node, &primary->replicas, sibling);
+    return LINK_NEXT(struct gossip_node, node, &primary->replicas, sibling);
 }
 
 static inline bool gossip_is_replica(const struct gossip_node *node) {

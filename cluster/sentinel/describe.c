@@ -5,6 +5,8 @@
 #include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/failover.h"
+#include "cluster/sentinel/fencing.h"
+#include "cluster/sentinel/forecast.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/scripts.h"
@@ -106,7 +108,10 @@ static void put_primary(struct map *map, const struct sentinel_group *group) {
     put_int(map, "parallel-syncs", group->parallel_syncs);
     put_text(map, "notification-script", group->notification_script);
     put_text(map, "client-reconfig-script", group->reconfig_script);
-    put_text(map, "failover-refusal", group->refusal[0] ? group->refusal : NULL);
+    struct buf why = {0};
+    if (!sentinel_forecast(group, &why))
+        resp_bulk(put_key(map, "failover-refusal"), buf_bytes(&why));
+    buf_deinit(&why);
 }
 
 static void put_replica(struct map *map, const struct sentinel_report *report) {
@@ -189,12 +194,17 @@ static int count_up(const struct sentinel_nodes *nodes) {
     return count;
 }
 
+/* Without min-replicas-to-ack, the reply is Redis's, which counts only sentinels. */
 bool sentinel_describe_quorum(const struct sentinel_group *group, struct buf *text) {
-    /* A peer that cannot vote fails PING, and so is down. */
-    int usable = !group->sentinel->save_failed_at + count_up(&group->peers);
+    struct buf why = {0};
+    bool is_refused = sentinel_fencing_is_needed(group) && !sentinel_forecast(group, &why);
+    int usable = sentinel_forecast_count_voters(group);
     bool has_quorum = usable >= group->quorum;
     bool has_majority = usable >= sentinel_election_majority(group);
-    if (has_quorum && has_majority)
+    if (has_quorum && has_majority && is_refused)
+        buf_printf(text, "NOGOODSLAVE %d usable Sentinels. A failover would be refused: %.*s", usable,
+                   (int)why.len, why.ptr);
+    else if (has_quorum && has_majority)
         buf_printf(text, "OK %d usable Sentinels. Quorum and failover authorization can be reached", usable);
     else
         buf_printf(
@@ -203,7 +213,8 @@ bool sentinel_describe_quorum(const struct sentinel_group *group, struct buf *te
             has_quorum || has_majority ? "" : ". ",
             has_majority ? ""
                          : "Not enough available Sentinels to reach the majority and authorize a failover");
-    return has_quorum && has_majority;
+    buf_deinit(&why);
+    return has_quorum && has_majority && !is_refused;
 }
 
 void sentinel_put_groups(const struct sentinel *s, struct buf *text) {
@@ -238,5 +249,14 @@ void sentinel_put_info(const struct sentinel *s, struct buf *text) {
         buf_printf(text, "master%zu:name=%s,status=%s,address=%s:%d,slaves=%zu,sentinels=%zu\r\n", i,
                    group->name, status, sentinel_address_host(s, address), address->port,
                    group->replicas.count, group->peers.count + 1);
+    }
+    for (size_t i = 0; i < s->group_count; i++) {
+        struct buf why = {0};
+        bool is_possible = sentinel_forecast(s->groups[i], &why);
+        buf_printf(text, "failover%zu:name=%s,possible=%d", i, s->groups[i]->name, is_possible);
+        if (!is_possible)
+            buf_printf(text, ",refusal=%.*s", (int)why.len, why.ptr);
+        BUF_PUT_LIT(text, "\r\n");
+        buf_deinit(&why);
     }
 }

@@ -13,6 +13,7 @@
 #include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/failover.h"
+#include "cluster/sentinel/forecast.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/handover.h"
 #include "cluster/sentinel/link.h"
@@ -89,6 +90,7 @@ static void tick_group(struct sentinel_group *group) {
         sentinel_election_update_odown(group);
         sentinel_failover_tick(group);
         sentinel_election_ask_peers(group);
+        sentinel_forecast_tick(group);
     }
     for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)
         sentinel_monitor_probe(node);

@@ -11,13 +11,12 @@
 #include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/fencing.h"
+#include "cluster/sentinel/forecast.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/replicas.h"
 #include "cluster/sentinel/scripts.h"
 #include "cluster/sentinel/state_file.h"
 #include "core/base/min_max.h"
-
-#include <stdio.h>
 
 static void await_odown(struct sentinel_group *group);
 static void await_votes(struct sentinel_group *group);
@@ -187,16 +186,17 @@ static bool are_reports_fresh(const struct sentinel_group *group) {
     return true;
 }
 
-/* Aborts the failover for lack of a proof, and records why, once the phase is older than `timeout_ms`. */
+/* Aborts the failover for lack of a proof, and logs why, once the phase is older than `timeout_ms`. */
 static void refuse_after(struct sentinel_group *group, int64_t timeout_ms) {
     struct buf why = {0};
     if (phase_age_ms(group) <= timeout_ms)
         return;
-    sentinel_fencing_explain(group, group->failover.term, &why);
-    snprintf(group->refusal, sizeof group->refusal, "%.*s", (int)why.len, why.ptr);
-    buf_deinit(&why);
+    if (sentinel_forecast_attempt(group, &why))
+        BUF_PUT_LIT(&why, "the replicas have not answered in time");
     sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "-failover-abort-no-proof",
-                          " #%s. SENTINEL FAILOVER %s FORCE overrides this", group->refusal, group->name);
+                          " #%.*s. SENTINEL FAILOVER %s FORCE overrides this", (int)why.len, why.ptr,
+                          group->name);
+    buf_deinit(&why);
     give_up(group);
 }
 

@@ -18,7 +18,6 @@
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/parse.h"
-#include "cluster/sentinel/replicas.h"
 #include "core/base/min_max.h"
 
 #include <inttypes.h>
@@ -26,16 +25,15 @@
 
 enum { FENCE_RETRY_MS = 50 };
 
-static const char replconf_remedy[] = "min-replicas-to-ack needs +replconf for the sentinel's ACL user";
-
 static void on_order_reply(struct sentinel_node *node, struct bytes reply) {
     bool is_denied = sentinel_parse_prefix(&reply, "-NOPERM");
-    if (is_denied && !node->is_replconf_denied)
-        sentinel_event_detail(node, LOGLEVEL_WARNING, "-replconf-denied", " #%s", replconf_remedy);
-    node->is_replconf_denied = is_denied;
+    if (is_denied && !node->replconf_denied_at && sentinel_fencing_is_needed(node->group))
+        sentinel_event_detail(node, LOGLEVEL_WARNING, "-replconf-denied",
+                              " #min-replicas-to-ack needs +replconf for the sentinel's ACL user");
+    node->replconf_denied_at = is_denied ? node->group->sentinel->now : 0;
 }
 
-static bool send_order(struct sentinel_node *node, const char *order, const char *argument) {
+bool sentinel_fencing_send(struct sentinel_node *node, const char *order, const char *argument) {
     if (!node->link->is_established || !sentinel_link_can_send(node->link))
         return false;
     sentinel_link_send(node->link, node, on_order_reply, SENTINEL_ARGS("REPLCONF", order, argument));
@@ -46,13 +44,13 @@ static bool send_term(struct sentinel_node *node, const char *order) {
     char term[NUM_INT_TEXT_MAX + 1];
     snprintf(term, sizeof term, "%" PRIu64, node->group->failover.term);
     node->info_sent_at = 0;
-    return send_order(node, order, term);
+    return sentinel_fencing_send(node, order, term);
 }
 
 void sentinel_fencing_supervise(struct sentinel_node *primary) {
     const struct sentinel_report *report = &primary->report;
     if (report->is_primary && report->acceptor.needed != 0 && report->acceptor.promised == 0)
-        (void)send_order(primary, "SUPERVISE", "yes");
+        (void)sentinel_fencing_send(primary, "SUPERVISE", "yes");
 }
 
 static bool member_address(const struct sentinel *s, const struct acceptor_record *record, unsigned index,
@@ -134,10 +132,14 @@ static bool is_reachable(const struct sentinel_node *node) {
     return !node->sdown_at && node->link->is_established;
 }
 
-/* True if the node's record counts as evidence. A working primary is left out: it has writes that no replica has, so it
+/* A working primary is left out: it has writes that no replica has, so it
  * would support no candidate. */
-static bool is_acceptor(const struct sentinel_node *node) {
+bool sentinel_fencing_is_acceptor(const struct sentinel_node *node) {
     return (node->role == SENTINEL_REPLICA || !node->report.is_primary) && !is_foreign(node);
+}
+
+bool sentinel_fencing_is_of_group(const struct sentinel_node *node) {
+    return node->report.acceptor.group == 0 || node->report.acceptor.group == node->group->data_group;
 }
 
 /* Every report since the start of the failover counts, even from a node that is down: a replica that fails PING because
@@ -147,30 +149,13 @@ struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candida
     int64_t since = MAX_OF(group->failover.started_at, group->primary->handover_at);
     since = MAX_OF(since, group->refused_at);
     struct acceptor_proof proof = acceptor_proof_begin(&candidate->report.acceptor, term);
-    proof.is_foreign = proof.candidate->group != 0 && proof.candidate->group != group->data_group;
+    proof.is_foreign = !sentinel_fencing_is_of_group(candidate);
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
-        if (is_acceptor(node) && node->report.received_at >= since)
+        if (sentinel_fencing_is_acceptor(node) && node->report.received_at >= since)
             acceptor_proof_add(&proof, &node->report.acceptor);
     }
     return proof;
-}
-
-void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term, struct buf *text) {
-    const struct sentinel_node *best = sentinel_replicas_select(group, NULL);
-    if (!best) {
-        BUF_PUT_LIT(text, "no replica is eligible");
-        return;
-    }
-    struct acceptor_proof proof = sentinel_fencing_prove(best, term);
-    sentinel_put_node_name(best, text);
-    BUF_PUT_LIT(text, " may lack acknowledged writes: ");
-    acceptor_proof_explain(&proof, text);
-    bool is_denied = false;
-    for (size_t i = 0; i <= group->replicas.count; i++)
-        is_denied |= sentinel_group_node(group, i)->is_replconf_denied;
-    if (is_denied)
-        buf_printf(text, "; %s", replconf_remedy);
 }
 
 uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate) {
@@ -191,7 +176,7 @@ bool sentinel_fencing_request(const struct sentinel_group *group) {
     for (size_t i = 0; i <= group->replicas.count; i++) {
         struct sentinel_node *node = sentinel_group_node(group, i);
         uint64_t promised = node->report.acceptor.promised;
-        if (!is_acceptor(node) || promised == 0 || promised == group->failover.term)
+        if (!sentinel_fencing_is_acceptor(node) || promised == 0 || promised == group->failover.term)
             continue;
         bool is_due = node->fenced_at < group->failover.phase_at || now - node->fenced_at >= FENCE_RETRY_MS;
         if (is_due && send_term(node, "FENCE"))

@@ -16,8 +16,14 @@ bool sentinel_fencing_is_needed(const struct sentinel_group *group);
 /* The evidence for promoting this replica, as acceptor_proof_begin describes it. */
 struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term);
 
-/* Appends why no eligible replica has a proof. */
-void sentinel_fencing_explain(const struct sentinel_group *group, uint64_t term, struct buf *text);
+/* True if the node's record counts as evidence. */
+bool sentinel_fencing_is_acceptor(const struct sentinel_node *node);
+
+/* False if the node's record names a group that is not known to be the primary's. */
+bool sentinel_fencing_is_of_group(const struct sentinel_node *node);
+
+/* Sends REPLCONF with these arguments. False: the sentinel link cannot take it now. */
+bool sentinel_fencing_send(struct sentinel_node *node, const char *order, const char *argument);
 
 /* A term that follows every promise in the candidate's group, except one that is implausibly far beyond its own. */
 uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate);

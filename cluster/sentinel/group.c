@@ -239,13 +239,11 @@ void sentinel_group_reset(struct sentinel_group *group) {
     free_nodes(group);
     group->primary = node_new(group, SENTINEL_PRIMARY, &address);
     group->odown_at = group->attempt_at = 0;
-    group->refusal[0] = '\0';
 }
 
 void sentinel_group_switch(struct sentinel_group *group, struct sentinel_node *replica) {
     struct sentinel *s = group->sentinel;
     struct sentinel_node *old = group->primary, *node;
-    group->refusal[0] = '\0';
     if (replica == old) {
         sentinel_group_clear_failover(group);
         return;

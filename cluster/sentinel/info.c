@@ -128,6 +128,7 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->link_down_ms = 0;
     report->has_unresolved_replica = false;
     report->is_stopping = bytes_is_word(fields.health, "shutting-down");
+    report->is_basalt = fields.health.len != 0;
     report->handover_offset = -1;
     sentinel_parse_range(fields.handover_offset, 0, INT64_MAX, &report->handover_offset);
     (void)acceptor_record_parse(fields.acceptor, &report->acceptor);

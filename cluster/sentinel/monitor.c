@@ -71,7 +71,8 @@ static int64_t info_period_ms(const struct sentinel_node *node) {
     bool is_steady = node->role == SENTINEL_PRIMARY ? report->is_primary && !report->has_unresolved_replica
                                                     : report->is_link_up && !group->primary->sdown_at &&
                                                           group->failover.phase == FAILOVER_NONE;
-    return is_steady && report->received_at ? period_ms : MIN_OF(period_ms, FAST_INFO_MS);
+    return is_steady && report->received_at && !group->lacks_proof ? period_ms
+                                                                   : MIN_OF(period_ms, FAST_INFO_MS);
 }
 
 /* Replaces a sentinel link that is closed or stalled: TCP alone takes minutes to notice a lost peer. True if it was

@@ -2,6 +2,7 @@
  * ignored; its result is read from the next INFO. */
 #include "cluster/sentinel/replicas.h"
 
+#include "cluster/acceptor/acceptor_forecast.h"
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/fencing.h"
@@ -28,22 +29,37 @@ static bool can_take_over(const struct sentinel_node *node, bool is_proven) {
     return is_proven || (sentinel_replica_follows(node, primary) && report->is_link_up);
 }
 
-/* True if the node may be promoted. If it will have a proof (fencing.h), the age of its data does not matter, and the
- * group's primary may be promoted again if it has been made a replica. */
-static bool is_eligible(const struct sentinel_node *node, bool is_proven) {
+bool sentinel_replica_is_answering(const struct sentinel_node *node) {
+    const struct sentinel *s = node->group->sentinel;
+    int64_t ping_age_max = FRESH_PING_PERIODS * s->timing.ping_ms;
+    int64_t info_age_max =
+        node->group->primary->sdown_at ? ping_age_max : FRESH_INFO_PERIODS * s->timing.info_ms;
+    bool is_mute =
+        node->sdown_at && node->link->ping_reply_at == node->link->ping_ok_at && node != node->group->primary;
+    return sentinel_node_is_connected(node) && !is_mute &&
+           s->now - node->link->ping_reply_at <= ping_age_max &&
+           s->now - node->report.received_at <= info_age_max;
+}
+
+const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is_proven) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
     int64_t down_at = group->primary->sdown_at;
-    int64_t ping_age_max = FRESH_PING_PERIODS * s->timing.ping_ms;
-    int64_t info_age_max = down_at ? ping_age_max : FRESH_INFO_PERIODS * s->timing.info_ms;
     int64_t link_down_max = LINK_DOWN_FACTOR * group->down_after_ms + (down_at ? s->now - down_at : 0);
-    bool is_up = node == group->primary ? is_proven && !node->report.is_primary : !node->sdown_at;
+    if (node == group->primary && (!is_proven || node->report.is_primary))
+        return "is the node to be replaced";
+    if (!sentinel_replica_is_answering(node))
+        return ACCEPTOR_VETO_SILENT;
+    if ((node != group->primary && node->sdown_at) ||
+        s->now - node->link->ping_ok_at > FRESH_PING_PERIODS * s->timing.ping_ms)
+        return "fails PING";
+    if (node->report.priority == 0)
+        return "has replica-priority 0 or is unhealthy";
+    if (!is_proven && node->report.link_down_ms > link_down_max)
+        return "has been without its primary for too long";
     if (sentinel_group_is_handing_over(group) && !can_take_over(node, is_proven))
-        return false;
-    return is_up && sentinel_node_is_connected(node) && node->report.priority != 0 &&
-           s->now - node->link->ping_ok_at <= ping_age_max &&
-           s->now - node->report.received_at <= info_age_max &&
-           (is_proven || node->report.link_down_ms <= link_down_max);
+        return "lacks the last write or is stopping";
+    return NULL;
 }
 
 static bool is_better(const struct sentinel_node *a, const struct sentinel_node *b) {
@@ -63,7 +79,7 @@ struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *grou
     struct sentinel_node *best = NULL;
     for (size_t i = 0; i <= group->replicas.count; i++) {
         struct sentinel_node *node = sentinel_group_node(group, i);
-        if (is_eligible(node, term != NULL) && (!best || is_better(node, best)) &&
+        if (!sentinel_replica_find_veto(node, term != NULL) && (!best || is_better(node, best)) &&
             (!term || has_proof(node, *term)))
             best = node;
     }

@@ -3,6 +3,14 @@
 
 #include "cluster/sentinel/state.h"
 
+/* True if the node has recently answered INFO and PING, the latter possibly with an error. */
+bool sentinel_replica_is_answering(const struct sentinel_node *node);
+
+/* Returns NULL if the node is eligible for promotion, and otherwise a static text that says why not. If it will have a
+ * proof (fencing.h), the age of its data does not matter, and the group's primary may be promoted again if it has been
+ * made a replica. */
+const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is_proven);
+
 /* The eligible replica with the lowest priority, then the highest offset, then the lowest run id; NULL if none.
  * With `term`, only replicas that have a proof for it (acceptor_proof_begin) are considered. */
 struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term);

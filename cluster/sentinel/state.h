@@ -33,7 +33,6 @@
 
 enum {
     SENTINEL_ID_CHARS = 40,
-    SENTINEL_REFUSAL_SIZE = 1024,
     SENTINEL_GROUPS_MAX = 1024, /* SENTINEL MONITOR refuses more */
     SENTINEL_NODES_MAX = 256,   /* replicas, and peers, of one group; further ones are not discovered */
     SENTINEL_RENAMES_MAX = 16,  /* per group; SENTINEL SET refuses more */
@@ -96,6 +95,7 @@ struct sentinel_report {
     int64_t
         handover_offset; /* a primary asks to be replaced by a replica that has this offset; -1: it does not */
     bool is_stopping;    /* the node is shutting down */
+    bool is_basalt;
     bool is_announced;
     bool is_superseded;          /* a primary serves no data, and waits to be replaced */
     bool has_unresolved_replica; /* a primary lists a replica whose hostname is not resolved yet */
@@ -139,7 +139,7 @@ struct sentinel_node {
     int64_t info_sent_at;
     int64_t rebooted_at; /* when its run ID changed; 0 once it has answered PONG again */
     bool is_script_kill_sent;
-    bool is_replconf_denied; /* the last REPLCONF got NOPERM */
+    int64_t replconf_denied_at; /* when the last REPLCONF got NOPERM; 0: it did not */
     enum sentinel_reconf reconf;
     int64_t reconf_at; /* when it was last sent SLAVEOF */
     int64_t fenced_at; /* when it was last sent REPLCONF FENCE */
@@ -196,8 +196,8 @@ struct sentinel_group {
     int64_t attempt_at;        /* the last failover that we started or voted for, plus jitter */
     int64_t refused_at; /* when that attempt, if it was this sentinel's, found no replica with a proof */
     struct sentinel_failover failover;
-    /* Why the last failover under this primary found no proof; may be empty. */
-    char refusal[SENTINEL_REFUSAL_SIZE];
+    int64_t forecast_at; /* when the data nodes were last sent the forecast (forecast.h) */
+    bool lacks_proof;    /* that forecast was a refusal under min-replicas-to-ack */
 
     uint64_t data_group; /* the name that the data nodes give their group (fencing.c); 0: unknown */
 

@@ -146,13 +146,16 @@ groups:
           summary: "The primary {{ $labels.master_name }} is down, and no failover has replaced it."
           runbook: TROUBLESHOOTING.md#a-failover-does-not-happen
       - alert: BasaltFailoverImpossible
+        # The label `refusal` is left out, so that a change of the reason does not restart the five minutes.
         expr: >-
-          min by (job, instance, master_name) (redis_sentinel_master_ckquorum_status) == 0
-          or min by (job, instance, master_name) (redis_sentinel_master_ok_slaves) == 0
+          min by (job, instance, master_name) (basalt_sentinel_failover_possible) == 0
+          or min by (job, instance) (basalt_failover_possible) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Too few sentinels or no replicas of {{ $labels.master_name }} are up for a failover."
+          summary: >-
+            A failover would be refused now.
+            {{- range printf "{__name__=~'basalt_(sentinel_)?failover_possible',instance=%q,master_name=%q}" $labels.instance $labels.master_name | query }} {{ .Labels.refusal }}{{ end }}
           runbook: TROUBLESHOOTING.md#a-failover-does-not-happen
       - alert: BasaltCertificateExpiresSoon
         expr: basalt_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400

@@ -178,4 +178,5 @@ void info_put_keyspace(const struct info *info, struct buf *text);
 void info_put_keysizes(const struct info *info, struct buf *text);
 void info_put_shutdown(const struct info *info, struct buf *text);
 void info_put_primary(const struct info *info, struct buf *text);
+void info_put_forecast(const struct info *info, struct buf *text);
 void info_put_replicas(const struct info *info, struct buf *text);

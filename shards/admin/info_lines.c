@@ -10,6 +10,7 @@
 #include "shards/admin/info.h"
 #include "shards/control/shutdown.h"
 #include "shards/gate/gate.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/recovery/loading.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -114,6 +115,13 @@ void info_put_primary(const struct info *info, struct buf *text) {
 
 void info_put_replicas(const struct info *info, struct buf *text) {
     replication_describe(info->server, text);
+}
+
+void info_put_forecast(const struct info *info, struct buf *text) {
+    if (info->server->gossip != NULL)
+        gossip_host_put_forecast(info->server, text);
+    else
+        replication_describe_forecast(info->server, text);
 }
 
 void info_put_modules(const struct info *info, struct buf *text) {

@@ -282,6 +282,11 @@ void gossip_host_put_info(struct server *server, struct buf *text) {
     gossip_host__unlock(server->gossip);
 }
 
+void gossip_host_put_forecast(const struct server *server, struct buf *text) {
+    gossip_put_forecast(gossip_host__lock(server->gossip), text);
+    gossip_host__unlock(server->gossip);
+}
+
 void gossip_host_secret(struct server *server, char *secret_out) {
     memcpy(secret_out, gossip_secret(gossip_host__lock(server->gossip)), BUS_ID_SIZE);
     gossip_host__unlock(server->gossip);

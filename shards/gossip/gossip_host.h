@@ -59,6 +59,9 @@ struct gossip_link_stats gossip_host_link_stats(const struct server *server);
 /* Appends the lines of CLUSTER INFO, without those about slot migration. */
 void gossip_host_put_info(struct server *server, struct buf *text);
 
+/* See gossip_put_forecast. */
+void gossip_host_put_forecast(const struct server *server, struct buf *text);
+
 /* Writes the password of internal connections: 40 characters and a NUL. */
 void gossip_host_secret(struct server *server, char *secret_out);
 

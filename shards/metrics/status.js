@@ -137,6 +137,13 @@ function readPersistence({lines}) {
   ]};
 }
 
+// Whether a failover is possible: for a data node's own primary, or for each one that a sentinel monitors.
+function forecasts(view) {
+  const {failover_possible: possible, failover_refusal: refusal} = view.lines;
+  return [...possible ? [{refusal}] : [], ...view.records('failover')]
+    .map(({name, refusal}) => ({subject: name ? `Failover of ${name}` : 'Failover', refusal}));
+}
+
 function readReplication(view) {
   const {lines} = view, link = lines.master_link_status === 'up' ? `up, last data ${duration(lines.master_last_io_seconds_ago)} ago` :
     lines.master_sync_in_progress === '1' ? 'syncing' : {bad: 'down'};
@@ -146,6 +153,7 @@ function readReplication(view) {
       state !== 'online' ? 'syncing' : lag >= SILENT_S ? {bad: `no answer for ${duration(lag)}`} :
         `lag ${bytes(Math.max(0, lines.master_repl_offset - offset))}, ${duration(lag)}`]),
     ...view.records('master').map(({name, address, status}) => [`${name} ${address}`, flag(status, status !== 'ok')]),
+    ...forecasts(view).map(({subject, refusal}) => [subject, refusal ? {bad: 'would be refused'} : 'possible']),
   ];
   return rows.length && {rows};
 }
@@ -314,7 +322,7 @@ const DETAILS = {
   'config-error': () => `Make the file and its directory writable. ${DISK_ADVICE}`,
   'disk-stuck': view => `${stuckShards(view)}One file operation has taken over a second. Check the disk and what else uses it.`,
   'config-stuck': () => 'This node counts as down until it is saved. Check the disk and what else uses it.',
-  'superseded': () => 'It serves no data until a replica has been promoted in its place. If none is, see SENTINEL MASTER or a replica\'s CLUSTER INFO for the reason.',
+  'superseded': () => 'It serves no data until a replica has been promoted in its place. If none is, failover_refusal in INFO has the reason.',
   'diverged': () => 'It needs a full sync; the log has the cause. If replication has stopped, repeat REPLICAOF or CLUSTER REPLICATE.',
   'shutting-down': () => 'Writes wait while replicas catch up and the data is saved. SHUTDOWN ABORT cancels it, unless sentinels are replacing this primary.',
   'script-stuck': view => `${stuckShards(view)}SCRIPT KILL or FUNCTION KILL ends a script that has not written.`,
@@ -337,7 +345,8 @@ const WARNINGS = ['stale', 'writes-wait'];
 
 let address = location.host;
 
-function showProblems(problems, detail) {
+// A refused failover is a warning below the problems. It does not change the state, because clients do not notice it.
+function showProblems(problems, detail, refusals = []) {
   const severity = ({id}) => WARNINGS.includes(id) ? 'warn' : 'bad', [first] = problems;
   const state = first ? first.id.replaceAll('-', ' ').replace('aof', 'AOF') : 'ready';
   Object.assign(document.getElementById('state'), {textContent: state, className: first ? severity(first) : ''});
@@ -345,6 +354,7 @@ function showProblems(problems, detail) {
   document.title = `${first ? `⚠ ${state} · ` : ''}${address} · Basalt`;
   const banner = document.getElementById('banner'), entries = problems.map(problem =>
     element('p', severity(problem), element('strong', '', problem.text[0].toUpperCase() + problem.text.slice(1)), detail(problem.id) ?? ''));
+  entries.push(...refusals.map(({subject, refusal}) => element('p', 'warn', element('strong', '', `${subject} would be refused`), refusal)));
   if (entries.map(entry => entry.textContent).join('') !== banner.textContent) banner.replaceChildren(...entries); // keeps a selection
 }
 
@@ -371,7 +381,7 @@ function draw() {
   const minutes = location.hash === '#10' ? 10 : 2, view = latest && new View(latest, samples, minutes * 60e3);
   for (const link of document.querySelectorAll('nav a')) link.className = link.hash === `#${minutes}` ? 'chosen' : '';
   if (view) drawServer(view);
-  if (isReachable) return showProblems(latest?.problems ?? [], id => DETAILS[id]?.(view));
+  if (isReachable) return showProblems(latest?.problems ?? [], id => DETAILS[id]?.(view), view ? forecasts(view).filter(({refusal}) => refusal) : []);
   showProblems([{id: 'unreachable', text: 'the server cannot be reached'}],
     () => answeredAt && `It last answered at ${answeredAt.toLocaleTimeString()}; the figures are from then. The page keeps trying.`);
 }

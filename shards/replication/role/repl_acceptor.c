@@ -25,6 +25,7 @@
 #include "shards/replication/role/repl_acceptor_path.h"
 #include "shards/replication/role/repl_checkpoint.h"
 #include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/repl_sentinels.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
 
@@ -667,17 +668,8 @@ static bool parse_order(struct bytes text, struct order *order) {
     return false;
 }
 
-/* Every replica may use REPLCONF, but an elector's orders are as strong as a promotion. */
 static bool may_promote(const struct exec *x) {
-    static const enum command_id ids[] = {COMMAND_REPLICAOF, COMMAND_SLAVEOF};
-    for (size_t i = 0; i < COUNT_OF(ids); i++) {
-        const struct command *command = command_get(ids[i]);
-        struct bytes argv[] = {bytes_cstr(command->fullname), BYTES_LIT("NO"), BYTES_LIT("ONE")};
-        struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command, COUNT_OF(argv), argv, x->db};
-        if (!acl_enforce_would_deny(x->host, x->conn, &request))
-            return true;
-    }
-    return false;
+    return repl_sentinels__may_promote(x->host, x->conn);
 }
 
 /* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */

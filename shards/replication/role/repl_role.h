@@ -47,6 +47,7 @@ struct repl_role {
     int64_t handover_offset; /* the end of the stream when REPL_HANDOVER_REQUESTED began */
 
     struct repl_acceptor *acceptor;
+    struct repl_sentinels *sentinels;
     struct repl_state_file *state_file;
 };
 

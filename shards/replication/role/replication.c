@@ -28,6 +28,7 @@
 #include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/repl_state_file.h"
 
 #include <inttypes.h>
@@ -46,14 +47,6 @@ static void report_health(struct server *server) {
     health_set(server, HEALTH_LINK_DOWN, is_replica && !atomic_load(&server->is_link_up));
 }
 
-static void report_too_few_replicas(struct shard *shard) {
-    const struct config *config = shard->engine.config;
-    bool needs_replicas = config_replication(config)->min_replicas_to_ack != 0 ||
-                          config_replication(config)->min_replicas_to_write != 0;
-    health_set(shard->server, HEALTH_TOO_FEW_REPLICAS,
-               needs_replicas && !config->is_sentinel && gate_is_in_force(shard, GATE_TOO_FEW_REPLICAS));
-}
-
 void replication_init(struct shard *shard) {
     struct server *server = shard->server;
     shard->engine.is_replica =
@@ -64,12 +57,14 @@ void replication_init(struct shard *shard) {
         return;
     repl_history_init(server);
     repl_role__init(shard);
+    server->repl.role->sentinels = repl_sentinels__new();
     if (shard->engine.is_replica)
         report_health(server);
 }
 
 void replication_deinit(struct shard *shard) {
     if (shard->index == 0) {
+        repl_sentinels__free(shard->server->repl.role->sentinels);
         repl_role__deinit(shard->server);
         repl_history_deinit(shard->server);
     }
@@ -192,7 +187,7 @@ void replication_run(struct shard *shard) {
         repl_acceptor__run(shard);
         report_health(shard->server);
         serve_replicas(shard);
-        report_too_few_replicas(shard);
+        health_note_replicas(shard);
         if (UNLIKELY(shard->server->repl.role->handover != REPL_HANDOVER_NONE))
             repl_handover__run(shard);
     }
@@ -228,6 +223,7 @@ void replication_stop(struct shard *shard) {
     struct repl_role *role = shard->server->repl.role;
     struct replica *replica = shard->server->repl.replica;
     history->is_stopped = true;
+    role->has_own_id |= role->is_paused; /* a paused primary keeps the ID that its final snapshot has */
     role->is_paused = false;
     repl_handover__end(shard->server);
     repl_role__end_failover(shard, "the server is shutting down");
@@ -329,6 +325,10 @@ void replication_describe(const struct server *server, struct buf *text) {
                    r->peer.host, r->peer.port, states[r->state], MAX_OF(r->ack.applied, 0), lag_s);
     }
     describe_links(server, text);
+}
+
+void replication_describe_forecast(const struct server *server, struct buf *text) {
+    repl_sentinels__describe(server, text);
 }
 
 static void describe_sync(const struct repl_handshake *h, int64_t idle_s, struct buf *text) {

@@ -156,3 +156,6 @@ void replication_describe(const struct server *server, struct buf *text);
 
 /* On a replica, appends INFO's lines from master_host to replica_announced. */
 void replication_describe_link(const struct server *server, struct buf *text);
+
+/* Appends INFO's lines with the sentinels' answer to whether a failover is possible, if they have given one. */
+void replication_describe_forecast(const struct server *server, struct buf *text);

@@ -29,7 +29,7 @@ OOM = 'redis_errors_total{err="OOM"}'
 NO_EVICTION = {'redis_instance_info{maxmemory_policy="noeviction"}': 1}
 NEARLY_FULL = {"redis_memory_used_bytes": 95, "redis_mem_not_counted_for_eviction_bytes": 0, "redis_memory_max_bytes": 100}
 CERTIFICATE = 'basalt_tls_certificate_expiry_timestamp_seconds{certificate="server"}'
-QUORUM, REPLICAS = ('redis_sentinel_master_%s{master_name="m"}' % name for name in ("ckquorum_status", "ok_slaves"))
+FORECASTS = ('basalt_sentinel_failover_possible{master_name="m",refusal="%s"}', 'basalt_failover_possible{refusal="%s"}')
 # For each alert, inputs with which it fires after 70 minutes, and inputs with which it does not. An input maps series to a
 # constant, or to a sample for each minute in promtool's notation.
 CASES = {
@@ -71,7 +71,8 @@ CASES = {
     "BasaltPrimaryNotReplaced": ([{'redis_sentinel_master_status{master_name="m",master_status="sdown"}': "0x69 stale",
                                    'redis_sentinel_master_status{master_name="m",master_status="odown"}': "_x70 0"}],
                                  [{'redis_sentinel_master_status{master_name="m"}': "1x68 0 1"}]),
-    "BasaltFailoverImpossible": ([{QUORUM: 0, REPLICAS: 1}, {QUORUM: 1, REPLICAS: 0}], [{QUORUM: 1, REPLICAS: 1}]),
+    "BasaltFailoverImpossible": ([{series % "a": "0x68 stale", series % "b": "_x69 0 0"} for series in FORECASTS],
+                                 [{series % "a": "1x68 0 0"} for series in FORECASTS]),
     "BasaltCertificateExpiresSoon": ([{CERTIFICATE: 13 * 86400}], [{CERTIFICATE: 15 * 86400}, {"basalt_tls_server_cert_expires_seconds": 0}]),
     "BasaltCertificateExpiresNow": ([{CERTIFICATE: 80000}, {CERTIFICATE: 1}], [{CERTIFICATE: 2 * 86400}]),
 }

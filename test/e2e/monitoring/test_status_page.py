@@ -469,7 +469,7 @@ def test_the_banner_gives_the_reason(page, new_server, problem):
     if remedy:
         remedy()
         page.wait_for("#state", "^ready$")
-        assert page.text("#banner") == ""
+        assert page.text("#banner").split("Failover")[0] == ""  # a cluster or sentinel of one node keeps that warning
     server.kill()
 
 
@@ -587,7 +587,12 @@ def test_replicas_and_sentinels(page, new_server):
     page.look("primary")
     page.open(start_sentinel(new_server, "<b>cache", primary.port))
     page.wait_for("#replication", f"<b>cache 127.0.0.1:{primary.port}\\s+ok")
+    page.wait_for("#replication", "Failover of <b>cache\\s+possible")
     page.look("sentinel")
+    replica.kill()
+    page.wait_for("#banner", f"Failover of <b>cache would be refused\n.*127.0.0.1:{replica.port} does not answer")
+    page.open(primary)
+    page.wait_for("#banner", f"Failover would be refused\n.*127.0.0.1:{replica.port} does not answer")
 
 
 @pytest.mark.long_tools

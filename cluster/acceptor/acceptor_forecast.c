@@ -1,0 +1,81 @@
+/* acceptor_forecast.c: tries the proof for each replica that may be promoted.
+ *
+ * While the primary works, the replicas' offsets were sampled at different times, and any replica may get the last
+ * write. The forecast assumes the worst order. For example, A and B receive writes, and B has replica-priority 0. B
+ * is then taken to be ahead, so it does not vouch for A. The order among the replicas that may be promoted does not
+ * matter, because an election can choose the first of them. */
+#include "cluster/acceptor/acceptor_forecast.h"
+
+#include <stdlib.h>
+
+static int compare_addresses(const void *left, const void *right) {
+    const struct acceptor_forecast_replica *a = left, *b = right;
+    int order = strcmp(a->address.host, b->address.host);
+    return order != 0 ? order : a->address.port - b->address.port;
+}
+
+static struct acceptor_proof prove_candidate(const struct acceptor_forecast *f,
+                                             const struct acceptor_forecast_replica *candidate) {
+    struct acceptor_proof proof = acceptor_proof_begin(&candidate->record, f->term);
+    proof.is_foreign = candidate->is_foreign;
+    proof.primary_id = f->primary_id;
+    for (unsigned i = 0; i < candidate->record.count; i++)
+        if (acceptor_address_equal(&candidate->record.addresses[i], &f->primary))
+            proof.primary_id = candidate->record.members[i];
+    for (size_t i = 0; i < f->replicas.count; i++)
+        if (f->replicas.items[i].can_vouch)
+            acceptor_proof_add(&proof, &f->replicas.items[i].record);
+    return proof;
+}
+
+/* `closest` is the candidate for which most members vouch; NULL if every replica has a veto. */
+static void put_refusal(const struct acceptor_forecast *f, const struct acceptor_forecast_replica *closest,
+                        struct buf *why) {
+    if (closest != NULL) {
+        struct acceptor_proof proof = prove_candidate(f, closest);
+        acceptor_address_put(&closest->address, why);
+        BUF_PUT_LIT(why, " may lack acknowledged writes: ");
+        acceptor_proof_explain(&proof, why);
+    } else {
+        buf_printf(why, "no replica %s", f->replicas.count != 0 ? "can be promoted" : "is known");
+    }
+    for (size_t i = 0; i < f->replicas.count; i++) {
+        const struct acceptor_forecast_replica *replica = &f->replicas.items[i];
+        if (replica->veto == NULL)
+            continue;
+        BUF_PUT_LIT(why, "; ");
+        acceptor_address_put(&replica->address, why);
+        buf_printf(why, " %s", replica->veto);
+    }
+}
+
+bool acceptor_forecast_decide(struct acceptor_forecast *f, struct buf *why) {
+    struct acceptor_forecast_replica *replicas = f->replicas.items, *closest = NULL;
+    int most_support = -1;
+    bool is_possible = false;
+    if (f->replicas.count > 1) /* so that all electors give the same text */
+        qsort(replicas, f->replicas.count, sizeof *replicas, compare_addresses);
+    for (size_t i = 0; i < f->replicas.count; i++)
+        if (replicas[i].is_receiving)
+            replicas[i].record.offset = replicas[i].veto != NULL ? INT64_MAX : INT64_MAX - 1;
+    for (size_t i = 0; i < f->replicas.count && !is_possible; i++) {
+        if (replicas[i].veto != NULL)
+            continue;
+        struct acceptor_proof proof = prove_candidate(f, &replicas[i]);
+        is_possible = !f->needs_proof || acceptor_proof_holds(&proof);
+        if (__builtin_popcount(proof.supporting) > most_support) {
+            most_support = __builtin_popcount(proof.supporting);
+            closest = &replicas[i];
+        }
+    }
+    if (!is_possible)
+        put_refusal(f, closest, why);
+    DYNARRAY_DEINIT(&f->replicas);
+    return is_possible;
+}
+
+void acceptor_forecast_put_info(const char *prefix, struct bytes refusal, struct buf *text) {
+    buf_printf(text, "%sfailover_possible:%d\r\n", prefix, refusal.len == 0);
+    if (refusal.len != 0)
+        buf_printf(text, "%sfailover_refusal:%.*s\r\n", prefix, (int)refusal.len, refusal.ptr);
+}

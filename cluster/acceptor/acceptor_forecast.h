@@ -1,0 +1,35 @@
+/* acceptor_forecast.h: would a replica be promoted if the primary failed now (ADR 221)? Pure functions.
+ *
+ * An elector, which is a sentinel or a cluster node, describes each replica with the tests that its elections use. The
+ * *forecast* applies the proof of those elections to the description, and names the nodes that are in the way. */
+#pragma once
+
+#include "cluster/acceptor/acceptor_record.h"
+#include "core/base/dynarray.h"
+
+/* The veto of a replica that is stopped, frozen or cut off. */
+#define ACCEPTOR_VETO_SILENT "does not answer"
+
+struct acceptor_forecast_replica {
+    struct acceptor_address address;
+    struct acceptor_record record; /* the latest that the elector has seen */
+    const char *veto; /* static: why it may not be promoted, as words that follow its address; NULL: it may */
+    bool can_vouch;   /* an election would get its record */
+    bool is_foreign;  /* see acceptor_proof */
+    bool is_receiving; /* the primary still sends it writes, so its offset is not final */
+};
+
+struct acceptor_forecast {
+    bool needs_proof;
+    uint64_t term; /* see acceptor_proof_begin */
+    /* Either of these identifies the primary in a membership. */
+    uint64_t primary_id;
+    struct acceptor_address primary;
+    struct DYNARRAY(struct acceptor_forecast_replica) replicas;
+};
+
+/* True if some replica would be promoted. Otherwise appends why not, without ',' or '='. Takes `replicas`. */
+bool acceptor_forecast_decide(struct acceptor_forecast *forecast, struct buf *why);
+
+/* Appends INFO's line failover_possible, and failover_refusal unless `refusal` is empty. */
+void acceptor_forecast_put_info(const char *prefix, struct bytes refusal, struct buf *text);

@@ -1,0 +1,122 @@
+/* forecast.c: describes this node's shard to acceptor_forecast.h, and counts the voters.
+ *
+ * Each replica decides by itself whether it stands for election. It announces that decision in its marks (enum
+ * bus_mark), so that all nodes of the shard give the same answer. A Redis or Valkey replica is assumed to stand. */
+#include "cluster/gossip/forecast.h"
+
+#include "cluster/acceptor/acceptor_forecast.h"
+#include "cluster/gossip/failover.h"
+#include "cluster/gossip/fencing.h"
+#include "cluster/gossip/heartbeat.h"
+#include "cluster/gossip/moves.h"
+#include "core/base/min_max.h"
+
+enum { SILENT_MS = 5000 };
+
+static unsigned find_own_marks(const struct gossip *g) {
+    if (!g->myself->primary)
+        return 0;
+    return (gossip_failover_find_abstention(g) ? BUS_MARK_ABSTAINS : 0) |
+           (g->is_link_up && !g->fitness.has_stopped ? BUS_MARK_RECEIVING : 0);
+}
+
+/* In a large cluster, gossip replaces most PINGs, but it carries no offsets, marks or records. */
+void gossip_forecast_tick(struct gossip *g) {
+    unsigned before = g->myself->marks;
+    g->myself->marks = find_own_marks(g);
+    for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
+        if (node != g->myself && node->ping_ms == 0 && g->now_ms - node->input_ms > g->settings.timeout_ms / 2)
+            gossip_heartbeat_ping(g, node);
+        else if (g->myself->marks != before)
+            gossip_heartbeat_send(node->outbound, BUS_PONG);
+    }
+}
+
+/* This does not wait for the node timeout. A process that has ended has closed its bus link. */
+static bool is_silent(const struct gossip *g, const struct gossip_node *node) {
+    return node != g->myself &&
+           ((node->flags & NODE_FAILING) || !node->inbound ||
+            (node->ping_ms != 0 && g->now_ms - MAX_OF(node->ping_ms, node->input_ms) > SILENT_MS));
+}
+
+static const char *find_veto(const struct gossip *g, const struct gossip_node *node) {
+    if (is_silent(g, node))
+        return ACCEPTOR_VETO_SILENT;
+    if (node->flags & NODE_NO_FAILOVER)
+        return "has cluster-replica-no-failover";
+    return node->marks & BUS_MARK_ABSTAINS ? "is unhealthy or has no recent data" : NULL;
+}
+
+static struct acceptor_address shown_address(const struct gossip *g, const struct gossip_node *node) {
+    return acceptor_address_of(bytes_cstr(node->address.ip),
+                               g->settings.replicates_with_tls ? node->address.tls_port : node->address.port);
+}
+
+static bool has_candidate(const struct gossip *g, struct buf *why) {
+    const struct gossip_node *primary = gossip_primary_of(g->myself);
+    struct acceptor_forecast forecast = {.needs_proof = gossip_fencing_is_needed(g),
+                                         .primary_id = primary->acceptor.id,
+                                         .primary = shown_address(g, primary)};
+    GOSSIP_EACH_REPLICA(node, primary) {
+        struct acceptor_forecast_replica replica = {
+            .address = shown_address(g, node),
+            .record = node->acceptor,
+            .veto = find_veto(g, node),
+            .can_vouch = !is_silent(g, node),
+            .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
+            .is_receiving = (node->marks & BUS_MARK_RECEIVING) && !(primary->flags & NODE_FAIL),
+        };
+        DYNARRAY_PUSH(&forecast.replicas, replica);
+    }
+    return acceptor_forecast_decide(&forecast, why);
+}
+
+static bool is_other_voter(const struct gossip *g, const struct gossip_node *node) {
+    return node->slot_count != 0 && node != gossip_primary_of(g->myself);
+}
+
+static unsigned count_other_voters(const struct gossip *g) {
+    unsigned count = 0;
+    GOSSIP_EACH_NODE(node, g) {
+        count += is_other_voter(g, node) && !is_silent(g, node);
+    }
+    return count;
+}
+
+/* Appends nothing if a failover is possible. */
+static void put_obstacles(const struct gossip *g, struct buf *why) {
+    bool can_promote = has_candidate(g, why);
+    unsigned voters = count_other_voters(g);
+    if (voters >= gossip_quorum(g))
+        return;
+    buf_printf(why, "%s%u of the other primaries must vote but only %u can", can_promote ? "" : "; ",
+               gossip_quorum(g), voters);
+    GOSSIP_EACH_NODE(node, g) {
+        if (!is_other_voter(g, node) || !is_silent(g, node))
+            continue;
+        struct acceptor_address address = shown_address(g, node);
+        buf_printf(why, "; %s:%d " ACCEPTOR_VETO_SILENT, address.host, address.port);
+    }
+}
+
+void gossip_put_forecast(const struct gossip *g, struct buf *text) {
+    struct buf why = {0};
+    if (!gossip_moves_need_primary(g))
+        return;
+    put_obstacles(g, &why);
+    acceptor_forecast_put_info("", buf_bytes(&why), text);
+    buf_deinit(&why);
+}
+
+/* redis-py fails on a line of CLUSTER INFO that has a second colon. */
+void gossip_forecast_put_cluster_info(const struct gossip *g, struct buf *text) {
+    struct buf why = {0};
+    if (!gossip_moves_need_primary(g))
+        return;
+    put_obstacles(g, &why);
+    for (size_t i = 0; i < why.len; i++)
+        if (why.ptr[i] == ':')
+            why.ptr[i] = ' ';
+    acceptor_forecast_put_info("cluster_", buf_bytes(&why), text);
+    buf_deinit(&why);
+}

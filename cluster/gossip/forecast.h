@@ -1,0 +1,10 @@
+/* forecast.h: whether this node's shard could fail over now (ADR 221). */
+#pragma once
+
+#include "cluster/gossip/state.h"
+
+/* Once per tick: keeps what the nodes of this shard know about each other up to date. */
+void gossip_forecast_tick(struct gossip *g);
+
+/* Appends the forecast's lines of CLUSTER INFO. gossip_put_forecast has those of INFO. */
+void gossip_forecast_put_cluster_info(const struct gossip *g, struct buf *text);

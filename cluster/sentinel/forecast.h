@@ -1,0 +1,17 @@
+/* forecast.h: whether a group could fail over now (ADR 221). The answer is computed from the latest reports whenever it
+ * is asked for. Each function that returns false appends the reason, without ',' or '='. */
+#pragma once
+
+#include "cluster/sentinel/state.h"
+
+/* True if a leader would be elected, and would promote a replica. */
+bool sentinel_forecast(const struct sentinel_group *group, struct buf *why);
+
+/* True if the running failover can promote a replica with the offsets and promises that have been reported. */
+bool sentinel_forecast_attempt(const struct sentinel_group *group, struct buf *why);
+
+/* The sentinels that can vote, including this one. */
+int sentinel_forecast_count_voters(const struct sentinel_group *group);
+
+/* Once per hello period, sends the forecast to the group's Basalt data nodes, which show it in INFO. */
+void sentinel_forecast_tick(struct sentinel_group *group);

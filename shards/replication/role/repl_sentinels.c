@@ -1,0 +1,96 @@
+/* repl_sentinels.c: keeps the sentinels' forecast. A data node cannot make its own, because it knows neither how many
+ * sentinels are up nor which replicas they reach.
+ *
+ * One sentinel that can lead a failover is enough. So a refusal does not replace another sentinel's "possible" until
+ * that has expired. The forecast has a mutex and does not go through shard 0, because the sentinel's next PING would
+ * then wait for a long command there. */
+#include "shards/replication/role/repl_sentinels.h"
+
+#include "cluster/acceptor/acceptor_forecast.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/command/command_id.h"
+#include "core/handlers/cmd.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/role/repl_role.h"
+
+#include <pthread.h>
+
+enum { FORECAST_LIFETIME_MS = 10000, REFUSAL_BYTES_MAX = 2048 };
+
+struct repl_sentinels {
+    pthread_mutex_t mutex;
+    uint64_t conn_id; /* of the forecast's sender */
+    int64_t until_ms;
+    struct buf refusal; /* empty: a failover is possible; truncated to REFUSAL_BYTES_MAX */
+};
+
+struct repl_sentinels *repl_sentinels__new(void) {
+    struct repl_sentinels *sentinels = mem_zalloc(sizeof *sentinels);
+    pthread_mutex_init(&sentinels->mutex, NULL);
+    return sentinels;
+}
+
+void repl_sentinels__free(struct repl_sentinels *sentinels) {
+    pthread_mutex_destroy(&sentinels->mutex);
+    buf_deinit(&sentinels->refusal);
+    mem_free(sentinels);
+}
+
+bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *conn) {
+    static const enum command_id ids[] = {COMMAND_REPLICAOF, COMMAND_SLAVEOF};
+    for (size_t i = 0; i < COUNT_OF(ids); i++) {
+        const struct command *command = command_get(ids[i]);
+        struct bytes argv[] = {bytes_cstr(command->fullname), BYTES_LIT("NO"), BYTES_LIT("ONE")};
+        struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command, COUNT_OF(argv), argv, conn->db};
+        if (!acl_enforce_would_deny(shard, conn, &request))
+            return true;
+    }
+    return false;
+}
+
+/* False if the text would add lines or fields to INFO. */
+static bool is_info_value(struct bytes text) {
+    for (size_t i = 0; i < text.len; i++)
+        if (text.ptr[i] < ' ' || text.ptr[i] > '~' || text.ptr[i] == ',' || text.ptr[i] == '=')
+            return false;
+    return true;
+}
+
+static void note_forecast(const struct shard *shard, uint64_t conn_id, struct bytes refusal) {
+    struct repl_sentinels *kept = shard->server->repl.role->sentinels;
+    int64_t now_ms = repl_now_ms(shard);
+    pthread_mutex_lock(&kept->mutex);
+    if (refusal.len == 0 || kept->refusal.len != 0 || conn_id == kept->conn_id || now_ms >= kept->until_ms) {
+        kept->conn_id = conn_id;
+        kept->until_ms = now_ms + FORECAST_LIFETIME_MS;
+        kept->refusal.len = 0;
+        buf_put_bytes(&kept->refusal, bytes_of(refusal.ptr, MIN_OF(refusal.len, (size_t)REFUSAL_BYTES_MAX)));
+    }
+    pthread_mutex_unlock(&kept->mutex);
+}
+
+bool repl_sentinels__command(struct exec *x) {
+    if (x->argc != 3 || !bytes_is_word(x->argv[1], "forecast"))
+        return false;
+    if (x->is_nested || !is_info_value(x->argv[2])) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+    } else if (!repl_sentinels__may_promote(x->host, x->conn)) {
+        resp_errorf(x->out, "NOPERM REPLCONF forecast also needs the permission to run REPLICAOF");
+    } else {
+        note_forecast(x->host, x->conn->id, x->argv[2]);
+        resp_ok(x->out);
+    }
+    return true;
+}
+
+void repl_sentinels__describe(const struct server *server, struct buf *text) {
+    struct repl_sentinels *kept = server->repl.role->sentinels;
+    int64_t now_ms = repl_now_ms(server->shards[0]);
+    pthread_mutex_lock(&kept->mutex);
+    if (now_ms < kept->until_ms)
+        acceptor_forecast_put_info("", buf_bytes(&kept->refusal), text);
+    pthread_mutex_unlock(&kept->mutex);
+}

@@ -1,0 +1,26 @@
+/* repl_sentinels.h: what a data node knows of its sentinels. Thread: any shard.
+ *
+ *   REPLCONF FORECAST refusal   from a sentinel: why a failover would be refused now; empty if it would not (ADR 221) */
+#pragma once
+
+#include <stdbool.h>
+
+struct buf;
+struct conn;
+struct exec;
+struct repl_sentinels;
+struct server;
+struct shard;
+
+struct repl_sentinels *repl_sentinels__new(void);
+void repl_sentinels__free(struct repl_sentinels *sentinels);
+
+/* True if the user of this connection of the shard could promote a replica. Only such a client is believed to be a
+ * sentinel. The permission for REPLCONF is not enough, because every replica has it. */
+bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *conn);
+
+/* Returns false, without a reply, unless the command is REPLCONF FORECAST. */
+bool repl_sentinels__command(struct exec *x);
+
+/* On shard 0: appends INFO's lines with the forecast, if a sentinel has sent one recently. */
+void repl_sentinels__describe(const struct server *server, struct buf *text);
