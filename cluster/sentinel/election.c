@@ -3,12 +3,15 @@
  *   I1  A sentinel votes at most once per group and epoch.
  *   I2  A vote is durable before it is counted or reported, so I1 holds across restarts.
  *   I3  A leader has the votes of a majority. Two majorities share a voter, so by I1 there is no second leader.
+ *   I4  An elected leader gives no vote until its failover has ended. A rival that has wrongly taken the vote for
+ *       split therefore cannot use the leader's help to start a second failover.
  *
  * I3 assumes that the sentinels know each other, which is why an unreachable peer is never forgotten. */
 #include "cluster/sentinel/election.h"
 
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
+#include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/state_file.h"
@@ -21,6 +24,7 @@ enum {
     ANSWER_LIFETIME_PERIODS = 5,
     /* Sentinels that become candidates within one fsync of each other would split the vote. */
     CANDIDACY_STEP_MS = 150,
+    VOTE_PATIENCE_MS = 100,
     RETRY_JITTER_MS = 1000,
     EPOCH_STEP_BITS = 32,
 };
@@ -39,6 +43,8 @@ bool sentinel_election_vote(struct sentinel_group *group, const char *candidate,
     struct sentinel_vote previous = group->vote;
     sentinel_election_observe_epoch(group, epoch);
     if (epoch <= previous.epoch || epoch != s->current_epoch) /* I1 */
+        return false;
+    if (group->failover.phase > FAILOVER_ELECTION && !group->failover.is_forced) /* I4 */
         return false;
     group->vote.epoch = epoch;
     snprintf(group->vote.leader, sizeof group->vote.leader, "%s", candidate);
@@ -103,11 +109,20 @@ void sentinel_election_ask_again(struct sentinel_group *group) {
     sentinel_schedule_tick(group->sentinel, group->sentinel->now);
 }
 
+/* True if the peer is unreachable, or is late with its answer in our election. */
+static bool is_absent(const struct sentinel_node *peer) {
+    const struct sentinel_failover *failover = &peer->group->failover;
+    return peer->sdown_at || !peer->link->is_established ||
+           (failover->phase == FAILOVER_ELECTION && peer->vote.epoch < failover->epoch &&
+            peer->answered_at <= failover->started_at &&
+            peer->group->sentinel->now - failover->started_at > VOTE_PATIENCE_MS);
+}
+
 int64_t sentinel_election_delay_ms(const struct sentinel_group *group, int64_t round_ms) {
     int64_t rank = 0;
     for (size_t i = 0; i < group->peers.count; i++) {
         const struct sentinel_node *peer = group->peers.items[i];
-        rank += !peer->sdown_at && peer->link->is_established && strcmp(peer->id, group->sentinel->id) < 0;
+        rank += !is_absent(peer) && strcmp(peer->id, group->sentinel->id) < 0;
     }
     return rank * (CANDIDACY_STEP_MS + 2 * round_ms);
 }
@@ -142,17 +157,31 @@ static const struct sentinel_vote *vote_at(const struct sentinel_group *group, s
     return index == 0 ? &group->vote : &group->peers.items[index - 1]->vote;
 }
 
-/* A sentinel whose vote in this epoch is unknown counts for every candidate, because it may be reachable for them. */
-bool sentinel_election_is_split(const struct sentinel_group *group) {
+/* The votes that a candidate has or may still get in our election. An absent sentinel is taken to vote only for a
+ * candidate that is absent too, because those two may reach each other. */
+static int64_t count_possible_votes(const struct sentinel_group *group, const char *candidate) {
+    const struct sentinel_node *rival = sentinel_group_find_peer(group, candidate);
+    bool is_present = rival ? !is_absent(rival) : strcmp(candidate, group->sentinel->id) == 0;
+    int64_t count = 0;
     for (size_t i = 0; i <= group->peers.count; i++) {
-        int64_t possible = 0;
-        for (size_t k = 0; k <= group->peers.count; k++)
-            possible += vote_at(group, k)->epoch != group->failover.epoch ||
-                        strcmp(vote_at(group, k)->leader, vote_at(group, i)->leader) == 0;
-        if (possible >= sentinel_election_majority(group))
-            return false;
+        if (vote_at(group, i)->epoch == group->failover.epoch)
+            count += strcmp(vote_at(group, i)->leader, candidate) == 0;
+        else
+            count += i == 0 || !is_present || !is_absent(group->peers.items[i - 1]);
     }
-    return true;
+    return count;
+}
+
+bool sentinel_election_is_split(const struct sentinel_group *group) {
+    int64_t majority = sentinel_election_majority(group), known = 0;
+    for (size_t i = 0; i <= group->peers.count; i++) {
+        if (vote_at(group, i)->epoch != group->failover.epoch)
+            continue;
+        if (count_possible_votes(group, vote_at(group, i)->leader) >= majority)
+            return false;
+        known++;
+    }
+    return known >= majority;
 }
 
 static bool is_for_us(const struct sentinel_group *group, const struct sentinel_vote *vote) {

@@ -7,8 +7,8 @@
  * cannot use up the epochs. The caller must not act on an epoch that is still beyond the current one. */
 void sentinel_election_observe_epoch(struct sentinel_group *group, int64_t epoch);
 
-/* Votes for the candidate, unless the epoch is stale, we have voted in it, or the vote cannot be saved. True if the
- * vote was cast; group->vote is our latest vote either way. */
+/* Votes for the candidate, unless the epoch is stale, we have voted in it, we lead a failover, or the vote cannot be
+ * saved. True if the vote was cast; group->vote is our latest vote either way. */
 bool sentinel_election_vote(struct sentinel_group *group, const char *candidate, int64_t epoch);
 
 /* While the primary is SDOWN, asks the peers that are due for their view of it and, in a failover, for their vote.
@@ -30,7 +30,8 @@ void sentinel_election_update_odown(struct sentinel_group *group);
 /* More than half of all known sentinels, reachable or not, including this one. */
 int64_t sentinel_election_majority(const struct sentinel_group *group);
 
-/* True if the votes that are known show that no candidate can get a majority in the epoch of the running failover. */
+/* True if a majority has voted in the epoch of the running failover, and the sentinels that answer can give no
+ * candidate a majority. */
 bool sentinel_election_is_split(const struct sentinel_group *group);
 
 /* True if both a majority and the quorum voted for us in the epoch of the running failover. */

@@ -229,6 +229,31 @@ def test_a_split_vote_is_repeated_at_once(site):
     assert named_port(site.sentinels[0]) == new.port and site.sentinels[0].master()["config-epoch"] == "2"
 
 
+@pytest.mark.parametrize("fault", ["killed", "frozen"])
+def test_a_split_vote_does_not_wait_for_an_unreachable_sentinel(site, fault):
+    """A sentinel ignores a request to vote for itself, so the rival has to be a real candidate. It has given up by the time of the stop."""
+    old, new = deploy(site, [], [], sentinels=[{}, {"quorum": 9}, {"quorum": 9}])
+    first, rival, absent = site.sentinels
+    assert rival("SENTINEL", "DEBUG", "publish-period", NEVER_MS) == "OK"
+    assert rival("SENTINEL", "SET", "m", "rename-command", "slaveof", "unknown", "failover-timeout", 1) == "OK"
+    wait_until(lambda: rival("SENTINEL", "FAILOVER", "m") == "OK")
+    wait_until(lambda: "-failover-abort" in rival.log_since_start())
+    absent.kill() if fault == "killed" else suspend(absent.process)
+    old.process.terminate()
+    assert old.wait_for_exit() == 0
+    absent.kill()
+    assert named_port(first) == new.port and "#split vote" in first.log_since_start()
+
+
+def test_a_leader_gives_no_vote_during_its_failover(site):
+    old, _ = deploy(site, [], ['rename-command slaveof ""'])
+    leader = site.sentinels[0]
+    old.process.terminate()
+    wait_until(lambda: leader.master().get("failover-state") == "wait_promotion")
+    assert leader("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", old.port, 2, "a" * 40)[1:] == [leader("SENTINEL", "MYID"), 1]
+    old.kill()
+
+
 def test_a_vote_for_a_leader_that_has_stopped_too_does_not_delay_the_failover(site):
     """A machine that shuts down stops its primary and its sentinel together."""
     old, _ = deploy(site, [], [], sentinels=[{}, {"quorum": 9}])
