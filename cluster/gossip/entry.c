@@ -3,6 +3,7 @@
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/forecast.h"
+#include "cluster/gossip/handover.h"
 #include "cluster/gossip/health.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
@@ -128,6 +129,7 @@ void gossip_tick(struct gossip *g) {
     gossip_health_tick(g);
     gossip_failover_migrate(g);
     gossip_forecast_tick(g);
+    gossip_handover_tick(g);
     gossip_failover_make_way(g);
     gossip_fencing_tick(g);
     gossip_moves_tick(g);
@@ -138,7 +140,7 @@ void gossip_tick(struct gossip *g) {
 }
 
 int gossip_tick_ms(const struct gossip *g) {
-    return g->manual.deadline_ms != 0 ? MANUAL_FAILOVER_TICK_MS : TICK_MS;
+    return g->manual.deadline_ms != 0 || gossip_handover_is_running(g) ? MANUAL_FAILOVER_TICK_MS : TICK_MS;
 }
 
 /* Derives the replication role that the host must take, and gives it a new serial if it has changed. */

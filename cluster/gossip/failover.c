@@ -201,6 +201,11 @@ void gossip_failover_start(struct gossip *g, enum gossip_failover_mode mode) {
 void gossip_failover_on_packet(struct gossip *g, struct gossip_node *sender,
                                const struct bus_packet *packet) {
     struct gossip_node *me = g->myself;
+    if (g->manual.deadline_ms == 0 && sender == me->primary && (packet->marks & BUS_MARK_TAKE_OVER) &&
+        (me->marks & BUS_MARK_WILLING) && !(me->flags & NODE_NO_FAILOVER) && sender->outbound) {
+        gossip_log(g, LOGLEVEL_NOTICE, "Starting a manual failover, because the primary is stopping");
+        gossip_failover_start(g, FAILOVER_COORDINATED);
+    }
     if (g->manual.deadline_ms != 0 && sender == me->primary && (packet->options & BUS_PAUSED)) {
         g->manual.has_offset = true;
         g->manual.offset = packet->offset;
@@ -220,6 +225,8 @@ void gossip_failover_run(struct gossip *g) {
     struct gossip_manual_failover *manual = &g->manual;
     if (manual->deadline_ms != 0 && g->now_ms > manual->deadline_ms) {
         gossip_log(g, LOGLEVEL_WARNING, "Manual failover timed out.");
+        if (manual->is_ready) /* the failed election must not delay an automatic one */
+            g->election = (struct gossip_election){0};
         *manual = (struct gossip_manual_failover){0};
     }
     if (!manual->is_ready && manual->has_offset && g->replicated_ms != 0 &&

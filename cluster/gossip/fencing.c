@@ -55,6 +55,13 @@ bool gossip_fencing_is_provable(const struct gossip *g, const struct gossip_node
     return acceptor_proof_holds(&proof);
 }
 
+bool gossip_fencing_can_hand_over(const struct gossip *g, const struct gossip_node *replica) {
+    struct acceptor_proof proof = prove(g, replica, 0);
+    acceptor_proof_add(&proof, &g->myself->acceptor);
+    proof.supporting |= proof.ahead; /* the replica catches up first */
+    return !gossip_fencing_is_needed(g) || acceptor_proof_holds(&proof);
+}
+
 bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why) {
     struct acceptor_proof proof = prove(g, g->myself, 0);
     if (!gossip_fencing_is_needed(g) || acceptor_proof_holds(&proof))

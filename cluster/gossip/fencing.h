@@ -10,6 +10,9 @@ bool gossip_fencing_is_needed(const struct gossip *g);
 /* True if the last records of this shard's replicas would give `replica` a proof. */
 bool gossip_fencing_is_provable(const struct gossip *g, const struct gossip_node *replica);
 
+/* On a primary: true if a manual failover would give `replica` a proof, or needs none. */
+bool gossip_fencing_can_hand_over(const struct gossip *g, const struct gossip_node *replica);
+
 /* False if an election needs a proof and fencing would not give this replica one. Appends why, unless `why` is NULL. */
 bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why);
 

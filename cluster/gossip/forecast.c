@@ -16,7 +16,9 @@ enum { SILENT_MS = 5000 };
 static unsigned find_own_marks(const struct gossip *g) {
     if (!g->myself->primary)
         return 0;
-    return (gossip_failover_find_abstention(g) ? BUS_MARK_ABSTAINS : 0) |
+    bool is_willing = gossip_is_fit(g) && !g->fitness.is_stopping && !(g->myself->flags & NODE_NO_FAILOVER);
+    return (is_willing ? BUS_MARK_WILLING : 0) |
+           (gossip_failover_find_abstention(g) ? BUS_MARK_ABSTAINS : 0) |
            (g->is_link_up && !g->fitness.has_stopped ? BUS_MARK_RECEIVING : 0);
 }
 
@@ -25,22 +27,23 @@ void gossip_forecast_tick(struct gossip *g) {
     unsigned before = g->myself->marks;
     g->myself->marks = find_own_marks(g);
     for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
-        if (node != g->myself && node->ping_ms == 0 && g->now_ms - node->input_ms > g->settings.timeout_ms / 2)
+        if (node != g->myself && node->ping_ms == 0 &&
+            g->now_ms - node->input_ms > g->settings.timeout_ms / 2)
             gossip_heartbeat_ping(g, node);
         else if (g->myself->marks != before)
             gossip_heartbeat_send(node->outbound, BUS_PONG);
     }
 }
 
-/* This does not wait for the node timeout. A process that has ended has closed its bus link. */
-static bool is_silent(const struct gossip *g, const struct gossip_node *node) {
+/* A process that has ended has closed its bus link. */
+bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node *node) {
     return node != g->myself &&
            ((node->flags & NODE_FAILING) || !node->inbound ||
             (node->ping_ms != 0 && g->now_ms - MAX_OF(node->ping_ms, node->input_ms) > SILENT_MS));
 }
 
 static const char *find_veto(const struct gossip *g, const struct gossip_node *node) {
-    if (is_silent(g, node))
+    if (gossip_forecast_is_silent(g, node))
         return ACCEPTOR_VETO_SILENT;
     if (node->flags & NODE_NO_FAILOVER)
         return "has cluster-replica-no-failover";
@@ -62,7 +65,7 @@ static bool has_candidate(const struct gossip *g, struct buf *why) {
             .address = shown_address(g, node),
             .record = node->acceptor,
             .veto = find_veto(g, node),
-            .can_vouch = !is_silent(g, node),
+            .can_vouch = !gossip_forecast_is_silent(g, node),
             .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
             .is_receiving = (node->marks & BUS_MARK_RECEIVING) && !(primary->flags & NODE_FAIL),
         };
@@ -75,10 +78,10 @@ static bool is_other_voter(const struct gossip *g, const struct gossip_node *nod
     return node->slot_count != 0 && node != gossip_primary_of(g->myself);
 }
 
-static unsigned count_other_voters(const struct gossip *g) {
+unsigned gossip_forecast_count_voters(const struct gossip *g) {
     unsigned count = 0;
     GOSSIP_EACH_NODE(node, g) {
-        count += is_other_voter(g, node) && !is_silent(g, node);
+        count += is_other_voter(g, node) && !gossip_forecast_is_silent(g, node);
     }
     return count;
 }
@@ -86,13 +89,13 @@ static unsigned count_other_voters(const struct gossip *g) {
 /* Appends nothing if a failover is possible. */
 static void put_obstacles(const struct gossip *g, struct buf *why) {
     bool can_promote = has_candidate(g, why);
-    unsigned voters = count_other_voters(g);
+    unsigned voters = gossip_forecast_count_voters(g);
     if (voters >= gossip_quorum(g))
         return;
     buf_printf(why, "%s%u of the other primaries must vote but only %u can", can_promote ? "" : "; ",
                gossip_quorum(g), voters);
     GOSSIP_EACH_NODE(node, g) {
-        if (!is_other_voter(g, node) || !is_silent(g, node))
+        if (!is_other_voter(g, node) || !gossip_forecast_is_silent(g, node))
             continue;
         struct acceptor_address address = shown_address(g, node);
         buf_printf(why, "; %s:%d " ACCEPTOR_VETO_SILENT, address.host, address.port);

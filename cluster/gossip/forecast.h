@@ -8,3 +8,9 @@ void gossip_forecast_tick(struct gossip *g);
 
 /* Appends the forecast's lines of CLUSTER INFO. gossip_put_forecast has those of INFO. */
 void gossip_forecast_put_cluster_info(const struct gossip *g, struct buf *text);
+
+/* True if the node does not answer. This does not wait for the node timeout. */
+bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node *node);
+
+/* The primaries of other shards that can vote. */
+unsigned gossip_forecast_count_voters(const struct gossip *g);

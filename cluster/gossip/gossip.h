@@ -61,6 +61,10 @@ void gossip_free(struct gossip *g);
 /* Closes all bus links at once, as gossip_free does. */
 void gossip_disconnect(struct gossip *g);
 
+/* Makes this primary hand its slots to a replica that has reached `offset` (ADR 216); -1 withdraws the request. Writes
+ * must be paused. Repeat the call until the role changes. Returns false once the handover has been given up. */
+bool gossip_handover_request(struct gossip *g, int64_t offset);
+
 /* Announces that this primary has failed, just before it stops. Returns false, and sends nothing, if it has no slots or
  * no replica that could take them. */
 bool gossip_resign(struct gossip *g);
@@ -106,13 +110,14 @@ struct gossip_progress {
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);
 
-/* Why this node cannot serve (ADR 141). All zeros means that it is *fit*, and anything else that it is *unfit*. */
+/* Why this node cannot serve (ADR 141). It is *unfit* if one of the first three fields is set, and else *fit*. */
 struct gossip_fitness {
     bool is_failing;  /* the node refuses writes */
     int64_t stuck_ms; /* for how long one operation has kept it from serving */
     bool has_stopped; /* as a replica, it does not apply its primary's writes */
     bool
         is_superseded; /* as a primary it may lack acknowledged writes, so it is failing, but it can still vote */
+    bool is_stopping; /* it is shutting down, so its primary does not hand over to it */
 };
 
 /* A primary that stays unfit for the node timeout resigns, and an unfit replica lets its siblings go first. The host

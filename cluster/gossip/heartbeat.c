@@ -84,6 +84,9 @@ void gossip_heartbeat_send(struct gossip_link *link, enum bus_type type) {
         return;
     struct draft d = {.gossip = link->gossip, .to = link->node};
     gossip_packet_init(d.gossip, type, &d.packet);
+    if (d.gossip->handover.state == GOSSIP_HANDOVER_ASKING && !d.gossip->manual.replica && d.to &&
+        strcmp(d.to->id, d.gossip->handover.successor) == 0)
+        d.packet.marks |= BUS_MARK_TAKE_OVER;
     add_entries(&d);
     add_extensions(&d);
     d.packet.entries = buf_bytes(&d.entries);

@@ -67,7 +67,7 @@ struct gossip_node {
     char id[BUS_ID_SIZE], shard_id[BUS_ID_SIZE];
     struct bus_address address;
     bool has_extensions, is_valkey; /* from its last heartbeat */
-    unsigned marks; /* enum bus_mark, from its last heartbeat; forecast.c sets our own */
+    unsigned marks;                 /* enum bus_mark, from its last heartbeat; forecast.c sets our own */
     struct buf hostname, nodename;
     unsigned index; /* in gossip.nodes */
 
@@ -110,6 +110,19 @@ struct gossip_manual_failover {
     int64_t offset;              /* on the replica: the offset at which the primary paused */
     bool is_ready;               /* on the replica: it may request votes */
     bool is_forced;              /* CLUSTER FAILOVER FORCE or TAKEOVER: no proof is needed */
+};
+
+/* The attempt of a primary that is stopping to have itself replaced (handover.c). */
+struct gossip_handover {
+    enum {
+        GOSSIP_HANDOVER_NONE,
+        GOSSIP_HANDOVER_CHOOSING,
+        GOSSIP_HANDOVER_ASKING,
+        GOSSIP_HANDOVER_DECLINED
+    } state;
+    int64_t since_ms;
+    int64_t offset;              /* that the successor needs */
+    char successor[BUS_ID_SIZE]; /* from GOSSIP_HANDOVER_ASKING on */
 };
 
 /* The attempts of a primary that cannot serve (struct gossip_fitness) to have itself replaced. */
@@ -186,12 +199,13 @@ struct gossip {
     /* After a restart or partition, a primary stays down until then, to learn whether it was replaced. */
     int64_t down_until_ms;
     int64_t replicated_ms; /* when a replica's data was last known to be current */
-    bool is_link_up; /* the replication link, as last reported */
+    bool is_link_up;       /* the replication link, as last reported */
     struct gossip_role role;
     struct gossip_election election;
     struct gossip_manual_failover manual;
     struct gossip_fitness fitness;
     struct gossip_resignation resignation;
+    struct gossip_handover handover;
     struct gossip_moves moves;
 
     struct slot_set disowned; /* assigned slots that their owner no longer claims */
@@ -214,7 +228,8 @@ static inline const struct gossip_node *gossip_primary_of(const struct gossip_no
 }
 
 /* Iterates over this node's shard: the primary, then its replicas. Pass NULL to begin; returns NULL at the end. */
-static inline struct gossip_node *gossip_next_in_shard(const struct gossip *g, const struct gossip_node *node) {
+static inline struct gossip_node *gossip_next_in_shard(const struct gossip *g,
+                                                       const struct gossip_node *node) {
     struct gossip_node *primary = g->myself->primary ? g->myself->primary : g->myself;
     if (!node)
         return primary;

@@ -2,7 +2,7 @@
  *
  * The primary pauses writes, shows the end of its stream in INFO, and publishes a message on
  * SENTINEL_HANDOVER_CHANNEL. Its request takes the place of ODOWN. The rest is an ordinary failover, with an election.
- * The primary waits for as long as that channel has a subscriber, so a sentinel declines by ending its subscription.
+ * The primary waits for as long as a sentinel is on that channel, so one declines by ending its subscription.
  *
  *   NONE -> ANNOUNCED -> CHECKING -> ACCEPTED -> RELEASED    the leader has made the old primary a replica
  *                                        `-----> DECLINED

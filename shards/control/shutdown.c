@@ -5,7 +5,7 @@
  *
  *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
- *   drain_tick     also waits, within the same time, until Basalt sentinels have replaced this primary (ADR 216);
+ *   drain_tick     also waits, within the same time, until a replica has replaced this primary (ADR 216);
  *                  waits while the AOF is being replaced; and checks that its files are still in `dir`
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
  *
@@ -403,7 +403,7 @@ static void drain_end(struct server *server) {
         replication_end_drain(server);
 }
 
-/* Returns NULL if the replicas and the sentinels have done their part. Otherwise returns the warning for a shutdown
+/* Returns NULL if the replicas have caught up and any handover has ended. Otherwise returns the warning for a shutdown
  * that goes on regardless. `may_wait_out` is set if waiting can still help. */
 static const char *drain_find_shortfall(const struct server *server, bool *may_wait_out) {
     enum replication_handover handover = replication_handover(server);
@@ -415,9 +415,10 @@ static const char *drain_find_shortfall(const struct server *server, bool *may_w
         return "Lagging replicas did not catch up within shutdown-timeout. Shutting down anyway, so they may "
                "lack the last writes.";
     if (handover == REPLICATION_HANDOVER_PREPARING || handover == REPLICATION_HANDOVER_RUNNING)
-        return "The sentinels did not replace this primary within shutdown-timeout. Shutting down anyway.";
+        return "No replica has replaced this primary within shutdown-timeout. Shutting down anyway.";
     *may_wait_out = false;
-    return handover == REPLICATION_HANDOVER_DECLINED
+    return handover == REPLICATION_HANDOVER_DECLINED &&
+                   server->gossip == NULL /* the bus logs its own reason */
                ? "No sentinel can replace this primary now; their logs give the reason after -handover. "
                  "Shutting down anyway."
                : NULL;
@@ -468,7 +469,7 @@ const char *shutdown_cancel(struct shard *shard) {
     if (!rdb_save_can_abort_stop(shard->server))
         return "ERR It is too late to abort the shutdown: the final snapshot is in its last step.";
     if (replication_handover(shard->server) == REPLICATION_HANDOVER_RUNNING)
-        return "ERR It is too late to abort the shutdown: the sentinels are replacing this primary.";
+        return "ERR It is too late to abort the shutdown: a replica is replacing this primary.";
     struct stop *stop = shard->server->shutdown->draining;
     bool is_canceled = server_cancel_stop_signal(shard->server) || stop != NULL;
     if (stop != NULL) {

@@ -116,11 +116,26 @@ static void end_transaction(struct gossip_host *host) {
     gossip_host__unlock(host);
 }
 
+/* Passes a shutdown's request for a successor, or its end, to the state machine. */
+static void relay_handover(struct server *server, struct gossip_host *host) {
+    int64_t offset = replication_handover_offset(server);
+    if (LIKELY(offset < 0 && !host->is_handing_over))
+        return;
+    bool is_declined = !gossip_handover_request(gossip_host__lock(host), offset);
+    gossip_host__unlock(host);
+    if (!host->is_handing_over)
+        gossip_host__wake(host);
+    host->is_handing_over = offset >= 0;
+    if (is_declined)
+        replication_decline_handover(server);
+}
+
 void gossip_host_run(struct shard *shard) {
     struct gossip_host *host = shard->server->gossip;
     if (UNLIKELY(atomic_load(&host->is_in_transaction)) && shard->server->actor == NULL)
         end_transaction(host);
     gossip_record__run(shard, host);
+    relay_handover(shard->server, host);
     cmd_cluster__give_up(shard, 0);
     host->was_link_up |= atomic_load(&shard->server->is_link_up);
     if (host->is_stopped || host->busy_count != 0 ||

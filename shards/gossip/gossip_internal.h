@@ -112,6 +112,7 @@ struct gossip_host {
     uint64_t role_serial;          /* of the role that replication was last given */
     unsigned busy_count;           /* view installations and key counts in flight */
     bool was_link_up;              /* the replication link has been up since the last report, in this role */
+    bool is_handing_over;          /* the state machine has a request to hand over */
     bool is_stopped;
     struct gossip_record record;
     unsigned unconfirmed_count; /* the replies in `waiting` that wait for a revision */

@@ -14,7 +14,8 @@
 
 static const struct health rows[HEALTH_REASON_COUNT] = {
     [HEALTH_OK] = {.status = "ok"},
-#define HEALTH(id, name, bits, words) [HEALTH_##id] = {.status = name, .text = words, .effects = bits},
+#define HEALTH(id, name, bits, words)                                                                        \
+    [HEALTH_##id] = {.reason = HEALTH_##id, .status = name, .text = words, .effects = bits},
 #include "shards/health/health.def"
 #undef HEALTH
 };
@@ -96,6 +97,14 @@ void health_set(struct server *server, enum health_reason reason, bool is_presen
         atomic_fetch_or(reported, mask);
     else
         atomic_fetch_and(reported, ~mask);
+}
+
+void health_note_replicas(struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    bool needs_replicas = config_replication(config)->min_replicas_to_ack != 0 ||
+                          config_replication(config)->min_replicas_to_write != 0;
+    health_set(shard->server, HEALTH_TOO_FEW_REPLICAS,
+               needs_replicas && !config->is_sentinel && gate_is_in_force(shard, GATE_TOO_FEW_REPLICAS));
 }
 
 void health_set_indexing(struct shard *shard, bool is_indexing) {

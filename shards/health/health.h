@@ -51,6 +51,7 @@ enum health_reason {
 };
 
 struct health {
+    enum health_reason reason; /* the first in health.def that applies */
     /* Static texts of the first reason in health.def that applies; "ok" and NULL if none does. */
     const char *status, *text;
     /* The effects of all reasons, as bits. If any is set, another node is preferred as the primary. */
@@ -80,6 +81,9 @@ void health_configure(struct server *server, const struct config *config);
 
 /* Begins or ends a reason that health_check cannot find by itself, such as HEALTH_DIVERGED. */
 void health_set(struct server *server, enum health_reason reason, bool is_present);
+
+/* Updates HEALTH_TOO_FEW_REPLICAS. Call it on shard 0, after the replicas have been counted. */
+void health_note_replicas(struct shard *shard);
 
 /* Records whether the shard is rebuilding its search indexes. HEALTH_INDEXING applies while any shard is. The caller
  * holds the shard's baton. */

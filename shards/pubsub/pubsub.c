@@ -282,13 +282,9 @@ uint64_t pubsub_count(const struct shard *shard, enum topic_kind kind, struct by
     return count;
 }
 
-bool pubsub_has_channel(const struct shard *shard, struct bytes channel) {
-    uint64_t hash = keyhash_hash(channel, shard->server->hash_seed);
-    pthread_mutex_lock(&shard->pubsub->mutex);
-    const struct topic *topic = topics_find(&shard->pubsub->of[TOPIC_CHANNELS], channel, hash);
-    bool is_subscribed = topic != NULL && topic->count != 0;
-    pthread_mutex_unlock(&shard->pubsub->mutex);
-    return is_subscribed;
+const struct topic *pubsub_find_channel(const struct shard *shard, struct bytes channel) {
+    return topics_find(&shard->pubsub->of[TOPIC_CHANNELS], channel,
+                       keyhash_hash(channel, shard->server->hash_seed));
 }
 
 /* Completes the message that `out` has begun, and copies it to each subscriber of the topic, with the first byte that

@@ -106,8 +106,8 @@ bool pubsub_check_channel(struct exec *x, const struct command *command, struct 
 /* Returns the number of the shard's subscribers that a message would reach. Any thread. */
 uint64_t pubsub_count(const struct shard *shard, enum topic_kind kind, struct bytes channel);
 
-/* True if a connection of the shard has subscribed to the channel by its name, and not by a pattern. Any thread. */
-bool pubsub_has_channel(const struct shard *shard, struct bytes channel);
+/* Returns the shard's subscribers of the channel, without those of patterns; or NULL. */
+const struct topic *pubsub_find_channel(const struct shard *shard, struct bytes channel);
 
 /* Copies the message to the local subscribers and returns their number. `kind` is TOPIC_CHANNELS, which includes
  * pattern subscribers, or TOPIC_SHARD_CHANNELS. Keyspace events and messages from other nodes cannot be refused. If

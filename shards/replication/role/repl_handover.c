@@ -1,15 +1,18 @@
-/* repl_handover.c: the primary's side of a handover; cluster/sentinel/handover.c has the other side.
+/* repl_handover.c: the primary's side of a handover. The *electors* have the other side: cluster/sentinel/handover.c,
+ * or in a cluster cluster/gossip/handover.c.
  *
- * A primary cannot promote a replica behind the back of its sentinels, and has neither their addresses nor their
- * password. So it only asks, through the connections that the sentinels keep to it:
+ * A primary cannot promote a replica behind the back of its electors, so it only asks. Each state ends as follows:
  *
- *   NONE           a shutdown pauses writes, and SENTINEL_HANDOVER_CHANNEL has a subscriber
- *   -> DRAINING    a replica acknowledges the last write; INFO shows the end of the stream; a message says so
- *   -> REQUESTED   the sentinels promote a replica that has that offset, and send REPLICAOF to this server
- *   -> CLOSING     the clients are disconnected, so that they ask a sentinel for the primary again
+ *   NONE           a shutdown pauses writes
+ *   -> SEARCHING   a sentinel is found among the subscribers of SENTINEL_HANDOVER_CHANNEL; skipped in a cluster
+ *   -> DRAINING    a replica acknowledges the last write
+ *   -> REQUESTED   the electors promote a replica that has the end of the stream, and make this server a replica
+ *   -> CLOSING     the clients are disconnected, so that they look for the primary again
  *   -> DONE        the shutdown goes on
  *
- * The shutdown also goes on when the channel has no subscriber left, and after shutdown-timeout.
+ * Sentinels learn of the request from a message and from INFO, and the cluster bus from replication_handover_offset.
+ * The request is DECLINED when the last sentinel has left the channel, or the cluster bus gives up. The shutdown then
+ * goes on, as it does after shutdown-timeout.
  *
  *   I1  Writes stay paused in every state but NONE, so the successor has every write.
  *   I2  The former primary does not connect to its successor. A full sync could replace the data that it must save.
@@ -20,32 +23,60 @@
 #include "shards/gate/gate.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/repl_sentinels.h"
 #include "shards/request/scatter_gather.h"
 
 #include <inttypes.h>
 
-static bool has_willing_sentinel(const struct server *server) {
-    for (unsigned i = 0; i < server->shard_count; i++)
-        if (pubsub_has_channel(server->shards[i], BYTES_LIT(SENTINEL_HANDOVER_CHANNEL)))
-            return true;
-    return false;
-}
+enum { SEARCH_PERIOD_MS = 20 };
 
 void repl_handover__begin(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_role *role = server->repl.role;
-    if (server->gossip != NULL || atomic_load(&server->is_replica) || role->state != REPL_ROLE_STEADY ||
-        !has_willing_sentinel(server))
+    if (atomic_load(&server->is_replica) || role->state != REPL_ROLE_STEADY)
         return;
-    role->handover = REPL_HANDOVER_DRAINING;
+    role->handover = server->gossip != NULL ? REPL_HANDOVER_DRAINING : REPL_HANDOVER_SEARCHING;
     gate_close(server, GATE_HANDOVER); /* I3 */
 }
 
 void repl_handover__end(struct server *server) {
     server->repl.role->handover = REPL_HANDOVER_NONE;
     gate_open(server, GATE_HANDOVER);
+}
+
+void repl_handover__decline(struct server *server) {
+    if (server->repl.role->handover == REPL_HANDOVER_REQUESTED)
+        server->repl.role->handover = REPL_HANDOVER_DECLINED;
+    else if (server->repl.role->handover < REPL_HANDOVER_REQUESTED)
+        repl_handover__end(server);
+}
+
+static void search_shard(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
+    *(bool *)result = repl_sentinels__offer_handover(shard);
+}
+
+static void on_searched(struct shard *shard, struct scatter_gather *gather,
+                        ATTR_UNUSED struct resp_out *out) {
+    struct repl_role *role = shard->server->repl.role;
+    bool is_found = false;
+    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
+        is_found |= *(bool *)scatter_gather_result(gather, i);
+    role->search_at_ms = repl_now_ms(shard) + SEARCH_PERIOD_MS;
+    if (!is_found)
+        repl_handover__decline(shard->server);
+    else if (role->handover == REPL_HANDOVER_SEARCHING)
+        role->handover = REPL_HANDOVER_DRAINING;
+    repl_wake(shard);
+}
+
+static void search_sentinels(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {
+        .result_bytes = sizeof(bool), .collect = search_shard, .finish = on_searched, .needs_thread = true};
+    shard->server->repl.role->search_at_ms = INT64_MAX;
+    scatter_gather_start_silent(shard, &ops, NULL);
 }
 
 static void announce_request(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
@@ -55,8 +86,10 @@ static void announce_request(struct shard *shard, ATTR_UNUSED const void *input,
 static void on_request_announced(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
                                  ATTR_UNUSED struct resp_out *out) {
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
-               "Asking the sentinels to promote a replica before shutting down. Writes stay paused until "
-               "then, for at most shutdown-timeout. SHUTDOWN NOW skips this.");
+               "Asking the %s to promote a replica before shutting down. Writes stay paused until "
+               "then, for at most shutdown-timeout. SHUTDOWN NOW skips this.",
+               shard->server->gossip != NULL ? "cluster" : "sentinels");
+    repl_wake(shard);
 }
 
 static void request_handover(struct shard *shard) {
@@ -96,25 +129,28 @@ static void complete_handover(struct shard *shard) {
 void repl_handover__run(struct shard *shard) {
     const struct server *server = shard->server;
     const struct repl_role *role = server->repl.role;
-    if (role->handover > REPL_HANDOVER_REQUESTED || role->state != REPL_ROLE_STEADY)
+    if (role->handover > REPL_HANDOVER_DECLINED || role->state != REPL_ROLE_STEADY)
         return;
     if (atomic_load(&server->is_replica))
         complete_handover(shard);
     else if (role->handover == REPL_HANDOVER_DRAINING && repl_primary_has_drained_replica(server))
         request_handover(shard);
+    else if (server->gossip == NULL && repl_now_ms(shard) >= role->search_at_ms &&
+             !atomic_load(&server->is_stopping))
+        search_sentinels(shard);
 }
 
 enum replication_handover repl_handover__progress(const struct server *server) {
     switch (server->repl.role->handover) {
     case REPL_HANDOVER_NONE: return REPLICATION_HANDOVER_NONE;
+    case REPL_HANDOVER_SEARCHING:
     case REPL_HANDOVER_DRAINING:
-        return repl_primary_has_online_replica(server) && has_willing_sentinel(server)
-                   ? REPLICATION_HANDOVER_PREPARING
-                   : REPLICATION_HANDOVER_NONE;
+        return repl_primary_has_online_replica(server) ? REPLICATION_HANDOVER_PREPARING
+                                                       : REPLICATION_HANDOVER_NONE;
+    case REPL_HANDOVER_DECLINED:
+        return atomic_load(&server->is_replica) ? REPLICATION_HANDOVER_RUNNING
+                                                : REPLICATION_HANDOVER_DECLINED;
     case REPL_HANDOVER_REQUESTED:
-        return atomic_load(&server->is_replica) || has_willing_sentinel(server)
-                   ? REPLICATION_HANDOVER_RUNNING
-                   : REPLICATION_HANDOVER_DECLINED;
     case REPL_HANDOVER_CLOSING: return REPLICATION_HANDOVER_RUNNING;
     case REPL_HANDOVER_DONE: break;
     }

@@ -1,14 +1,17 @@
-/* repl_handover.h: a primary that is about to stop has its sentinels replace it first (ADR 216).
+/* repl_handover.h: a primary that is about to stop has its sentinels or its cluster replace it first (ADR 216).
  * Thread: the holder of shard 0's baton. */
 #pragma once
 
 #include "shards/replication/role/replication.h"
 
-/* Call when a shutdown has paused writes. Does nothing unless this is a primary that Basalt sentinels monitor. */
+/* Call when a shutdown has paused writes. Does nothing unless this is a primary. */
 void repl_handover__begin(struct shard *shard);
 
 /* Withdraws the request, if any. Call before writes resume. */
 void repl_handover__end(struct server *server);
+
+/* Notes that no elector can replace this primary. */
+void repl_handover__decline(struct server *server);
 
 /* Takes the next step. Call in each event loop iteration in which the state is not REPL_HANDOVER_NONE. */
 void repl_handover__run(struct shard *shard);

@@ -24,8 +24,10 @@ enum repl_failover {
 /* repl_handover.c describes the states. */
 enum repl_handover {
     REPL_HANDOVER_NONE,
+    REPL_HANDOVER_SEARCHING,
     REPL_HANDOVER_DRAINING,
     REPL_HANDOVER_REQUESTED,
+    REPL_HANDOVER_DECLINED,
     REPL_HANDOVER_CLOSING,
     REPL_HANDOVER_DONE,
 };
@@ -45,6 +47,7 @@ struct repl_role {
 
     enum repl_handover handover;
     int64_t handover_offset; /* the end of the stream when REPL_HANDOVER_REQUESTED began */
+    int64_t search_at_ms;    /* of the next search for a willing sentinel; INT64_MAX while one runs */
 
     struct repl_acceptor *acceptor;
     struct repl_sentinels *sentinels;

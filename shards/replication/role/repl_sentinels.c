@@ -7,11 +7,13 @@
 #include "shards/replication/role/repl_sentinels.h"
 
 #include "cluster/acceptor/acceptor_forecast.h"
+#include "cluster/sentinel/sentinel.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/pubsub/pubsub.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/role/repl_role.h"
@@ -46,6 +48,19 @@ bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *c
         struct bytes argv[] = {bytes_cstr(command->fullname), BYTES_LIT("NO"), BYTES_LIT("ONE")};
         struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command, COUNT_OF(argv), argv, conn->db};
         if (!acl_enforce_would_deny(shard, conn, &request))
+            return true;
+    }
+    return false;
+}
+
+/* The permission keeps tenants out. The name keeps out an operator who only watches the channel. */
+bool repl_sentinels__offer_handover(const struct shard *shard) {
+    const struct topic *topic = pubsub_find_channel(shard, BYTES_LIT(SENTINEL_HANDOVER_CHANNEL));
+    for (uint32_t i = 0; topic != NULL && i < topic->count; i++) {
+        const struct conn *conn = topic->subscribers[i].conn;
+        const char *name = conn->labels.name;
+        if (name != NULL && strncmp(name, "sentinel-", strlen("sentinel-")) == 0 &&
+            repl_sentinels__may_promote(shard, conn))
             return true;
     }
     return false;

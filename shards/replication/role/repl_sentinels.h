@@ -1,6 +1,6 @@
 /* repl_sentinels.h: what a data node knows of its sentinels. Thread: any shard.
  *
- *   REPLCONF FORECAST refusal   from a sentinel: why a failover would be refused now; empty if it would not (ADR 221) */
+ *   REPLCONF FORECAST refusal   from a sentinel: why a failover would be refused now; otherwise empty (ADR 221) */
 #pragma once
 
 #include <stdbool.h>
@@ -18,6 +18,9 @@ void repl_sentinels__free(struct repl_sentinels *sentinels);
 /* True if the user of this connection of the shard could promote a replica. Only such a client is believed to be a
  * sentinel. The permission for REPLCONF is not enough, because every replica has it. */
 bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *conn);
+
+/* True if a sentinel on this shard has subscribed to SENTINEL_HANDOVER_CHANNEL. On the shard's own thread. */
+bool repl_sentinels__offer_handover(const struct shard *shard);
 
 /* Returns false, without a reply, unless the command is REPLCONF FORECAST. */
 bool repl_sentinels__command(struct exec *x);

@@ -70,7 +70,7 @@ void replication_note_flush(struct shard *shard, int db);
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);
 
-/* Pauses writes so that the replicas can catch up, and begins a handover if Basalt sentinels monitor this primary.
+/* Pauses writes so that the replicas can catch up, and begins a handover if this is a primary.
  * Returns false, and does nothing, if no replica is online and this server is not applying writes of its own
  * primary. */
 bool replication_begin_drain(struct shard *shard);
@@ -81,13 +81,19 @@ bool replication_is_drained(const struct server *server);
 enum replication_handover {
     REPLICATION_HANDOVER_NONE,      /* there is no sentinel to ask, or no replica to promote */
     REPLICATION_HANDOVER_PREPARING, /* no replica has the last write yet */
-    REPLICATION_HANDOVER_RUNNING, /* the sentinels may promote a replica at any moment, so writes must not resume */
-    REPLICATION_HANDOVER_DECLINED, /* every sentinel has declined the request, or has gone */
-    REPLICATION_HANDOVER_DONE,     /* this server is a replica of its successor */
+    REPLICATION_HANDOVER_RUNNING,   /* a replica may be promoted at any moment, so writes must not resume */
+    REPLICATION_HANDOVER_DECLINED,  /* the cluster or every sentinel has declined the request */
+    REPLICATION_HANDOVER_DONE,      /* this server is a replica of its successor */
 };
 
 /* The progress of the handover that replication_begin_drain has begun. */
 enum replication_handover replication_handover(const struct server *server);
+
+/* For the cluster bus: the offset that a successor needs while this primary asks for one, and otherwise -1. */
+int64_t replication_handover_offset(const struct server *server);
+
+/* For the cluster bus: no replica can take over. */
+void replication_decline_handover(struct server *server);
 
 /* Makes the final snapshot, which starts now, record its position in the stream. Writes must be paused. */
 void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);

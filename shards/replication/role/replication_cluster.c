@@ -5,6 +5,7 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_link.h"
 #include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/replication.h"
 
@@ -33,6 +34,14 @@ struct replication_progress replication_progress(const struct shard *shard) {
         .has_stock_primary = replica->state == REPLICA_LINK_UP && replica->target == REPLICA_TARGET_CURRENT &&
                              !replica->handshake.is_basalt,
     };
+}
+
+int64_t replication_handover_offset(const struct server *server) {
+    return server->repl.role->handover == REPL_HANDOVER_REQUESTED ? server->repl.role->handover_offset : -1;
+}
+
+void replication_decline_handover(struct server *server) {
+    repl_handover__decline(server);
 }
 
 void replication_note_slots_saved(struct shard *shard) {

@@ -63,11 +63,10 @@ static void on_final_round_merged(struct shard *shard) {
 
 void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info) {
     const struct server *server = shard->server;
-    const struct repl_role *role = server->repl.role;
     const struct replica *replica = server->repl.replica;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
-    if (!history->is_active || role->state != REPL_ROLE_STEADY || replica->load != NULL ||
+    if (!history->is_active || !replication_progress(shard).has_role || replica->load != NULL ||
         replica->stream.error[0] != '\0' || !replica_apply_is_idle(replica)) /* I1 */
         return;
     info->repl_id = history->id;

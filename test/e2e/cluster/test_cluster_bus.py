@@ -229,7 +229,8 @@ def test_shutdown_safe_and_failover(new_server, backend):
     a, b, c, replica = create_cluster(new_server, 3, 1, shards=1, backend=backend, args={"cluster-node-timeout": 600000})
     assert a("SHUTDOWN", "SAFE") == "ERR Errors trying to SHUTDOWN. Check logs."
     assert a("SET", "{b}", "kept") == "OK"
-    a.client.send("SHUTDOWN", "FAILOVER")
+    assert a("WAIT", 1, 0) == 1
+    a.client.send("SHUTDOWN", "FAILOVER", "NOW")  # without a handover
     assert a.server.wait_for_exit() == 0
     wait_until(lambda: replica("GET", "{b}") == b"kept")
     b.client.send("SHUTDOWN", "SAFE", "FORCE")

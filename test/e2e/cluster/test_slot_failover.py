@@ -101,6 +101,7 @@ def test_a_replica_learns_an_open_slot_from_its_full_sync_and_keeps_it_through_r
     wait_until(lambda: replica.follows(target))
     fail_over(target, replica, "TAKEOVER")
     check_counter(source, replica)
+    assert replica("CONFIG", "SET", "shutdown-on-sigterm", "now") == "OK"  # no handover
     assert replica.server.terminate() == 0
     replica.start()
     check_counter(source, replica)

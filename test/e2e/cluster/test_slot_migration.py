@@ -153,6 +153,7 @@ def test_a_collection_above_the_protocol_limits_moves(new_server, peer):
     start(dest)
     wait_for_state(dest, "completed")
     wait_until(lambda: replica("DBSIZE") == 1)
+    assert replica("CONFIG", "SET", "cluster-replica-no-failover", "yes") == "OK"
     dest.server.terminate()
     dest.start()
     wait_until(lambda: dest("LRANGE", "{b}", 0, -1) == items)

@@ -190,6 +190,16 @@ def test_stock_sentinels_and_pattern_subscribers_are_not_asked(site):
     assert old.wait_for_exit() == 0 and "Asking the sentinels" not in old.log_since_start()
 
 
+@pytest.mark.parametrize("sentinels", [[], [{"quorum": 9}]], ids=["alone", "beside-a-sentinel-that-declines"])
+def test_other_subscribers_do_not_delay_the_stop(site, sentinels):
+    old, _ = deploy(site, ["user tenant on >t allchannels allkeys +@all -@admin"], [], sentinels=sentinels)
+    tenant, operator = old.client(), old.client()
+    assert tenant("AUTH", "tenant", "t") == tenant("CLIENT", "SETNAME", "sentinel-01234567-pubsub") == "OK"
+    assert tenant("SUBSCRIBE", CHANNEL)[2] == operator("SUBSCRIBE", CHANNEL)[2] == 1
+    old.process.terminate()
+    assert old.wait_for_exit() == 0
+
+
 def test_a_message_from_a_client_is_no_request(site):
     old, _ = deploy(site, [], [])
     assert old("PUBLISH", CHANNEL, "stopping") == 1
@@ -238,10 +248,13 @@ def test_a_split_vote_does_not_wait_for_an_unreachable_sentinel(site, fault):
     assert rival("SENTINEL", "SET", "m", "rename-command", "slaveof", "unknown", "failover-timeout", 1) == "OK"
     wait_until(lambda: rival("SENTINEL", "FAILOVER", "m") == "OK")
     wait_until(lambda: "-failover-abort" in rival.log_since_start())
-    absent.kill() if fault == "killed" else suspend(absent.process)
+    suspend(absent.process)
+    if fault == "killed":
+        absent.kill()
     old.process.terminate()
     assert old.wait_for_exit() == 0
-    absent.kill()
+    if fault == "frozen":
+        absent.kill()
     assert named_port(first) == new.port and "#split vote" in first.log_since_start()
 
 
