@@ -178,6 +178,34 @@ def test_a_replica_with_a_full_disk_vouches_after_a_crash(site, tmp_path):
         assert await_failover(site, nodes) is new and increment(new) == 3
 
 
+def test_a_replica_without_room_for_a_checkpoint_acknowledges_without_one(site, tmp_path):
+    """The disk has no free inode, so the AOF can still grow."""
+    with mounted("-t", "tmpfs", "-o", "nr_inodes=64", "tmpfs", tmp_path):
+        primary, replica, _ = deploy(site, [], ["appendonly yes", f"dir {tmp_path}"])
+        with primary.client() as client:
+            wait_until(lambda: client.pipeline("SET b 1", "WAITAOF 0 1 0") == ["OK", [0, 1]])
+        with pytest.raises(OSError):
+            for i in range(64):
+                (tmp_path / str(i)).touch()
+        assert replica("CONFIG", "SET", "appendfsync", "always") == "OK"
+        wait_until(lambda: "Cannot update the checkpoint" in replica.log_since_start())
+        assert increment(primary) == 1
+        (tmp_path / "0").unlink()
+        wait_until((tmp_path / "appendonlydir/.appendonly.aof.checkpoint").exists)
+        assert increment(primary) == 2
+
+
+def test_a_write_waits_for_the_removal_of_a_checkpoint_that_cannot_be_updated(site):
+    """Otherwise the replica would vouch with the old offset after a crash."""
+    primary, replica, _ = deploy(site, [], ALWAYS)
+    assert increment(primary) == 1
+    with primary.client() as client, mounted("--bind", checkpoint(replica), checkpoint(replica)):
+        assert replica("CONFIG", "SET", "appendfsync", "no") == client("CONFIG", "SET", "min-replicas-ack-timeout", 300) == "OK"
+        assert client("INCR", "a").code == "UNCONFIRMED"
+        assert client("CONFIG", "SET", "min-replicas-ack-timeout", 60000) == "OK"
+    assert increment(primary) == 3
+
+
 # ---- a whole directory goes back in time ----
 
 
