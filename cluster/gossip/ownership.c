@@ -72,10 +72,9 @@ static bool yields_to(const struct gossip *g, unsigned slot, uint64_t epoch) {
 }
 
 /* True if our keys in a slot outlast its loss to the claimant. `redis-cli --cluster fix` may give an open slot to its
- * target first, and move the remaining keys afterwards. Without min-replicas-to-ack they are deleted, as in Redis. */
+ * target first, and move the remaining keys afterwards. */
 static bool keeps_keys(const struct gossip *g, unsigned slot, const struct gossip_node *claimant) {
-    return g->settings.needs_acks && g->migrating[slot] &&
-           gossip_node_shares_shard(g->migrating[slot], claimant);
+    return g->migrating[slot] && gossip_node_shares_shard(g->migrating[slot], claimant);
 }
 
 /* Returns another primary of our shard that has slots, or NULL. It has replaced `ours`, and may have given slots away

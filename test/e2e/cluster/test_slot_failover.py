@@ -158,10 +158,12 @@ def test_setslot_and_migrate_wait_for_the_replica(new_server):
     wait_until(lambda: owns(target))
 
 
-def test_the_source_keeps_its_keys_when_fix_gives_the_slot_to_the_target(new_server):
+@pytest.mark.parametrize("args", [ACKED, PATIENT], ids=["acked", "async"])
+def test_the_source_keeps_its_keys_when_fix_gives_the_slot_to_the_target(new_server, args):
     """The steps of redis-cli --cluster fix if both nodes have keys, with a heartbeat in the middle."""
-    source, target, replica, target_replica = create_cluster(new_server, 2, 2, args=ACKED)
-    await_members(source, replica), await_members(target, target_replica)
+    source, target, *replicas = create_cluster(new_server, 2, 2 if args is ACKED else 0, args=args)
+    for primary, replica in zip((source, target), replicas):
+        await_members(primary, replica)
     move_counter(source, target)
     assert target("CLUSTER", "SETSLOT", SLOT, "STABLE") == "OK"
     assert target.client.pipeline("MULTI", f"CLUSTER DELSLOTS {SLOT}", f"CLUSTER ADDSLOTS {SLOT}", "CLUSTER BUMPEPOCH", "EXEC")[-1][:2] == ["OK", "OK"]
