@@ -337,7 +337,8 @@ static void restart_node(struct node *node, bool keeps_files) {
 static bool await_link(struct node *node) {
     bool is_up;
     POLL(is_up, PATIENCE_S,
-         group_find_primary(node->group) == node || node_follows(node, node->group->primary));
+         group_find_primary(node->group) == node ? group_is_whole(node->group)
+                                                 : node_follows(node, node->group->primary));
     return is_up;
 }
 
