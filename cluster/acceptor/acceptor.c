@@ -123,6 +123,10 @@ struct acceptor_file acceptor_export(const struct acceptor *w) {
     return (struct acceptor_file){with_identity(record, identity_of(&w->self)), w->previous, w->upstream};
 }
 
+const struct acceptor_record *acceptor_find_prior(const struct acceptor *w) {
+    return evidence(w) == &w->prior && w->prior.term != 0 ? &w->prior : NULL;
+}
+
 void acceptor_note_saved(struct acceptor *w, const struct acceptor_file *saved) {
     w->saved.identity = identity_of(&saved->record);
     w->saved.term = saved->record.term;
@@ -160,7 +164,7 @@ bool acceptor_gives_up_data(const struct acceptor *w) {
 bool acceptor_recover(struct acceptor *w, const struct acceptor_record *checkpoint) {
     if (checkpoint->id != w->self.id || checkpoint->term == 0 || checkpoint->term > w->self.promised)
         return false;
-    if (w->self.term == 0) /* I12 */
+    if (evidence(w) == &w->prior) /* I12 */
         w->prior = *checkpoint;
     return true;
 }

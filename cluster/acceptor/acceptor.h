@@ -112,6 +112,10 @@ static inline const struct acceptor_record *acceptor_view(const struct acceptor 
 struct acceptor_file acceptor_export(const struct acceptor *w);
 void acceptor_note_saved(struct acceptor *w, const struct acceptor_file *saved);
 
+/* The evidence of a node that is in no confirmed term, such as a chained replica; otherwise NULL. Its data may have
+ * gone beyond that record's offset, so after a clean restart the record belongs to acceptor_recover. */
+const struct acceptor_record *acceptor_find_prior(const struct acceptor *w);
+
 /* True if the identity and the promise are durable. Until then the node neither acknowledges nor vouches. */
 bool acceptor_is_saved(const struct acceptor *w);
 

@@ -1,6 +1,7 @@
 /* repl_acceptor.c: the facts, the commands and the file of cluster/acceptor.
  *
- * The *position* in the file is the replication ID and the role that the file's term is valid for.
+ * The *position* in the file is the replication ID and the role that the file's term is valid for. If the
+ * node's evidence is from an earlier term (I7 of acceptor.c), a semicolon and that record follow.
  *
  *   I1  the file has a position only from a clean stop until the next start. After a crash the data may be older than
  *       what this node has acknowledged, unless it has a checkpoint (repl_checkpoint.c). */
@@ -231,6 +232,16 @@ static bool is_restored(const struct server *server, const struct acceptor_recor
            saved->offset == history->backlog.end && !server->loading->is_copy;
 }
 
+/* Removes the record of an earlier term from the end of the position, and returns it. All zeros: there is none. */
+static struct acceptor_record take_prior_record(struct bytes *position) {
+    struct acceptor_record prior = {0};
+    const char *end = position->len != 0 ? memchr(position->ptr, ';', position->len) : NULL;
+    size_t len = end != NULL ? (size_t)(end - position->ptr) : 0;
+    if (end != NULL && acceptor_record_parse(bytes_of(end + 1, position->len - len - 1), &prior))
+        position->len = len;
+    return prior;
+}
+
 /* Starts the state machine from the file. A node whose file is lost takes a new ID, so no membership mistakes it for
  * the member that it was. */
 static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acceptor_facts *facts) {
@@ -249,11 +260,15 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
             host->path.name);
     bool has_old_position =
         position.len != 0 && write_state_file(host->path.name, &saved, BYTES_NONE) != 0; /* I1 */
+    struct acceptor_record prior = take_prior_record(&position);
+    bool has_own_term = prior.term == 0 || saved.record.term > saved.record.promised;
     bool is_intact = position.len != 0 && !has_old_position && is_restored(server, &saved.record, position);
-    acceptor_init(&host->state, server_random(), &saved, is_intact, facts);
+    acceptor_init(&host->state, server_random(), &saved, is_intact && has_own_term, facts);
     if (has_old_position) /* it acknowledges nothing until the file has been replaced */
         acceptor_note_saved(&host->state, &(struct acceptor_file){0});
     host->checkpoint = repl_checkpoint__new(server, acceptor_recover(&host->state, &host->recovered));
+    if (is_intact && !server->loading->is_copy)
+        (void)acceptor_recover(&host->state, &prior);
     host->is_started = true;
     buf_deinit(&text);
 }
@@ -284,8 +299,13 @@ void repl_acceptor__stop(struct shard *shard) {
     struct buf position = {0};
     if (file.record.term == 0 || classify_data(server) != ACCEPTOR_DATA_INTACT)
         return;
-    file.record.offset = MIN_OF(file.record.offset, server->repl.primary->final_offset);
+    file.record.offset = MIN_OF(server->repl.history->backlog.end, server->repl.primary->final_offset);
     format_position(server->repl.history->id, atomic_load(&server->is_replica), &position);
+    const struct acceptor_record *prior = acceptor_find_prior(&host->state);
+    if (prior != NULL) {
+        buf_put_char(&position, ';');
+        acceptor_record_put(prior, &position);
+    }
     int error = write_state_file(host->path.name, &file, buf_bytes(&position));
     buf_deinit(&position);
     if (error != 0)

@@ -48,8 +48,6 @@ def test_create_grow_and_shrink(new_server, tool, long):
 @pytest.mark.parametrize("victim", [0, 1], ids=["source", "dest"])
 @pytest.mark.parametrize("steps_done", range(1, 7))
 def test_fix_repairs_a_move_that_a_crash_interrupted(new_server, steps_done, victim, long):
-    """While the source has keys, it has the most. Otherwise the tool gives the slot to the destination before it tells the source,
-    which deletes its keys if a heartbeat arrives in between."""
     if long < 2 and (steps_done, victim) != (4, 1):
         pytest.skip("runs in the long tier")
     nodes = source, dest = create_cluster(new_server, 2, args={"appendonly": "yes"})

@@ -307,3 +307,18 @@ def test_nodes_that_share_a_directory_keep_their_own_identities(site, new_server
     new_server(data_dir=tmp_path)  # it lacks the setting, and so removes its own state file
     crash(*replicas)
     assert [identity(node.start()) for node in reversed(replicas)] == before[::-1]
+
+
+def test_after_failover_a_chained_replica_still_vouches_when_it_has_restarted(site):
+    old, new, chained, _ = deploy(site, [], [], ["appendonly yes"])
+    assert increment(old) == 1 and old("FAILOVER", "TO", "127.0.0.1", new.port) == "OK"
+    assert increment(new) == 2
+    wait_until(lambda: state(chained)["master_link_status"] == "up")
+    assert increment(new) == 3
+    wait_until(lambda: ask(chained, "GET", "a") == b"3")
+    old.kill()
+    term = term_of(chained)
+    assert chained.terminate() == 0
+    chained.start()
+    assert term_of(chained) == term != 0
+    assert increment(await_failover(site, [new, chained])) == 4
