@@ -58,10 +58,6 @@ static bool applies(enum when when, bool has_faults) {
     return when == ALWAYS || (when == WITH_FAULTS && has_faults);
 }
 
-static bool is_avoided(enum when known_bug, bool has_faults) {
-    return applies(known_bug, has_faults) && getenv("SIM_KNOWN_BUGS") == NULL;
-}
-
 /* Returns the first row if the selection has none that fits. */
 static const struct step *choose_step(void) {
     unsigned count = 0;
@@ -82,8 +78,7 @@ static const struct fault *choose_fault(void) {
         count++;
     for (unsigned i = 0; i < DRAWS_MAX; i++) {
         const struct fault *fault = &faults[random_below(count)];
-        if (deployment_has(fault->needs) && is_selected("SIM_FAULTS", fault->name) &&
-            !is_avoided(fault->known_bug, true))
+        if (deployment_has(fault->needs) && is_selected("SIM_FAULTS", fault->name))
             return fault;
     }
     return NULL;

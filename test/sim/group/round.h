@@ -39,8 +39,7 @@ struct fault {
     const char *name;
     /* Returns when the fault has ended, after about `ms`. */
     void (*run)(struct node *victim, int64_t ms);
-    unsigned needs;      /* enum trait */
-    enum when known_bug; /* the server still fails then, so only SIM_KNOWN_BUGS tries it */
+    unsigned needs; /* enum trait */
 };
 
 /* Each ends with a row without a name. */

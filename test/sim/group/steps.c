@@ -54,15 +54,20 @@ static void save_roles(struct group *group) {
     }
 }
 
-/* The guide recommends this only without sentinels. The other replicas stay chained until a sentinel moves them. */
+/* The guide recommends this only without sentinels. The other replicas stay chained until a sentinel moves them. An old
+ * primary that restarts before its new role is saved counts as crashed. */
 static void exchange_roles(struct round *round) {
+    struct node *old = round->group->primary;
+    unsigned end_count = old->machine->end_count;
     char target[32] = "";
-    round->may_stay_down = round->faults != NULL;
+    bool is_done;
     if (random_one_in(2))
         snprintf(target, sizeof target, "TO 127.0.0.1 %d", group_pick_replica(round->group)->machine->port);
-    (void)order(round->group->primary->machine, "FAILOVER %s TIMEOUT 2000", target);
-    thread_sleep_ms(POLL_MS);
-    save_roles(round->group);
+    (void)order(old->machine, "FAILOVER %s TIMEOUT 2000", target);
+    POLL(is_done, PATIENCE_S, reply_has(ask(old->machine, "INFO replication"), "no-failover"));
+    node_insist(old, "CONFIG REWRITE");
+    old->is_amnesic |= old->machine->end_count != end_count;
+    node_insist(group_find_primary(round->group), "CONFIG REWRITE");
 }
 
 static void abort_exchange(struct round *round) {
