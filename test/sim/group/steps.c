@@ -298,6 +298,7 @@ static void accept_data(struct round *round) {
 static void rebuild_from_replica(struct round *round) {
     struct group *group = round->group;
     struct node *survivor = group_pick_replica(group);
+    bool has_majority = !deployment_has(TRAIT_CLUSTER) || deployment_has(TRAIT_THIRD_VOTER);
     EACH_NODE(node) {
         if (node->group == group && node != survivor) {
             lose_node(node);
@@ -305,10 +306,13 @@ static void rebuild_from_replica(struct round *round) {
         }
     }
     for (unsigned i = 0; i < PATIENCE_S && !reply_has(ask(survivor->machine, "ROLE"), "master"); i++) {
-        (void)group_fail_over(group, "FORCE");
+        (void)group_fail_over(group, has_majority ? "FORCE" : "TAKEOVER");
         thread_sleep_ms(1000);
     }
     node_insist(survivor, "REPLGROUP ACCEPT-DATA");
+    for (unsigned i = 0; i < GROUP_NODES_MAX; i++)
+        if (group->nodes[i] != survivor && group->nodes[i]->id[0] != '\0')
+            group_remove(group->nodes[i]);
     for (group->primary = survivor; group_size(group) < GROUP_NODES_MAX - 1;)
         group_add(group, find_spare(group));
 }
@@ -579,7 +583,7 @@ const struct step steps[] = {
     {"take-replica-out",       take_replica_out,          TRAIT_SENTINEL,   NEVER},
     {"leave",                  make_replica_leave,        0,                NEVER},
     {"accept-data",            accept_data,               0,                WITH_FAULTS},
-    {"rebuild-from-replica",   rebuild_from_replica,      TRAIT_SENTINEL,   ALWAYS},
+    {"rebuild-from-replica",   rebuild_from_replica,      0,                ALWAYS},
     {"accept-after-crashes",   accept_after_crashes,      TRAIT_FILES,      ALWAYS},
     {"upgrade",                upgrade,                   0,                NEVER},
     {"upgrade-without-files",  upgrade_without_files,     TRAIT_SENTINEL,   NEVER},
