@@ -186,7 +186,7 @@ static bool check_recovery(bool may_stay_down) {
     writers_resume();
     terms_allow_force(false);
     for (unsigned i = 0; i < deployment.node_count; i++)
-        deployment.nodes[i].is_amnesic = deployment.nodes[i].has_had_bad_disk = false;
+        deployment.nodes[i].is_amnesic = false;
     for (unsigned i = 0; i < GROUPS_MAX; i++)
         deployment.groups[i].has_had_visitor = deployment.groups[i].has_had_crash = false;
     return is_met;

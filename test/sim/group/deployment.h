@@ -28,7 +28,7 @@ struct node {
     bool is_deployed;         /* otherwise it is a spare machine */
     bool is_held;             /* the operator has stopped it, so nothing else starts it */
     bool is_amnesic;          /* it has lost data in this round, and cannot vouch until it has caught up */
-    bool has_had_bad_disk;    /* in this round, so it may refuse to stop */
+    bool has_had_bad_disk;    /* in this run; it may refuse to stop until it has retried a save */
     bool has_had_wrong_clock; /* in this run */
 };
 

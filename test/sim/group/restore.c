@@ -169,6 +169,8 @@ static enum outcome try_to_restore(struct group *group, struct backup *backup) {
 /* A backup counts only if the primary has the group's data before and after it is taken. */
 static bool take_backup(struct group *group, struct backup *backup) {
     struct node *primary = backup->origin = group->primary;
+    if (backup->edit != NULL && primary->has_had_bad_disk)
+        return false;
     writers_pause();
     writers_mark();
     return backup->take(backup) && group_is_whole(group) && group->primary == primary && !primary->is_amnesic;
