@@ -78,6 +78,7 @@ def test_cluster_redirects_migrates_and_fails_over(new_server, peer):
     assert our_replica("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
     wait_until(lambda: theirs.follows(our_replica))
     assert our_replica("STRLEN", "bar") == 100000
+    assert their_replica("CONFIG", "SET", "cluster-replica-no-failover", "yes") == "OK"
     ours.server.terminate()
     ours.start()
     wait_until(lambda: ours("GET", "bar") == f"MOVED 5061 127.0.0.1:{our_replica.port}" and their_replica.follows(ours))
