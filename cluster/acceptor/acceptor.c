@@ -26,7 +26,8 @@
  *       they had before, for as long as they have that data.
  *   I8  the primary *confirms* a provisional term, by promising it, when it and the settled members that have promised
  *       the term and follow it are more than `needed` settled members. Until then it completes no change of the
- *       membership, unless there are too few members for that. If it is demoted or fenced first, it gives the term up.
+ *       membership, unless there are too few members for that or it has never promised a term. If it is demoted or
+ *       fenced first, it gives the term up.
  *   I9  a caller's record is only a claim. No claim supersedes a primary that has its replicas, and only the claim of a
  *       member that is away makes it start a candidacy. Ignoring a claim is safe, because safety rests on the replicas'
  *       own promises.

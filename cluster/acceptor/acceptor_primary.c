@@ -120,7 +120,7 @@ static void complete_changes(struct acceptor *w) {
     struct acceptor_record *r = &w->self;
     if ((r->settled == r->count && !w->is_raising) || !is_membership_known(w))
         return;
-    if (is_provisional(r) && r->settled > w->facts.needed) /* I8 */
+    if (is_provisional(r) && r->promised != 0 && r->settled > w->facts.needed) /* I8 */
         return;
     for (unsigned i = r->count; i-- > r->settled;)
         if (has_left(w, i))
