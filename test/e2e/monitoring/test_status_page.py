@@ -214,10 +214,10 @@ def config_stuck(new_server):
     return node.server, None
 
 
-def start_sentinel(new_server, name, port):
+def start_sentinel(new_server, name, port, quorum=2):
     sentinel = new_server(start=False, args={"metrics-port": free_port()})
     (path := sentinel.data_dir / "etc/sentinel.conf").parent.mkdir()
-    path.write_text(f"sentinel monitor {name} 127.0.0.1 {port} 2\n")
+    path.write_text(f"sentinel monitor {name} 127.0.0.1 {port} {quorum}\n")
     sentinel.command = lambda: [sentinel.program, str(path), "--sentinel", *type(sentinel).command(sentinel)[1:]]
     return sentinel.start()
 
@@ -585,7 +585,7 @@ def test_replicas_and_sentinels(page, new_server):
     page.wait_for("#replication", f"Replica 127.0.0.1:{replica.port}\\s+lag")
     page.wait_for("#persistence", "Snapshot[\\s\\S]*AOF rewrite")
     page.look("primary")
-    page.open(start_sentinel(new_server, "<b>cache", primary.port))
+    page.open(start_sentinel(new_server, "<b>cache", primary.port, quorum=1))
     page.wait_for("#replication", f"<b>cache 127.0.0.1:{primary.port}\\s+ok")
     page.wait_for("#replication", "Failover of <b>cache\\s+possible")
     page.look("sentinel")
