@@ -153,6 +153,14 @@ def plan_of(seed):
 
 # ---- one round ----
 
+def is_settled(state):
+    """Whether INFO replication shows the node as a member, and no member as joining or leaving (acceptor_record.h)."""
+    if "acceptor" not in state:
+        return True
+    own_id, _, _, _, _, _, settled, *members = state["acceptor"].partition(",")[0].split("-")
+    return own_id in members and int(settled) == len(members)
+
+
 class Round:
     """`nodes` are the group's data nodes, and `others` those of a second group or cluster shard."""
 
@@ -206,7 +214,7 @@ class Round:
             self.primary = primary
         replicas = followers(states, primary)
         for node in primary, *replicas:
-            if node in self.losses and self.losses[node].at < asked_at:
+            if node in self.losses and self.losses[node].at < asked_at and all(is_settled(states[member]) for member in (primary, *replicas)):
                 del self.losses[node]
         return primary, replicas
 

@@ -38,10 +38,10 @@ def start(r, node):
 
 
 def await_links(r):
-    """Returns the primary, once all other nodes follow it. The guides require that before a node is stopped."""
+    """Returns the primary, once all other nodes follow it and count for a failover. The guides require that before a node is stopped."""
     def linked():
         primary, replicas = r.survey(r.nodes)
-        return len(replicas) == len(r.nodes) - 1 and primary
+        return len(replicas) == len(r.nodes) - 1 and not r.losses.keys() & r.nodes and primary
     return r.wait("all replicas to follow the primary", linked)
 
 
