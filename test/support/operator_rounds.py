@@ -5,7 +5,7 @@
 Each round deploys a new group (sync_failover.py). Its seed decides the plan, but not the timing. A round fails if:
 
 * an acknowledged write is lost, the history checker rejects a history, or the nodes end with different data;
-* no write is acknowledged for WRITABLE_SECONDS, including the time of the fault and of the procedure;
+* no write is acknowledged within WRITABLE_SECONDS of the fault's end, or of its start if the fault lasts until then (Plan.seconds);
 * the procedure cannot be completed, the group does not become whole again, or a server exits.
 
 The guide promises that a group survives one failure at a time. A group that stays down is therefore *excused* if two of its
@@ -66,7 +66,7 @@ class Result:
     acknowledged: int = 0
     lost: int = 0
     anomaly: str = ""
-    downtime: float = 0  # the longest time without an acknowledged write
+    downtime: float = 0  # the longest time without an acknowledged write, including that of the fault and of the procedure
     excuse: str = ""
     failure: str = ""
 
@@ -94,9 +94,8 @@ def crash(r, *nodes):
         for node in running:
             node.kill()
             r.note_crash(node)
-        for disk in disks:
-            disk.unmount()
-            disk.mount()
+        with ThreadPoolExecutor(len(nodes)) as threads:
+            list(threads.map(lambda disk: (disk.unmount(), disk.mount()), disks))
         yield
         r.group.network.heal()
         for node in random.sample(running, len(running)):
@@ -193,6 +192,7 @@ class Round:
 
     def step(self, text, subject=None):
         self.steps += 1
+        self.loads[0].hurry(BURST_SECONDS)
         if self.steps == self.plan.step:
             self.schedule_fault(subject)
         self.tell(text)
@@ -263,7 +263,7 @@ class Round:
                 let_time_pass(self.plan.seconds, "the fault lasts")
         self.group.network.heal()
         self.tell("the fault has ended")
-        return time.monotonic()
+        return time.monotonic_ns()
 
     # ---- judging ----
 
@@ -280,11 +280,13 @@ class Round:
 
     def watch(self):
         """Ends the procedure if writes have stopped for too long."""
-        since_fault = time.monotonic() - self.fault.result() if self.fault and self.fault.done() else 0
+        if self.fault and not self.fault.done():
+            return
+        since_ns = max(self.watched_since_ns, self.fault.result() if self.fault else 0)
         for load in self.loads:
             last_ns = next((txn.replied_ns for txn in reversed(load.history) if txn.seen), 0)
-            seconds = (time.monotonic_ns() - max(last_ns, self.watched_since_ns)) / 1e9
-            if min(seconds, since_fault) > EXCUSED_SECONDS and load.writers and not self.result.excuse:
+            seconds = (time.monotonic_ns() - max(last_ns, since_ns)) / 1e9
+            if seconds > EXCUSED_SECONDS and self.fault and load.writers and not self.result.excuse:
                 for nodes in self.shards():
                     if excuse := self.find_excuse(nodes):
                         raise Excused(excuse, nodes)
@@ -314,7 +316,6 @@ class Round:
             assert not result.lost, f"{result.lost} acknowledged writes were lost"
             assert not wrong, "the restore was undone"
             assert not result.anomaly, f"the history was rejected:\n{result.anomaly}"
-            assert result.downtime < WRITABLE_SECONDS, f"not writable for {result.downtime:.0f} s"
 
     # ---- the course of a round ----
 

@@ -134,6 +134,8 @@ def repoint_replica(r):
     r.visitor = replica
     let_time_pass(r.rng.uniform(0.05, 1), "the mistake goes unnoticed for a while")
     r.step(f"point {replica} back", replica)
+    with r.attempt():
+        r.group.point(replica, r.survey(r.nodes)[0] or primary)
     attach_for_good(r, replica)
     if r.is_cluster:
         remove_member(r, r.others, replica)
