@@ -261,11 +261,24 @@ void acceptor__clear_membership(struct acceptor *w) {
     w->self.needed = w->facts.needed;
 }
 
+void acceptor__name_group(struct acceptor *w) {
+    struct acceptor_record *r = &w->self;
+    if (r->group != 0)
+        return;
+    if (r->promised == 0) {
+        r->group = acceptor__random_name(w);
+        return;
+    }
+    r->group = r->id;
+    for (unsigned i = 0; i < r->count; i++)
+        if (!(r->members[i] & ACCEPTOR_ANONYMOUS))
+            r->group = MIN_OF(r->group, r->members[i]);
+}
+
 void acceptor__seize_term(struct acceptor *w, uint64_t term, unsigned steps) {
     struct acceptor_record *r = &w->self;
     bool is_listed = acceptor_record_find(r, r->id) >= 0;
-    if (r->group == 0)
-        r->group = acceptor__random_name(w);
+    acceptor__name_group(w);
     acceptor__begin_term(w, acceptor_term_after(MAX_OF(term, latest_term(r)), steps, &w->rng));
     if (!is_listed && (r->count == 0 || r->count == ACCEPTOR_MEMBERS_MAX))
         acceptor__clear_membership(w);

@@ -152,8 +152,7 @@ void acceptor__update_primary(struct acceptor *w) {
         acceptor__clear_membership(w);
         acceptor__seize_term(w, 0, 1);
     }
-    if (w->self.group == 0) /* from a file of 0.1.0 */
-        w->self.group = acceptor__random_name(w);
+    acceptor__name_group(w);
     if (is_fenced(&w->self)) {
         advance_candidacy(w);
         return;

@@ -777,3 +777,16 @@ Test(acceptor, a_group_continues_from_the_files_of_version_0_1_0) {
     for (unsigned i = 0; i < 3; i++)
         cr_assert_eq(record.addresses[i].port, (int)i + 1);
 }
+
+Test(acceptor, a_failover_during_the_upgrade_from_0_1_0_does_not_split_the_group) {
+    static const char *const texts[] = {"2-7-7-3-0-1-3-2-4-6\n", "4-7-7-3-0-1-3-2-4-6\n"};
+    struct group g;
+    start(&g, 0, 1);
+    for (int i = 0; i < 2; i++) {
+        struct acceptor_file file;
+        cr_assert(acceptor_file_parse(bytes_cstr(texts[i]), &file, &(struct bytes){0}));
+        restart(&g.nodes[i], &file, true);
+        point(&g, i, NONE);
+    }
+    cr_assert_eq(record_of(&g, 0).group, record_of(&g, 1).group);
+}
