@@ -113,13 +113,20 @@ static void request_votes(struct gossip *g) {
     gossip_link_broadcast(g, &packet);
 }
 
+/* True if the replica would not stand for election, because it needs a proof and has none. One that announces data but
+ * no record may be Redis or Valkey, which needs no proof. */
+static bool lacks_proof(const struct gossip *g, const struct gossip_node *replica) {
+    bool may_be_stock = replica->acceptor.id == 0 && replica->offset != 0;
+    return !may_be_stock && gossip_fencing_is_needed(g) && !gossip_fencing_is_provable(g, replica);
+}
+
 /* True if another replica of this shard can be elected and has enough data. It must have announced at least
  * `offset_min`, or be able to prove that it has every acknowledged write. The proof is needed for a superseded primary,
  * whose offset includes writes that no replica will accept. A replica announces offset 0 if it cannot serve, or has not
  * been connected since its start. A superseded primary makes way for such a replica too. */
 static bool has_successor(const struct gossip *g, int64_t offset_min) {
     GOSSIP_EACH_REPLICA(node, gossip_primary_of(g->myself)) {
-        if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) &&
+        if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) && !lacks_proof(g, node) &&
             (node->offset >= offset_min ||
              ((node->offset != 0 || g->fitness.is_superseded) && gossip_fencing_is_provable(g, node))))
             return true;

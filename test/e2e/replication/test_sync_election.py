@@ -14,7 +14,7 @@ from support.resp import Closed, Error, info_dict
 from support.sentinel import FAST, PEER, Deployment, fields
 from support.server import can_listen_on, program_under_test
 from support.sync_failover import GROUPS, Setup
-from support.wait import suspend, wait_until
+from support.wait import let_time_pass, suspend, wait_until
 
 STATE_FILE = "group-dump.rdb.state"
 SYNC = {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 60000}
@@ -660,6 +660,24 @@ def test_a_sentinel_finds_a_member_that_the_primary_has_never_reported(site):
     wait_until(lambda: sentinel.master()["port"] != str(old.port), seconds=90)
     assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 600000) == "OK"
     wait_until(lambda: any(ask(node, "SET", "b", 1) == "OK" and ask(node, "GET", "a") == b"1" for node in (known, added)), seconds=90)
+
+
+def test_a_crashed_cluster_primary_announces_its_failure_only_once_a_replica_can_win(new_server, monkeypatch):
+    """An attempt in vain would take the whole cluster down, and double the wait for the next one."""
+    old, first, late = nodes = create_cluster(new_server, 1, 2, args={"min-replicas-to-ack": 1})
+    wait_for_membership(*nodes)
+    wait_until(lambda: all(node.nodes()[replica.id].primary == old.id for node in nodes for replica in (first, late)))
+    assert old("CLUSTER", "SAVECONFIG") == "OK"
+    suspend(late.server.process)
+    old.server.kill()
+    wait_until(lambda: can_listen_on(old.port))
+    monkeypatch.setattr("support.server.free_port", lambda: old.port)
+    old.start()
+    assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
+    let_time_pass(1.5, "the primary has been unable to serve for more than the node timeout")
+    assert "asking the replicas to fail over" not in old.server.log()
+    late.server.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: first.is_primary() or late.is_primary(), seconds=90)
 
 
 def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(new_server, monkeypatch):
