@@ -30,6 +30,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
+from support.mounts import Disk
 from support.network import LIBC, Network
 from support.procedures import PROCEDURES, rescue
 from support.resp import Closed
@@ -84,7 +85,7 @@ def crash(r, *nodes):
         for node in nodes:
             locks.enter_context(node.lock)
         running = [node for node in nodes if node.process and node.process.poll() is None]
-        if r.group.setup.has_disks:
+        if r.group.setup.new_disk:
             for node in running:
                 suspend(node.process)
             r.group.network.partition(*([node] for node in nodes), set(r.group.network.hosts) - {node.host for node in nodes})
@@ -167,7 +168,7 @@ class Round:
         self.plan, self.procedure, self.rng, self.result = plan, PROCEDURES[plan.procedure], random.Random(f"round {plan.seed}"), Result(plan)
         self.program, self.is_cluster = setup.program, plan.mode == "cluster"
         setup = dataclasses.replace(setup, program=self.procedure.starts_old and old_program or setup.program, timeout_ms=TIMEOUT_MS, rate=RATE,
-                                    settings=self.draw_settings, has_disks=FAULTS[plan.fault].needs_disks)
+                                    settings=self.draw_settings, new_disk=Disk if FAULTS[plan.fault].needs_disks else None)
         self.group = GROUPS[plan.mode](setup, Network())
         self.nodes, self.others, self.spare = self.group.nodes, [], self.group.add_node()
         self.primary = self.nodes[0]  # as the operator has last seen it

@@ -23,7 +23,6 @@ import threading
 import time
 from pathlib import Path
 
-from support.mounts import Disk
 from support.resp import Client, Closed, Error, info_dict
 from support.sentinel import FAST, fields
 from support.wait import let_time_pass, suspend
@@ -45,7 +44,7 @@ class Setup:
     timeout_ms: int = 1500  # down-after-milliseconds or cluster-node-timeout
     rate: int = 20  # transactions per second and client
     settings: object = lambda: ["shards 2"]  # returns the lines of configuration for one more Basalt data node
-    has_disks: bool = False  # each node has a file system of its own, whose power can be cut
+    new_disk: object = None  # mounts.Disk, to give each node a file system whose power can be cut
 
 
 @dataclasses.dataclass
@@ -77,7 +76,7 @@ class Node:
         self.lock = threading.RLock()  # held to change the process or the files, and throughout a crash
         self.directory = group.directory / self.ip
         self.directory.mkdir()
-        self.disk = Disk(self.directory) if group.setup.has_disks else None
+        self.disk = group.setup.new_disk and group.setup.new_disk(self.directory)
         if self.disk:
             self.disk.mount()
             self.directory = self.disk.data_dir
