@@ -85,7 +85,7 @@ add_layer(shards/commit/command USES ${feature} ${durability})
 add_layer(shards/health       USES ${feature} ${durability})
 list(APPEND feature shards/health)
 add_layer(shards/recovery     USES ${feature} ${script_store} shards/memory ${durability})
-add_layer(shards/blocking     USES ${feature} shards/memory ${durability} shards/commit/command)
+add_layer(shards/blocking     USES ${feature} shards/pubsub shards/memory ${durability} shards/commit/command)
 add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
 add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl
                                    shards/commit/command core/script)

@@ -20,6 +20,7 @@
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/gate/gate_request.h"
+#include "shards/pubsub/tracking.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
@@ -196,6 +197,8 @@ void blocking_on_served(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client, served);
     const struct reply_source source = {w->served_by, w->lsn};
     detach(shard, w, w->served_by);
+    if (w->served_by != shard->index)
+        tracking_note_served(shard, &w->request);
     reply_deliver_merged(shard, w->request.to.conn, w->request.to.position, buf_span_all(&w->reply), &source,
                          1);
     free_if_unused(w);

@@ -12,7 +12,9 @@
  *   I1  engine_ops.on_changed is set while any key is tracked or broadcasting is on (shard_observe_changes).
  *   I2  Messages identify clients by ID, and are dropped if the client is gone.
  *   I3  Push messages normally overtake a blocked command, but the invalidations that this command has caused must
- *       follow its reply. They arrive before that reply, and are recognized by their push_cause. */
+ *       follow its reply. They arrive before that reply, and are recognized by their push_cause.
+ *   I4  If the invalidation of a flush overtakes a blocked read, another one follows the reply. The owner may have
+ *       served the read just before the flush, and its reply may have been in transit. */
 #include "shards/pubsub/tracking.h"
 
 #include "core/base/keyhash.h"
@@ -400,9 +402,17 @@ void tracking_note_flush(struct shard *shard, bool is_shard_only) {
     if (t->clients == 0)
         return;
     LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
-        if (tracking_mode(conn))
-            tracking_send_invalidation(shard, conn, BYTES_NONE);
+        if (!tracking_mode(conn))
+            continue;
+        shard_conn_of(conn)->tracking->flush_position = conn->order.next;
+        tracking_send_invalidation(shard, conn, BYTES_NONE);
     }
+}
+
+void tracking_note_served(struct shard *shard, const struct request *r) {
+    const struct tracking_client *client = shard_conn_of(r->to.conn)->tracking;
+    if (client != NULL && r->to.position < client->flush_position && tracking_is_read(r->command))
+        tracking_send_invalidation(shard, r->to.conn, BYTES_NONE); /* I4 */
 }
 
 void tracking_start(struct conn *conn, struct tracking_client options) {

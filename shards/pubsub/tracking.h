@@ -35,7 +35,9 @@ enum tracking_flag {
 
 /* The options of one connection (shard_conn.tracking). The struct exists exactly while its tracking is on. */
 struct tracking_client {
-    uint64_t redirect;       /* the ID of the client that receives the invalidations; 0: no redirect */
+    uint64_t redirect; /* the ID of the client that receives the invalidations; 0: no redirect */
+    uint64_t
+        flush_position; /* the connection's next reply position when a flush last invalidated all its keys */
     uint16_t redirect_shard; /* the shard of that client */
     uint8_t mode;            /* a mask of enum tracking_flag */
 };
@@ -113,6 +115,10 @@ void tracking_begin_broadcast(struct shard *shard);
  * clients. A flush of this shard only (port_request.h) keeps the tracked keys, because their readers on other shards
  * get no null invalidation. */
 void tracking_note_flush(struct shard *shard, bool is_shard_only);
+
+/* Another shard has served this blocked request, and its client is no longer blocked. If the invalidation of a flush
+ * has overtaken the reply, sends another one, which follows the reply. */
+void tracking_note_served(struct shard *shard, const struct request *request);
 
 /* Evicts and invalidates tracked keys in excess of tracking-table-max-keys. */
 void tracking_enforce_limit(struct shard *shard);

@@ -4,6 +4,8 @@ import random
 
 import pytest
 
+from support import stall
+from support.placement import client_on, keys_of
 from support.resp import Push, info_dict
 from support.wait import wait_until
 
@@ -175,3 +177,23 @@ def test_invalidations_of_a_blocked_command_follow_its_reply(server, source, tar
     writer("RPUSH", source, "y")
     assert client.read() == b"y"
     assert client.read() == Push([b"invalidate", [target.encode()]])
+
+
+@pytest.mark.parametrize("options", [(), ("BCAST",)], ids=["read", "broadcast"])
+def test_a_flush_invalidates_a_blocked_read_that_was_served_just_before(new_server, options):
+    """As in Redis 8.8, a null invalidation follows the reply. The client's shard runs the flush while the stream's owner is stopped."""
+    server, (key,) = new_server(shards=2, args=stall.ARGS), keys_of(1, 2)
+    client, writer, flusher = (client_on(server, 0, resp=3) for _ in range(3))
+    flushed = Push([b"invalidate", None])
+    client("CLIENT", "TRACKING", "ON", *options)
+    client.send("XREAD", "BLOCK", 0, "STREAMS", key, 0)
+    wait_until(lambda: info_dict(writer("INFO", "clients"))["blocked_clients"] == "1")
+    with stall.stalled(server, 1):
+        writer.send("XADD", key, "1-1", "field", "value")
+        stall.settle(flusher)
+        flusher.send("FLUSHDB", "ASYNC")
+        assert client.read() == flushed
+    while isinstance(reply := client.read(), Push):
+        pass
+    assert reply[0][0] == key.encode()
+    assert client.read() == flushed
