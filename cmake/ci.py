@@ -434,6 +434,14 @@ def stage_kubernetes(tier, tally):
            env={"BASALT_SERVER": str(ROOT / "build/release/basalt-server")})
 
 
+def stage_injected(tier, tally):
+    """A server with each injected bug must fail the history and crash checks"""
+    build("injected", tier, "basalt-server")
+    server = str(ROOT / "build/injected/basalt-server")
+    pytest(tally, "test/crash", "test/history", "--matrix=1", marks="injected",
+           env={"BASALT_SERVER": server, "BASALT_INJECTED_SERVER": server})
+
+
 def stage_failpoints(tier, tally):
     """The failpoint tests with the other shard counts and backends"""
     env = servers("release", tier)
@@ -556,7 +564,7 @@ def by_name(*functions):
 
 
 DATA_TESTS = ("test/crash", "test/history", "test/e2e/persistence", "test/e2e/replication", "test/e2e/cluster")
-SCALED = "scaled and not injected and not long_tools"
+SCALED = "scaled and not long_tools"
 
 # In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
 CI_STAGES = by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e, stage_spin, stage_asan, stage_tsan)
@@ -567,8 +575,7 @@ STAGES = {
     "matrix-data": pytest_stage("Persistence, replication and cluster tests in every configuration", *DATA_TESTS),
     "matrix-rest": pytest_stage("All other pytest cases in every configuration",
                                 "test", "--ignore=test/model", *(f"--ignore={path}" for path in DATA_TESTS)),
-    "injected": pytest_stage("Servers built with injected bugs must fail the history and crash checks",
-                             "test", "--matrix=1", marks="injected", BASALT_LONG="2"),
+    **by_name(stage_injected),
     "soak-crash": pytest_stage("More kills, power cuts and damaged files", "test/crash", "--matrix=1", marks=SCALED,
                                BASALT_LONG="10", BASALT_KILLS="200", BASALT_CUTS="25"),
     "soak-random": pytest_stage("More random commands and scripts, and longer histories", "test/compat", "test/history",

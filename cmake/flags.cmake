@@ -59,8 +59,10 @@ set(failpoints 0)
 if(BASALT_FAILPOINTS)
     set(failpoints 1)
 endif()
-target_compile_definitions(basalt_flags INTERFACE BASALT_HOSTILE=${hostile} BASALT_INJECTED_BUG=${BASALT_INJECTED_BUG}
-                           BASALT_FAILPOINTS=${failpoints})
+target_compile_definitions(basalt_flags INTERFACE BASALT_HOSTILE=${hostile} BASALT_FAILPOINTS=${failpoints})
+if(BASALT_INJECTED_SERVER)
+    target_compile_definitions(basalt_flags INTERFACE BASALT_INJECTED_SERVER=1 BASALT_INJECT_AT_RUN_TIME=1)
+endif()
 
 # The simulators link the same objects as the server, so a debug build compiles the shards once.
 set(default OFF)

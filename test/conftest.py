@@ -252,12 +252,16 @@ def history_program(tmp_path_factory):
 
 
 @pytest.fixture
-def buggy_server(tmp_path, long):
-    """Maps a bug number to a server binary with that bug injected. BASALT_BUG_BUILDS may name a directory of builds."""
-    builds = os.environ.get("BASALT_BUG_BUILDS")
-    if builds is None and long < 2:
-        pytest.skip("builds extra servers: runs in the long tier, or with BASALT_LONG=2")
-    return lambda bug: history.buggy_server(bug, Path(builds or tmp_path))
+def buggy_server(monkeypatch):
+    """Chooses the bug (injected_bugs.h) of the servers that the test starts from then on, and returns their binary."""
+    program = os.environ.get("BASALT_INJECTED_SERVER")
+    if program is None:
+        pytest.skip("needs a server with injected bugs: cmake/test.sh long injected")
+
+    def choose(bug):
+        monkeypatch.setenv("BASALT_INJECTED_BUG", str(bug))
+        return program
+    return choose
 
 
 @pytest.fixture

@@ -1,13 +1,9 @@
 /* injected_bugs.h: deliberate bugs, used to test the checkers.
  *
- * A build with -DBASALT_INJECTED_BUG=n, or a simulator run with --inject n, leaves one rule of the message order or of
- * the AOF out, and the checker must then report an anomaly (test/history, test/sim). A release build has 0, and the
- * compiler removes all of it. */
+ * Each bug leaves one rule out, and a checker must then report an anomaly (test/history, test/crash, test/sim). A
+ * simulator has bug n when it runs with --inject n. The server of the preset `injected` has it when its environment has
+ * BASALT_INJECTED_BUG=n. In a release build, the compiler removes all of this. */
 #pragma once
-
-#ifndef BASALT_INJECTED_BUG
-#define BASALT_INJECTED_BUG 0
-#endif
 
 enum injected {
     INJECTED_NOTHING,
@@ -75,17 +71,16 @@ enum injected {
     INJECTED_OPEN_SLOT_FORGOTTEN, /* 62: a replica does not learn of open slots */
 };
 
-/* Defined only by the simulator, and by the benchmark that models many cores. */
+/* Defined only by the simulators, the server of the preset `injected`, and the benchmark that models many cores. */
 __attribute__((weak)) enum injected injected_bugs_current(void);
 
 #ifdef BASALT_INJECT_AT_RUN_TIME
-#define INJECTED(bug)                                                                                        \
-    ((injected_bugs_current ? injected_bugs_current() : BASALT_INJECTED_BUG) == INJECTED_##bug)
+#define INJECTED(bug) (injected_bugs_current && injected_bugs_current() == INJECTED_##bug)
 #else
-#define INJECTED(bug) (BASALT_INJECTED_BUG == INJECTED_##bug)
+#define INJECTED(bug) (INJECTED_NOTHING == INJECTED_##bug)
 #endif
 
-#if BASALT_INJECTED_BUG
+#ifdef BASALT_INJECTED_SERVER
 #include <unistd.h>
 /* Widens the window in which an injected bug does harm. A yield would not, unless another thread wants the same CPU. */
 #define INJECTED_PAUSE(us) ((void)usleep(us))
