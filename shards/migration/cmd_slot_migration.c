@@ -131,6 +131,17 @@ static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
     resp_ok(x->out);
 }
 
+/* Makes room for the next attempt of the node `caller`. A destination that has lost its power closes no connection, so
+ * its export would otherwise hold up its successor's until repl-timeout. */
+static void end_abandoned_export(struct shard *shard, struct slot_tasks *tasks, const char *caller) {
+    if (tasks->exporter == NULL || slot_task_is_committed(tasks->current))
+        return;
+    if (strcmp(caller, tasks->current->dest) == 0)
+        slot_task_fail(tasks->current, "the destination has started again");
+    else if (slot_exporter__is_stalled(shard, tasks->exporter))
+        slot_task_fail(tasks->current, "no progress within cluster-node-timeout, and another node waits");
+}
+
 static void on_sync(struct exec *x, struct slot_tasks *tasks) {
     struct slot_task task = {.state = SLOT_TASK_WAIT_RDBCHANNEL};
     unsigned owner = read_slots(x, 4, &task);
@@ -145,9 +156,7 @@ static void on_sync(struct exec *x, struct slot_tasks *tasks) {
     } else if (!slot_tasks__knows_dest(x->host, &task)) {
         resp_errorf(x->out, "ERR Unknown destination node; add it with CLUSTER MEET");
     } else if (tasks->exporter != NULL || slots_view(x->host)->paused_for != CLUSTER_VIEW_NONE) {
-        if (tasks->exporter != NULL && strcmp(task.dest, tasks->current->dest) == 0 &&
-            !slot_task_is_committed(tasks->current))
-            slot_task_fail(tasks->current, "the destination has started again");
+        end_abandoned_export(x->host, tasks, task.dest);
         resp_errorf(x->out, "NOTREADY Another slot migration is in progress");
     } else if (tasks->current != NULL) {
         /* The error is not NOTREADY, which would leave two nodes that import from each other waiting. */

@@ -361,3 +361,8 @@ bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter) {
         exporter->source = NULL;
     return slot_task_has_ended(task) && try_end_export(shard, exporter);
 }
+
+bool slot_exporter__is_stalled(struct shard *shard, const struct slot_exporter *exporter) {
+    return !exporter->has_new_ack && migration__now_ms(shard) - exporter->ack_ms >
+                                         config_cluster(shard->engine.config)->cluster_node_timeout;
+}

@@ -103,6 +103,9 @@ struct slot_exporter *slot_exporter__new(struct slot_task *task, const struct re
 void slot_exporter__attach(struct slot_exporter *exporter, const struct request *request);
 void slot_exporter__acknowledge(struct slot_exporter *exporter, const struct request *request,
                                 int64_t offset);
+
+/* True if the destination has made no progress for cluster-node-timeout. */
+bool slot_exporter__is_stalled(struct shard *shard, const struct slot_exporter *exporter);
 bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter);
 
 /* False once the destination has closed the main channel. */

@@ -256,6 +256,18 @@ def test_a_replaced_destination_takes_no_slot(new_server, start_until):
     assert source("DBSIZE") == len(KEYS)
 
 
+def test_a_silent_destination_does_not_hold_up_the_import_of_another_node(new_server, start_until):
+    """After a power cut of the destination, its connections stay open on the source."""
+    source, dest, other = create_cluster(new_server, 3, 0, args=PATIENT | {"repl-timeout": 600})
+    gate = start_until(source, dest, "+SLOTSSNAPSHOT", slots=(3000, 4000))
+    with stopped(dest):
+        gate.opened.set()
+        assert source("CONFIG", "SET", "cluster-node-timeout", 1000) == "OK"
+        assert not isinstance(other("CLUSTER", "MIGRATION", "IMPORT", 3000, 4000), Error)
+        wait_until(lambda: owns(other))
+        wait_until(lambda: other("DBSIZE") == len(KEYS))
+
+
 def test_the_successor_of_a_source_loses_no_write_to_an_earlier_hand_over(new_server, start_until):
     source, dest, _, successor = create_cluster(new_server, 3, 1, args=PATIENT)
     gate = start_until(source, dest, "STREAM-EOF", slots=(3000, 4000))
