@@ -254,6 +254,7 @@ void sentinel_group_switch(struct sentinel_group *group, struct sentinel_node *r
     sentinel_group_clear_failover(group);
     *slot_of(&group->replicas, replica) = old;
     old->role = SENTINEL_REPLICA;
+    old->discovery_until = INT64_MAX;
     group->primary = replica;
     replica->role = SENTINEL_PRIMARY;
     replica->sdown_at = 0;

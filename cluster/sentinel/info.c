@@ -5,7 +5,11 @@
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/parse.h"
+#include "cluster/sentinel/replicas.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
+
+enum { LATE_DISCOVERY_MS = 30000 };
 
 struct fields {
     struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, acceptor;
@@ -76,6 +80,22 @@ static void discover_replica(struct sentinel_group *group, struct bytes line) {
         sentinel_event_notice(replica, "+slave");
 }
 
+/* A new replica may still name a primary that has been replaced, and can connect only once that node has synced. Under
+ * min-replicas-to-ack it would never become a member there. Other chains are left alone, as in Redis. */
+static void discover_replicas(struct sentinel_node *node, struct bytes text) {
+    int64_t now = node->group->sentinel->now;
+    if (node->role != SENTINEL_PRIMARY) {
+        if (now >= node->discovery_until)
+            return;
+        bool has_synced = node->report.is_link_up && sentinel_replica_follows(node, node->group->primary);
+        node->discovery_until = has_synced ? MIN_OF(node->discovery_until, now + LATE_DISCOVERY_MS) : INT64_MAX;
+        if (!has_synced || node->report.acceptor.needed == 0)
+            return;
+    }
+    while (text.len)
+        discover_replica(node->group, next_line(&text));
+}
+
 static void read_run_id(struct sentinel_node *node, struct bytes run_id) {
     bool has_changed = node->id[0] && !bytes_equal(bytes_cstr(node->id), run_id);
     if (!sentinel_parse_id(run_id, node->id) || !has_changed)
@@ -136,7 +156,6 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     read_role(node, is_primary);
     if (!is_primary)
         read_replica_fields(s, report, &fields);
-    while (node->role == SENTINEL_PRIMARY && text.len)
-        discover_replica(node->group, next_line(&text));
+    discover_replicas(node, text);
     return true;
 }
