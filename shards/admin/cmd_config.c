@@ -267,6 +267,7 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
         is_done = whole_file_replace(path, buf_bytes(&after));
     }
     if (is_done) {
+        replication_note_configured_role(server, atomic_load(&server->is_replica));
         logger_log(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
         resp_ok(x->out);
     } else {

@@ -16,6 +16,7 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
 #include "core/io/io_sim.h"
 #include "core/io/io_worker.h"
 #include "core/log/logger.h"
@@ -284,9 +285,12 @@ static void server_add_shard(void *ctx) {
 }
 
 void server_add_shards(struct server *server) {
+    bool has_replicaof = config_replication(server->config)->replicaof.count != 0;
+    replication_restore_role(server);
     server->ticks_per_us = cycles_per_us();
     for (unsigned i = 0; i < server->shard_count; i++)
         cpu_run_on(server->cpus.cpus[i].id, server_add_shard, &(struct shard_place){server, i});
+    replication_note_configured_role(server, has_replicaof);
 }
 
 void server_free(struct server *server) {

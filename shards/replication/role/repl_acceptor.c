@@ -1,7 +1,8 @@
 /* repl_acceptor.c: the facts, the commands and the file of cluster/acceptor.
  *
  * The *position* in the file is the replication ID and the role that the file's term is valid for. If the
- * node's evidence is from an earlier term (I7 of acceptor.c), a semicolon and that record follow.
+ * node's evidence is from an earlier term (I7 of acceptor.c), a semicolon and that record follow. If the node is a
+ * replica but its configuration file does not say so, its primary's address and "@" come first.
  *
  *   I1  the file has a position only from a clean stop until the next start. After a crash the data may be older than
  *       what this node has acknowledged, unless it has a checkpoint (repl_checkpoint.c). */
@@ -242,6 +243,30 @@ static struct acceptor_record take_prior_record(struct bytes *position) {
     return prior;
 }
 
+/* Removes the primary's address from the start of the position, and returns it. Port 0: there is none. */
+static struct acceptor_address take_upstream(struct bytes *position) {
+    struct acceptor_address address = {0};
+    const char *end = position->len != 0 ? memchr(position->ptr, '@', position->len) : NULL;
+    size_t len = end != NULL ? (size_t)(end - position->ptr) : 0;
+    if (end != NULL && acceptor_address_parse(bytes_of(position->ptr, len), &address))
+        *position = bytes_of(end + 1, position->len - len - 1);
+    return address;
+}
+
+struct acceptor_address repl_acceptor__read_upstream(const struct server *server) {
+    struct repl_acceptor_path path;
+    struct acceptor_file saved;
+    struct bytes position = BYTES_NONE;
+    struct buf text = {0};
+    repl_acceptor_path__open(server, &path);
+    if (whole_file_read(path.name, &text))
+        (void)acceptor_file_parse(buf_bytes(&text), &saved, &position);
+    repl_acceptor_path__close(&path);
+    struct acceptor_address address = take_upstream(&position);
+    buf_deinit(&text);
+    return address;
+}
+
 /* Starts the state machine from the file. A node whose file is lost takes a new ID, so no membership mistakes it for
  * the member that it was. */
 static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acceptor_facts *facts) {
@@ -260,6 +285,7 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
             host->path.name);
     bool has_old_position =
         position.len != 0 && write_state_file(host->path.name, &saved, BYTES_NONE) != 0; /* I1 */
+    (void)take_upstream(&position);
     struct acceptor_record prior = take_prior_record(&position);
     bool has_own_term = prior.term == 0 || saved.record.term > saved.record.promised;
     bool is_intact = position.len != 0 && !has_old_position && is_restored(server, &saved.record, position);
@@ -300,6 +326,10 @@ void repl_acceptor__stop(struct shard *shard) {
     if (file.record.term == 0 || classify_data(server) != ACCEPTOR_DATA_INTACT)
         return;
     file.record.offset = MIN_OF(server->repl.history->backlog.end, server->repl.primary->final_offset);
+    struct acceptor_address upstream =
+        acceptor_address_of(bytes_cstr(server->repl.replica->host), server->repl.replica->port);
+    if (upstream.port != 0 && server->repl.role->is_configured_as_primary && server->gossip == NULL)
+        buf_printf(&position, "%s:%d@", upstream.host, upstream.port);
     format_position(server->repl.history->id, atomic_load(&server->is_replica), &position);
     const struct acceptor_record *prior = acceptor_find_prior(&host->state);
     if (prior != NULL) {

@@ -22,6 +22,10 @@ struct acceptor_record repl_acceptor_record(struct shard *shard);
 
 /* ---- private to this folder ---- */
 
+/* The primary that this node followed at its clean stop, if its configuration file named none. Otherwise port 0. It may
+ * be called before repl_acceptor__init. */
+struct acceptor_address repl_acceptor__read_upstream(const struct server *server);
+
 void repl_acceptor__init(struct server *server);
 void repl_acceptor__deinit(struct server *server);
 

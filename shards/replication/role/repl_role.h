@@ -51,6 +51,7 @@ struct repl_role {
 
     struct repl_acceptor *acceptor;
     struct repl_sentinels *sentinels;
+    bool is_configured_as_primary; /* the configuration file has no `replicaof` */
     struct repl_state_file *state_file;
 };
 

@@ -18,6 +18,15 @@ struct server;
 struct shard;
 struct snapshot;
 
+/* ---- the role across a restart ---- */
+
+/* Under min-replicas-to-ack, sets `replicaof` if this node was demoted and then stopped cleanly without CONFIG REWRITE.
+ * As a primary, it could neither serve nor take part in a failover. Call it before the shards are created. */
+void replication_restore_role(struct server *server);
+
+/* Records whether the configuration file has `replicaof`. The caller holds shard 0's baton, or no thread is running. */
+void replication_note_configured_role(struct server *server, bool is_replica);
+
 /* ---- every shard ---- */
 
 /* Create and free the shard's replication state, and for shard 0 the server's. No thread is running. */

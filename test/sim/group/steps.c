@@ -54,11 +54,9 @@ static void save_roles(struct group *group) {
     }
 }
 
-/* The guide recommends this only without sentinels. The other replicas stay chained until a sentinel moves them. An old
- * primary that restarts before its new role is saved counts as crashed. */
+/* The guide recommends this only without sentinels. The other replicas stay chained until a sentinel moves them. */
 static void exchange_roles(struct round *round) {
     struct node *old = round->group->primary;
-    unsigned end_count = old->machine->end_count;
     char target[32] = "";
     bool is_done;
     if (random_one_in(2))
@@ -66,7 +64,6 @@ static void exchange_roles(struct round *round) {
     (void)order(old->machine, "FAILOVER %s TIMEOUT 2000", target);
     POLL(is_done, PATIENCE_S, reply_has(ask(old->machine, "INFO replication"), "no-failover"));
     node_insist(old, "CONFIG REWRITE");
-    old->is_amnesic |= old->machine->end_count != end_count;
     node_insist(group_find_primary(round->group), "CONFIG REWRITE");
 }
 
