@@ -60,6 +60,7 @@ enum bus_mark {
     BUS_MARK_RECEIVING = 0x20, /* a replica that is applying its primary's writes */
     BUS_MARK_WILLING = 0x10,   /* a replica that would obey BUS_MARK_TAKE_OVER */
     BUS_MARK_TAKE_OVER = 0x08, /* a primary that is stopping asks the receiver for a manual failover */
+    BUS_MARK_VOLATILE = 0x04,  /* a replica without persistence */
 };
 
 enum bus_extension_type {

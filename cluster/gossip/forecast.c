@@ -17,7 +17,7 @@ static unsigned find_own_marks(const struct gossip *g) {
     if (!g->myself->primary)
         return 0;
     bool is_willing = gossip_is_fit(g) && !g->fitness.is_stopping && !(g->myself->flags & NODE_NO_FAILOVER);
-    return (is_willing ? BUS_MARK_WILLING : 0) |
+    return (is_willing ? BUS_MARK_WILLING : 0) | (g->settings.is_persistent ? 0 : BUS_MARK_VOLATILE) |
            (gossip_failover_find_abstention(g) ? BUS_MARK_ABSTAINS : 0) |
            (g->is_link_up && !g->fitness.has_stopped ? BUS_MARK_RECEIVING : 0);
 }

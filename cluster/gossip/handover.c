@@ -13,7 +13,7 @@
 #include "cluster/gossip/moves.h"
 #include "cluster/gossip/node.h"
 
-enum { NEWS_DELAY_MS = 300 }; /* until a replica that has just connected says so */
+enum { NEWS_DELAY_MS = 300 }; /* until a replica that has just become suitable says so */
 
 bool gossip_handover_request(struct gossip *g, int64_t offset) {
     if (offset < 0)
@@ -24,14 +24,21 @@ bool gossip_handover_request(struct gossip *g, int64_t offset) {
     return g->handover.state != GOSSIP_HANDOVER_DECLINED;
 }
 
+/* The whole cluster may be stopping. A successor without persistence would then restart empty, and empty this node. */
+static bool is_suitable_successor(const struct gossip *g, const struct gossip_node *node) {
+    return (node->marks & BUS_MARK_WILLING) && (node->marks & BUS_MARK_RECEIVING) &&
+           !(g->settings.is_persistent && (node->marks & BUS_MARK_VOLATILE)) &&
+           gossip_fencing_can_hand_over(g, node);
+}
+
 /* Chooses the replica if it is ready. Returns false if it is not worth waiting for. */
 static bool consider_successor(struct gossip *g, const struct gossip_node *node) {
     struct gossip_handover *h = &g->handover;
-    if (!(node->marks & BUS_MARK_WILLING) || gossip_forecast_is_silent(g, node))
+    if (gossip_forecast_is_silent(g, node))
         return false;
     if (h->state == GOSSIP_HANDOVER_ASKING)
-        return strcmp(node->id, h->successor) == 0;
-    if (!(node->marks & BUS_MARK_RECEIVING) || !gossip_fencing_can_hand_over(g, node))
+        return (node->marks & BUS_MARK_WILLING) && strcmp(node->id, h->successor) == 0;
+    if (!is_suitable_successor(g, node))
         return node->input_ms - h->since_ms < NEWS_DELAY_MS;
     if (node->input_ms > h->since_ms && node->offset >= h->offset) {
         h->state = GOSSIP_HANDOVER_ASKING;

@@ -88,7 +88,8 @@ static void discover_replicas(struct sentinel_node *node, struct bytes text) {
         if (now >= node->discovery_until)
             return;
         bool has_synced = node->report.is_link_up && sentinel_replica_follows(node, node->group->primary);
-        node->discovery_until = has_synced ? MIN_OF(node->discovery_until, now + LATE_DISCOVERY_MS) : INT64_MAX;
+        node->discovery_until =
+            has_synced ? MIN_OF(node->discovery_until, now + LATE_DISCOVERY_MS) : INT64_MAX;
         if (!has_synced || node->report.acceptor.needed == 0)
             return;
     }

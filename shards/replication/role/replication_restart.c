@@ -105,8 +105,8 @@ void replication_save_state(struct server *server) {
 
 void replication_restore_role(struct server *server) {
     const struct config *config = server->config;
-    if (config_replication(config)->min_replicas_to_ack == 0 || config_replication(config)->replicaof.count != 0 ||
-        config->is_sentinel || server->gossip != NULL)
+    if (config_replication(config)->min_replicas_to_ack == 0 ||
+        config_replication(config)->replicaof.count != 0 || config->is_sentinel || server->gossip != NULL)
         return;
     struct acceptor_address upstream = repl_acceptor__read_upstream(server);
     struct buf value = {0}, error = {0};
@@ -116,9 +116,11 @@ void replication_restore_role(struct server *server) {
     bool is_valid = config_put(server->config, config_id_of("replicaof"), buf_bytes(&value), &error) &&
                     config_put(server->snapshot, config_id_of("replicaof"), buf_bytes(&value), &error);
     must(is_valid);
-    logger_log(&server->logger, LOGLEVEL_WARNING,
-               "Continuing as a replica of %s:%d, although the configuration has no replicaof. Run CONFIG REWRITE "
-               "to keep that role after a crash too.", upstream.host, upstream.port);
+    logger_log(
+        &server->logger, LOGLEVEL_WARNING,
+        "Continuing as a replica of %s:%d, although the configuration has no replicaof. Run CONFIG REWRITE "
+        "to keep that role after a crash too.",
+        upstream.host, upstream.port);
     buf_deinit(&value);
 }
 

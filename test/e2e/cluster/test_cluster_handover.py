@@ -64,6 +64,23 @@ def test_a_primary_that_cannot_hand_over_does_not_wait(new_server, obstacle):
     assert f"without a handover: {'too few primaries' if obstacle == 'majority' else 'no Basalt replica'}" in old.server.log_since_start()
 
 
+def test_a_replica_without_persistence_does_not_empty_a_cluster_that_is_restarted(new_server):
+    nodes = primary, replica = create(new_server, 1, 1, save="")
+    wait_until(lambda: primary.info("cluster_failover_refusal").startswith("1 of the other primaries"))
+    assert primary("CONFIG", "SET", "save", "3600 1") == "OK"
+    assert [node.server.terminate() for node in nodes] == [0, 0]
+    for node in nodes:
+        node.start()
+    wait_until(lambda: replica.follows(primary) or primary.follows(replica))
+    assert primary("DBSIZE") == 1
+
+
+def test_a_replica_that_has_just_been_allowed_to_take_over_does_so(new_server):
+    old, new = create(new_server, 1, 1, **{"cluster-replica-no-failover": "yes"})
+    assert new("CONFIG", "SET", "cluster-replica-no-failover", "no") == "OK"
+    assert old.server.terminate() == 0 and "The handover is complete" in old.server.log_since_start()
+
+
 @pytest.mark.parametrize("files", [{"appendonly": "yes"}, {"save": "3600 1"}], ids=["aof", "snapshot"])
 def test_a_shard_restarts_after_a_handover_that_was_cut_short(new_server, files):
     """The primary is paused and fenced when its successor stops too."""
