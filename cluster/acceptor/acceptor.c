@@ -40,6 +40,7 @@
  *   I13 a primary that continues after a clean stop skips a random number of versions before it answers a member. So
  *       if its files are restored and started again, each replica of the first run has a version that the second never
  *       had. The primary lets no such replica follow it, and gives up its term unless another member has called first.
+ *       If it knows that its files are copies, it lets no replica follow before all settled members have called.
  *
  * Four events begin a provisional term: a group's first term, a forced promotion such as REPLICAOF NO ONE,
  * min-replicas-to-ack 0 on a primary, and acceptor_accept_data. By I7, a replica that is promoted by mistake returns as

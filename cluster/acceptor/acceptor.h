@@ -19,6 +19,7 @@ struct acceptor_facts {
     bool is_supervised; /* by a Basalt sentinel or a cluster; otherwise a primary begins no term */
     uint64_t upstream;  /* identifies a replica's primary; 0 on a primary */
     bool is_link_up;
+    bool has_copied_files; /* it has started from copies, which may be an old backup */
     enum acceptor_data data;
     uint64_t history; /* changes when a full sync replaces the data, and with it the replication ID */
     int64_t offset;

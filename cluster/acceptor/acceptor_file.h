@@ -3,7 +3,7 @@
  *   RECORD                      as acceptor_record_put writes it
  *   POSITION                    the host's description of the data, after a clean stop; otherwise an empty line
  *   GROUP ID PROMISED UPSTREAM  `previous` and `upstream`
- *   CHECKSUM                    the CRC-64 of the lines above
+ *   CHECKSUM                    the CRC-64 of the lines above; the host may append a line of its own
  *
  * A file of 0.1.0 has only a record without a group, and after a clean stop the position. */
 #pragma once

@@ -264,6 +264,19 @@ static bool shows_rollback(const struct acceptor *w, const struct acceptor_recor
     return call->version > w->self.version || (call->version > w->skip.from && call->version < w->skip.to);
 }
 
+/* I13. An anonymous member never calls. */
+static bool awaits_calls(const struct acceptor *w, uint64_t caller) {
+    if (w->skip.state != ACCEPTOR_SKIP_DUE || !w->facts.has_copied_files || !is_leading(w))
+        return false;
+    for (unsigned i = 0; i < w->self.settled; i++) {
+        uint64_t id = w->self.members[i];
+        if (id != w->self.id && id != caller && !(id & ACCEPTOR_ANONYMOUS) &&
+            w->presence[i].call.promised == 0)
+            return true;
+    }
+    return false;
+}
+
 /* I13 */
 static void skip_versions(struct acceptor *w) {
     w->skip.state = ACCEPTOR_SKIP_DONE;
@@ -278,16 +291,21 @@ struct acceptor_record acceptor_answer(struct acceptor *w, const struct acceptor
     bool is_rolled_back = shows_rollback(w, call);
     if (w->skip.state == ACCEPTOR_SKIP_DUE && is_rolled_back)
         acceptor__drop_term(w);
-    if (w->skip.state == ACCEPTOR_SKIP_DUE && is_leading(w) && acceptor_record_is_settled(&w->self, call->id))
+    bool is_waiting = awaits_calls(w, call->id);
+    if (w->skip.state == ACCEPTOR_SKIP_DUE && !is_waiting && is_leading(w) &&
+        acceptor_record_is_settled(&w->self, call->id))
         skip_versions(w);
     *doubt_out = is_primary(w) ? note_call(w, call) : NULL;
     if (is_rolled_back && *doubt_out == NULL && !acceptor_is_superseded(w))
         *doubt_out = "it has later writes than the files that this primary has started from";
+    if (is_waiting && *doubt_out == NULL)
+        *doubt_out = "this primary has started from copied files, and waits for its other replicas or for "
+                     "REPLGROUP ACCEPT-DATA";
     int index = acceptor_record_find(&w->self, w->self.id);
     if (is_primary(w) && index >= 0 && *doubt_out == NULL)
         note_address(w, (unsigned)index, w->address.host, w->address.port);
     struct acceptor_record answer = w->self;
-    if (is_rolled_back) /* no replica follows a primary without a term */
+    if (is_rolled_back || is_waiting) /* no replica follows a primary without a term */
         answer.term = 0;
     if (answer.term == 0)
         answer.needed = w->is_async ? 0 : w->facts.needed;

@@ -185,6 +185,14 @@ void io_fs_at_free(struct io_fs *fs) {
     mem_free(fs);
 }
 
+uint64_t io_fs_identify(const struct io_fs *fs, int fd) {
+    struct statx st;
+    if (!io_fs_is_real(fs) || statx(fd, "", AT_EMPTY_PATH, STATX_BTIME | STATX_INO, &st) != 0)
+        return 0;
+    bool has_birth = (st.stx_mask & STATX_BTIME) && st.stx_btime.tv_sec > 0;
+    return has_birth ? (uint64_t)st.stx_btime.tv_sec << 30 | st.stx_btime.tv_nsec : st.stx_ino;
+}
+
 bool io_fs_is_real(const struct io_fs *fs) {
     return fs->ops == io_fs_real()->ops;
 }

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <stdbool.h>
+#include <stdint.h>
 
 struct io_fs;
 
@@ -17,3 +18,7 @@ void io_fs_at_free(struct io_fs *fs);
 /* True for io_fs_real and for a result of io_fs_at_new; false for a simulated disk. Use this instead of comparing with
  * io_fs_real wherever a file system from io_fs_at_new can occur. */
 bool io_fs_is_real(const struct io_fs *fs);
+
+/* Identifies a file by its birth time, because inode numbers are reused at once. Uses the inode number if the file
+ * system records no birth time. Returns 0 if neither is known. */
+uint64_t io_fs_identify(const struct io_fs *fs, int fd);

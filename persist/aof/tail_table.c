@@ -49,16 +49,6 @@ static enum err open_table(const struct manifest_location *location, const struc
     return io_fs_open(location->fs, path, flags, 0644, fd_out);
 }
 
-/* Identifies a file by its birth time, because inode numbers are reused at once. Uses the inode number if the file
- * system records no birth time. Returns 0 if neither is known. */
-static uint64_t file_identity(const struct io_fs *fs, int fd) {
-    struct statx st;
-    if (!io_fs_is_real(fs) || statx(fd, "", AT_EMPTY_PATH, STATX_BTIME | STATX_INO, &st) != 0)
-        return 0;
-    bool has_birth = (st.stx_mask & STATX_BTIME) && st.stx_btime.tv_sec > 0;
-    return has_birth ? (uint64_t)st.stx_btime.tv_sec << 30 | st.stx_btime.tv_nsec : st.stx_ino;
-}
-
 enum err tail_entry_open(const struct manifest_location *location, const struct manifest_generation *g,
                          unsigned shard, uint64_t seq, struct tail_entry *entry_out) {
     struct tail_record record = {
@@ -68,7 +58,7 @@ enum err tail_entry_open(const struct manifest_location *location, const struct 
     enum err e = open_table(location, g, O_RDWR | O_CREAT, &fd);
     if (e != ERR_OK)
         return e;
-    record.identity = htole64(file_identity(location->fs, fd));
+    record.identity = htole64(io_fs_identify(location->fs, fd));
     e = io_fs_write(location->fs, fd, bytes_of(&record, sizeof record), entry_out->offset);
     if (e == ERR_OK)
         e = io_fs_fsync(location->fs, fd); /* I2 */
@@ -101,7 +91,7 @@ enum err tail_table_check(const struct manifest_location *location, const struct
     enum err e = open_table(location, g, O_RDONLY, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
-    uint64_t identity = file_identity(location->fs, fd);
+    uint64_t identity = io_fs_identify(location->fs, fd);
     for (unsigned k = 0; k < g->shard_count && e == ERR_OK; k++) {
         struct tail_record record = {0};
         size_t got;

@@ -5,7 +5,9 @@
  * replica but its configuration file does not say so, its primary's address and "@" come first.
  *
  *   I1  the file has a position only from a clean stop until the next start. After a crash the data may be older than
- *       what this node has acknowledged, unless it has a checkpoint (repl_checkpoint.c). */
+ *       what this node has acknowledged, unless it has a checkpoint (repl_checkpoint.c).
+ *   I2  the file follows CONFIG SET dir and dbfilename. One that stayed behind would let a start with the old settings
+ *       vouch with an old checkpoint, or forget a promise. */
 #include "shards/replication/role/repl_acceptor.h"
 
 #include "core/base/keyhash.h"
@@ -15,6 +17,7 @@
 #include "core/config/sections/clients.h"
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
+#include "core/io/atomic_file.h"
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/gate/gate.h"
@@ -41,10 +44,12 @@ enum { COPIES_CHECK_MS = 1000, COPIES_LOG_MS = 60000 };
 
 struct repl_acceptor {
     struct acceptor state;
+    struct io_fs *fs;
     bool is_started, is_supervised;
-    bool may_have_file;   /* from an earlier run; it matters only until the acceptor has started */
-    bool owes_ack;        /* the last one was withheld, or was behind the offset */
-    int64_t acked_offset; /* in the last one */
+    bool may_have_file;    /* from an earlier run; it matters only until the acceptor has started */
+    bool has_copied_files; /* at its start */
+    bool owes_ack;         /* the last one was withheld, or was behind the offset */
+    int64_t acked_offset;  /* in the last one */
     struct repl_checkpoint *checkpoint; /* NULL until the acceptor has started */
     /* The checkpoint that the data was loaded with, until that data has a replication history. Otherwise term 0. */
     struct acceptor_record recovered;
@@ -66,15 +71,17 @@ struct repl_acceptor {
         unsigned replica_count; /* before they were dropped; 0: nothing is kept */
     } kept;
 
-    bool is_saving; /* the background thread owns the next three */
+    bool is_saving; /* the background thread owns the next five */
     struct background_io save;
     struct acceptor_file saving;
-    int save_error;
+    struct buf old_path; /* a C string: the file to remove first (I2); usually empty */
+    int save_error, remove_error;
     int64_t save_at_ms; /* after a failure; otherwise 0 */
 };
 
 void repl_acceptor__init(struct server *server) {
     struct repl_acceptor *host = server->repl.role->acceptor = mem_zalloc(sizeof *host);
+    host->fs = server->fs;
     host->path.lock = -1;
     host->may_have_file = server->sim == NULL && !server->config->is_sentinel;
 }
@@ -90,6 +97,7 @@ static ATTR_NOINLINE void remove_state_file(const struct server *server, struct 
 
 void repl_acceptor__deinit(struct server *server) {
     buf_deinit(&server->repl.role->acceptor->call);
+    buf_deinit(&server->repl.role->acceptor->old_path);
     repl_acceptor_path__close(&server->repl.role->acceptor->path);
     repl_checkpoint__free(server->repl.role->acceptor->checkpoint);
     mem_free(server->repl.role->acceptor);
@@ -130,6 +138,7 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
         .is_supervised = server->gossip != NULL || server->repl.role->acceptor->is_supervised,
         .upstream = atomic_load(&server->is_replica) ? hash_address(replica->host, replica->port) : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
+        .has_copied_files = server->repl.role->acceptor->has_copied_files,
         .data = classify_data(server),
         .history = server->repl.history->adoptions,
         .offset = server->repl.history->backlog.end,
@@ -181,11 +190,21 @@ static int write_state_file(const char *path, const struct acceptor_file *file, 
 
 static void save_work(struct background_io *op) {
     struct repl_acceptor *host = CONTAINER_OF(op, struct repl_acceptor, save);
+    host->remove_error =
+        host->old_path.len == 0 || unlink(host->old_path.ptr) == 0 || errno == ENOENT ? 0 : errno;
+    if (host->old_path.len != 0)
+        (void)!atomic_file_sync_parent(host->fs, host->old_path.ptr);
     host->save_error = write_state_file(host->path.name, &host->saving, BYTES_NONE); /* I1 */
 }
 
 static void on_saved(struct shard *shard, struct background_io *op) {
     struct repl_acceptor *host = CONTAINER_OF(op, struct repl_acceptor, save);
+    if (host->remove_error != 0)
+        logger_log(
+            &shard->server->logger, LOGLEVEL_WARNING,
+            "Cannot remove %s: %s. Remove it before a server starts there, or a failover can lose writes.",
+            host->old_path.ptr, err_explain_errno(host->remove_error));
+    host->old_path.len = 0;
     if (host->save_error == 0)
         acceptor_note_saved(&host->state, &host->saving);
     else if (host->save_at_ms == 0)
@@ -199,9 +218,16 @@ static void on_saved(struct shard *shard, struct background_io *op) {
 }
 
 static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
-    if (!acceptor_should_save(&host->state) || host->is_saving || repl_now_ms(shard) < host->save_at_ms ||
+    bool must_move = host->is_started && repl_acceptor_path__is_outdated(shard->server, &host->path); /* I2 */
+    bool is_due = must_move || host->save_at_ms != 0 || acceptor_should_save(&host->state);
+    if (!is_due || host->is_saving || (!must_move && repl_now_ms(shard) < host->save_at_ms) ||
         shard->server->repl.history->is_stopped)
         return;
+    if (must_move) {
+        buf_printf(&host->old_path, "%s/%s%c", host->path.dir, host->path.name, '\0');
+        repl_acceptor_path__close(&host->path);
+        repl_acceptor_path__open(shard->server, &host->path);
+    }
     host->is_saving = true;
     host->saving = acceptor_export(&host->state);
     host->save = (struct background_io){.work = save_work, .done = on_saved};
@@ -230,7 +256,7 @@ static bool is_restored(const struct server *server, const struct acceptor_recor
                saved->offset <
                    history->previous_id_end; /* the last writes are merged after the file is saved */
     return (is_position(position, history->id, true) || is_position(position, history->id, false)) &&
-           saved->offset == history->backlog.end && !server->loading->is_copy;
+           saved->offset == history->backlog.end && !server->repl.role->acceptor->has_copied_files;
 }
 
 /* Removes the record of an earlier term from the end of the position, and returns it. All zeros: there is none. */
@@ -283,6 +309,9 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
             "primary, a failover replaces it. If it was the only replica, send REPLGROUP REMOVE with its "
             "address to the primary.",
             host->path.name);
+    host->has_copied_files = repl_acceptor_path__check_trailer(server, &host->path, buf_bytes(&text),
+                                                               &saved.record, &host->recovered) ||
+                             server->loading->is_copy;
     bool has_old_position =
         position.len != 0 && write_state_file(host->path.name, &saved, BYTES_NONE) != 0; /* I1 */
     (void)take_upstream(&position);
@@ -293,7 +322,7 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
     if (has_old_position) /* it acknowledges nothing until the file has been replaced */
         acceptor_note_saved(&host->state, &(struct acceptor_file){0});
     host->checkpoint = repl_checkpoint__new(server, acceptor_recover(&host->state, &host->recovered));
-    if (is_intact && !server->loading->is_copy)
+    if (is_intact && !host->has_copied_files)
         (void)acceptor_recover(&host->state, &prior);
     host->is_started = true;
     buf_deinit(&text);
@@ -306,8 +335,10 @@ static struct acceptor *update_acceptor(struct shard *shard) {
     struct acceptor_facts facts = gather_facts(shard);
     if (!host->is_started && (facts.needed == 0 || gate_is_loading(server)))
         return &host->state;
-    if (!host->is_started)
+    if (!host->is_started) {
         start_acceptor(server, &facts);
+        facts = gather_facts(shard);
+    }
     if (server->repl.history->is_active)
         host->recovered.term = 0;
     host->is_supervised &= facts.upstream == 0;
@@ -338,7 +369,11 @@ void repl_acceptor__stop(struct shard *shard) {
     }
     int error = write_state_file(host->path.name, &file, buf_bytes(&position));
     buf_deinit(&position);
-    if (error != 0)
+    int64_t limit =
+        acceptor_record_is_leading(acceptor_view(&host->state)) ? repl_acceptor__count_limit(server) : -1;
+    if (error == 0)
+        repl_acceptor_path__put_trailer(server, &host->path, MIN_OF(limit, file.record.offset));
+    else
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot save %s: %s. The next start counts as after a crash.", host->path.name,
                    err_explain_errno(error));

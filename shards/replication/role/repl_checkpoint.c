@@ -94,7 +94,7 @@ static enum durability find_durability(const struct server *server) {
     bool is_loadable = aof_rewrite_is_aof_loadable(server);
     if (!config_aof(server->config)->appendonly ||
         config_aof(server->config)->appendfsync != APPENDFSYNC_ALWAYS ||
-        server->repl.replica->data == REPLICA_DATA_DIVERGED ||
+        server->repl.replica->data == REPLICA_DATA_DIVERGED || server->rewrite->is_displaced ||
         (!is_loadable && !aof_toggle_is_replacing(server)))
         return DURABILITY_NONE;
     return is_loadable && atomic_load(&server->aof->is_always) ? DURABILITY_FULL : DURABILITY_AWAITED;
@@ -159,19 +159,24 @@ static void remove_checkpoint(struct background_io *job) {
     struct repl_checkpoint *c = CONTAINER_OF(job, struct repl_checkpoint, job);
     struct manifest_location location;
     char path[MANIFEST_PATH_MAX];
+    /* The open file may be in a directory that has been renamed or mounted over, and that may come back. */
+    if (c->file.fd >= 0 && io_fs_truncate(c->server->fs, c->file.fd, 0) == ERR_OK)
+        (void)!io_fs_fsync(c->server->fs, c->file.fd);
     enum err e = aof_rewrite_resolve(c->server, c->dir.ptr, path, &location);
     c->result = e == ERR_OK ? aof_checkpoint_remove(&location) : e == ERR_NOTFOUND ? ERR_OK : e;
 }
 
 static void on_checkpoint_removed(struct shard *shard, struct background_io *job) {
     struct repl_checkpoint *c = CONTAINER_OF(job, struct repl_checkpoint, job);
+    close_checkpoint(c, CHECKPOINT_BUSY);
     if (c->retry_at_ms != 0)
         c->retry_at_ms = repl_now_ms(shard) + CHECKPOINT_RETRY_MS;
     end_operation(c, c->result, CHECKPOINT_ABSENT);
 }
 
 static void start_job(struct repl_checkpoint *c, struct background_io job) {
-    close_checkpoint(c, CHECKPOINT_BUSY);
+    c->state = CHECKPOINT_BUSY;
+    c->durable = (struct checkpoint_rank){0};
     c->dir.len = 0;
     buf_printf(&c->dir, "%s%c", config_process(c->server->config)->dir, '\0');
     c->job = job;
@@ -243,6 +248,8 @@ void repl_checkpoint__run(struct repl_checkpoint *c, const struct acceptor *w) {
 
 void repl_checkpoint__stop(struct repl_checkpoint *c) {
     SHARD_WAIT_UNTIL(c->server->shards[0], c->state != CHECKPOINT_BUSY);
+    struct checkpoint_rank durable = c->durable;
     if (c->state == CHECKPOINT_OPEN)
         close_checkpoint(c, CHECKPOINT_CLOSED);
+    c->durable = durable; /* the state file records the last limit */
 }

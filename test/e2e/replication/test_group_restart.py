@@ -206,19 +206,48 @@ def test_a_write_waits_for_the_removal_of_a_checkpoint_that_cannot_be_updated(si
     assert increment(primary) == 3
 
 
+def test_a_primary_that_stops_during_writes_keeps_its_term(site):
+    """The last writes reach the stream after the state file has been saved."""
+    primary, _, sentinel = deploy(site, ["appendonly yes", "shards 4", "shutdown-timeout 0"], [])
+    assert sentinel.terminate() == 0
+
+    def write(key):
+        with contextlib.suppress(Closed, OSError), primary.client() as client:
+            while True:
+                client.pipeline(*[("INCR", key), ("PUBLISH", key, 1)] * 500)
+
+    for value in range(1, 4):
+        assert increment(primary) == value
+        before = primary("GET", KEYS[-1])
+        with concurrent.futures.ThreadPoolExecutor(len(KEYS)) as pool:
+            pool.map(write, KEYS)
+            try:
+                wait_until(lambda: primary("GET", KEYS[-1]) != before)
+            finally:
+                assert primary.terminate() == 0
+        assert term_of(primary.start()) != 0
+
+
 # ---- a whole directory goes back in time ----
+
+
+def copy_files(node, pattern="**/*"):
+    """Returns the function that copies them back over the current files, like cp."""
+    contents = {file: file.read_bytes() for file in node.data_dir.glob(pattern) if file.is_file() and file != node.log_path}
+    return lambda: [file.write_bytes(content) for file, content in contents.items()]
 
 
 def snapshot_volume(node):
     """Returns the function that restores it. The files keep their inodes, so the server cannot tell."""
-    contents = {file: file.read_bytes() for file in node.data_dir.rglob("*") if file.is_file() and file != node.log_path}
-    return lambda: [file.write_bytes(content) for file, content in contents.items()]
+    copy_back, link = copy_files(node), node.data_dir / "link"
+    link.hardlink_to(node.data_dir / STATE_FILE)
+    return lambda: (link.replace(node.data_dir / STATE_FILE), copy_back())
 
 
-def stop_and_snapshot(primary, sentinel):
+def stop_and_snapshot(primary, sentinel, back_up=snapshot_volume):
     """The counter is 1 in the snapshot. Afterwards it is 2, and the primary and the sentinel are stopped."""
     assert sentinel.terminate() == primary.terminate() == 0
-    restore = snapshot_volume(primary)
+    restore = back_up(primary)
     assert increment(primary.start()) == 2 and primary.terminate() == 0
     return restore
 
@@ -255,6 +284,42 @@ def test_a_replica_keeps_its_writes_if_another_has_followed_the_restored_primary
     wait_until(lambda: "it has later writes than the files" in primary.log_since_start())
 
 
+def test_a_primary_with_copied_files_waits_for_the_replica_with_later_writes(site):
+    primary, behind, current, sentinel = deploy(site, *[["save 3600 1"]] * 3)
+    assert write_to_all(primary, 2) == 1 and behind.terminate() == 0
+    stop_and_snapshot(primary, sentinel, copy_files)()
+    assert current.terminate() == 0
+    for node in primary, behind:
+        node.start()
+    wait_until(lambda: "started from copied files" in primary.log_since_start() or state(behind)["master_link_status"] == "up")
+    assert state(behind)["master_link_status"] == "down"
+    for node in current, sentinel:
+        node.start()
+    assert increment(await_failover(site, [behind, current])) == 3
+
+
+def test_a_group_whose_files_are_all_copied_continues(site):
+    *nodes, sentinel = deploy(site, *[["appendonly yes"]] * 3)
+    assert write_to_all(nodes[0], 2) == 1 and [node.terminate() for node in (sentinel, *nodes)] == [0] * 4
+    for node in nodes:
+        replace_by_copy(node.data_dir / "appendonlydir")
+        node.start()
+    assert increment(nodes[0]) == 2
+
+
+@pytest.mark.parametrize("lines, pattern", [(["save 3600 1"], "**/*"), (ALWAYS, "**/*"), (ALWAYS, "appendonlydir/*")], ids=["rdb", "aof", "only-aof"])
+def test_a_replica_whose_files_are_overwritten_by_a_backup_proves_nothing(site, lines, pattern):
+    primary, replica, _ = deploy(site, [], lines)
+    assert increment(primary) == 1 and replica.terminate() == 0
+    copy_back = copy_files(replica, pattern)
+    replica.start()
+    assert increment(primary) == 2 and replica.terminate() == 0
+    primary.kill()
+    copy_back()
+    assert replica.start()("GET", "a") == b"1" and term_of(replica) == 0
+    wait_until(lambda: not checkpoint(replica).exists())
+
+
 @pytest.mark.parametrize("restored", [0, 1], ids=["primary", "replica"])
 def test_a_node_that_is_restored_after_a_crash_of_all_erases_nothing(site, restored):
     *nodes, _ = deploy(site, ALWAYS, [*ALWAYS, "replica-priority 1"], ALWAYS)
@@ -266,6 +331,20 @@ def test_a_node_that_is_restored_after_a_crash_of_all_erases_nothing(site, resto
     for node in nodes:
         node.start()
     assert increment(await_failover(site, nodes)) == 3
+
+
+def test_an_aof_that_was_displaced_proves_nothing_when_it_returns(site):
+    """The same happens if a file system is mounted over it, and is not mounted again after a power cut."""
+    primary, replica, _ = deploy(site, [], ALWAYS)
+    assert increment(primary) == 1
+    directory = checkpoint(replica).parent
+    displaced = directory.rename(directory.with_name("displaced"))
+    wait_until(checkpoint(replica).exists)
+    assert increment(primary) == 2
+    crash(primary, replica)
+    shutil.rmtree(directory)
+    displaced.rename(directory)
+    assert replica.start()("GET", "a") == b"1" and term_of(replica) == 0
 
 
 def test_a_copy_of_a_stopped_replicas_aof_proves_nothing(site):
@@ -298,6 +377,19 @@ def test_a_node_keeps_its_identity_on_another_port(site):
     replica.port = free_port()
     replica.flags = ["--port", str(replica.port)]
     assert identity(replica.start()) == before and increment(primary) == 2
+
+
+def test_the_state_file_follows_config_set_dir(site, tmp_path):
+    """The old directory keeps an AOF and a checkpoint, which lack the later writes."""
+    primary, replica, _ = deploy(site, [], [*ALWAYS, "enable-protected-configs yes"])
+    assert increment(primary) == 1 and replica("CONFIG", "SET", "dir", str(tmp_path)) == "OK"
+    wait_until((tmp_path / "appendonlydir/.appendonly.aof.checkpoint").exists)
+    assert increment(primary) == 2
+    crash(primary, replica)
+    assert replica.start()("GET", "a") == b"1" and term_of(replica) == 0
+    replica.kill()
+    replica.flags = ["--dir", str(tmp_path)]
+    assert replica.start()("GET", "a") == b"2" and term_of(replica) != 0
 
 
 def test_nodes_that_share_a_directory_keep_their_own_identities(site, new_server, tmp_path):
