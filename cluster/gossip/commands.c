@@ -218,9 +218,12 @@ static void hand_over_slot(struct gossip *g, const struct gossip_request *r, uns
         gossip_moves_claim(g, &slots);
         return;
     }
+    bool ends_move =
+        g->migrating[slot] && node != me && !r->has_keys; /* the target's claim may have come first */
     gossip_moves_withdraw_claim(g, slot);
     gossip_slot_open(g, slot, r->has_keys && node == me ? g->migrating[slot] : NULL, g->importing[slot]);
     gossip_slot_assign(g, slot, node);
+    is_leaving |= ends_move && slot_set_next(&g->open, 0) == KEYHASH_SLOT_COUNT;
     if (is_leaving && me->slot_count == 0 && g->settings.allows_migration)
         gossip_ownership_follow(g, node, "it was given our last slot");
 }

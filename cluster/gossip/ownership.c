@@ -91,6 +91,7 @@ static struct gossip_node *find_our_successor(const struct gossip *g, const stru
 static void apply_claim(struct gossip *g, struct gossip_node *owner, const struct bus_claim *claim) {
     const struct gossip_node *ours = gossip_primary_of(g->myself);
     unsigned count_before = ours->slot_count;
+    bool may_have_keys = false; /* that a sync from the claimant would delete */
     struct slot_set slots;
     gossip_node_make_primary(g, owner);
     gossip_raise_epoch(g, &owner->config_epoch, claim->epoch);
@@ -100,6 +101,7 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
     SLOT_SET_EACH(slot, &slots) {
         if (!yields_to(g, slot, claim->epoch) || !gossip_moves_yield(g, slot, owner))
             continue;
+        may_have_keys |= g->owners[slot] == ours && keeps_keys(g, slot, owner);
         if (g->owners[slot] == g->myself)
             slot_set_add(keeps_keys(g, slot, owner) ? &g->moves.kept : &g->lost, slot);
         gossip_slot_assign(g, slot, owner);
@@ -110,8 +112,8 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
     struct gossip_node *successor = count_before != 0 && !is_sibling ? find_our_successor(g, ours) : NULL;
     if (successor && successor != g->myself)
         gossip_ownership_follow(g, successor, "it has replaced the primary of this shard");
-    else if (count_before != 0 &&
-             (g->settings.allows_migration || owner->slot_count == count_before || is_sibling))
+    else if (count_before != 0 && (is_sibling || (!may_have_keys && (g->settings.allows_migration ||
+                                                                     owner->slot_count == count_before))))
         gossip_ownership_follow(g, owner, "it has taken over the last slot of this shard");
     else if (is_sibling && claim->epoch > ours->config_epoch && gossip_moves_need_primary(g))
         gossip_ownership_follow(g, owner, "it has been elected in this shard, which has no slots");

@@ -173,6 +173,26 @@ def test_the_source_keeps_its_keys_when_fix_gives_the_slot_to_the_target(new_ser
     assert target("MGET", "{b}n", "{b}stays") == [b"100", b"1"]
 
 
+@pytest.mark.parametrize("has_keys", [True, False])
+def test_the_source_of_its_last_slot_becomes_a_replica_only_without_keys(new_server, has_keys):
+    source, target = nodes = [Node(new_server, PATIENT) for _ in range(2)]
+    assert source("CLUSTER", "SET-CONFIG-EPOCH", 1) == target("CLUSTER", "SET-CONFIG-EPOCH", 2) == "OK"
+    assert source("CLUSTER", "ADDSLOTS", SLOT) == target("CLUSTER", "ADDSLOTSRANGE", 0, SLOT - 1, SLOT + 1, 16383) == "OK"
+    meet(nodes)
+    wait_for_agreement(nodes)
+    move_counter(source, target)
+    migrate = "MIGRATE", "127.0.0.1", target.port, "{b}stays", 0, 600000
+    assert has_keys or source(*migrate) == "OK"
+    assert target("CLUSTER", "SETSLOT", SLOT, "NODE", target.id) == "OK"
+    wait_until(lambda: not owns(source))
+    assert source("CLUSTER", "SETSLOT", SLOT, "NODE", target.id) == "OK"
+    if has_keys:
+        assert source("CLUSTER", "SETSLOT", SLOT, "IMPORTING", target.id) == source(*migrate) == "OK"
+    else:
+        wait_until(lambda: source.follows(target))
+    assert target("MGET", "{b}n", "{b}stays") == [b"100", b"1"]
+
+
 def test_a_later_setslot_replaces_an_unconfirmed_claim(new_server):
     source, target, replica, target_replica = create_cluster(new_server, 2, 2, args=ACKED)
     await_members(source, replica), await_members(target, target_replica)
