@@ -40,8 +40,9 @@ bool acceptor_address_parse(struct bytes text, struct acceptor_address *address_
 }
 
 void acceptor_address_put(const struct acceptor_address *address, struct buf *text) {
+    buf_put_bytes(text, bytes_cstr(address->host));
     if (address->port != 0)
-        buf_printf(text, "%s:%d", address->host, address->port);
+        buf_printf(text, ":%d", address->port);
 }
 
 bool acceptor_address_equal(const struct acceptor_address *a, const struct acceptor_address *b) {

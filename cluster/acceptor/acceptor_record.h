@@ -16,7 +16,7 @@ enum {
     ACCEPTOR_ANONYMOUS = 1, /* the bit in the ID of a member that keeps no record, such as a stock replica */
 };
 
-/* Where a member listens. All zeros: unknown. */
+/* Where a member listens. All zeros: unknown. A forecast may name a node by a `host` without a port. */
 struct acceptor_address {
     char host[UINT8_MAX + 1];
     int port;

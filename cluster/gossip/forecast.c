@@ -50,9 +50,13 @@ static const char *find_veto(const struct gossip *g, const struct gossip_node *n
     return node->marks & BUS_MARK_ABSTAINS ? "is unhealthy or has no recent data" : NULL;
 }
 
+/* A node loses its address when another node answers there. It is then shown by its ID, which CLUSTER FORGET takes. */
 static struct acceptor_address shown_address(const struct gossip *g, const struct gossip_node *node) {
-    return acceptor_address_of(bytes_cstr(node->address.ip),
-                               g->settings.replicates_with_tls ? node->address.tls_port : node->address.port);
+    int port = g->settings.replicates_with_tls ? node->address.tls_port : node->address.port;
+    struct acceptor_address address = acceptor_address_of(bytes_cstr(node->address.ip), port);
+    if (address.port == 0)
+        memcpy(address.host, node->id, sizeof node->id);
+    return address;
 }
 
 static bool has_candidate(const struct gossip *g, struct buf *why) {
@@ -98,7 +102,9 @@ static void put_obstacles(const struct gossip *g, struct buf *why) {
         if (!is_other_voter(g, node) || !gossip_forecast_is_silent(g, node))
             continue;
         struct acceptor_address address = shown_address(g, node);
-        buf_printf(why, "; %s:%d " ACCEPTOR_VETO_SILENT, address.host, address.port);
+        BUF_PUT_LIT(why, "; ");
+        acceptor_address_put(&address, why);
+        BUF_PUT_LIT(why, " " ACCEPTOR_VETO_SILENT);
     }
 }
 

@@ -133,3 +133,10 @@ def test_the_nodes_of_a_shard_agree(new_server):
     assert good.info("cluster_failover_refusal") == refusal.replace(":", " ")
     voters[0].server.kill()
     agreed(nodes[:2], f"2 of the other primaries must vote but only 1 can; {voters[0].address} does not answer")
+
+
+def test_a_node_that_has_lost_its_address_is_named_by_its_id(new_server):
+    primary, voter = create_cluster(new_server, 2, shards=1)
+    old_id = voter.id
+    assert voter("CLUSTER", "RESET", "HARD") == "OK"
+    agreed([primary], f"; {old_id} does not answer")
