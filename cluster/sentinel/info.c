@@ -13,7 +13,7 @@ enum { LATE_DISCOVERY_MS = 30000 };
 
 struct fields {
     struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, acceptor;
-    struct bytes handover_offset, health;
+    struct bytes handover_offset, database, health;
 };
 
 static const struct {
@@ -31,6 +31,7 @@ static const struct {
     {"replica_announced:", offsetof(struct fields, announced)},
     {"handover_offset:", offsetof(struct fields, handover_offset)},
     {"health_status:", offsetof(struct fields, health)},
+    {"db", offsetof(struct fields, database)}, /* such as db0:keys=1; an empty database has no line */
     {"acceptor:", offsetof(struct fields, acceptor)},
 };
 
@@ -150,6 +151,7 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->has_unresolved_replica = false;
     report->is_stopping = bytes_is_word(fields.health, "shutting-down");
     report->is_basalt = fields.health.len != 0;
+    report->has_keys = fields.database.len != 0;
     report->handover_offset = -1;
     sentinel_parse_range(fields.handover_offset, 0, INT64_MAX, &report->handover_offset);
     (void)acceptor_record_parse(fields.acceptor, &report->acceptor);

@@ -67,6 +67,9 @@ static bool is_better(const struct sentinel_node *a, const struct sentinel_node 
         return a->report.priority < b->report.priority;
     if (a->report.offset != b->report.offset)
         return a->report.offset > b->report.offset;
+    /* A replica that has loaded its AOF after a crash reports offset 0 (Redis: 1), as an empty one does. */
+    if (a->report.offset <= 1 && a->report.has_keys != b->report.has_keys)
+        return a->report.has_keys;
     return strcmp(a->id, b->id) < 0;
 }
 

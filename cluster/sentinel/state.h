@@ -96,6 +96,7 @@ struct sentinel_report {
         handover_offset; /* a primary asks to be replaced by a replica that has this offset; -1: it does not */
     bool is_stopping;    /* the node is shutting down */
     bool is_basalt;
+    bool has_keys;
     bool is_announced;
     bool is_superseded;          /* a primary serves no data, and waits to be replaced */
     bool has_unresolved_replica; /* a primary lists a replica whose hostname is not resolved yet */

@@ -133,6 +133,26 @@ def test_a_sentinel_refuses_while_a_replica_is_missing_and_can_be_forced(site):
     site.wait_for_primary(left)
 
 
+def test_a_forced_failover_prefers_a_crashed_replica_with_data_to_an_empty_one(site):
+    """Neither knows an offset. The empty one has the lower run ID, which breaks other ties."""
+    old, full, empty, sentinel = deploy(site, [], ["appendonly yes"], [])
+    assert increment(old) == 1
+    assert old.client().pipeline("INCR a", "WAITAOF 0 1 0") == [2, [0, 1]]
+    old.kill()
+    while True:
+        for node in full, empty:
+            node.kill()
+            for path in [*node.data_dir.glob("*.rdb"), *node.data_dir.rglob(".*.replication")]:
+                path.unlink()
+            node.start()
+        ids = [node.info()["run_id"] for node in (empty, full)]
+        if ids == sorted(ids):
+            break
+    wait_until(lambda: sorted(r["runid"] for r in sentinel.members("REPLICAS") if r["flags"] == "slave") == ids)
+    assert sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK"
+    site.wait_for_primary(full)
+
+
 def test_a_sentinel_that_knows_no_replica_replaces_a_crashed_primary(site):
     old, replica, sentinel = deploy(site, [], [])
     assert increment(old) == 1
