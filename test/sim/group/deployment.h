@@ -37,6 +37,7 @@ struct group {
     struct node *nodes[GROUP_NODES_MAX];
     struct node *primary; /* as last seen */
     bool has_had_crash;   /* in this round, under appendfsync always */
+    int visiting_port; /* of a node that is in the other group for a while, and may be elected there; or 0 */
     bool has_had_visitor; /* in this round; the member that has left counts like an amnesic node */
 };
 

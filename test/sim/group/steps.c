@@ -133,9 +133,11 @@ static void visit_other_group(struct round *round) {
         thread_sleep_ms(1000);
         (void)group_await_whole(round->other);
     }
+    round->group->visiting_port = replica->machine->port;
     (void)node_replicate(replica, round->other->primary);
     round_linger();
     POLL(is_done, PATIENCE_S, bring_back(replica, round->other));
+    round->group->visiting_port = 0;
     round_await_faults(round);
     EACH_NODE(node) { /* they have also forgotten any node that a failover has left behind */
         if (node->group == round->other && deployment_has(TRAIT_SENTINEL) &&

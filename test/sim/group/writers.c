@@ -89,6 +89,10 @@ static void list_acknowledge(struct list *list, size_t known_count, size_t lengt
 }
 
 static void writer_write(struct writer *writer) {
+    if (writer->connection.port == deployment.groups[writer->tag % deployment.group_count].visiting_port) {
+        writer_try_another_node(writer); /* that node has another group's data */
+        return;
+    }
     struct list *list = &workload.lists[writer->tag][random_below(LISTS_PER_TAG)];
     size_t known_count = list->acknowledged.count;
     unsigned number = ++workload.last_number;
