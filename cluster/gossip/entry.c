@@ -12,11 +12,9 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/aof.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/replication.h"
-#include "core/config/sections/snapshots.h"
 #include "core/config/sections/tls.h"
 
 #include <stdio.h>
@@ -109,7 +107,7 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     s->allows_migration = config_cluster(config)->cluster_allow_replica_migration;
     s->requires_coverage = config_cluster(config)->cluster_require_full_coverage;
     s->send_bytes_max = config_cluster(config)->cluster_link_sendbuf_limit;
-    s->is_persistent = config_aof(config)->appendonly || config_snapshots(config)->save.count != 0;
+    s->is_persistent = config_is_persistent(config);
     s->needs_acks = config_replication(config)->min_replicas_to_ack != 0;
     s->is_tls = config_tls(config)->tls_cluster;
     s->replicates_with_tls = config_tls(config)->tls_replication;

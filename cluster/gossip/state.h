@@ -162,7 +162,7 @@ struct gossip_settings {
     unsigned migration_barrier;
     bool allows_migration, requires_coverage, announces_ip;
     bool is_tls, replicates_with_tls;
-    bool is_persistent;      /* the AOF or automatic snapshots are on */
+    bool is_persistent;      /* see config_is_persistent */
     bool needs_acks;         /* min-replicas-to-ack is set */
     uint64_t send_bytes_max; /* 0: no limit */
     enum cluster_endpoint endpoint;

@@ -7,9 +7,12 @@
 #include "core/base/mem.h"
 #include "core/config/config_id.h"
 #include "core/config/config_internal.h"
+#include "core/config/sections/aof.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "core/config/sections/tls.h"
 #include "core/ds/glob.h"
 
@@ -194,6 +197,11 @@ const char *config_mode_name(const struct config *cfg, bool is_shard_port) {
     if (cfg->is_sentinel)
         return "sentinel";
     return config_cluster(cfg)->cluster_enabled || is_shard_port ? "cluster" : "standalone";
+}
+
+bool config_is_persistent(const struct config *cfg) {
+    return config_aof(cfg)->appendonly || config_snapshots(cfg)->save.count != 0 ||
+           (config_process(cfg)->shutdown_on_sigterm & CONFIG_SHUTDOWN_SAVE);
 }
 
 bool config_flushes_before_sync(const struct config *cfg) {

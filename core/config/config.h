@@ -197,6 +197,9 @@ void config_print_directives(FILE *out);
 /* The mode that HELLO and INFO report. */
 const char *config_mode_name(const struct config *cfg, bool is_shard_port);
 
+/* True if the server saves its data without being asked: in the AOF, at save points, or on SIGTERM. */
+bool config_is_persistent(const struct config *cfg);
+
 /* True if a replica frees its data before it loads a full sync from the socket. */
 bool config_flushes_before_sync(const struct config *cfg);
 

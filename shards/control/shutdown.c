@@ -285,9 +285,16 @@ static void drain_set_deadline(struct shard *shard) {
         io_fresh_ns(shard->io) + (int64_t)config_process(shard->server->config)->shutdown_timeout * NS_PER_S;
 }
 
+/* After SHUTDOWN SAVE on a server without persistence, its snapshot may be the only one in its group. As a replica, it
+ * would discard that snapshot for the data of a successor that has restarted empty. */
+static bool may_hand_over(const struct server *server, const struct stop *stop) {
+    return (stop->options & (CONFIG_SHUTDOWN_SAVE | CONFIG_SHUTDOWN_FAILOVER)) != CONFIG_SHUTDOWN_SAVE ||
+           config_is_persistent(server->config);
+}
+
 /* Pauses writes for the first request `stop`. Returns false if there is no replication to wait for. */
 static bool drain_pause_writes(struct shard *shard, struct stop *stop) {
-    if (!may_wait(shard->server, stop) || !replication_begin_drain(shard))
+    if (!may_wait(shard->server, stop) || !replication_begin_drain(shard, may_hand_over(shard->server, stop)))
         return false;
     stop->has_paused_writes = true;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");

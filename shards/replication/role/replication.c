@@ -196,11 +196,12 @@ void replication_run(struct shard *shard) {
 
 /* ---- shutting down ---- */
 
-bool replication_begin_drain(struct shard *shard) {
+bool replication_begin_drain(struct shard *shard, bool may_hand_over) {
     if (!repl_primary_has_online_replica(shard->server) && replica_apply_is_idle(shard->server->repl.replica))
         return false;
     repl_primary_begin_drain(shard);
-    repl_handover__begin(shard);
+    if (may_hand_over)
+        repl_handover__begin(shard);
     return true;
 }
 

@@ -79,10 +79,10 @@ void replication_note_flush(struct shard *shard, int db);
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);
 
-/* Pauses writes so that the replicas can catch up, and begins a handover if this is a primary.
+/* Pauses writes so that the replicas can catch up, and with `may_hand_over` begins a primary's handover.
  * Returns false, and does nothing, if no replica is online and this server is not applying writes of its own
  * primary. */
-bool replication_begin_drain(struct shard *shard);
+bool replication_begin_drain(struct shard *shard, bool may_hand_over);
 
 /* True when every online replica has acknowledged every write, and the data matches the offset. */
 bool replication_is_drained(const struct server *server);

@@ -64,11 +64,14 @@ def test_a_primary_that_cannot_hand_over_does_not_wait(new_server, obstacle):
     assert f"without a handover: {'too few primaries' if obstacle == 'majority' else 'no Basalt replica'}" in old.server.log_since_start()
 
 
-def test_a_replica_without_persistence_does_not_empty_a_cluster_that_is_restarted(new_server):
+@pytest.mark.parametrize("setting, options", [(("save", "3600 1"), ()), (("shutdown-on-sigterm", "save"), ("SAVE",)), (("save", ""), ("SAVE",))],
+                         ids=["save-points", "save-on-sigterm", "shutdown-save"])
+def test_a_replica_without_persistence_does_not_empty_a_cluster_that_is_restarted(new_server, setting, options):
     nodes = primary, replica = create(new_server, 1, 1, save="")
     wait_until(lambda: primary.info("cluster_failover_refusal").startswith("1 of the other primaries"))
-    assert primary("CONFIG", "SET", "save", "3600 1") == "OK"
-    assert [node.server.terminate() for node in nodes] == [0, 0]
+    assert primary("CONFIG", "SET", *setting) == "OK"
+    primary.client.send("SHUTDOWN", *options)
+    assert primary.server.wait_for_exit() == replica.server.terminate() == 0
     for node in nodes:
         node.start()
     wait_until(lambda: replica.follows(primary) or primary.follows(replica))
