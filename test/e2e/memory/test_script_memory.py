@@ -47,11 +47,11 @@ def test_a_script_ends_at_its_memory_limit(new_server, shards):
 
 
 def test_cjson_gives_up_on_a_table_once_its_text_exceeds_the_limit(new_server):
-    """Reading all of this table, 1 GB for each call, would block the shard for minutes."""
+    """Reading all of this table, 8 GB for each call, would block the shard for minutes."""
     client = new_server(shards=1, args={"script-memory-limit": "2mb"}).client()
-    script = TEXT + "local t, failures = {}, 0 for i = 1, 2000 do t[i] = s end "
-    script += "for i = 1, 20 do failures = failures + (pcall(cjson.encode, t) and 0 or 1) end return failures"
-    assert client("EVAL", script, 0) == 20
+    script = TEXT + "local t, failures = {}, 0 for i = 1, 16000 do t[i] = s end "
+    script += "for i = 1, 3 do failures = failures + (pcall(cjson.encode, t) and 0 or 1) end return failures"
+    assert client("EVAL", script, 0) == 3
 
 
 def test_the_default_limit_follows_maxmemory(new_server):
