@@ -299,7 +299,7 @@ def rescue(r, nodes):
 
     def has_read_priorities():
         replicas = map(fields, r.group.electors[0]("SENTINEL", "REPLICAS", "m"))
-        return all(int(replica["slave-priority"]) <= 1 for replica in replicas if replica["flags"] == "slave")
+        return all(int(replica["slave-priority"]) <= 1 for replica in replicas if replica["flags"] == replica["role-reported"] == "slave")
 
     def is_promoted():
         if chosen("ROLE")[0] == b"master":
