@@ -37,7 +37,8 @@ struct acceptor_follower {
     struct acceptor_ticket ticket;
     const char *host; /* borrowed */
     int port;
-    uint64_t serial; /* greater for a later connection */
+    uint64_t serial;  /* greater for a later connection */
+    int64_t alive_ms; /* when it last sent anything */
     bool has_acked;
 };
 

@@ -74,16 +74,20 @@ static bool has_replicas(const struct acceptor *w) {
     return !is_fenced(&w->self) && count_present(w) >= w->facts.needed;
 }
 
-/* True if the member has been away for long, or another one has its address. */
-static bool has_left(const struct acceptor *w, unsigned index) {
-    const struct acceptor_presence *p = &w->presence[index];
-    if (w->self.members[index] == w->self.id || acceptor_is_present(w, index))
-        return false;
+/* True if another member is connected from this member's address. */
+static bool is_address_taken(const struct acceptor *w, unsigned index) {
     for (unsigned i = 0; i < w->self.count; i++)
-        if (acceptor_is_present(w, i) &&
+        if (i != index && acceptor_is_present(w, i) &&
             acceptor_address_equal(&w->self.addresses[i], &w->self.addresses[index]))
             return true;
-    return w->facts.now_ms - p->seen_ms > w->facts.absence_ms;
+    return false;
+}
+
+/* True if the member has been away for long, or another one has its address. */
+static bool has_left(const struct acceptor *w, unsigned index) {
+    if (w->self.members[index] == w->self.id || acceptor_is_present(w, index))
+        return false;
+    return is_address_taken(w, index) || w->facts.now_ms - w->presence[index].seen_ms > w->facts.absence_ms;
 }
 
 static void swap_members(struct acceptor *w, unsigned a, unsigned b) {
@@ -361,7 +365,10 @@ void acceptor_see(struct acceptor *w, const struct acceptor_follower *follower) 
     if (index < 0 || r->members[index] == r->id || follower->serial < w->presence[index].serial)
         return;
     struct acceptor_presence *p = &w->presence[index];
-    p->seen_ms = w->facts.now_ms;
+    /* A machine that has lost power leaves its connection open. That must not keep the member beside its successor. */
+    bool is_half_open =
+        w->facts.now_ms - follower->alive_ms > UNHEARD_MS && is_address_taken(w, (unsigned)index);
+    p->seen_ms = is_half_open ? follower->alive_ms : w->facts.now_ms;
     p->serial = follower->serial;
     if (follower->has_acked)
         note_address(w, (unsigned)index, follower->host, follower->port);

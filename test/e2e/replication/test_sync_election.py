@@ -153,6 +153,18 @@ def test_a_forced_failover_prefers_a_crashed_replica_with_data_to_an_empty_one(s
     site.wait_for_primary(full)
 
 
+def test_a_new_replica_replaces_the_member_at_its_address_whose_connection_is_half_open(site):
+    """The frozen process stands for a machine that has lost power. While both counted, a failover would wait for the old one for ever."""
+    primary, lost, _, _ = deploy(site, ["repl-timeout 3600"], [], [])
+    lost_id = state(lost)["acceptor"].split("-")[0]
+    wait_until(lambda: primary.client().pipeline("SET a 1", "WAIT 2 1000") == ["OK", 2])
+    suspend(lost.process)
+    wait_until(lambda: all(int(line.split("lag=")[1]) > 2 for line in state(primary).values() if f"port={lost.port},state=" in line))
+    site.add_data(*SYNC_LINES, f"replica-announce-port {lost.port}", program=None)
+    wait_until(lambda: lost_id not in state(primary)["acceptor"] and state(primary)["member_replicas"] == "2")
+    assert "members that count for min-replicas-to-ack: 4" not in primary.log_since_start()
+
+
 def test_a_sentinel_that_knows_no_replica_replaces_a_crashed_primary(site):
     old, replica, sentinel = deploy(site, [], [])
     assert increment(old) == 1

@@ -12,7 +12,7 @@ Test(acceptor_primary, a_first_term_replaces_members_that_have_left_before_confi
     for (uint64_t step = 0; step < 50; step++) {
         for (int port = 1; port <= 2; port++) {
             struct acceptor_follower follower = {
-                .host = "h", .port = port, .serial = step, .has_acked = true};
+                .host = "h", .port = port, .serial = step, .alive_ms = facts.now_ms, .has_acked = true};
             struct acceptor_record call = {.id = 2 * (uint64_t)port, .needed = 1};
             if (step != 0)
                 (void)acceptor_answer(&w, &call, &follower.ticket, &(const char *){NULL});
