@@ -93,7 +93,7 @@ def test_sigterm_hands_over_without_a_loss_and_the_old_primary_rejoins(site, com
 
 def test_clients_are_sent_away_before_the_final_save_but_not_the_caller(site):
     """The save fails, so the server stays, and only the handover can have closed the connections."""
-    old, new = deploy(site, [], [])
+    old, new = deploy(site, ["shutdown-on-sigterm save"], [])
     original = old.file.read_text()
     (old.data_dir / "dump.rdb").unlink(missing_ok=True)
     (old.data_dir / "dump.rdb").mkdir()
