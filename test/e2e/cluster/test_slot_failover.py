@@ -29,7 +29,8 @@ def saved(node):
 
 
 def fail_over(old, new, *options):
-    assert new("CLUSTER", "FAILOVER", *options) == "OK"
+    """The replica refuses while it has no bus link to its primary, as just after the primary has announced another port."""
+    wait_until(lambda: new("CLUSTER", "FAILOVER", *options) == "OK")
     wait_until(lambda: old.follows(new))
 
 
