@@ -101,6 +101,7 @@ def main():
     parser.add_argument("--shards", default="1,4,16")
     parser.add_argument("--kills", type=int, default=200)
     parser.add_argument("--seconds", type=int, default=12, help="of large writes")
+    parser.add_argument("--rounds", type=int, default=3, help="of large writes")
     options = parser.parse_args()
     programs = launch.parse(options.server)
     setups = [(name, program, int(shards)) for name, program in programs.items()
