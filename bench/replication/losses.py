@@ -5,11 +5,13 @@
 
 Both nodes have default settings. Each client increments its own key, one command at a time. The kills take turns at three
 cases: right after the 200th reply to one client; at a random time under 8 clients; and the same during an endless script.
-Then 32 connections each pipeline 16 SETs of 64 KiB. The results are counts, so the servers are measured side by side."""
+Those results are counts, so the servers are measured side by side.
+Then 32 connections each pipeline 16 SETs of 64 KiB. These rounds alternate between the servers, and the table has their medians."""
 
 import contextlib
 import pathlib
 import random
+import statistics
 import subprocess
 import sys
 import threading
@@ -108,8 +110,9 @@ def main():
               for shards in (options.shards.split(",") if program.is_basalt else ["1"])]
     with ProcessPoolExecutor(len(setups)) as pool:
         losses = [run.result() for run in [pool.submit(count_losses, *setup, options.kills) for setup in setups]]
-    rows = [[name, shards if program.is_basalt else "", *counts, *count_drops(name, program, shards, options.seconds)]
-            for (name, program, shards), counts in zip(setups, losses)]
+    rounds = [[count_drops(*setup, options.seconds) for setup in setups] for _ in range(options.rounds)]
+    rows = [[name, shards if program.is_basalt else "", *counts, *map(statistics.median_low, zip(*samples))]
+            for (name, program, shards), counts, samples in zip(setups, losses, zip(*rounds))]
     header = ["server", "shards", "kills", "acknowledged", "kills with a loss", "lost", "large writes, MiB", "replica dropped"]
     report.publish_table("replication_losses", header, rows, programs, options)
 
