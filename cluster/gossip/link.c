@@ -54,6 +54,16 @@ void gossip_link_identify(struct gossip_link *link, struct gossip_node *node) {
     node->inbound = link;
 }
 
+void gossip_link_identify_earlier(struct gossip *g, struct gossip_node *node) {
+    struct gossip_link *latest = NULL;
+    LINK_FOR_EACH (struct gossip_link, link, &g->anonymous_links, anonymous) {
+        if (strcmp(link->sender, node->id) == 0)
+            latest = link;
+    }
+    if (latest)
+        gossip_link_identify(latest, node);
+}
+
 void gossip_link_close(struct gossip_link *link) {
     if (!link)
         return;

@@ -19,6 +19,8 @@ static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link 
     if (!expected) {
         if (is_peer)
             gossip_link_identify(link, sender);
+        else
+            memcpy(link->sender, p->sender, sizeof link->sender);
     } else if ((expected->flags & NODE_HANDSHAKE) && !sender) {
         gossip_node_rename(g, expected, p->sender);
         expected->flags = p->primary[0] ? NODE_REPLICA : NODE_PRIMARY;
@@ -34,6 +36,8 @@ static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link 
             gossip_node_set_address(g, expected, &(struct bus_address){0});
         gossip_link_close(link);
     }
+    if (link->node && !link->node->inbound)
+        gossip_link_identify_earlier(g, link->node);
     return link->node;
 }
 

@@ -7,7 +7,7 @@
 from types import SimpleNamespace
 
 from support.resp import Error, info_dict
-from support.server import REDIS, can_listen_on, free_port
+from support.server import NEWER_PEERS, REDIS, can_listen_on, free_port
 from support.wait import wait_until
 
 SLOT_COUNT = 16384
@@ -57,7 +57,9 @@ def meet(nodes):
         for other in nodes[:i]:
             assert node("CLUSTER", "MEET", "127.0.0.1", other.port, other.bus_port) == "OK"
     wait_until(lambda: all(set(node.nodes()) == {other.id for other in nodes} for node in nodes))
-    wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))  # a vote needs the voter's own link
+    # A vote needs the voter's own bus link, and a handover counts only the voters whose links it has seen.
+    wait_until(lambda: all(len(node("CLUSTER", "LINKS")) == 2 * (len(nodes) - 1) for node in nodes if node.server.program not in (REDIS, *NEWER_PEERS)))
+    wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))
 
 
 def wait_for_agreement(nodes):

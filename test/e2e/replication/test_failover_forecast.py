@@ -135,6 +135,15 @@ def test_the_nodes_of_a_shard_agree(new_server):
     agreed(nodes[:2], f"2 of the other primaries must vote but only 1 can; {voters[0].address} does not answer")
 
 
+def test_a_voter_counts_as_soon_as_it_has_been_met(new_server):
+    """Its MEET came on a bus link of its own, while it was still unknown."""
+    primary, voter = (Node(new_server, {"cluster-node-timeout": 600000, "cluster-ping-interval": 600000}, shards=1) for _ in range(2))
+    assert primary("CLUSTER", "ADDSLOTS", 0) == voter("CLUSTER", "ADDSLOTS", 1) == "OK"
+    assert primary("CLUSTER", "SET-CONFIG-EPOCH", 1) == voter("CLUSTER", "SET-CONFIG-EPOCH", 2) == "OK"
+    assert voter("CLUSTER", "MEET", "127.0.0.1", primary.port, primary.bus_port) == "OK"
+    assert wait_until(lambda: "2 of the other" in (refusal := answer(primary) or "") and refusal).endswith("but only 1 can")
+
+
 def test_a_node_that_has_lost_its_address_is_named_by_its_id(new_server):
     primary, voter = create_cluster(new_server, 2, shards=1)
     old_id = voter.id
