@@ -145,7 +145,7 @@ RENAMES = [
     (r"persist/aof/aof_dir\.c|shards/durability/snapshot_path\.c", "moves another server's files aside where hard links fail"),
     (r"persist/tools/tool_fix\.c", "keeps a damaged original under a backup name"),
     (r"shards/recovery/recovery_redis\.c", "moves the imported files of Redis to a backup directory"),
-    (r"shards/replication/role/repl_acceptor_path\.c", "gives a state file its current name; a start finds it under either"),
+    (r"shards/replication/role/repl_acceptor_file\.c", "gives a state file its current name; a start finds it under either"),
 ]
 RENAME_CALL = re.compile(r"\b(io_fs_rename|rename|renameat2?)\s*\(")
 

@@ -9,7 +9,7 @@
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/replica/replica_state.h"
-#include "shards/replication/role/repl_acceptor.h"
+#include "shards/replication/role/repl_orders.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
@@ -51,7 +51,7 @@ void cmd_replconf(struct exec *x) {
         resp_ok(x->out); /* discarded, like every reply to a replica */
         return;
     }
-    if (repl_acceptor__command(x) || repl_sentinels__command(x) || repl_sender_command(x, link))
+    if (repl_orders__command(x) || repl_sentinels__command(x) || repl_sender_command(x, link))
         return;
     struct buf error = {0};
     for (int i = 1; i < x->argc; i += 2) {

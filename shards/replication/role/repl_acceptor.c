@@ -1,8 +1,4 @@
-/* repl_acceptor.c: the facts, the commands and the file of cluster/acceptor.
- *
- * The *position* in the file is the replication ID and the role that the file's term is valid for. If the
- * node's evidence is from an earlier term (I7 of acceptor.c), a semicolon and that record follow. If the node is a
- * replica but its configuration file does not say so, its primary's address and "@" come first.
+/* repl_acceptor.c: gives cluster/acceptor its facts and connections, and decides when its state file is saved.
  *
  *   I1  the file has a position only from a clean stop until the next start. After a crash the data may be older than
  *       what this node has acknowledged, unless it has a checkpoint (repl_checkpoint.c).
@@ -13,13 +9,9 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/command/command_id.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/replication.h"
-#include "core/handlers/cmd.h"
 #include "core/io/atomic_file.h"
-#include "core/os/whole_file.h"
-#include "shards/acl/acl_enforce.h"
 #include "shards/gate/gate.h"
 #include "shards/recovery/loading.h"
 #include "shards/replication/history/repl_history.h"
@@ -27,19 +19,16 @@
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/replica/replica_state.h"
-#include "shards/replication/role/repl_acceptor_path.h"
+#include "shards/replication/role/repl_acceptor_file.h"
 #include "shards/replication/role/repl_checkpoint.h"
 #include "shards/replication/role/repl_role.h"
-#include "shards/replication/role/repl_sentinels.h"
-#include "shards/request/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <unistd.h>
 
-enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000, DOUBT_LOG_MS = 10000, AWAITED_LOG_MS = 60000 };
+enum { SAVE_RETRY_MS = 1000, REGROUP_MS = 1000, AWAITED_LOG_MS = 60000 };
 enum { COPIES_CHECK_MS = 1000, COPIES_LOG_MS = 60000 };
 
 struct repl_acceptor {
@@ -59,9 +48,7 @@ struct repl_acceptor {
     } logged;
     int64_t awaited_log_at_ms;      /* the earliest time for the next line about absent members */
     int64_t copies_check_at_ms;     /* the next search for replicas with the same ID */
-    char local_host[CONN_ADDR_MAX]; /* at which the first replica has reached this node */
     int64_t regrouping_until_ms;    /* 0: the membership has never changed */
-    int64_t doubt_log_at_ms;        /* the earliest time for the next line about an ignored order */
     struct buf call;                /* the text in the handshake */
     struct repl_acceptor_path path; /* open once the acceptor has started */
 
@@ -90,15 +77,15 @@ void repl_acceptor__init(struct server *server) {
  * tool also creates a server, but runs no event loop, and so does not get here. */
 static ATTR_NOINLINE void remove_state_file(const struct server *server, struct repl_acceptor *host) {
     host->may_have_file = false;
-    repl_acceptor_path__open(server, &host->path);
+    repl_acceptor_file__open(server, &host->path);
     (void)unlink(host->path.name);
-    repl_acceptor_path__close(&host->path);
+    repl_acceptor_file__close(&host->path);
 }
 
 void repl_acceptor__deinit(struct server *server) {
     buf_deinit(&server->repl.role->acceptor->call);
     buf_deinit(&server->repl.role->acceptor->old_path);
-    repl_acceptor_path__close(&server->repl.role->acceptor->path);
+    repl_acceptor_file__close(&server->repl.role->acceptor->path);
     repl_checkpoint__free(server->repl.role->acceptor->checkpoint);
     mem_free(server->repl.role->acceptor);
 }
@@ -176,26 +163,13 @@ static struct acceptor_follower follower_of(const struct server *server, const s
 
 /* ---- the file ---- */
 
-static void format_position(const char *id, bool is_replica, struct buf *text) {
-    buf_printf(text, "%s %s", id, is_replica ? "replica" : "primary");
-}
-
-/* Returns 0 or an errno value. */
-static int write_state_file(const char *path, const struct acceptor_file *file, struct bytes position) {
-    struct buf text = {0};
-    acceptor_file_put(file, position, &text);
-    int error = whole_file_save_state(path, buf_bytes(&text)) ? 0 : errno;
-    buf_deinit(&text);
-    return error;
-}
-
 static void save_work(struct background_io *op) {
     struct repl_acceptor *host = CONTAINER_OF(op, struct repl_acceptor, save);
     host->remove_error =
         host->old_path.len == 0 || unlink(host->old_path.ptr) == 0 || errno == ENOENT ? 0 : errno;
     if (host->old_path.len != 0)
         (void)!atomic_file_sync_parent(host->fs, host->old_path.ptr);
-    host->save_error = write_state_file(host->path.name, &host->saving, BYTES_NONE); /* I1 */
+    host->save_error = repl_acceptor_file__write(host->fs, &host->path, &host->saving, NULL); /* I1 */
 }
 
 static void on_saved(struct shard *shard, struct background_io *op) {
@@ -219,15 +193,15 @@ static void on_saved(struct shard *shard, struct background_io *op) {
 }
 
 static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
-    bool must_move = host->is_started && repl_acceptor_path__is_outdated(shard->server, &host->path); /* I2 */
+    bool must_move = host->is_started && repl_acceptor_file__is_outdated(shard->server, &host->path); /* I2 */
     bool is_due = must_move || host->save_at_ms != 0 || acceptor_should_save(&host->state);
     if (!is_due || host->is_saving || (!must_move && repl_now_ms(shard) < host->save_at_ms) ||
         shard->server->repl.history->is_stopped)
         return;
     if (must_move) {
         buf_printf(&host->old_path, "%s/%s%c", host->path.dir, host->path.name, '\0');
-        repl_acceptor_path__close(&host->path);
-        repl_acceptor_path__open(shard->server, &host->path);
+        repl_acceptor_file__close(&host->path);
+        repl_acceptor_file__open(shard->server, &host->path);
     }
     host->is_saving = true;
     host->saving = acceptor_export(&host->state);
@@ -235,12 +209,12 @@ static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
     background_io_submit(shard, &host->save);
 }
 
-static bool is_position(struct bytes position, const char *id, bool is_replica) {
-    struct buf text = {0};
-    format_position(id, is_replica, &text);
-    bool is_same = bytes_equal(buf_bytes(&text), position);
-    buf_deinit(&text);
-    return is_same;
+/* True if the data of the clean stop ends at this offset of this stream. A primary merges its last writes after it has
+ * saved the file. */
+static bool is_data_of_stop(const struct repl_acceptor_stop *stop, const struct acceptor_record *saved,
+                            const char *id, int64_t offset) {
+    return strcmp(stop->id, id) == 0 &&
+           (stop->is_replica ? saved->offset == offset : saved->offset <= offset);
 }
 
 /* A restarted primary continues under a new replication ID. It may also come back as a replica, if its configuration
@@ -248,85 +222,58 @@ static bool is_position(struct bytes position, const char *id, bool is_replica) 
  *
  * Copied files may be an old backup. A primary learns that from its replicas, but nobody would tell a replica. */
 static bool is_restored(const struct server *server, const struct acceptor_record *saved,
-                        struct bytes position) {
+                        const struct repl_acceptor_stop *stop) {
     const struct repl_history *history = server->repl.history;
     if (!history->is_active)
         return false;
     if (!atomic_load(&server->is_replica))
-        return is_position(position, history->previous_id, false) &&
-               saved->offset <
-                   history->previous_id_end; /* the last writes are merged after the file is saved */
-    return (is_position(position, history->id, true) || is_position(position, history->id, false)) &&
-           saved->offset == history->backlog.end && !server->repl.role->acceptor->has_copied_files;
+        return !stop->is_replica &&
+               is_data_of_stop(stop, saved, history->previous_id, history->previous_id_end - 1);
+    return is_data_of_stop(stop, saved, history->id, history->backlog.end) &&
+           !server->repl.role->acceptor->has_copied_files;
 }
 
-/* Removes the record of an earlier term from the end of the position, and returns it. All zeros: there is none. */
-static struct acceptor_record take_prior_record(struct bytes *position) {
-    struct acceptor_record prior = {0};
-    const char *end = position->len != 0 ? memchr(position->ptr, ';', position->len) : NULL;
-    size_t len = end != NULL ? (size_t)(end - position->ptr) : 0;
-    if (end != NULL && acceptor_record_parse(bytes_of(end + 1, position->len - len - 1), &prior))
-        position->len = len;
-    return prior;
-}
-
-/* Removes the primary's address from the start of the position, and returns it. Port 0: there is none. */
-static struct acceptor_address take_upstream(struct bytes *position) {
-    struct acceptor_address address = {0};
-    const char *end = position->len != 0 ? memchr(position->ptr, '@', position->len) : NULL;
-    size_t len = end != NULL ? (size_t)(end - position->ptr) : 0;
-    if (end != NULL && acceptor_address_parse(bytes_of(position->ptr, len), &address))
-        *position = bytes_of(end + 1, position->len - len - 1);
-    return address;
-}
-
-struct acceptor_address repl_acceptor__read_upstream(const struct server *server) {
-    struct repl_acceptor_path path;
-    struct acceptor_file saved;
-    struct bytes position = BYTES_NONE;
-    struct buf text = {0};
-    repl_acceptor_path__open(server, &path);
-    if (whole_file_read(path.name, &text))
-        (void)acceptor_file_parse(buf_bytes(&text), &saved, &position);
-    repl_acceptor_path__close(&path);
-    struct acceptor_address address = take_upstream(&position);
-    buf_deinit(&text);
-    return address;
+/* True if the checkpoint lacks writes that the node could acknowledge before its clean stop. */
+static bool is_behind_stop(const struct acceptor_record *checkpoint, const struct acceptor_record *saved,
+                           int64_t acked_offset) {
+    return acked_offset >= 0 && (checkpoint->term != saved->term || checkpoint->version != saved->version ||
+                                 checkpoint->offset < acked_offset);
 }
 
 /* Starts the state machine from the file. A node whose file is lost takes a new ID, so no membership mistakes it for
  * the member that it was. */
 static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acceptor_facts *facts) {
     struct repl_acceptor *host = server->repl.role->acceptor;
-    struct acceptor_file saved = {0};
-    struct bytes position = BYTES_NONE;
-    struct buf text = {0};
-    repl_acceptor_path__open(server, &host->path);
-    bool is_read = whole_file_read(host->path.name, &text), is_missing = !is_read && errno == ENOENT;
-    if (!is_missing && !(is_read && acceptor_file_parse(buf_bytes(&text), &saved, &position)))
+    struct acceptor_file saved;
+    struct repl_acceptor_stop stop;
+    repl_acceptor_file__open(server, &host->path);
+    if (!repl_acceptor_file__read(server, &host->path, &saved, &stop))
         logger_log(
             &server->logger, LOGLEVEL_WARNING,
             "%s is unreadable or damaged, so this node joins its group as a new member. If it is the "
             "primary, a failover replaces it. If it was the only replica, send REPLGROUP REMOVE with its "
             "address to the primary.",
             host->path.name);
-    host->has_copied_files = repl_acceptor_path__check_trailer(server, &host->path, buf_bytes(&text),
-                                                               &saved.record, &host->recovered) ||
-                             server->loading->is_copy;
+    if (host->recovered.term != 0 &&
+        (stop.is_copy || is_behind_stop(&host->recovered, &saved.record, stop.acked_offset))) {
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Removing the checkpoint, because the files are not those of the last stop. This node "
+                   "takes part in failovers again once it has synced.");
+        host->recovered.term = 0;
+    }
+    host->has_copied_files = stop.is_copy || server->loading->is_copy;
+    bool has_stopped = stop.id[0] != '\0';
     bool has_old_position =
-        position.len != 0 && write_state_file(host->path.name, &saved, BYTES_NONE) != 0; /* I1 */
-    (void)take_upstream(&position);
-    struct acceptor_record prior = take_prior_record(&position);
-    bool has_own_term = prior.term == 0 || saved.record.term > saved.record.promised;
-    bool is_intact = position.len != 0 && !has_old_position && is_restored(server, &saved.record, position);
+        has_stopped && repl_acceptor_file__write(host->fs, &host->path, &saved, NULL) != 0; /* I1 */
+    bool has_own_term = stop.prior.term == 0 || saved.record.term > saved.record.promised;
+    bool is_intact = has_stopped && !has_old_position && is_restored(server, &saved.record, &stop);
     acceptor_init(&host->state, server_random(), &saved, is_intact && has_own_term, facts);
     if (has_old_position) /* it acknowledges nothing until the file has been replaced */
         acceptor_note_saved(&host->state, &(struct acceptor_file){0});
     host->checkpoint = repl_checkpoint__new(server, acceptor_recover(&host->state, &host->recovered));
     if (is_intact && !host->has_copied_files)
-        (void)acceptor_recover(&host->state, &prior);
+        (void)acceptor_recover(&host->state, &stop.prior);
     host->is_started = true;
-    buf_deinit(&text);
 }
 
 /* Returns the state machine with the current facts. It starts once the data is loaded and the setting is on. */
@@ -354,27 +301,21 @@ void repl_acceptor__stop(struct shard *shard) {
     if (host->is_started)
         repl_checkpoint__stop(host->checkpoint);
     struct acceptor_file file = acceptor_export(update_acceptor(shard));
-    struct buf position = {0};
     if (file.record.term == 0 || classify_data(server) != ACCEPTOR_DATA_INTACT)
         return;
     file.record.offset = MIN_OF(server->repl.history->backlog.end, server->repl.primary->final_offset);
-    struct acceptor_address upstream =
-        acceptor_address_of(bytes_cstr(server->repl.replica->host), server->repl.replica->port);
-    if (upstream.port != 0 && server->repl.role->is_configured_as_primary && server->gossip == NULL)
-        buf_printf(&position, "%s:%d@", upstream.host, upstream.port);
-    format_position(server->repl.history->id, atomic_load(&server->is_replica), &position);
-    const struct acceptor_record *prior = acceptor_find_prior(&host->state);
-    if (prior != NULL) {
-        buf_put_char(&position, ';');
-        acceptor_record_put(prior, &position);
-    }
-    int error = write_state_file(host->path.name, &file, buf_bytes(&position));
-    buf_deinit(&position);
     int64_t limit =
         acceptor_record_is_leading(acceptor_view(&host->state)) ? repl_acceptor__count_limit(server) : -1;
-    if (error == 0)
-        repl_acceptor_path__put_trailer(server, &host->path, MIN_OF(limit, file.record.offset));
-    else
+    struct repl_acceptor_stop stop = {.is_replica = atomic_load(&server->is_replica),
+                                      .acked_offset = MIN_OF(limit, file.record.offset)};
+    memcpy(stop.id, server->repl.history->id, RUN_ID_CHARS);
+    if (server->repl.role->is_configured_as_primary && server->gossip == NULL)
+        stop.upstream =
+            acceptor_address_of(bytes_cstr(server->repl.replica->host), server->repl.replica->port);
+    if (acceptor_find_prior(&host->state) != NULL)
+        stop.prior = *acceptor_find_prior(&host->state);
+    int error = repl_acceptor_file__write(host->fs, &host->path, &file, &stop);
+    if (error != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot save %s: %s. The next start counts as after a crash.", host->path.name,
                    err_explain_errno(error));
@@ -607,193 +548,22 @@ void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *order
     repl_wake(shard);
 }
 
-/* Call this before a decision that depends on which members are connected, so that a stall does not make them look
- * absent. */
-static void see_replicas(struct shard *shard, struct acceptor *w) {
+/* The replicas are seen again, so that a stall does not make them look absent. */
+struct acceptor *repl_acceptor__refresh(struct shard *shard) {
+    struct acceptor *w = update_acceptor(shard);
     REPL_EACH_SESSION(session, shard->server->repl.primary) {
         struct acceptor_follower follower = follower_of(shard->server, session);
         if (!session->replica.is_tool)
             acceptor_see(w, &follower);
     }
-}
-
-struct acceptor *repl_acceptor__refresh(struct shard *shard) {
-    struct acceptor *w = update_acceptor(shard);
-    see_replicas(shard, w);
     repl_wake(shard);
     return w;
 }
 
-struct order {
-    const struct order_kind *kind;
-    uint64_t conn_id, term;
-    struct acceptor_record call;
-    bool is_permitted;
-    char sender[CONN_ADDR_MAX], local_host[CONN_ADDR_MAX];
-};
-
-struct outcome {
-    const char *error; /* static */
-    const char *doubt; /* static: why the order was ignored, for the log */
-    const char *role;  /* of the answer; NULL: there is none */
-    struct acceptor_record answer;
-    struct acceptor_ticket ticket;
-};
-
-struct order_kind {
-    const char *name;
-    enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD } argument;
-    bool (*is_permitted)(const struct exec *x);
-    const char *denial;
-    void (*run)(struct shard *shard, struct acceptor *w, const struct order *order, struct outcome *outcome);
-};
-
-/* A node announces the same address as a primary and as a replica. Without replica-announce-ip, that is the local
- * address of a connection to another node. */
-static void announce_address(struct shard *shard, struct acceptor *w, const struct order *order) {
-    struct repl_acceptor *host = shard->server->repl.role->acceptor;
-    const struct config *config = shard->engine.config;
-    const char *ip = config_replication(config)->replica_announce_ip;
-    int port = config_replication(config)->replica_announce_port;
-    if (host->local_host[0] == '\0')
-        memcpy(host->local_host, order->local_host, sizeof host->local_host);
-    struct acceptor_address address = acceptor_address_of(bytes_cstr(ip != NULL ? ip : host->local_host),
-                                                          port != 0 ? port : config_replication_port(config));
-    acceptor_set_address(w, &address);
+bool repl_acceptor__is_started(const struct server *server) {
+    return server->repl.role->acceptor->is_started;
 }
 
-static void run_acceptor(struct shard *shard, struct acceptor *w, const struct order *order,
-                         struct outcome *outcome) {
-    if (!shard->server->repl.role->acceptor->is_started) {
-        outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
-        return;
-    }
-    announce_address(shard, w, order);
-    see_replicas(shard, w);
-    outcome->answer = acceptor_answer(w, &order->call, &outcome->ticket, &outcome->doubt);
-    outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
-}
-
-static void run_supervise(struct shard *shard, ATTR_UNUSED struct acceptor *w,
-                          ATTR_UNUSED const struct order *order, ATTR_UNUSED struct outcome *outcome) {
-    shard->server->repl.role->acceptor->is_supervised = true;
-}
-
-static void run_fence(ATTR_UNUSED struct shard *shard, struct acceptor *w, const struct order *order,
-                      struct outcome *outcome) {
-    outcome->doubt = acceptor_fence(w, order->term);
-    if (outcome->doubt != NULL)
-        outcome->error = "ERR That term is implausibly far ahead of this node's";
-}
-
-static void run_lead(struct shard *shard, struct acceptor *w, const struct order *order,
-                     struct outcome *outcome) {
-    const struct server *server = shard->server;
-    if (server->gossip != NULL || server->repl.history->is_stopped ||
-        server->repl.role->failover != REPL_FAILOVER_NONE || !acceptor_can_lead(w, order->term)) {
-        outcome->error =
-            "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
-        return;
-    }
-    acceptor_lead(w, order->term);
-    if (atomic_load(&server->is_replica))
-        repl_role__set(shard, "", 0);
-}
-
-static void log_doubt(struct shard *shard, const struct order *order, const char *doubt) {
-    struct repl_acceptor *host = shard->server->repl.role->acceptor;
-    if (repl_now_ms(shard) < host->doubt_log_at_ms)
-        return;
-    host->doubt_log_at_ms = repl_now_ms(shard) + DOUBT_LOG_MS;
-    logger_log(
-        &shard->server->logger, LOGLEVEL_WARNING,
-        "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
-        "it has used.%s",
-        order->kind->name, order->sender, doubt,
-        order->is_permitted && order->kind->run == run_acceptor
-            ? " If it is a replica that keeps calling without a sync, REPLGROUP LEAVE on it makes it take "
-              "this server's data."
-            : "");
-}
-
-static void collect_order(struct shard *shard, const void *input, void *result) {
-    const struct order *order = input;
-    struct outcome *outcome = result;
-    if (order->is_permitted)
-        order->kind->run(shard, update_acceptor(shard), order, outcome);
-    else
-        outcome->error = outcome->doubt = order->kind->denial;
-    if (outcome->doubt != NULL)
-        log_doubt(shard, order, outcome->doubt);
-    repl_wake(shard);
-}
-
-static void finish_order(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    const struct order *order = scatter_gather_input(gather);
-    const struct outcome *outcome = scatter_gather_result(gather, 0);
-    const struct conn *conn = shard_find_conn(shard, order->conn_id);
-    if (outcome->ticket.id != 0 && conn != NULL && shard_conn_of(conn)->repl_link != NULL)
-        shard_conn_of(conn)->repl_link->peer.ticket = outcome->ticket;
-    if (outcome->error != NULL) {
-        resp_errorf(out, "%s", outcome->error);
-    } else if (outcome->role != NULL) {
-        buf_printf(out->buf, "+%s ", outcome->role);
-        acceptor_record_put(&outcome->answer, out->buf);
-        BUF_PUT_LIT(out->buf, "\r\n");
-    } else {
-        resp_ok(out);
-    }
-}
-
-static bool parse_order(struct bytes text, struct order *order) {
-    switch (order->kind->argument) {
-    case TAKES_WORD: return bytes_is_word(text, "yes");
-    case TAKES_TERM: return num_parse_uint(text, &order->term) && order->term != 0;
-    case TAKES_RECORD: return acceptor_record_parse(text, &order->call);
-    }
-    return false;
-}
-
-static bool may_promote(const struct exec *x) {
-    return repl_sentinels__may_promote(x->host, x->conn);
-}
-
-/* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
-static bool may_sync(const struct exec *x) {
-    struct bytes argv[] = {BYTES_LIT("psync"), BYTES_LIT("?"), BYTES_LIT("-1")};
-    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(COMMAND_PSYNC), COUNT_OF(argv), argv,
-                                  x->db};
-    return !acl_enforce_would_deny(x->host, x->conn, &request);
-}
-
-#define DENIAL(order, command) "NOPERM REPLCONF " order " also needs the permission to run " command
-
-bool repl_acceptor__command(struct exec *x) {
-    static const struct order_kind kinds[] = {
-        {"acceptor", TAKES_RECORD, may_sync, DENIAL("acceptor", "PSYNC"), run_acceptor},
-        {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
-        {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
-        {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},
-    };
-    static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct outcome),
-                                                  .collect = collect_order,
-                                                  .finish = finish_order,
-                                                  .is_first_only = true,
-                                                  .free_input = mem_free};
-    struct order order = {.conn_id = x->conn->id};
-    for (size_t i = 0; x->argc == 3 && i < COUNT_OF(kinds); i++)
-        if (bytes_is_word(x->argv[1], kinds[i].name))
-            order.kind = &kinds[i];
-    if (order.kind == NULL)
-        return false;
-    if (x->is_nested || !parse_order(x->argv[2], &order)) {
-        resp_err(x->out, REPLY_ERR_SYNTAX);
-        return true;
-    }
-    order.is_permitted = order.kind->is_permitted(x);
-    snprintf(order.sender, sizeof order.sender, "%s", x->conn->addr);
-    if (x->conn->laddr[0] != '/') /* not a UNIX socket */
-        repl_peer_copy_host(x->conn->laddr, order.local_host, sizeof order.local_host);
-    scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
-    return true;
+void repl_acceptor__note_supervised(struct server *server) {
+    server->repl.role->acceptor->is_supervised = true;
 }

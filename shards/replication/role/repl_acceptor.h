@@ -1,14 +1,10 @@
-/* repl_acceptor.h: runs cluster/acceptor in the server (ADR 218). Everything belongs to the holder of shard 0's baton.
+/* repl_acceptor.h: runs cluster/acceptor in the server (ADR 218).
  *
- *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
- *   REPLCONF SUPERVISE yes    from a sentinel, as are the next two, whose result it reads in INFO's `acceptor` line
- *   REPLCONF FENCE term
- *   REPLCONF LEAD term */
+ * Thread: the holder of shard 0's baton. */
 #pragma once
 
 #include "cluster/acceptor/acceptor.h"
 
-struct exec;
 struct repl_handshake_options;
 struct repl_session;
 struct repl_acceptor;
@@ -21,10 +17,6 @@ void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *order
 struct acceptor_record repl_acceptor_record(struct shard *shard);
 
 /* ---- private to this folder ---- */
-
-/* The primary that this node followed at its clean stop, if its configuration file named none. Otherwise port 0. It may
- * be called before repl_acceptor__init. */
-struct acceptor_address repl_acceptor__read_upstream(const struct server *server);
 
 void repl_acceptor__init(struct server *server);
 void repl_acceptor__deinit(struct server *server);
@@ -40,7 +32,7 @@ void repl_acceptor__stop(struct shard *shard);
 
 const struct acceptor *repl_acceptor__state(const struct server *server);
 
-/* The state machine with the current facts and connections, for an operator's command to change. */
+/* The state machine with the current facts and connections, for a command to change. */
 struct acceptor *repl_acceptor__refresh(struct shard *shard);
 
 /* Makes the server refuse or serve data, as acceptor_is_superseded says now. */
@@ -48,8 +40,11 @@ void repl_acceptor__report_superseded(struct server *server);
 
 void repl_acceptor__describe(const struct server *server, struct buf *text);
 
-/* On any shard. Returns false, without a reply, unless this REPLCONF is one of the above. */
-bool repl_acceptor__command(struct exec *x);
+/* False until the data is loaded and min-replicas-to-ack has been set. */
+bool repl_acceptor__is_started(const struct server *server);
+
+/* A Basalt sentinel watches this primary, so it may begin its first term. */
+void repl_acceptor__note_supervised(struct server *server);
 
 /* Completes the options of a link that is being opened. They stay valid until the next call. */
 void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *options);

@@ -3,6 +3,7 @@
  * Commands only record the wanted role. repl_role__run, on shard 0's own thread, then moves towards it. */
 #pragma once
 
+#include "shards/replication/role/repl_orders.h"
 #include "shards/request/drain.h"
 #include "shards/runtime/server.h"
 
@@ -50,6 +51,7 @@ struct repl_role {
     int64_t search_at_ms;    /* of the next search for a willing sentinel; INT64_MAX while one runs */
 
     struct repl_acceptor *acceptor;
+    struct repl_orders orders;
     struct repl_sentinels *sentinels;
     bool is_configured_as_primary; /* the configuration file has no `replicaof` */
     struct repl_state_file *state_file;

@@ -20,6 +20,7 @@
 #include "shards/replication/replica/replica_apply.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_acceptor.h"
+#include "shards/replication/role/repl_acceptor_file.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_state_file.h"
 #include "shards/replication/role/replication.h"
@@ -108,11 +109,13 @@ void replication_restore_role(struct server *server) {
     if (config_replication(config)->min_replicas_to_ack == 0 ||
         config_replication(config)->replicaof.count != 0 || config->is_sentinel || server->gossip != NULL)
         return;
-    struct acceptor_address upstream = repl_acceptor__read_upstream(server);
+    struct acceptor_file saved;
+    struct repl_acceptor_stop stop;
+    repl_acceptor_file__peek(server, &saved, &stop);
     struct buf value = {0}, error = {0};
-    if (upstream.port == 0)
+    if (stop.upstream.port == 0)
         return;
-    buf_printf(&value, "%s %d", upstream.host, upstream.port);
+    buf_printf(&value, "%s %d", stop.upstream.host, stop.upstream.port);
     bool is_valid = config_put(server->config, config_id_of("replicaof"), buf_bytes(&value), &error) &&
                     config_put(server->snapshot, config_id_of("replicaof"), buf_bytes(&value), &error);
     must(is_valid);
@@ -120,7 +123,7 @@ void replication_restore_role(struct server *server) {
         &server->logger, LOGLEVEL_WARNING,
         "Continuing as a replica of %s:%d, although the configuration has no replicaof. Run CONFIG REWRITE "
         "to keep that role after a crash too.",
-        upstream.host, upstream.port);
+        stop.upstream.host, stop.upstream.port);
     buf_deinit(&value);
 }
 

@@ -1,0 +1,192 @@
+/* repl_orders.c: an order is parsed and checked on the shard of its connection, and carried out on shard 0. */
+#include "shards/replication/role/repl_orders.h"
+
+#include "core/base/mem.h"
+#include "core/command/command_id.h"
+#include "core/config/sections/replication.h"
+#include "core/handlers/cmd.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_primary_state.h"
+#include "shards/replication/role/repl_acceptor.h"
+#include "shards/replication/role/repl_role.h"
+#include "shards/replication/role/repl_sentinels.h"
+#include "shards/request/scatter_gather.h"
+
+#include <stdio.h>
+
+enum { DOUBT_LOG_MS = 10000 };
+
+struct order {
+    const struct order_kind *kind;
+    uint64_t conn_id, term;
+    struct acceptor_record call;
+    bool is_permitted;
+    char sender[CONN_ADDR_MAX], local_host[CONN_ADDR_MAX];
+};
+
+struct outcome {
+    const char *error; /* static */
+    const char *doubt; /* static: why the order was ignored, for the log */
+    const char *role;  /* of the answer; NULL: there is none */
+    struct acceptor_record answer;
+    struct acceptor_ticket ticket;
+};
+
+struct order_kind {
+    const char *name;
+    enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD } argument;
+    bool (*is_permitted)(const struct exec *x);
+    const char *denial;
+    void (*run)(struct shard *shard, struct acceptor *w, const struct order *order, struct outcome *outcome);
+};
+
+/* A node announces the same address as a primary and as a replica. Without replica-announce-ip, that is the local
+ * address of a connection to another node. */
+static void announce_address(struct shard *shard, struct acceptor *w, const struct order *order) {
+    struct repl_orders *orders = &shard->server->repl.role->orders;
+    const struct config *config = shard->engine.config;
+    const char *ip = config_replication(config)->replica_announce_ip;
+    int port = config_replication(config)->replica_announce_port;
+    if (orders->local_host[0] == '\0')
+        memcpy(orders->local_host, order->local_host, sizeof orders->local_host);
+    struct acceptor_address address = acceptor_address_of(bytes_cstr(ip != NULL ? ip : orders->local_host),
+                                                          port != 0 ? port : config_replication_port(config));
+    acceptor_set_address(w, &address);
+}
+
+static void run_acceptor(struct shard *shard, struct acceptor *w, const struct order *order,
+                         struct outcome *outcome) {
+    if (!repl_acceptor__is_started(shard->server)) {
+        outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
+        return;
+    }
+    announce_address(shard, w, order);
+    outcome->answer = acceptor_answer(w, &order->call, &outcome->ticket, &outcome->doubt);
+    outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
+}
+
+static void run_supervise(struct shard *shard, ATTR_UNUSED struct acceptor *w,
+                          ATTR_UNUSED const struct order *order, ATTR_UNUSED struct outcome *outcome) {
+    repl_acceptor__note_supervised(shard->server);
+}
+
+static void run_fence(ATTR_UNUSED struct shard *shard, struct acceptor *w, const struct order *order,
+                      struct outcome *outcome) {
+    outcome->doubt = acceptor_fence(w, order->term);
+    if (outcome->doubt != NULL)
+        outcome->error = "ERR That term is implausibly far ahead of this node's";
+}
+
+static void run_lead(struct shard *shard, struct acceptor *w, const struct order *order,
+                     struct outcome *outcome) {
+    const struct server *server = shard->server;
+    if (server->gossip != NULL || server->repl.history->is_stopped ||
+        server->repl.role->failover != REPL_FAILOVER_NONE || !acceptor_can_lead(w, order->term)) {
+        outcome->error =
+            "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
+        return;
+    }
+    acceptor_lead(w, order->term);
+    if (atomic_load(&server->is_replica))
+        repl_role__set(shard, "", 0);
+}
+
+static void log_doubt(struct shard *shard, const struct order *order, const char *doubt) {
+    struct repl_orders *orders = &shard->server->repl.role->orders;
+    if (repl_now_ms(shard) < orders->doubt_log_at_ms)
+        return;
+    orders->doubt_log_at_ms = repl_now_ms(shard) + DOUBT_LOG_MS;
+    logger_log(
+        &shard->server->logger, LOGLEVEL_WARNING,
+        "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
+        "it has used.%s",
+        order->kind->name, order->sender, doubt,
+        order->is_permitted && order->kind->run == run_acceptor
+            ? " If it is a replica that keeps calling without a sync, REPLGROUP LEAVE on it makes it take "
+              "this server's data."
+            : "");
+}
+
+static void collect_order(struct shard *shard, const void *input, void *result) {
+    const struct order *order = input;
+    struct outcome *outcome = result;
+    if (order->is_permitted)
+        order->kind->run(shard, repl_acceptor__refresh(shard), order, outcome);
+    else
+        outcome->error = outcome->doubt = order->kind->denial;
+    if (outcome->doubt != NULL)
+        log_doubt(shard, order, outcome->doubt);
+    repl_wake(shard);
+}
+
+static void finish_order(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    const struct order *order = scatter_gather_input(gather);
+    const struct outcome *outcome = scatter_gather_result(gather, 0);
+    const struct conn *conn = shard_find_conn(shard, order->conn_id);
+    if (outcome->ticket.id != 0 && conn != NULL && shard_conn_of(conn)->repl_link != NULL)
+        shard_conn_of(conn)->repl_link->peer.ticket = outcome->ticket;
+    if (outcome->error != NULL) {
+        resp_errorf(out, "%s", outcome->error);
+    } else if (outcome->role != NULL) {
+        buf_printf(out->buf, "+%s ", outcome->role);
+        acceptor_record_put(&outcome->answer, out->buf);
+        BUF_PUT_LIT(out->buf, "\r\n");
+    } else {
+        resp_ok(out);
+    }
+}
+
+static bool parse_order(struct bytes text, struct order *order) {
+    switch (order->kind->argument) {
+    case TAKES_WORD: return bytes_is_word(text, "yes");
+    case TAKES_TERM: return num_parse_uint(text, &order->term) && order->term != 0;
+    case TAKES_RECORD: return acceptor_record_parse(text, &order->call);
+    }
+    return false;
+}
+
+static bool may_promote(const struct exec *x) {
+    return repl_sentinels__may_promote(x->host, x->conn);
+}
+
+/* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
+static bool may_sync(const struct exec *x) {
+    struct bytes argv[] = {BYTES_LIT("psync"), BYTES_LIT("?"), BYTES_LIT("-1")};
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(COMMAND_PSYNC), COUNT_OF(argv), argv,
+                                  x->db};
+    return !acl_enforce_would_deny(x->host, x->conn, &request);
+}
+
+#define DENIAL(order, command) "NOPERM REPLCONF " order " also needs the permission to run " command
+
+bool repl_orders__command(struct exec *x) {
+    static const struct order_kind kinds[] = {
+        {"acceptor", TAKES_RECORD, may_sync, DENIAL("acceptor", "PSYNC"), run_acceptor},
+        {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
+        {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
+        {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},
+    };
+    static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct outcome),
+                                                  .collect = collect_order,
+                                                  .finish = finish_order,
+                                                  .is_first_only = true,
+                                                  .free_input = mem_free};
+    struct order order = {.conn_id = x->conn->id};
+    for (size_t i = 0; x->argc == 3 && i < COUNT_OF(kinds); i++)
+        if (bytes_is_word(x->argv[1], kinds[i].name))
+            order.kind = &kinds[i];
+    if (order.kind == NULL)
+        return false;
+    if (x->is_nested || !parse_order(x->argv[2], &order)) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return true;
+    }
+    order.is_permitted = order.kind->is_permitted(x);
+    snprintf(order.sender, sizeof order.sender, "%s", x->conn->addr);
+    if (x->conn->laddr[0] != '/') /* not a UNIX socket */
+        repl_peer_copy_host(x->conn->laddr, order.local_host, sizeof order.local_host);
+    scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
+    return true;
+}

@@ -1,0 +1,20 @@
+/* repl_orders.h: the commands that replicas and sentinels send to this node's acceptor (ADR 218).
+ *
+ *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
+ *   REPLCONF SUPERVISE yes     from a sentinel, as are the next two, whose result it reads in INFO's `acceptor` line
+ *   REPLCONF FENCE term
+ *   REPLCONF LEAD term */
+#pragma once
+
+#include "net/conn.h"
+
+struct exec;
+
+/* Private; starts as all zeros. It belongs to the holder of shard 0's baton. */
+struct repl_orders {
+    char local_host[CONN_ADDR_MAX]; /* at which the first replica has reached this node */
+    int64_t doubt_log_at_ms;        /* the earliest time for the next line about an ignored order */
+};
+
+/* On any shard. Returns false, without a reply, unless this REPLCONF is one of the above. */
+bool repl_orders__command(struct exec *x);
