@@ -101,6 +101,22 @@ uint64_t aof_checkpoint_encode(struct aof_checkpoint *file, const struct aof_che
     return file->serial % CHECKPOINT_SLOTS * CHECKPOINT_SLOT_BYTES;
 }
 
+enum err aof_checkpoint_write(const struct manifest_location *location,
+                              const struct aof_checkpoint_ends *ends, struct bytes text) {
+    struct aof_checkpoint file;
+    struct buf data = {0};
+    enum err e = aof_checkpoint_open(location, &file);
+    if (e != ERR_OK)
+        return e;
+    uint64_t offset = aof_checkpoint_encode(&file, ends, text, &data);
+    e = io_fs_write(location->fs, file.fd, buf_bytes(&data), offset);
+    if (e == ERR_OK)
+        e = io_fs_fsync(location->fs, file.fd);
+    io_fs_close(location->fs, file.fd);
+    buf_deinit(&data);
+    return e;
+}
+
 enum err aof_checkpoint_read(const struct manifest_location *location, const struct aof_checkpoint_ends *ends,
                              struct buf *text) {
     struct checkpoint_slot slots[CHECKPOINT_SLOTS] = {0};

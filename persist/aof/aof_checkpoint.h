@@ -35,6 +35,10 @@ enum err aof_checkpoint_open(const struct manifest_location *location,
 uint64_t aof_checkpoint_encode(struct aof_checkpoint *file, const struct aof_checkpoint_ends *ends,
                                struct bytes text, struct buf *data);
 
+/* Adds a checkpoint durably while the file is not open. After an error, the file has the old or the new one. */
+enum err aof_checkpoint_write(const struct manifest_location *location,
+                              const struct aof_checkpoint_ends *ends, struct bytes text) ATTR_MUST_USE;
+
 /* Appends the text of the latest checkpoint. Returns ERR_NOTFOUND without a file, and ERR_TRUNCATED if the AOF, which
  * reaches to `ends`, is shorter than it was then. */
 enum err aof_checkpoint_read(const struct manifest_location *location, const struct aof_checkpoint_ends *ends,

@@ -90,7 +90,7 @@ static bool is_valid_state(const struct manifest_location *location, const struc
            checksum_with_ends(ends, state) == stored;
 }
 
-void aof_repl_state_take(const struct manifest_location *location, const struct aof_repl_state_ends *ends,
+void aof_repl_state_read(const struct manifest_location *location, const struct aof_repl_state_ends *ends,
                          struct buf *state_out) {
     char path[MANIFEST_PATH_MAX];
     uint64_t size = 0;
@@ -106,7 +106,6 @@ void aof_repl_state_take(const struct manifest_location *location, const struct 
                    got == size;
     io_fs_close(location->fs, fd);
     state_out->len = is_read ? got - sizeof(uint64_t) : 0;
-    if (aof_repl_state_remove(location) != ERR_OK || !is_read ||
-        !is_valid_state(location, ends, buf_bytes(state_out)))
+    if (!is_read || !is_valid_state(location, ends, buf_bytes(state_out)))
         buf_deinit(state_out);
 }

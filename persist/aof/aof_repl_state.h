@@ -30,7 +30,7 @@ enum err aof_repl_state_replace(const struct manifest_location *location,
 /* Removes the file durably, if there is one. */
 enum err aof_repl_state_remove(const struct manifest_location *location) ATTR_MUST_USE;
 
-/* Fills the empty buffer with the state, if it is valid, and removes the file. `ends` describes the segments as
- * recovery has cut them. None may be open for writing. */
-void aof_repl_state_take(const struct manifest_location *location, const struct aof_repl_state_ends *ends,
+/* Fills the empty buffer with the state, if it is valid. `ends` describes the segments as recovery has cut them. None
+ * may be open for writing. The caller must remove the file before it continues from the state. */
+void aof_repl_state_read(const struct manifest_location *location, const struct aof_repl_state_ends *ends,
                          struct buf *state_out);

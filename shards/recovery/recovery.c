@@ -154,6 +154,10 @@ void recovery_set_serving(struct recovery *r) {
     r->is_startup = r->server->reload->deferred == NULL;
 }
 
+void recovery_set_describe_stop(struct recovery *r, recovery_describe_stop_fn *describe_stop) {
+    r->describe_stop = describe_stop;
+}
+
 void recovery_set_read_only(struct recovery *r) {
     r->is_read_only = true;
 }
@@ -702,8 +706,10 @@ static void recovery_take_repl_state(struct recovery *r) {
         ends.segments[k] = (struct aof_repl_state_end){
             r->generation->segments[k].id,
             segment_scan_last_write(&r->segments[k].scan, r->segments[k].tail.seq)};
-    aof_repl_state_take(&r->location, &ends, &r->repl_state);
-    recovery__read_checkpoint(r);
+    aof_repl_state_read(&r->location, &ends, &r->repl_state);
+    recovery__load_checkpoint(r);
+    if (aof_repl_state_remove(&r->location) != ERR_OK)
+        buf_deinit(&r->repl_state);
 }
 
 /* Chooses and prepares the next step, on shard 0. CONFIG SET works during loading, so the appendfsync policy is read

@@ -301,13 +301,27 @@ void recovery__truncate(struct recovery *r, unsigned k) {
 
 /* ---- the checkpoint ---- */
 
-void recovery__read_checkpoint(struct recovery *r) {
+/* A start destroys the evidence of a clean stop. Were that not put into a checkpoint first, a node that has run without
+ * one would have neither after a power cut. The running node retries a failed write, and logs the error. */
+static void checkpoint_stop(struct recovery *r, const struct aof_checkpoint_ends *ends) {
+    struct buf text = {0};
+    if (r->describe_stop != NULL && config_aof(r->config)->appendfsync == APPENDFSYNC_ALWAYS)
+        r->describe_stop(r->server, buf_bytes(&r->repl_state), &text);
+    if (text.len != 0)
+        (void)!aof_checkpoint_write(&r->location, ends, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+void recovery__load_checkpoint(struct recovery *r) {
     struct loading *loading = r->server->loading;
     struct aof_checkpoint_ends ends = {.count = r->segment_count};
     for (unsigned k = 0; k < ends.count; k++)
         ends.segments[k] = aof_checkpoint_end(r->generation->number, r->segments[k].tail.seq);
+    bool lacks_writes = r->is_short || atomic_load(&loading->skipped) != 0;
+    if (!lacks_writes && !loading->is_copy)
+        checkpoint_stop(r, &ends);
     enum err e = aof_checkpoint_read(&r->location, &ends, &loading->checkpoint);
-    bool lacks_writes = e == ERR_TRUNCATED || r->is_short || atomic_load(&loading->skipped) != 0;
+    lacks_writes |= e == ERR_TRUNCATED;
     if (e == ERR_NOTFOUND || (e == ERR_OK && !lacks_writes && !loading->is_copy))
         return;
     buf_deinit(&loading->checkpoint);

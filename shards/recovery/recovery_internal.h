@@ -10,6 +10,7 @@
 #include "persist/aof/redis_files.h"
 #include "persist/aof/reshard.h"
 #include "persist/rdb/rdb_load.h"
+#include "shards/recovery/recovery.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -65,18 +66,19 @@ struct recovery {
     enum recovery_step step;
     struct manifest_location location;
     struct manifest manifest;
-    pthread_barrier_t barrier; /* separates the steps unless is_serving */
-    atomic_bool has_failed;    /* I1 of recovery.c */
-    bool is_serving;           /* clients are served during the load */
-    bool is_startup;           /* neither a reload nor a tool */
-    struct buf repl_state;     /* from aof_repl_state.h */
-    struct buf indexes;        /* search index definitions for `engines` (search_persist.h) */
-    bool is_single_thread;     /* one thread runs every shard's steps in turn */
-    bool is_read_only;         /* no file may change */
-    bool is_check;             /* is_read_only, and the data is not used afterwards */
-    const char *checked_file;  /* with is_check: the one file to load, or NULL for the AOF at `location` */
-    bool has_snapshot;         /* the data comes from dbfilename, also if that seeds a new AOF */
-    bool has_kept_originals;   /* STEP_KEEP_ORIGINALS has run */
+    pthread_barrier_t barrier;                /* separates the steps unless is_serving */
+    atomic_bool has_failed;                   /* I1 of recovery.c */
+    bool is_serving;                          /* clients are served during the load */
+    recovery_describe_stop_fn *describe_stop; /* may be NULL */
+    bool is_startup;                          /* neither a reload nor a tool */
+    struct buf repl_state;                    /* from aof_repl_state.h */
+    struct buf indexes;                       /* search index definitions for `engines` (search_persist.h) */
+    bool is_single_thread;                    /* one thread runs every shard's steps in turn */
+    bool is_read_only;                        /* no file may change */
+    bool is_check;                            /* is_read_only, and the data is not used afterwards */
+    const char *checked_file; /* with is_check: the one file to load, or NULL for the AOF at `location` */
+    bool has_snapshot;        /* the data comes from dbfilename, also if that seeds a new AOF */
+    bool has_kept_originals;  /* STEP_KEEP_ORIGINALS has run */
     /* The load has failed on an item that load-error-behavior skip would leave out. */
     atomic_bool has_unloadable;
     bool is_aof;                   /* loading the AOF rather than dbfilename */
@@ -207,5 +209,6 @@ void recovery__keep_dropped(struct recovery *r, unsigned k);
 /* Truncates segment k to the cut and makes the rest durable. */
 void recovery__truncate(struct recovery *r, unsigned k);
 
-/* After the last generation's truncation: fills loading.checkpoint, or removes a checkpoint that is no longer true. */
-void recovery__read_checkpoint(struct recovery *r);
+/* After the last generation's truncation: writes the checkpoint of a clean stop, if one is due. Then fills
+ * loading.checkpoint, or removes a checkpoint that is no longer true. */
+void recovery__load_checkpoint(struct recovery *r);

@@ -486,6 +486,7 @@ static bool server_wait_started(struct server *server) {
 
 static void server_prepare_recovery(struct server *server) {
     server->recovery = recovery_new(server);
+    recovery_set_describe_stop(server->recovery, replication_describe_stop);
     recovery_set_serving(server->recovery);
     gate_close(server, GATE_LOADING);
 }

@@ -217,6 +217,19 @@ static bool is_data_of_stop(const struct repl_acceptor_stop *stop, const struct 
            (stop->is_replica ? saved->offset == offset : saved->offset <= offset);
 }
 
+void repl_acceptor__describe_stop(const struct server *server, const char *id, int64_t offset,
+                                  struct buf *text) {
+    struct acceptor_file saved;
+    struct repl_acceptor_stop stop;
+    repl_acceptor_file__peek(server, &saved, &stop);
+    if (stop.is_copy || !is_data_of_stop(&stop, &saved.record, id, offset))
+        return;
+    saved.record.offset = offset;
+    const struct acceptor_record *evidence = stop.prior.term != 0 ? &stop.prior : &saved.record;
+    if (evidence->term <= saved.record.promised) /* a provisional term is no evidence */
+        acceptor_record_put(evidence, text);
+}
+
 /* A restarted primary continues under a new replication ID. It may also come back as a replica, if its configuration
  * file is from before its promotion. It then keeps its term, as in a demotion.
  *

@@ -21,6 +21,11 @@ struct acceptor_record repl_acceptor_record(struct shard *shard);
 void repl_acceptor__init(struct server *server);
 void repl_acceptor__deinit(struct server *server);
 
+/* Appends the record of the last clean stop, if that is evidence for data with this replication ID and offset. Call
+ * it while the data is loading. */
+void repl_acceptor__describe_stop(const struct server *server, const char *id, int64_t offset,
+                                  struct buf *text);
+
 /* Copies the text of the checkpoint that was found with the data, which may be empty. */
 void repl_acceptor__restore(struct server *server, struct bytes checkpoint);
 

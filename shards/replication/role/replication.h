@@ -114,6 +114,9 @@ void replication_save_state(struct server *server);
  * thread at start-up, while the server is still loading; runs the event loop. */
 void replication_restore(struct shard *shard, struct bytes state);
 
+/* Appends the acceptor's record, if `state` is that of its last clean stop. A recovery_describe_stop_fn. */
+void replication_describe_stop(const struct server *server, struct bytes state, struct buf *text);
+
 /* Ends the handover, if any, and resumes writes. */
 void replication_end_drain(struct server *server);
 

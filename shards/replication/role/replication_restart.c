@@ -131,6 +131,13 @@ void replication_note_configured_role(struct server *server, bool is_replica) {
     server->repl.role->is_configured_as_primary = !is_replica;
 }
 
+void replication_describe_stop(const struct server *server, struct bytes state, struct buf *text) {
+    char id[RUN_ID_CHARS + 1];
+    int64_t offset = repl_state_file__find_end(state, id);
+    if (offset >= 0 && config_replication(server->config)->min_replicas_to_ack != 0)
+        repl_acceptor__describe_stop(server, id, offset, text);
+}
+
 static bool adopt_fields(struct server *server, const struct loading *saved) {
     return saved->has_repl_offset &&
            repl_state_file__adopt_position(server, saved->repl_id, saved->repl_offset, saved->repl_db,

@@ -10,9 +10,10 @@ import pytest
 from test_sync_election import STATE_FILE, ask, deploy, increment, site, state, term_of, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
+from support.failpoints import failpoint_program
 from support.mounts import mounted
 from support.resp import Closed, Error
-from support.server import free_port
+from support.server import ServerDied, free_port
 from support.wait import wait_until
 
 ALWAYS = ["appendonly yes", "appendfsync always"]
@@ -126,6 +127,26 @@ def test_a_node_has_a_checkpoint_only_while_its_writes_are_durable(site, name, o
     assert increment(nodes[0]) == 4
     crash(*nodes)
     assert term_of(nodes[1].start()) != 0 and nodes[1]("GET", "a") == b"4"
+
+
+@pytest.mark.parametrize("failpoint", ["dir_fsync", "aof_write"])
+def test_a_crash_during_the_first_start_with_checkpoints_keeps_the_evidence_of_the_clean_stop(site, monkeypatch, failpoint):
+    """A stop under everysec leaves no checkpoint, as one of 0.1.0 does. The start also changes the number of shards."""
+    primary, replica, _ = deploy(site, ["repl-ping-replica-period 3600"], ["appendonly yes"])
+    assert write_to_all(primary, 1) == 1
+    primary.kill()
+    wait_until(lambda: state(replica)["master_link_status"] == "down")
+    term = term_of(replica)
+    assert replica.terminate() == 0
+    replica.program, replica.flags = failpoint_program(), ["--appendfsync", "always", "--shards", "3"]
+    for skip in range(3):
+        monkeypatch.setenv("BASALT_FAILPOINT", f"{failpoint} exit 1 {skip}")
+        with contextlib.suppress(ServerDied):
+            replica.start().kill()
+    monkeypatch.delenv("BASALT_FAILPOINT")
+    assert term_of(replica.start()) == term != 0
+    site.detect_quickly()
+    site.wait_for_primary(replica)
 
 
 def truncate(directory):
