@@ -30,6 +30,7 @@ struct acceptor_facts {
 /* What a replica was told in its handshake. All zeros for one that sent no record. */
 struct acceptor_ticket {
     uint64_t id, term, version;
+    bool was_member; /* the record that the replica has sent lists it */
 };
 
 /* A replica's connection, as its primary sees it. */
@@ -37,8 +38,7 @@ struct acceptor_follower {
     struct acceptor_ticket ticket;
     const char *host; /* borrowed */
     int port;
-    uint64_t serial;  /* greater for a later connection */
-    int64_t alive_ms; /* when it last sent anything */
+    uint64_t serial; /* greater for a later connection */
     bool has_acked;
 };
 
@@ -46,7 +46,7 @@ struct acceptor_follower {
 struct acceptor_presence {
     int64_t seen_ms;
     int64_t address_kept_until_ms; /* the address changes no earlier */
-    uint64_t serial;               /* of its latest connection */
+    uint64_t serial;               /* earlier connections no longer speak for it */
     bool is_told;                  /* it has adopted the current membership */
     struct {
         uint64_t promised, term, version;

@@ -8,7 +8,6 @@ enum {
     FENCE_MS = 5000,
     SUPERSEDED_MS = 5000, /* outlasts the pause between a replica's calls */
     PRESENT_MS = 1000,
-    UNHEARD_MS = 2000,       /* a replica acknowledges every second */
     ADDRESS_KEPT_MS = 10000, /* so that two nodes with one ID do not change the membership all the time */
     CANDIDACY_STEP_MS = 10,
     SKIPPED_VERSIONS_MIN = 1 << 24, /* and at most twice as many */

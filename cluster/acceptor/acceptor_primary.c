@@ -4,6 +4,8 @@
 #include "core/base/keyhash.h"
 #include "core/base/num.h"
 
+#define LONG_AGO_MS (INT64_MIN / 2) /* a member that was last seen then has left */
+
 /* ---- the term and the membership ---- */
 
 static void start_candidacy(struct acceptor *w, uint64_t beyond) {
@@ -313,7 +315,8 @@ struct acceptor_record acceptor_answer(struct acceptor *w, const struct acceptor
         answer.term = 0;
     if (answer.term == 0)
         answer.needed = w->is_async ? 0 : w->facts.needed;
-    *ticket_out = is_primary(w) ? (struct acceptor_ticket){call->id, answer.term, answer.version}
+    bool was_member = acceptor_record_find(call, call->id) >= 0;
+    *ticket_out = is_primary(w) ? (struct acceptor_ticket){call->id, answer.term, answer.version, was_member}
                                 : (struct acceptor_ticket){.id = call->id};
     return answer;
 }
@@ -337,16 +340,27 @@ static bool is_left_behind(const struct acceptor *w, const struct acceptor_follo
     return w->facts.needed != 0 && latest_term(&w->self) == 0 && follower->ticket.term != 0;
 }
 
-/* Announces a new member. An older one with its address is away from now on, unless it is still connected. Otherwise
- * both would count for a moment, and a failover in that moment would wait for the old one for ever. */
-static unsigned admit(struct acceptor *w, const struct acceptor_follower *follower) {
+/* Announces a new member and returns its index, or -1 if it must reconnect first.
+ *
+ * An older member with its address is away until it connects again, because a machine that has lost power leaves its
+ * connection open. If both counted even for a moment, a failover in that moment would wait for the old one for ever.
+ * Two running nodes can also share an address, behind NAT. A former member therefore displaces nobody, or they would
+ * take turns. */
+static int admit(struct acceptor *w, const struct acceptor_follower *follower) {
     struct acceptor_address address = acceptor_address_of(bytes_cstr(follower->host), follower->port);
     for (unsigned i = 0; i < w->self.count; i++) {
         struct acceptor_presence *p = &w->presence[i];
-        if (acceptor_address_equal(&w->self.addresses[i], &address) && p->seen_ms < w->facts.now_ms)
-            p->seen_ms = MIN_OF(p->seen_ms, w->facts.now_ms - PRESENT_MS);
+        if (!acceptor_address_equal(&w->self.addresses[i], &address))
+            continue;
+        if (acceptor_is_outdated(w, follower)) /* it may be the connection that was left open */
+            return -1;
+        if (follower->ticket.was_member)
+            break;
+        p->seen_ms = LONG_AGO_MS;
+        if (!(w->self.members[i] & ACCEPTOR_ANONYMOUS)) /* an anonymous member is never made to reconnect */
+            p->serial++;
     }
-    return acceptor__add_member(w, member_id(follower), address);
+    return (int)acceptor__add_member(w, member_id(follower), address);
 }
 
 void acceptor_see(struct acceptor *w, const struct acceptor_follower *follower) {
@@ -361,14 +375,11 @@ void acceptor_see(struct acceptor *w, const struct acceptor_follower *follower) 
     }
     int index = acceptor_record_find(r, member_id(follower));
     if (index < 0 && r->term != 0 && !is_fenced(r) && follower->has_acked && r->count < ACCEPTOR_MEMBERS_MAX)
-        index = (int)admit(w, follower);
+        index = admit(w, follower);
     if (index < 0 || r->members[index] == r->id || follower->serial < w->presence[index].serial)
         return;
     struct acceptor_presence *p = &w->presence[index];
-    /* A machine that has lost power leaves its connection open. That must not keep the member beside its successor. */
-    bool is_half_open =
-        w->facts.now_ms - follower->alive_ms > UNHEARD_MS && is_address_taken(w, (unsigned)index);
-    p->seen_ms = is_half_open ? follower->alive_ms : w->facts.now_ms;
+    p->seen_ms = w->facts.now_ms;
     p->serial = follower->serial;
     if (follower->has_acked)
         note_address(w, (unsigned)index, follower->host, follower->port);
@@ -424,7 +435,7 @@ const char *acceptor_remove(struct acceptor *w, struct bytes member) {
                 error ? "That member is this node, or is still connected. Stop it or repoint it first" : NULL;
             continue;
         }
-        w->presence[i].seen_ms = INT64_MIN / 2;
+        w->presence[i].seen_ms = LONG_AGO_MS;
         if (i < r->settled)
             swap_members(w, i, --r->settled);
         acceptor__change_membership(w);

@@ -306,7 +306,6 @@ static inline void sync_step_primary(struct sync_group *g, struct sync_node *n) 
             s->acked = s->in_flight;
             s->in_flight = SYNC_NONE;
             s->follower.has_acked = true;
-            s->follower.alive_ms = w->facts.now_ms;
             acceptor_see(w, &s->follower);
         }
         if (s->follower.has_acked && (acceptor_counts(w, &s->follower) || g->bug == SYNC_COUNT_STRANGERS)) {

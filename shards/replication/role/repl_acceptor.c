@@ -155,7 +155,6 @@ static struct acceptor_follower follower_of(const struct server *server, const s
         .host = replica->peer.host,
         .port = replica->peer.port,
         .serial = session->conn_id,
-        .alive_ms = replica->alive_ms,
         .has_acked = replica->state == REPL_STATE_ONLINE && replica->ack.applied >= 0 &&
                      repl_acceptor__count_limit(server) >= 0,
     };

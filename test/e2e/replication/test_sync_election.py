@@ -159,7 +159,6 @@ def test_a_new_replica_replaces_the_member_at_its_address_whose_connection_is_ha
     lost_id = state(lost)["acceptor"].split("-")[0]
     wait_until(lambda: primary.client().pipeline("SET a 1", "WAIT 2 1000") == ["OK", 2])
     suspend(lost.process)
-    wait_until(lambda: all(int(line.split("lag=")[1]) > 2 for line in state(primary).values() if f"port={lost.port},state=" in line))
     site.add_data(*SYNC_LINES, f"replica-announce-port {lost.port}", program=None)
     wait_until(lambda: lost_id not in state(primary)["acceptor"] and state(primary)["member_replicas"] == "2")
     assert "members that count for min-replicas-to-ack: 4" not in primary.log_since_start()

@@ -48,7 +48,6 @@ static void step_link(struct group *g, struct node *n, struct node *primary) {
         return;
     n->facts.offset = primary->facts.offset;
     update(n);
-    n->follower.alive_ms = primary->facts.now_ms;
     n->follower.has_acked = acceptor_may_ack(&n->w);
     acceptor_see(&primary->w, &n->follower);
     n->facts.is_link_up = acceptor_may_keep_link(&n->w) && !acceptor_is_outdated(&primary->w, &n->follower);
