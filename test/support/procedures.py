@@ -38,10 +38,14 @@ def start(r, node):
 
 
 def await_links(r):
-    """Returns the primary, once all other nodes follow it and count for a failover. The guides require that before a node is stopped."""
+    """Returns the primary, once all other nodes follow it and a failover is possible. The guides require that before a node is stopped."""
+    def can_fail_over():
+        states = replication_states(node for node in r.nodes if node.program == r.program)  # 0.1.0 gives no answer
+        return all(state.get("failover_possible") == "1" for state in states.values())
+
     def linked():
         primary, replicas = r.survey(r.nodes)
-        return len(replicas) == len(r.nodes) - 1 and not r.losses.keys() & r.nodes and primary
+        return len(replicas) == len(r.nodes) - 1 and not r.losses.keys() & r.nodes and can_fail_over() and primary
     return r.wait("all replicas to follow the primary", linked)
 
 
