@@ -13,6 +13,7 @@ from support.cluster import create_cluster
 from support.failpoints import failpoint_program
 from support.mounts import mounted
 from support.resp import Closed, Error
+from support.sentinel import FAST
 from support.server import ServerDied, free_port
 from support.wait import wait_until
 
@@ -145,6 +146,23 @@ def test_a_crash_during_the_first_start_with_checkpoints_keeps_the_evidence_of_t
             replica.start().kill()
     monkeypatch.delenv("BASALT_FAILPOINT")
     assert term_of(replica.start()) == term != 0
+    site.detect_quickly()
+    site.wait_for_primary(replica)
+
+
+def test_a_failover_works_if_the_first_handshake_after_0_1_0_is_cut_short(site):
+    """The replica has learned the group's name, but not the membership with addresses. The sentinel knows neither."""
+    primary, replica, sentinel = deploy(site, ALWAYS, ALWAYS)
+    assert write_to_all(primary, 1) == 1 and [node.terminate() for node in (sentinel, primary, replica)] == [0] * 3
+    for node in primary, replica:
+        record, position, *_ = (node.data_dir / STATE_FILE).read_text().splitlines()
+        (node.data_dir / STATE_FILE).write_text(f"{record.partition(',')[0]}\n{position}\n")
+    primary.flags = ["--rename-command", "psync", "unknown"]
+    primary.start()
+    replica.start()
+    wait_until(lambda: state(replica)["group_name"] != "0")
+    primary.kill()
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
     site.detect_quickly()
     site.wait_for_primary(replica)
 
