@@ -8,6 +8,7 @@
 #include "cluster/sentinel/fencing.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
+#include "core/base/min_max.h"
 
 #include <stdio.h>
 
@@ -62,13 +63,22 @@ const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is
     return NULL;
 }
 
+/* A replica that has loaded its AOF after a crash reports offset 0 (Redis: 1), as an empty one does. If it has a
+ * checkpoint, its record has the offset. */
+static int64_t known_offset(const struct sentinel_node *node) {
+    return MAX_OF(node->report.offset, node->report.acceptor.offset);
+}
+
 static bool is_better(const struct sentinel_node *a, const struct sentinel_node *b) {
+    const struct acceptor_record *of_a = &a->report.acceptor, *of_b = &b->report.acceptor;
     if (a->report.priority != b->report.priority)
         return a->report.priority < b->report.priority;
-    if (a->report.offset != b->report.offset)
-        return a->report.offset > b->report.offset;
-    /* A replica that has loaded its AOF after a crash reports offset 0 (Redis: 1), as an empty one does. */
-    if (a->report.offset <= 1 && a->report.has_keys != b->report.has_keys)
+    /* The offsets of different terms cannot be compared. */
+    if (of_a->term != of_b->term && of_a->term != 0 && of_b->term != 0 && of_a->group == of_b->group)
+        return of_a->term > of_b->term;
+    if (known_offset(a) != known_offset(b))
+        return known_offset(a) > known_offset(b);
+    if (known_offset(a) <= 1 && a->report.has_keys != b->report.has_keys)
         return a->report.has_keys;
     return strcmp(a->id, b->id) < 0;
 }

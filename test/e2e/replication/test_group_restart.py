@@ -103,6 +103,19 @@ def test_the_replica_with_the_writes_replaces_a_primary_that_does_not_return(sit
     assert increment(current) == 3
 
 
+def test_a_forced_failover_prefers_a_crashed_replica_to_one_that_is_behind_its_checkpoint(site):
+    old, behind, current, sentinel = deploy(site, [], [], ALWAYS)
+    assert write_to_all(old, 2) == 1 and behind("CONFIG", "SET", "masterauth", "wrong") == "OK"
+    wait_until(lambda: behind("CLIENT", "KILL", "TYPE", "master") == 0 and state(old)["connected_slaves"] == "1")
+    assert increment(old) == 2
+    crash(current, old)
+    run_id = current.start().info()["run_id"]
+    wait_until(lambda: (run_id, "slave") in [(replica["runid"], replica["flags"]) for replica in sentinel.members("REPLICAS")])
+    assert sentinel("SENTINEL", "DEBUG", "ping-period", 10000, "info-period", 10000) == "OK"  # so that a stall excludes no replica
+    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK")
+    assert wait_until(lambda: [node for node in (behind, current) if state(node)["role"] == "master"]) == [current]
+
+
 def test_a_cluster_returns_by_itself_after_all_nodes_have_crashed(new_server, monkeypatch):
     nodes = create_cluster(new_server, 1, 2, args={"min-replicas-to-ack": 1, "appendonly": "yes", "appendfsync": "always"})
     wait_for_membership(*nodes)
