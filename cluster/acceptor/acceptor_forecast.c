@@ -28,6 +28,13 @@ static struct acceptor_proof prove_candidate(const struct acceptor_forecast *f,
     return proof;
 }
 
+static void put_obstacle(const struct acceptor_forecast_replica *replica, const char *words,
+                         struct buf *why) {
+    BUF_PUT_LIT(why, "; ");
+    acceptor_address_put(&replica->address, why);
+    buf_printf(why, " %s", words);
+}
+
 /* `closest` is the candidate for which most members vouch; NULL if every replica has a veto. */
 static void put_refusal(const struct acceptor_forecast *f, const struct acceptor_forecast_replica *closest,
                         struct buf *why) {
@@ -39,14 +46,25 @@ static void put_refusal(const struct acceptor_forecast *f, const struct acceptor
     } else {
         buf_printf(why, "no replica %s", f->replicas.count != 0 ? "can be promoted" : "is known");
     }
-    for (size_t i = 0; i < f->replicas.count; i++) {
-        const struct acceptor_forecast_replica *replica = &f->replicas.items[i];
-        if (replica->veto == NULL)
-            continue;
-        BUF_PUT_LIT(why, "; ");
-        acceptor_address_put(&replica->address, why);
-        buf_printf(why, " %s", replica->veto);
-    }
+    for (size_t i = 0; i < f->replicas.count; i++)
+        if (f->replicas.items[i].veto != NULL)
+            put_obstacle(&f->replicas.items[i], f->replicas.items[i].veto, why);
+}
+
+/* The successor needs `needed` replicas of its own. One that cannot follow this primary, for example with a wrong
+ * masterauth, is unlikely to follow the next. A group that is too small even with all its replicas has no fault. */
+static bool has_links(const struct acceptor_forecast *f, unsigned needed, struct buf *why) {
+    const struct acceptor_forecast_replica *replicas = f->replicas.items;
+    size_t linked = 0;
+    for (size_t i = 0; i < f->replicas.count; i++)
+        linked += replicas[i].can_vouch && replicas[i].is_linked;
+    if (linked > needed || f->replicas.count <= needed)
+        return true;
+    BUF_PUT_LIT(why, "the new primary may have too few replicas to accept writes");
+    for (size_t i = 0; i < f->replicas.count; i++)
+        if (!replicas[i].can_vouch || !replicas[i].is_linked)
+            put_obstacle(&replicas[i], "has no link to the primary", why);
+    return false;
 }
 
 bool acceptor_forecast_decide(struct acceptor_forecast *f, struct buf *why) {
@@ -56,20 +74,22 @@ bool acceptor_forecast_decide(struct acceptor_forecast *f, struct buf *why) {
     if (f->replicas.count > 1) /* so that all electors give the same text */
         qsort(replicas, f->replicas.count, sizeof *replicas, compare_addresses);
     for (size_t i = 0; i < f->replicas.count; i++)
-        if (replicas[i].is_receiving)
+        if (f->is_writing && replicas[i].is_linked)
             replicas[i].record.offset = replicas[i].veto != NULL ? INT64_MAX : INT64_MAX - 1;
     for (size_t i = 0; i < f->replicas.count && !is_possible; i++) {
         if (replicas[i].veto != NULL)
             continue;
         struct acceptor_proof proof = prove_candidate(f, &replicas[i]);
         is_possible = !f->needs_proof || acceptor_proof_holds(&proof);
-        if (__builtin_popcount(proof.supporting) > most_support) {
+        if (is_possible || __builtin_popcount(proof.supporting) > most_support) {
             most_support = __builtin_popcount(proof.supporting);
             closest = &replicas[i];
         }
     }
     if (!is_possible)
         put_refusal(f, closest, why);
+    else if (f->needs_proof && f->is_writing)
+        is_possible = has_links(f, closest->record.needed, why);
     DYNARRAY_DEINIT(&f->replicas);
     return is_possible;
 }

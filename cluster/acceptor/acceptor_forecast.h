@@ -16,19 +16,21 @@ struct acceptor_forecast_replica {
     const char *veto; /* static: why it may not be promoted, as words that follow its address; NULL: it may */
     bool can_vouch;   /* an election would get its record */
     bool is_foreign;  /* see acceptor_proof */
-    bool is_receiving; /* the primary still sends it writes, so its offset is not final */
+    bool is_linked;   /* it has reported a working link to the primary */
 };
 
 struct acceptor_forecast {
     bool needs_proof;
-    uint64_t term; /* see acceptor_proof_begin */
+    bool is_writing; /* the primary still works, so the offsets of linked replicas are not final */
+    uint64_t term;   /* see acceptor_proof_begin */
     /* Either of these identifies the primary in a membership. */
     uint64_t primary_id;
     struct acceptor_address primary;
     struct DYNARRAY(struct acceptor_forecast_replica) replicas;
 };
 
-/* True if some replica would be promoted. Otherwise appends why not, without ',' or '='. Takes `replicas`. */
+/* True if some replica would be promoted, and no missing link would keep it from writing. Otherwise appends why not,
+ * without ',' or '='. Takes `replicas`. */
 bool acceptor_forecast_decide(struct acceptor_forecast *forecast, struct buf *why);
 
 /* Appends INFO's line failover_possible, and failover_refusal unless `refusal` is empty. */

@@ -62,6 +62,7 @@ static struct acceptor_address shown_address(const struct gossip *g, const struc
 static bool has_candidate(const struct gossip *g, struct buf *why) {
     const struct gossip_node *primary = gossip_primary_of(g->myself);
     struct acceptor_forecast forecast = {.needs_proof = gossip_fencing_is_needed(g),
+                                         .is_writing = !(primary->flags & NODE_FAIL),
                                          .primary_id = primary->acceptor.id,
                                          .primary = shown_address(g, primary)};
     GOSSIP_EACH_REPLICA(node, primary) {
@@ -71,7 +72,7 @@ static bool has_candidate(const struct gossip *g, struct buf *why) {
             .veto = find_veto(g, node),
             .can_vouch = !gossip_forecast_is_silent(g, node),
             .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
-            .is_receiving = (node->marks & BUS_MARK_RECEIVING) && !(primary->flags & NODE_FAIL),
+            .is_linked = node->marks & BUS_MARK_RECEIVING,
         };
         DYNARRAY_PUSH(&forecast.replicas, replica);
     }

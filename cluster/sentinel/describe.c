@@ -202,7 +202,7 @@ bool sentinel_describe_quorum(const struct sentinel_group *group, struct buf *te
     bool has_quorum = usable >= group->quorum;
     bool has_majority = usable >= sentinel_election_majority(group);
     if (has_quorum && has_majority && is_refused)
-        buf_printf(text, "NOGOODSLAVE %d usable Sentinels. A failover would be refused: %.*s", usable,
+        buf_printf(text, "NOGOODSLAVE %d usable Sentinels. A failover would not succeed: %.*s", usable,
                    (int)why.len, why.ptr);
     else if (has_quorum && has_majority)
         buf_printf(text, "OK %d usable Sentinels. Quorum and failover authorization can be reached", usable);

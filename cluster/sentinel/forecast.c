@@ -20,6 +20,7 @@ static bool has_candidate(const struct sentinel_group *group, bool is_attempt, s
     const struct sentinel_node *primary = group->primary;
     bool is_writing = !is_attempt && !primary->sdown_at && !sentinel_group_is_handing_over(group);
     struct acceptor_forecast forecast = {.needs_proof = sentinel_fencing_is_needed(group),
+                                         .is_writing = is_writing,
                                          .term = is_attempt ? group->failover.term : 0,
                                          .primary_id = primary->report.acceptor.id,
                                          .primary = shown_address(primary)};
@@ -35,7 +36,7 @@ static bool has_candidate(const struct sentinel_group *group, bool is_attempt, s
                               : sentinel_replica_find_veto(node, forecast.needs_proof),
             .can_vouch = has_answered && !is_denied && sentinel_fencing_is_acceptor(node),
             .is_foreign = !sentinel_fencing_is_of_group(node),
-            .is_receiving = is_writing && node->report.is_link_up && sentinel_replica_follows(node, primary),
+            .is_linked = node->report.is_link_up && sentinel_replica_follows(node, primary),
         };
         if (node != primary || replica.can_vouch)
             DYNARRAY_PUSH(&forecast.replicas, replica);

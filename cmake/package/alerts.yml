@@ -154,7 +154,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A failover would be refused now.
+            A failover would not succeed now.
             {{- range printf "{__name__=~'basalt_(sentinel_)?failover_possible',instance=%q,master_name=%q}" $labels.instance $labels.master_name | query }} {{ .Labels.refusal }}{{ end }}
           runbook: TROUBLESHOOTING.md#a-failover-does-not-happen
       - alert: BasaltCertificateExpiresSoon

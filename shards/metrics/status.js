@@ -153,7 +153,7 @@ function readReplication(view) {
       state !== 'online' ? 'syncing' : lag >= SILENT_S ? {bad: `no answer for ${duration(lag)}`} :
         `lag ${bytes(Math.max(0, lines.master_repl_offset - offset))}, ${duration(lag)}`]),
     ...view.records('master').map(({name, address, status}) => [`${name} ${address}`, flag(status, status !== 'ok')]),
-    ...forecasts(view).map(({subject, refusal}) => [subject, refusal ? {bad: 'would be refused'} : 'possible']),
+    ...forecasts(view).map(({subject, refusal}) => [subject, refusal ? {bad: 'would not succeed'} : 'possible']),
   ];
   return rows.length && {rows};
 }
@@ -354,7 +354,7 @@ function showProblems(problems, detail, refusals = []) {
   document.title = `${first ? `⚠ ${state} · ` : ''}${address} · Basalt`;
   const banner = document.getElementById('banner'), entries = problems.map(problem =>
     element('p', severity(problem), element('strong', '', problem.text[0].toUpperCase() + problem.text.slice(1)), detail(problem.id) ?? ''));
-  entries.push(...refusals.map(({subject, refusal}) => element('p', 'warn', element('strong', '', `${subject} would be refused`), refusal)));
+  entries.push(...refusals.map(({subject, refusal}) => element('p', 'warn', element('strong', '', `${subject} would not succeed`), refusal)));
   if (entries.map(entry => entry.textContent).join('') !== banner.textContent) banner.replaceChildren(...entries); // keeps a selection
 }
 

@@ -590,9 +590,9 @@ def test_replicas_and_sentinels(page, new_server):
     page.wait_for("#replication", "Failover of <b>cache\\s+possible")
     page.look("sentinel")
     replica.kill()
-    page.wait_for("#banner", f"Failover of <b>cache would be refused\n.*127.0.0.1:{replica.port} does not answer")
+    page.wait_for("#banner", f"Failover of <b>cache would not succeed\n.*127.0.0.1:{replica.port} does not answer")
     page.open(primary)
-    page.wait_for("#banner", f"Failover would be refused\n.*127.0.0.1:{replica.port} does not answer")
+    page.wait_for("#banner", f"Failover would not succeed\n.*127.0.0.1:{replica.port} does not answer")
 
 
 @pytest.mark.long_tools

@@ -1,4 +1,4 @@
-"""Every node says beforehand whether a failover would be refused (ADR 221). Redis and Valkey have no such answer."""
+"""Every node says beforehand whether a failover would succeed (ADR 221). Redis and Valkey have no such answer."""
 
 import signal
 
@@ -48,7 +48,7 @@ def test_all_nodes_name_the_replica_in_the_way_until_it_is_back(site):
     suspend(bad.process)
     silent = agreed(nodes, f"missing or not caught up: 127.0.0.1:{bad.port}; 127.0.0.1:{bad.port} does not answer")
     for sentinel in sentinels:
-        wait_until(lambda: sentinel("SENTINEL", "CKQUORUM", "m") == f"NOGOODSLAVE 2 usable Sentinels. A failover would be refused: {silent}")
+        wait_until(lambda: sentinel("SENTINEL", "CKQUORUM", "m") == f"NOGOODSLAVE 2 usable Sentinels. A failover would not succeed: {silent}")
         wait_until(lambda: sentinel.master()["failover-refusal"] == silent)
     for port in ports:
         wait_until(lambda: f'refusal="{silent}"}} 0' in fetch(port, "/metrics")[1] and silent in fetch(port, "/status.json")[1])
@@ -60,7 +60,7 @@ def test_all_nodes_name_the_replica_in_the_way_until_it_is_back(site):
     assert bad("CONFIG", "SET", "replica-priority", 0) == "OK"
     agreed(nodes, f"more data than the candidate: 127.0.0.1:{bad.port}; 127.0.0.1:{bad.port} has replica-priority 0 or is unhealthy")
     assert bad("CONFIG", "SET", "masterauth", "wrong") == "OK" and bad("CLIENT", "KILL", "TYPE", "master") == 1
-    agreed(nodes, "possible")  # it gets no more writes, and still vouches
+    agreed(nodes, f"too few replicas to accept writes; 127.0.0.1:{bad.port} has no link to the primary")  # it still vouches
 
     for node in (bad, primary):
         node.kill()
@@ -127,7 +127,10 @@ def test_the_nodes_of_a_shard_agree(new_server):
     agreed(nodes, f"{bad.address} has cluster-replica-no-failover")
     assert bad("CONFIG", "SET", "cluster-replica-no-failover", "no") == "OK"
     agreed(nodes, "possible")
-    assert good.info("cluster_failover_possible") == "1"
+    wait_until(lambda: good.info("cluster_failover_possible") == "1")
+    assert bad("CONFIG", "SET", "masterauth", "wrong") == "OK"
+    wait_until(lambda: bad("CLIENT", "KILL", "TYPE", "master") == 0 and info_dict(primary("INFO"))["connected_slaves"] == "1")
+    agreed(nodes, f"{bad.address} has no link to the primary")
     bad.server.kill()
     refusal = agreed(nodes[:2], f"missing or not caught up: {bad.address}; {bad.address} does not answer")
     assert good.info("cluster_failover_refusal") == refusal.replace(":", " ")
