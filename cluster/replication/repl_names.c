@@ -39,6 +39,11 @@ const struct command *repl_names_find(const struct engine *engine, bool is_from_
     return command_names_find_either(engine->names, prefers_renamed, argc, argv);
 }
 
+bool repl_names_is_ambiguous(const struct engine *engine, const struct conn_request *request) {
+    return request->command != NULL &&
+           request->command != repl_names_find(engine, false, request->argc, request->argv);
+}
+
 struct bytes repl_names_translate(const struct engine *engine, int argc, const struct bytes *argv) {
     const struct command *command = repl_names_find(engine, true, argc, argv);
     return command == repl_names_find(engine, false, argc, argv) ? argv[0] : original_name(command);

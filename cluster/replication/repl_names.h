@@ -18,6 +18,9 @@ bool repl_names_is_known(const struct engine *engine, const struct command *comm
  * skipped. */
 bool repl_names_can_relay(const struct engine *engine, const struct conn_request *request);
 
+/* True if a Basalt replica with this server's settings would take the relayed command for another one. */
+bool repl_names_is_ambiguous(const struct engine *engine, const struct conn_request *request);
+
 /* Looks up a command of a stream. `is_from_stock`: Redis or Valkey wrote it. engine->names may be NULL. */
 const struct command *repl_names_find(const struct engine *engine, bool is_from_stock, int argc,
                                       const struct bytes *argv);

@@ -265,14 +265,19 @@ bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind) {
     struct repl_pending_command command = {request->end - s->routed, kind, 0, false, false};
-    if (s->engine != NULL && UNLIKELY(s->engine->names != NULL))
+    if (s->engine != NULL && UNLIKELY(s->engine->names != NULL)) {
         command.needs_basalt = !repl_names_can_relay(s->engine, request);
+        if (repl_names_is_ambiguous(s->engine, request)) {
+            command.needs_basalt = true;
+            command.excluded_levels = 1u << REPL_LEVEL_BASALT;
+        }
+    }
     if (request->command != NULL && command_arity_ok(request->command, request->argc)) {
         enum repl_level level =
             s->engine != NULL ? repl_types_level_of_call(s->engine->config, request->command, request->argv)
                               : REPL_LEVEL_REDIS_7;
         command.needs_basalt |= level == REPL_LEVEL_BASALT;
-        command.excluded_levels =
+        command.excluded_levels |=
             repl_relay_excluded_levels(request->command, request->argc, request->argv) | ((1u << level) - 1);
     }
     command.is_store = command.excluded_levels != 0 && repl_relay_is_store(request->command);

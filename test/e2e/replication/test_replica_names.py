@@ -89,6 +89,22 @@ def test_a_basalt_replica_understands_exchanged_names(new_server, program):
     assert replica.do("LRANGE l 0 -1") == [b"1", b"2", b"3"] and info(client, "sync_full") == "1"
 
 
+@pytest.mark.parametrize("setting, full_syncs", [("unknown", "2"), ("renamed", "1")])
+def test_a_chained_basalt_replica_does_not_misread_the_exchanged_names_of_redis(new_server, setting, full_syncs):
+    args = ARGS | renames(*SWAP) | {"repl-diskless-sync-delay": 0}
+    server = new_server(program=REDIS, args=args)
+    args = args | {"repl-command-names": setting}
+    middle = new_server(args=args)
+    client, relay = server.client(), middle.client()
+    relay("REPLICAOF", "127.0.0.1", server.port)
+    wait_for_info(relay, "replication", "master_link_status", "up")
+    chained = start_replica(new_server, middle, None, args)
+    wait_for_info(chained, "replication", "master_link_status", "up")
+    client.pipeline("MULTI", "SET a 1", "LPUSH l 1 2 3", "EXEC")
+    wait_until(lambda: chained.do("LLEN l") == 3)
+    assert chained.do("LRANGE l 0 -1") == [b"1", b"2", b"3"] and info(relay, "sync_full") == full_syncs
+
+
 def test_a_chained_stock_replica_is_dropped_before_a_renamed_command(new_server):
     server, middle = (new_server(args=ARGS | renames("SADD add")) for _ in range(2))
     client, relay = server.client(), middle.client()
