@@ -170,6 +170,52 @@ static void replace_sentinel(ATTR_UNUSED struct round *round) {
     node_deploy_sentinel(sentinel);
 }
 
+/* Sends SENTINEL `verb` with each of the two settings to all sentinels. The second has working values. */
+static void change_sentinels(const char *verb, const char *const settings[2]) {
+    char command[200];
+    for (unsigned k = 0; k < 2; k++) {
+        snprintf(command, sizeof command, "SENTINEL %s %s", verb, settings[k]);
+        for (unsigned i = 0; i < deployment.sentinel_count; i++)
+            node_insist(deployment.sentinels[i], command);
+        round_linger();
+    }
+}
+
+static void set_sentinel_options(struct round *round) {
+    static const char *const settings[][2] = {
+        {"down-after-milliseconds 300", "down-after-milliseconds 1000"},
+        {"failover-timeout 200 parallel-syncs 2", "failover-timeout 3000 parallel-syncs 1"},
+        {"quorum 4", "quorum 1"},
+        {"auth-pass wrong", "auth-pass \"\""},
+    };
+    char verb[32];
+    snprintf(verb, sizeof verb, "SET %s", round->group->name);
+    change_sentinels(verb, settings[random_below(COUNT_OF(settings))]);
+}
+
+static void configure_sentinels(ATTR_UNUSED struct round *round) {
+    static const char *const settings[][2] = {
+        {"sentinel-pass wrong", "sentinel-pass \"\""},
+        {"announce-ip 127.0.0.1", "announce-ip \"\""},
+    };
+    change_sentinels("CONFIG SET", settings[random_below(COUNT_OF(settings))]);
+}
+
+/* One sentinel forgets the group, with its epoch and its vote, and is told of it again. */
+static void monitor_again(struct round *round) {
+    const struct node *sentinel = deployment.sentinels[random_below(deployment.sentinel_count)];
+    const char *name = round->group->name;
+    bool is_done;
+    (void)order(sentinel->machine, "SENTINEL REMOVE %s", name);
+    round_linger();
+    POLL(is_done, PATIENCE_S,
+         reply_has(ask(sentinel->machine, "SENTINEL MONITOR %s 127.0.0.1 %d %u", name,
+                       round->group->primary->machine->port, deployment.sentinel_count / 2 + 1),
+                   "Duplicate") &&
+             order(sentinel->machine, "SENTINEL SET %s down-after-milliseconds 1000 failover-timeout 3000",
+                   name));
+}
+
 /* ---- the setting ---- */
 
 static void raise_and_lower_setting(struct round *round) {
@@ -572,6 +618,9 @@ const struct step steps[] = {
     {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, NEVER},
     {"reset-sentinels",        reset_sentinels,           TRAIT_SENTINEL,   NEVER},
     {"replace-sentinel",       replace_sentinel,          TRAIT_SENTINEL,   NEVER},
+    {"set-sentinel-options",   set_sentinel_options,      TRAIT_SENTINEL,   NEVER},
+    {"configure-sentinels",    configure_sentinels,       TRAIT_SENTINEL,   NEVER},
+    {"monitor-again",          monitor_again,             TRAIT_SENTINEL,   NEVER},
     {"raise-setting",          raise_and_lower_setting,   0,                WITH_FAULTS},
     {"setting-off-and-on",     turn_setting_off_and_on,   0,                WITH_FAULTS},
     {"add-or-remove-replica",  add_or_remove_replica,     0,                NEVER},
