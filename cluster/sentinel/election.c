@@ -3,8 +3,9 @@
  *   I1  A sentinel votes at most once per group and epoch.
  *   I2  A vote is durable before it is counted or reported, so I1 holds across restarts.
  *   I3  A leader has the votes of a majority. Two majorities share a voter, so by I1 there is no second leader.
- *   I4  An elected leader gives no vote until its failover has ended. A rival that has wrongly taken the vote for
- *       split therefore cannot use the leader's help to start a second failover.
+ *   I4  An elected leader gives no vote until its failover has ended, and a candidate that has voted for another does
+ *       not become a leader. A candidate that has taken the vote for split needs the votes of its reachable rivals. So
+ *       it starts no second failover if one of them has won after all.
  *
  * I3 assumes that the sentinels know each other, which is why an unreachable peer is never forgotten. */
 #include "cluster/sentinel/election.h"
@@ -188,9 +189,20 @@ static bool is_for_us(const struct sentinel_group *group, const struct sentinel_
     return vote->epoch == group->failover.epoch && strcmp(vote->leader, group->sentinel->id) == 0;
 }
 
+/* True if the peer was a candidate in the split vote that our election repeats, and has not voted since. */
+static bool may_have_won(const struct sentinel_node *peer) {
+    return peer->vote.epoch == peer->group->failover.split_epoch &&
+           strcmp(peer->vote.leader, peer->id) == 0 && !peer->sdown_at && peer->link->is_established;
+}
+
 bool sentinel_election_is_won(const struct sentinel_group *group) {
-    int64_t votes = is_for_us(group, &group->vote);
-    for (size_t i = 0; i < group->peers.count; i++)
+    int64_t votes = 1;
+    if (!is_for_us(group, &group->vote)) /* I4 */
+        return false;
+    for (size_t i = 0; i < group->peers.count; i++) {
+        if (may_have_won(group->peers.items[i])) /* I4 */
+            return false;
         votes += is_for_us(group, &group->peers.items[i]->vote);
+    }
     return votes >= sentinel_election_majority(group) && votes >= group->quorum; /* I3 */
 }

@@ -113,6 +113,7 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
     sentinel_election_observe_epoch(group, epoch);
     group->failover =
         (struct sentinel_failover){.epoch = epoch,
+                                   .split_epoch = group->failover.split_epoch,
                                    .started_at = s->now,
                                    .is_forced = kind == FAILOVER_MANUAL || kind == FAILOVER_UNPROVEN,
                                    .is_planned = kind == FAILOVER_PLANNED,
@@ -158,6 +159,7 @@ static void retry_split_vote(struct sentinel_group *group) {
     sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "-failover-abort-not-elected", " #split vote");
     group->attempt_at = 0;
     sentinel_group_clear_failover(group);
+    group->failover.split_epoch = group->vote.epoch;
 }
 
 static void await_votes(struct sentinel_group *group) {

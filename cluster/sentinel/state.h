@@ -177,6 +177,7 @@ struct sentinel_failover {
     int64_t started_at;
     int64_t phase_at;
     int64_t epoch;
+    int64_t split_epoch;            /* of the split vote that this election repeats, or will; 0: none */
     int64_t retry_at;               /* our turn to repeat an election whose vote was split; 0: it was not */
     bool is_forced;                 /* by SENTINEL FAILOVER: needs no election */
     bool is_planned;                /* the primary has asked for it (handover.h) */

@@ -6,6 +6,8 @@ The tests of what follows a handover that was cut short lower the timers afterwa
 
 import contextlib
 import signal
+import socketserver
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -256,6 +258,42 @@ def test_a_split_vote_does_not_wait_for_an_unreachable_sentinel(site, fault):
     if fault == "frozen":
         absent.kill()
     assert named_port(first) == new.port and "#split vote" in first.log_since_start()
+
+
+@contextlib.contextmanager
+def scripted_sentinel(vote):
+    """Yields its port. vote(candidate, epoch) returns the leader and the epoch to answer with."""
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self):
+            with contextlib.suppress(OSError, ValueError):
+                while header := self.rfile.readline():
+                    words = [self.rfile.read(int(self.rfile.readline()[1:]) + 2)[:-2] for _ in range(int(header[1:]))]
+                    is_request = words[0].upper() == b"SENTINEL" and words[-1] != b"*"
+                    self.wfile.write(b"*3\r\n:0\r\n$40\r\n%s\r\n:%d\r\n" % vote(words[-1], int(words[-2])) if is_request else b"+PONG\r\n")
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield server.server_address[1]
+        finally:
+            server.shutdown()
+
+
+def test_a_repeated_vote_needs_the_rival_that_may_have_won(site):
+    """Of five sentinels, the rival has its own vote, a second, and perhaps that of one which only it reaches."""
+    old, new = deploy(site, [], [])
+    sentinel, rival, has_given_up = site.sentinels[0], b"a" * 40, threading.Event()
+    votes = [lambda *asked: asked if has_given_up.is_set() else (rival, 1), lambda *asked: asked if asked[1] > 1 else (rival, 1), lambda *asked: asked]
+    with contextlib.ExitStack() as stack:
+        for letter, port in zip("abcd", [*(stack.enter_context(scripted_sentinel(vote)) for vote in votes), 1]):
+            assert sentinel("PUBLISH", "__sentinel__:hello", f"127.0.0.1,{port},{letter * 40},0,m,127.0.0.1,{old.port},0") == 1
+        wait_until(lambda: [peer["flags"] for peer in sentinel.members("SENTINELS")].count("sentinel") == 3)
+        old.process.terminate()
+        wait_until(lambda: [peer["voted-leader-epoch"] for peer in sentinel.members("SENTINELS")].count("2") == 2 or named_port(sentinel) == new.port)
+        assert sentinel.master().get("failover-state") == "wait_start"
+        has_given_up.set()
+        assert old.wait_for_exit() == 0 and named_port(sentinel) == new.port
 
 
 def test_a_leader_gives_no_vote_during_its_failover(site):
