@@ -10,8 +10,8 @@ void gossip_link_connect(struct gossip *g, struct gossip_node *node);
 /* Makes an anonymous bus link the node's inbound bus link, and closes the previous one. */
 void gossip_link_identify(struct gossip_link *link, struct gossip_node *node);
 
-/* Identifies the latest anonymous bus link on which this node spoke before it was known. It would otherwise seem to have
- * no inbound bus link until its next PING, for up to half of the node timeout. */
+/* Identifies the latest anonymous bus link on which this node spoke before it was known. It would otherwise seem
+ * to have no inbound bus link until its next PING, for up to half of the node timeout. */
 void gossip_link_identify_earlier(struct gossip *g, struct gossip_node *node);
 
 /* Closes the anonymous bus links that have been silent since before this time. If all of them together hold more than
