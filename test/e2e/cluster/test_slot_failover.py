@@ -92,11 +92,15 @@ def test_a_replica_learns_an_open_slot_from_its_full_sync_and_keeps_it_through_r
     """The target is a new primary, which has no slots yet."""
     args = PATIENT | {"appendonly": "yes"}
     source, = create_cluster(new_server, 1, args=args)
-    meet(nodes := [source, target := Node(new_server, args), replica := Node(new_server, args)])
+    target, replica = Node(new_server, args), Node(new_server, args)
+    # Equal epochs would be resolved in the background, and TAKEOVER wins only against the epochs that its node has heard of.
+    assert target("CLUSTER", "SET-CONFIG-EPOCH", 2) == replica("CLUSTER", "SET-CONFIG-EPOCH", 3) == "OK"
+    meet(nodes := [source, target, replica])
     wait_for_agreement(nodes)
     move_counter(source, target)
     replicate(replica, target)
     wait_until(lambda: f"importing:{source.id}:{SLOT}-{SLOT};" in saved(replica))
+    wait_until(lambda: replica("CLUSTER", "MYSHARDID") == target("CLUSTER", "MYSHARDID"))
     assert replica.server.terminate() == 0
     replica.start()
     wait_until(lambda: replica.follows(target))
