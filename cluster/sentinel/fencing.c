@@ -115,7 +115,7 @@ void sentinel_fencing_read_report(struct sentinel_node *node) {
         discover_members(group, record);
 }
 
-static bool is_foreign(const struct sentinel_node *node) {
+bool sentinel_fencing_is_foreign(const struct sentinel_node *node) {
     return acceptor_record_is_foreign(&node->report.acceptor, node->group->data_group);
 }
 
@@ -135,7 +135,7 @@ static bool is_reachable(const struct sentinel_node *node) {
 /* A working primary is left out: it has writes that no replica has, so it
  * would support no candidate. */
 bool sentinel_fencing_is_acceptor(const struct sentinel_node *node) {
-    return (node->role == SENTINEL_REPLICA || !node->report.is_primary) && !is_foreign(node);
+    return (node->role == SENTINEL_REPLICA || !node->report.is_primary) && !sentinel_fencing_is_foreign(node);
 }
 
 /* A membership from 0.1.0 has no addresses, so it cannot show whose name the replica has learned since. */
@@ -145,7 +145,7 @@ bool sentinel_fencing_is_of_group(const struct sentinel_node *node) {
     for (unsigned i = 0; i < record->count; i++)
         has_address |= record->addresses[i].port != 0;
     return record->group == 0 || record->group == node->group->data_group ||
-           (!has_address && !is_foreign(node));
+           (!has_address && !sentinel_fencing_is_foreign(node));
 }
 
 /* Every report since the start of the failover counts, even from a node that is down: a replica that fails PING because
@@ -170,7 +170,8 @@ uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate) {
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
         uint64_t promised = node->report.acceptor.promised;
-        if (!is_foreign(node) && acceptor_term_is_plausible(promised, candidate->report.acceptor.promised))
+        if (!sentinel_fencing_is_foreign(node) &&
+            acceptor_term_is_plausible(promised, candidate->report.acceptor.promised))
             latest = MAX_OF(promised, latest);
     }
     return acceptor_term_after(latest, 1, &group->sentinel->rng);

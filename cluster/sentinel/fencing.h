@@ -22,6 +22,9 @@ bool sentinel_fencing_is_acceptor(const struct sentinel_node *node);
 /* False if the node's record names a group that is not known to be the primary's. */
 bool sentinel_fencing_is_of_group(const struct sentinel_node *node);
 
+/* True if the node is known to have joined another group. */
+bool sentinel_fencing_is_foreign(const struct sentinel_node *node);
+
 /* Sends REPLCONF with these arguments. False: the sentinel link cannot take it now. */
 bool sentinel_fencing_send(struct sentinel_node *node, const char *order, const char *argument);
 

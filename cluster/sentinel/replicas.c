@@ -56,6 +56,8 @@ const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is
         return "fails PING";
     if (node->report.priority == 0)
         return "has replica-priority 0 or is unhealthy";
+    if (group->failover.may_lose_writes && sentinel_fencing_is_foreign(node)) /* otherwise its proof fails */
+        return "has joined another group";
     if (!is_proven && node->report.link_down_ms > link_down_max)
         return "has been without its primary for too long";
     if (sentinel_group_is_handing_over(group) && !can_take_over(node, is_proven))

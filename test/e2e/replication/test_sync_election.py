@@ -153,6 +153,23 @@ def test_a_forced_failover_prefers_a_crashed_replica_with_data_to_an_empty_one(s
     site.wait_for_primary(full)
 
 
+def test_a_forced_failover_does_not_promote_a_replica_that_has_joined_another_group(site):
+    """Its data would replace this group's, and the other group's primary would become its replica."""
+    old, loyal, strayed, sentinel = deploy(site, [], [], ["replica-priority 1"])
+    wait_until(lambda: state(old).get("failover_possible") == "1")
+    with contextlib.ExitStack() as stack:
+        stack.callback((other_site := Deployment()).stop)
+        *others, _ = deploy(other_site, [], [])
+        assert sentinel("SENTINEL", "SET", "m", "failover-timeout", 600000) == "OK"  # so that it does not point the replica back
+        old.kill()
+        assert strayed("REPLICAOF", "127.0.0.1", others[0].port) == "OK"
+        wait_for_membership(*others, strayed)
+        wait_until(lambda: (str(others[0].port), "ok") in [(r["master-port"], r["master-link-status"]) for r in sentinel.members("REPLICAS")])
+        assert sentinel("SENTINEL", "DEBUG", "ping-period", 10000, "info-period", 10000) == "OK"  # so that a stall excludes no replica
+        wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK")
+        assert wait_until(lambda: [node for node in (loyal, strayed) if state(node)["role"] == "master"]) == [loyal]
+
+
 def test_a_new_replica_replaces_the_member_at_its_address_whose_connection_is_half_open(site):
     """The frozen process stands for a machine that has lost power. While both counted, a failover would wait for the old one for ever."""
     primary, lost, _, _ = deploy(site, ["repl-timeout 3600"], [], [])
