@@ -122,7 +122,9 @@ bool acceptor_is_active(const struct acceptor *w) {
 
 struct acceptor_file acceptor_export(const struct acceptor *w) {
     const struct acceptor_record *record = !is_primary(w) && evidence(w)->term != 0 ? evidence(w) : &w->self;
-    return (struct acceptor_file){with_identity(record, identity_of(&w->self)), w->previous, w->upstream};
+    return (struct acceptor_file){.record = with_identity(record, identity_of(&w->self)),
+                                  .previous = w->previous,
+                                  .upstream = w->upstream};
 }
 
 const struct acceptor_record *acceptor_find_prior(const struct acceptor *w) {

@@ -13,6 +13,7 @@ void acceptor_file_put(const struct acceptor_file *file, struct bytes position, 
     buf_put_bytes(text, position);
     buf_printf(text, "\n%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 "\n", file->previous.group,
                file->previous.id, file->previous.promised, file->upstream);
+    buf_printf(text, "%" PRIu64 "\n", file->incarnation);
     buf_printf(text, "%" PRIu64 "\n", crc64_feed(0, text->ptr + start, text->len - start));
 }
 
@@ -41,7 +42,7 @@ static bool parse_lines(struct bytes text, struct acceptor_file *file, struct by
         return rest.len == 0;
     if (!has_position || !take_number(&rest, ' ', &file->previous.group) ||
         !take_number(&rest, ' ', &file->previous.id) || !take_number(&rest, ' ', &file->previous.promised) ||
-        !take_number(&rest, '\n', &file->upstream))
+        !take_number(&rest, '\n', &file->upstream) || !take_number(&rest, '\n', &file->incarnation))
         return false;
     size_t checked_bytes = text.len - rest.len;
     return take_number(&rest, '\n', &checksum) && checksum == crc64_feed(0, text.ptr, checked_bytes);

@@ -3,6 +3,7 @@
  *   RECORD                      as acceptor_record_put writes it
  *   POSITION                    the host's description of the data, after a clean stop; otherwise an empty line
  *   GROUP ID PROMISED UPSTREAM  `previous` and `upstream`
+ *   INCARNATION
  *   CHECKSUM                    the CRC-64 of the lines above; the host may append a line of its own
  *
  * A file of 0.1.0 has only a record without a group, and after a clean stop the position. */
@@ -20,6 +21,7 @@ struct acceptor_file {
     struct acceptor_record record;
     struct acceptor_identity previous; /* in the group that it has left last */
     uint64_t upstream;                 /* acceptor_facts.upstream when it last followed or led its group */
+    uint64_t incarnation;              /* set by the host: counts its starts without a valid checkpoint */
 };
 
 /* `position` must not contain a newline. */

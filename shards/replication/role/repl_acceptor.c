@@ -3,7 +3,9 @@
  *   I1  the file has a position only from a clean stop until the next start. After a crash the data may be older than
  *       what this node has acknowledged, unless it has a checkpoint (repl_checkpoint.c).
  *   I2  the file follows CONFIG SET dir and dbfilename. One that stayed behind would let a start with the old settings
- *       vouch with an old checkpoint, or forget a promise. */
+ *       vouch with an old checkpoint, or forget a promise.
+ *   I3  a start without a valid checkpoint saves a new *incarnation* before it acknowledges. A checkpoint of another
+ *       incarnation is void. The node's last checkpoint may still exist, in an AOF that this start does not see. */
 #include "shards/replication/role/repl_acceptor.h"
 
 #include "core/base/keyhash.h"
@@ -42,6 +44,7 @@ struct repl_acceptor {
     struct repl_checkpoint *checkpoint; /* NULL until the acceptor has started */
     /* The checkpoint that the data was loaded with, until that data has a replication history. Otherwise term 0. */
     struct acceptor_record recovered;
+    uint64_t incarnation; /* I3; until the acceptor has started, that of `recovered` */
     struct acceptor_orders orders;
     struct {
         uint64_t promised, term, version;
@@ -91,8 +94,9 @@ void repl_acceptor__deinit(struct server *server) {
 }
 
 void repl_acceptor__restore(struct server *server, struct bytes checkpoint) {
-    if (checkpoint.len != 0 && config_replication(server->config)->min_replicas_to_ack != 0)
-        (void)acceptor_record_parse(checkpoint, &server->repl.role->acceptor->recovered);
+    struct repl_acceptor *host = server->repl.role->acceptor;
+    if (config_replication(server->config)->min_replicas_to_ack != 0)
+        (void)repl_checkpoint__parse(checkpoint, &host->incarnation, &host->recovered);
 }
 
 const struct acceptor *repl_acceptor__state(const struct server *server) {
@@ -204,6 +208,7 @@ static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
     }
     host->is_saving = true;
     host->saving = acceptor_export(&host->state);
+    host->saving.incarnation = host->incarnation;
     host->save = (struct background_io){.work = save_work, .done = on_saved};
     background_io_submit(shard, &host->save);
 }
@@ -226,7 +231,7 @@ void repl_acceptor__describe_stop(const struct server *server, const char *id, i
     saved.record.offset = offset;
     const struct acceptor_record *evidence = stop.prior.term != 0 ? &stop.prior : &saved.record;
     if (evidence->term <= saved.record.promised) /* a provisional term is no evidence */
-        acceptor_record_put(evidence, text);
+        repl_checkpoint__put(saved.incarnation, evidence, text);
 }
 
 /* A restarted primary continues under a new replication ID. It may also come back as a replica, if its configuration
@@ -266,8 +271,8 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
             "primary, a failover replaces it. If it was the only replica, send REPLGROUP REMOVE with its "
             "address to the primary.",
             host->path.name);
-    if (host->recovered.term != 0 &&
-        (stop.is_copy || is_behind_stop(&host->recovered, &saved.record, stop.acked_offset))) {
+    if (host->recovered.term != 0 && (stop.is_copy || host->incarnation != saved.incarnation ||
+                                      is_behind_stop(&host->recovered, &saved.record, stop.acked_offset))) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Removing the checkpoint, because the files are not those of the last stop. This node "
                    "takes part in failovers again once it has synced.");
@@ -275,14 +280,19 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
     }
     host->has_copied_files = stop.is_copy || server->loading->is_copy;
     bool has_stopped = stop.id[0] != '\0';
-    bool has_old_position =
-        has_stopped && repl_acceptor_file__write(host->fs, &host->path, &saved, NULL) != 0; /* I1 */
+    bool lacks_checkpoint =
+        saved.record.id != 0 && (host->recovered.term == 0 || host->recovered.id != saved.record.id);
+    saved.incarnation += lacks_checkpoint;
+    host->incarnation = saved.incarnation;
+    bool has_old_file = (has_stopped || lacks_checkpoint) && /* I1, I3 */
+                        repl_acceptor_file__write(host->fs, &host->path, &saved, NULL) != 0;
     bool has_own_term = stop.prior.term == 0 || saved.record.term > saved.record.promised;
-    bool is_intact = has_stopped && !has_old_position && is_restored(server, &saved.record, &stop);
+    bool is_intact = has_stopped && !has_old_file && is_restored(server, &saved.record, &stop);
     acceptor_init(&host->state, server_random(), &saved, is_intact && has_own_term, facts);
-    if (has_old_position) /* it acknowledges nothing until the file has been replaced */
+    if (has_old_file) /* it acknowledges nothing until the file has been replaced */
         acceptor_note_saved(&host->state, &(struct acceptor_file){0});
-    host->checkpoint = repl_checkpoint__new(server, acceptor_recover(&host->state, &host->recovered));
+    host->checkpoint =
+        repl_checkpoint__new(server, host->incarnation, acceptor_recover(&host->state, &host->recovered));
     if (is_intact && !host->has_copied_files)
         (void)acceptor_recover(&host->state, &stop.prior);
     host->is_started = true;
@@ -313,6 +323,7 @@ void repl_acceptor__stop(struct shard *shard) {
     if (host->is_started)
         repl_checkpoint__stop(host->checkpoint);
     struct acceptor_file file = acceptor_export(update_acceptor(shard));
+    file.incarnation = host->incarnation;
     if (file.record.term == 0 || classify_data(server) != ACCEPTOR_DATA_INTACT)
         return;
     file.record.offset = MIN_OF(server->repl.history->backlog.end, server->repl.primary->final_offset);

@@ -17,6 +17,7 @@
 #include "shards/replication/role/repl_checkpoint.h"
 
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
 #include "persist/aof/aof_checkpoint.h"
@@ -28,6 +29,8 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/background_io.h"
+
+#include <inttypes.h>
 
 enum { CHECKPOINT_RETRY_MS = 1000, CHECKPOINT_ENDS_MS = 100 };
 
@@ -54,6 +57,7 @@ struct checkpoint_rank {
 
 struct repl_checkpoint {
     struct server *server;
+    uint64_t incarnation;
     enum checkpoint_state state;
     struct checkpoint_rank durable, writing;
     struct aof_checkpoint_ends ends; /* as last written */
@@ -69,11 +73,12 @@ struct repl_checkpoint {
     enum err result;
 };
 
-struct repl_checkpoint *repl_checkpoint__new(struct server *server, bool is_valid) {
+struct repl_checkpoint *repl_checkpoint__new(struct server *server, uint64_t incarnation, bool is_valid) {
     struct repl_checkpoint *c = mem_zalloc(sizeof *c);
     struct manifest_location location = {server->fs, config_aof(server->config)->appenddirname,
                                          config_aof(server->config)->appendfilename};
     c->server = server;
+    c->incarnation = incarnation;
     c->file.fd = -1;
     if (is_valid)
         c->state = CHECKPOINT_CLOSED;
@@ -88,6 +93,19 @@ void repl_checkpoint__free(struct repl_checkpoint *c) {
     buf_deinit(&c->data);
     buf_deinit(&c->dir);
     mem_free(c);
+}
+
+void repl_checkpoint__put(uint64_t incarnation, const struct acceptor_record *record, struct buf *text) {
+    buf_printf(text, "%" PRIu64 " ", incarnation);
+    acceptor_record_put(record, text);
+}
+
+bool repl_checkpoint__parse(struct bytes text, uint64_t *incarnation_out,
+                            struct acceptor_record *record_out) {
+    const char *space = text.len != 0 ? memchr(text.ptr, ' ', text.len) : NULL;
+    size_t len = space != NULL ? (size_t)(space - text.ptr) : 0;
+    return space != NULL && num_parse_uint(bytes_of(text.ptr, len), incarnation_out) &&
+           acceptor_record_parse(bytes_of(space + 1, text.len - len - 1), record_out);
 }
 
 static enum durability find_durability(const struct server *server) {
@@ -214,7 +232,7 @@ static void write_if_outdated(struct repl_checkpoint *c, const struct acceptor_r
     /* I2: a former primary may still have writes of its own that wait for the disk. */
     if ((health_check(c->server).effects & HEALTH_STOPS_STREAM) || (!update_ends(c) && is_covered))
         return;
-    acceptor_record_put(record, &text);
+    repl_checkpoint__put(c->incarnation, record, &text);
     uint64_t offset = aof_checkpoint_encode(&c->file, &c->ends, buf_bytes(&text), &c->data);
     buf_deinit(&text);
     c->state = CHECKPOINT_BUSY;

@@ -11,7 +11,7 @@ struct shard;
 
 /* Gives the state of a node whose acceptor starts. `is_valid`: the acceptor has taken the file's record as its own.
  * Any other file will be removed. Blocks. */
-struct repl_checkpoint *repl_checkpoint__new(struct server *server, bool is_valid);
+struct repl_checkpoint *repl_checkpoint__new(struct server *server, uint64_t incarnation, bool is_valid);
 
 /* `checkpoint` may be NULL. */
 void repl_checkpoint__free(struct repl_checkpoint *checkpoint);
@@ -24,3 +24,7 @@ void repl_checkpoint__stop(struct repl_checkpoint *checkpoint);
 
 /* The greatest offset that a replica may acknowledge, or for which a primary may count acknowledgements. -1: none. */
 int64_t repl_checkpoint__limit(const struct repl_checkpoint *checkpoint, const struct acceptor *w);
+
+/* The text of a checkpoint. `incarnation` is that of the node's state file (acceptor_file.h). */
+void repl_checkpoint__put(uint64_t incarnation, const struct acceptor_record *record, struct buf *text);
+bool repl_checkpoint__parse(struct bytes text, uint64_t *incarnation_out, struct acceptor_record *record_out);

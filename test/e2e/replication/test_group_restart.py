@@ -399,6 +399,20 @@ def test_an_aof_that_was_displaced_proves_nothing_when_it_returns(site):
     assert replica.start()("GET", "a") == b"1" and term_of(replica) == 0
 
 
+@pytest.mark.parametrize("end", ["terminate", "kill"])
+def test_an_aof_proves_nothing_once_the_node_has_run_without_it(site, end):
+    """The same happens if it is moved aside for one run, or its file system is not mounted."""
+    primary, replica, _ = deploy(site, [], ALWAYS)
+    assert increment(primary) == 1
+    getattr(replica, end)()
+    replica.flags = ["--appenddirname", "other"]
+    replica.start()
+    assert increment(primary) == 2
+    crash(primary, replica)
+    replica.flags = []
+    assert replica.start()("GET", "a") == b"1" and term_of(replica) == 0
+
+
 def test_a_copy_of_a_stopped_replicas_aof_proves_nothing(site):
     primary, replica, _ = deploy(site, [], ALWAYS)
     assert increment(primary) == 1 and replica.terminate() == 0
