@@ -213,7 +213,9 @@ def test_every_query_of_the_dashboard_returns_data(servers, tmp_path):
 
         assert {rule["health"] for rule in ask("rules")["groups"][0]["rules"]} == {"ok"}
         # The load causes the first two. On a busy machine a scrape can time out, or the disk can be slow.
-        assert active_alerts() <= {"BasaltSlowCommands", "BasaltGlobalStops", "BasaltDown", "BasaltDiskSlow"}
+        assert active_alerts() <= {"BasaltSlowCommands", "BasaltGlobalStops", "BasaltDown", "BasaltDiskSlow", "BasaltFailoverImpossible"}
+        without_replicas = {address(servers["node"]), address(servers["other_node"])}
+        wait_until(lambda: {sample["metric"]["instance"] for sample in query('ALERTS{alertname="BasaltFailoverImpossible"}')} == without_replicas)
         assert client("CONFIG", "SET", "maxmemory", 1) == "OK"
         wait_until(lambda: client("SET", "k", "v").code == "OOM" and {"BasaltOutOfMemory", "BasaltMemoryNearLimit"} <= active_alerts(), seconds=120)
         servers["primary"].kill()
