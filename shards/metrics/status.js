@@ -161,7 +161,7 @@ function readReplication(view) {
 function readCluster(view) {
   const {cluster_state: state, cluster_slots_ok: served} = view.lines;
   return state && {rows: [
-    ['State', state === 'ok' && !view.problems.some(({id}) => id === 'cluster-down') ? 'up' : {bad: 'down'}],
+    ['State', state === 'ok' && !view.problems.some(({id}) => ['cluster-down', 'config-stuck'].includes(id)) ? 'up' : {bad: 'down'}],
     ['Slots served', flag(`${served} of ${SLOTS}`, served < SLOTS)],
     ...view.records('slot_owner').map(({node, myself, slots}) => [myself === '1' ? 'This node' : node, `${slots} slots`]),
   ]};

@@ -477,7 +477,7 @@ def test_the_banner_gives_the_reason(page, new_server, problem):
 def test_a_node_that_is_down_does_not_show_its_cluster_as_up(page, new_server):
     server, _ = config_stuck(new_server)
     page.open(server)
-    page.wait_for("#banner", "The cluster is down\nCommands get CLUSTERDOWN")
+    page.wait_for("#banner", "This node counts as down")
     page.wait_for("#cluster", r"State\s+down")
     server.kill()
 
