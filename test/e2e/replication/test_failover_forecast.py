@@ -133,7 +133,7 @@ def test_the_nodes_of_a_shard_agree(new_server):
     agreed(nodes, f"{bad.address} has no link to the primary")
     bad.server.kill()
     refusal = agreed(nodes[:2], f"missing or not caught up: {bad.address}; {bad.address} does not answer")
-    assert good.info("cluster_failover_refusal") == refusal.replace(":", " ")
+    wait_until(lambda: good.info("cluster_failover_refusal") == refusal.replace(":", " "))
     voters[0].server.kill()
     agreed(nodes[:2], f"2 of the other primaries must vote but only 1 can; {voters[0].address} does not answer")
 

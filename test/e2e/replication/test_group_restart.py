@@ -7,7 +7,7 @@ import signal
 import subprocess
 
 import pytest
-from test_sync_election import STATE_FILE, ask, deploy, increment, site, state, term_of, wait_for_membership  # noqa: F401
+from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, site, state, term_of, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
 from support.failpoints import failpoint_program
@@ -31,6 +31,11 @@ def write_to_all(primary, replicas):
     with primary.client() as client:
         wait_until(lambda: client.pipeline("SET b 1", f"WAIT {replicas} 0") == ["OK", replicas])
     return value
+
+
+def wait_for_aofs(primary, replicas):
+    """A replica writes its AOF anew after a full sync."""
+    wait_until(lambda: primary.client().pipeline("SET b 1", f"WAITAOF 0 {replicas} 2000")[1][1] == replicas)
 
 
 def crash(*nodes):
@@ -111,9 +116,7 @@ def test_a_forced_failover_prefers_a_crashed_replica_to_one_that_is_behind_its_c
     crash(current, old)
     run_id = current.start().info()["run_id"]
     wait_until(lambda: (run_id, "slave") in [(replica["runid"], replica["flags"]) for replica in sentinel.members("REPLICAS")])
-    assert sentinel("SENTINEL", "DEBUG", "ping-period", 10000, "info-period", 10000) == "OK"  # so that a stall excludes no replica
-    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK")
-    assert wait_until(lambda: [node for node in (behind, current) if state(node)["role"] == "master"]) == [current]
+    assert force_failover(sentinel, behind, current) == [current]
 
 
 def test_a_cluster_returns_by_itself_after_all_nodes_have_crashed(new_server, monkeypatch):
@@ -148,6 +151,7 @@ def test_a_crash_during_the_first_start_with_checkpoints_keeps_the_evidence_of_t
     """A stop under everysec leaves no checkpoint, as one of 0.1.0 does. The start also changes the number of shards."""
     primary, replica, _ = deploy(site, ["repl-ping-replica-period 3600"], ["appendonly yes"])
     assert write_to_all(primary, 1) == 1
+    wait_for_aofs(primary, 1)
     primary.kill()
     wait_until(lambda: state(replica)["master_link_status"] == "down")
     term = term_of(replica)
@@ -352,7 +356,9 @@ def test_a_primary_with_copied_files_waits_for_the_replica_with_later_writes(sit
 
 def test_a_group_whose_files_are_all_copied_continues(site):
     *nodes, sentinel = deploy(site, *[["appendonly yes"]] * 3)
-    assert write_to_all(nodes[0], 2) == 1 and [node.terminate() for node in (sentinel, *nodes)] == [0] * 4
+    assert write_to_all(nodes[0], 2) == 1
+    wait_for_aofs(nodes[0], 2)
+    assert [node.terminate() for node in (sentinel, *nodes)] == [0] * 4
     for node in nodes:
         replace_by_copy(node.data_dir / "appendonlydir")
         node.start()
@@ -450,6 +456,7 @@ def test_the_state_file_follows_config_set_dir(site, tmp_path):
     primary, replica, _ = deploy(site, [], [*ALWAYS, "enable-protected-configs yes"])
     assert increment(primary) == 1 and replica("CONFIG", "SET", "dir", str(tmp_path)) == "OK"
     wait_until((tmp_path / "appendonlydir/.appendonly.aof.checkpoint").exists)
+    wait_until((tmp_path / STATE_FILE).exists)
     assert increment(primary) == 2
     crash(primary, replica)
     assert replica.start()("GET", "a") == b"1" and term_of(replica) == 0

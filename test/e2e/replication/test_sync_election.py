@@ -62,6 +62,13 @@ def deploy(site, *lines_of_each):
     return *nodes, sentinel
 
 
+def force_failover(sentinel, *replicas):
+    """Returns those that are promoted."""
+    assert sentinel("SENTINEL", "DEBUG", "ping-period", 10000, "info-period", 10000) == "OK"  # so that a stall excludes no replica
+    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK")
+    return wait_until(lambda: [node for node in replicas if state(node)["role"] == "master"])
+
+
 def refusal(sentinel):
     """Waits until an attempt has been refused, and returns the current reason."""
     wait_until(lambda: "-failover-abort-no-proof" in sentinel.log_since_start())
@@ -149,8 +156,7 @@ def test_a_forced_failover_prefers_a_crashed_replica_with_data_to_an_empty_one(s
         if ids == sorted(ids):
             break
     wait_until(lambda: sorted(r["runid"] for r in sentinel.members("REPLICAS") if r["flags"] == "slave") == ids)
-    assert sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK"
-    site.wait_for_primary(full)
+    assert force_failover(sentinel, full, empty) == [full]
 
 
 def test_a_forced_failover_does_not_promote_a_replica_that_has_joined_another_group(site):
@@ -165,9 +171,7 @@ def test_a_forced_failover_does_not_promote_a_replica_that_has_joined_another_gr
         assert strayed("REPLICAOF", "127.0.0.1", others[0].port) == "OK"
         wait_for_membership(*others, strayed)
         wait_until(lambda: (str(others[0].port), "ok") in [(r["master-port"], r["master-link-status"]) for r in sentinel.members("REPLICAS")])
-        assert sentinel("SENTINEL", "DEBUG", "ping-period", 10000, "info-period", 10000) == "OK"  # so that a stall excludes no replica
-        wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK")
-        assert wait_until(lambda: [node for node in (loyal, strayed) if state(node)["role"] == "master"]) == [loyal]
+        assert force_failover(sentinel, loyal, strayed) == [loyal]
 
 
 def test_a_new_replica_replaces_the_member_at_its_address_whose_connection_is_half_open(site):
