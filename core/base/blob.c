@@ -66,17 +66,35 @@ void blob_list_deinit(struct blob_list *list) {
     *list = (struct blob_list){0};
 }
 
+static size_t list_capacity(const struct blob_list *list) {
+    return (size_t)1 << (63 - __builtin_clzll(2 * list->count - 1)); /* the next power of two */
+}
+
+/* Returns the slot of the index that has the blob, or else a free one. The index is a hash table by address. */
+static struct blob **find_index_slot(const struct blob_list *list, const char *data) {
+    size_t capacity = list_capacity(list), mask = 2 * capacity - 1;
+    struct blob **index = list->items + capacity;
+    size_t slot = (size_t)((uintptr_t)data * UINT64_C(0x9e3779b97f4a7c15) >> 32) & mask;
+    while (index[slot] != NULL && index[slot]->data != data)
+        slot = (slot + 1) & mask;
+    return &index[slot];
+}
+
 void blob_list_add(struct blob_list *list, struct blob *blob) {
-    if ((list->count & (list->count - 1)) == 0) /* the capacity is the next power of two */
-        list->items = mem_realloc(list->items, (list->count ? 2 * list->count : 1) * sizeof(struct blob *));
-    list->items[list->count++] = blob;
+    size_t indexed = list->count++;
+    if ((indexed & (indexed - 1)) == 0) { /* the list was full */
+        size_t capacity = list_capacity(list);
+        list->items = mem_realloc(list->items, 3 * capacity * sizeof(struct blob *));
+        memset(list->items + capacity, 0, 2 * capacity * sizeof(struct blob *));
+        indexed = 0;
+    }
+    list->items[list->count - 1] = blob;
+    for (size_t i = indexed; i < list->count; i++)
+        *find_index_slot(list, list->items[i]->data) = list->items[i];
 }
 
 struct blob *blob_list_find(const struct blob_list *list, const char *data) {
-    for (size_t i = 0; list && i < list->count; i++)
-        if (list->items[i]->data == data)
-            return list->items[i];
-    return NULL;
+    return list != NULL && list->count != 0 ? *find_index_slot(list, data) : NULL;
 }
 
 struct bytes blob_list_keep(struct blob_list *list, const struct blob_list *from, struct bytes data) {

@@ -62,7 +62,7 @@ size_t blob_charged_bytes(const struct blob *blob);
 
 /* References to the blobs that hold the long arguments of some commands. All zero is empty. */
 struct blob_list {
-    struct blob **items;
+    struct blob **items; /* in order of addition; the same block holds a private index */
     size_t count;
 };
 
@@ -73,7 +73,7 @@ void blob_list_deinit(struct blob_list *list);
 void blob_list_add(struct blob_list *list, struct blob *blob);
 
 /* Returns the blob whose data starts at `data`, without a new reference, or NULL if the list has none. `list` may be
- * NULL. The search is linear, which costs less than receiving the blobs did. */
+ * NULL. It takes constant time. */
 struct blob *blob_list_find(const struct blob_list *list, const char *data);
 
 /* Adds a blob with `data` to `list`, and returns a view of the data in that blob. If `from` (may be NULL) has a blob
