@@ -6,6 +6,7 @@
  * matter, because an election can choose the first of them. */
 #include "cluster/acceptor/acceptor_forecast.h"
 
+#include "core/base/min_max.h"
 #include <stdlib.h>
 
 static int compare_addresses(const void *left, const void *right) {
@@ -58,7 +59,7 @@ static bool has_links(const struct acceptor_forecast *f, unsigned needed, struct
     size_t linked = 0;
     for (size_t i = 0; i < f->replicas.count; i++)
         linked += replicas[i].can_vouch && replicas[i].is_linked;
-    if (linked > needed || f->replicas.count <= needed)
+    if (needed == 0 || linked > needed || f->replicas.count <= needed)
         return true;
     BUF_PUT_LIT(why, "the new primary may have too few replicas to accept writes");
     for (size_t i = 0; i < f->replicas.count; i++)
@@ -73,9 +74,14 @@ bool acceptor_forecast_decide(struct acceptor_forecast *f, struct buf *why) {
     bool is_possible = false;
     if (f->replicas.count > 1) /* so that all electors give the same text */
         qsort(replicas, f->replicas.count, sizeof *replicas, compare_addresses);
-    for (size_t i = 0; i < f->replicas.count; i++)
+    for (size_t i = 0; i < f->replicas.count; i++) {
+        if (f->needs_proof && replicas[i].can_vouch && replicas[i].has_save_error) {
+            replicas[i].can_vouch = false;
+            replicas[i].veto = "cannot save its state file";
+        }
         if (f->is_writing && replicas[i].is_linked)
             replicas[i].record.offset = replicas[i].veto != NULL ? INT64_MAX : INT64_MAX - 1;
+    }
     for (size_t i = 0; i < f->replicas.count && !is_possible; i++) {
         if (replicas[i].veto != NULL)
             continue;
@@ -88,8 +94,8 @@ bool acceptor_forecast_decide(struct acceptor_forecast *f, struct buf *why) {
     }
     if (!is_possible)
         put_refusal(f, closest, why);
-    else if (f->needs_proof && f->is_writing)
-        is_possible = has_links(f, closest->record.needed, why);
+    else if (f->is_writing)
+        is_possible = has_links(f, MAX_OF(closest->record.needed, closest->good_replicas_needed), why);
     DYNARRAY_DEINIT(&f->replicas);
     return is_possible;
 }

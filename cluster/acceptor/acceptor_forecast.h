@@ -17,6 +17,8 @@ struct acceptor_forecast_replica {
     bool can_vouch;   /* an election would get its record */
     bool is_foreign;  /* see acceptor_proof */
     bool is_linked;   /* it has reported a working link to the primary */
+    bool has_save_error;           /* it cannot save a promise */
+    unsigned good_replicas_needed; /* its min-replicas-to-write */
 };
 
 struct acceptor_forecast {

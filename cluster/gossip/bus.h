@@ -55,12 +55,13 @@ enum bus_option {
 
 /* What a Basalt node says about itself, in bits of the header that other servers ignore and leave zero. */
 enum bus_mark {
-    BUS_MARK_ACCEPTOR = 0x80,  /* it has min-replicas-to-ack, and understands BUS_EXT_ACCEPTOR */
-    BUS_MARK_ABSTAINS = 0x40,  /* a replica that would not stand for election, because of its own data */
-    BUS_MARK_RECEIVING = 0x20, /* a replica that is applying its primary's writes */
-    BUS_MARK_WILLING = 0x10,   /* a replica that would obey BUS_MARK_TAKE_OVER */
-    BUS_MARK_TAKE_OVER = 0x08, /* a primary that is stopping asks the receiver for a manual failover */
-    BUS_MARK_VOLATILE = 0x04,  /* a replica without persistence */
+    BUS_MARK_ACCEPTOR = 0x80,   /* it has min-replicas-to-ack, and understands BUS_EXT_ACCEPTOR */
+    BUS_MARK_ABSTAINS = 0x40,   /* a replica that would not stand for election, because of its own data */
+    BUS_MARK_RECEIVING = 0x20,  /* a replica that is applying its primary's writes */
+    BUS_MARK_WILLING = 0x10,    /* a replica that would obey BUS_MARK_TAKE_OVER */
+    BUS_MARK_TAKE_OVER = 0x08,  /* a primary that is stopping asks the receiver for a manual failover */
+    BUS_MARK_VOLATILE = 0x04,   /* a replica without persistence */
+    BUS_MARK_SAVE_ERROR = 0x02, /* a replica whose acceptor cannot save its state file */
 };
 
 enum bus_extension_type {

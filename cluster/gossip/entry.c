@@ -108,6 +108,9 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     s->requires_coverage = config_cluster(config)->cluster_require_full_coverage;
     s->send_bytes_max = config_cluster(config)->cluster_link_sendbuf_limit;
     s->is_persistent = config_is_persistent(config);
+    s->good_replicas_needed = config_replication(config)->min_replicas_max_lag != 0
+                                  ? (unsigned)config_replication(config)->min_replicas_to_write
+                                  : 0;
     s->needs_acks = config_replication(config)->min_replicas_to_ack != 0;
     s->is_tls = config_tls(config)->tls_cluster;
     s->replicates_with_tls = config_tls(config)->tls_replication;
@@ -174,6 +177,7 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     if (progress->role_serial != g->role.serial)
         return;
     g->myself->acceptor = progress->acceptor;
+    g->has_save_error = progress->has_save_error;
     g->is_link_up = progress->link_idle_ms >= 0;
     if (!g->role.is_replica || !progress->is_complete)
         g->replicated_ms = 0;

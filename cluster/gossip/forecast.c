@@ -1,7 +1,8 @@
 /* forecast.c: describes this node's shard to acceptor_forecast.h, and counts the voters.
  *
  * Each replica decides by itself whether it stands for election. It announces that decision in its marks (enum
- * bus_mark), so that all nodes of the shard give the same answer. A Redis or Valkey replica is assumed to stand. */
+ * bus_mark), so that all nodes of the shard give the same answer. A Redis or Valkey replica has no marks. It is assumed
+ * to stand, and without min-replicas-to-ack also to have its link. */
 #include "cluster/gossip/forecast.h"
 
 #include "cluster/acceptor/acceptor_forecast.h"
@@ -19,6 +20,7 @@ static unsigned find_own_marks(const struct gossip *g) {
     bool is_willing = gossip_is_fit(g) && !g->fitness.is_stopping && !(g->myself->flags & NODE_NO_FAILOVER);
     return (is_willing ? BUS_MARK_WILLING : 0) | (g->settings.is_persistent ? 0 : BUS_MARK_VOLATILE) |
            (gossip_failover_find_abstention(g) ? BUS_MARK_ABSTAINS : 0) |
+           (g->has_save_error ? BUS_MARK_SAVE_ERROR : 0) |
            (g->is_link_up && !g->fitness.has_stopped ? BUS_MARK_RECEIVING : 0);
 }
 
@@ -72,7 +74,9 @@ static bool has_candidate(const struct gossip *g, struct buf *why) {
             .veto = find_veto(g, node),
             .can_vouch = !gossip_forecast_is_silent(g, node),
             .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
-            .is_linked = node->marks & BUS_MARK_RECEIVING,
+            .is_linked = (node->marks & BUS_MARK_RECEIVING) || (node->marks == 0 && !forecast.needs_proof),
+            .has_save_error = node->marks & BUS_MARK_SAVE_ERROR,
+            .good_replicas_needed = g->settings.good_replicas_needed, /* the bus does not carry it */
         };
         DYNARRAY_PUSH(&forecast.replicas, replica);
     }

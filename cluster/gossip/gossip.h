@@ -106,6 +106,7 @@ struct gossip_progress {
     int64_t link_idle_ms; /* since a replica last received data; -1: the replication link is down */
     struct acceptor_record acceptor;
     bool has_stock_primary; /* the replication link is up, and leads to Redis or Valkey */
+    bool has_save_error;    /* the acceptor cannot save its state file */
 };
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);

@@ -163,9 +163,10 @@ struct gossip_settings {
     unsigned migration_barrier;
     bool allows_migration, requires_coverage, announces_ip;
     bool is_tls, replicates_with_tls;
-    bool is_persistent;      /* see config_is_persistent */
-    bool needs_acks;         /* min-replicas-to-ack is set */
-    uint64_t send_bytes_max; /* 0: no limit */
+    unsigned good_replicas_needed; /* min-replicas-to-write, if it is in effect */
+    bool is_persistent;            /* see config_is_persistent */
+    bool needs_acks;               /* min-replicas-to-ack is set */
+    uint64_t send_bytes_max;       /* 0: no limit */
     enum cluster_endpoint endpoint;
 };
 
@@ -201,6 +202,7 @@ struct gossip {
     /* After a restart or partition, a primary stays down until then, to learn whether it was replaced. */
     int64_t down_until_ms;
     int64_t replicated_ms; /* when a replica's data was last known to be current */
+    bool has_save_error;   /* see gossip_progress */
     bool is_link_up;       /* the replication link, as last reported */
     struct gossip_role role;
     struct gossip_election election;

@@ -37,6 +37,8 @@ static bool has_candidate(const struct sentinel_group *group, bool is_attempt, s
             .can_vouch = has_answered && !is_denied && sentinel_fencing_is_acceptor(node),
             .is_foreign = !sentinel_fencing_is_of_group(node),
             .is_linked = node->report.is_link_up && sentinel_replica_follows(node, primary),
+            .has_save_error = node->report.has_save_error && !is_attempt, /* it may have promised already */
+            .good_replicas_needed = (unsigned)node->report.good_replicas_needed,
         };
         if (node != primary || replica.can_vouch)
             DYNARRAY_PUSH(&forecast.replicas, replica);

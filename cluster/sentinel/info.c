@@ -13,7 +13,7 @@ enum { LATE_DISCOVERY_MS = 30000 };
 
 struct fields {
     struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, acceptor;
-    struct bytes handover_offset, database, health;
+    struct bytes handover_offset, database, health, save_status, good_replicas_needed;
 };
 
 static const struct {
@@ -31,6 +31,8 @@ static const struct {
     {"replica_announced:", offsetof(struct fields, announced)},
     {"handover_offset:", offsetof(struct fields, handover_offset)},
     {"health_status:", offsetof(struct fields, health)},
+    {"group_state_save_status:", offsetof(struct fields, save_status)},
+    {"good_replicas_needed:", offsetof(struct fields, good_replicas_needed)},
     {"db", offsetof(struct fields, database)}, /* such as db0:keys=1; an empty database has no line */
     {"acceptor:", offsetof(struct fields, acceptor)},
 };
@@ -152,6 +154,9 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->is_stopping = bytes_is_word(fields.health, "shutting-down");
     report->is_basalt = fields.health.len != 0;
     report->has_keys = fields.database.len != 0;
+    report->has_save_error = bytes_is_word(fields.save_status, "err");
+    report->good_replicas_needed = 0;
+    sentinel_parse_range(fields.good_replicas_needed, 0, INT32_MAX, &report->good_replicas_needed);
     report->handover_offset = -1;
     sentinel_parse_range(fields.handover_offset, 0, INT64_MAX, &report->handover_offset);
     (void)acceptor_record_parse(fields.acceptor, &report->acceptor);

@@ -150,9 +150,13 @@ void gossip_host_run(struct shard *shard) {
     if (host->was_link_up && now.link_idle_ms < 0) /* the primary may have died right after the first sync */
         now.link_idle_ms = 0;
     host->was_link_up = false;
-    struct gossip_progress progress = {
-        host->role_serial,           now.offset,           now.is_complete, now.link_idle_ms,
-        repl_acceptor_record(shard), now.has_stock_primary};
+    struct gossip_progress progress = {host->role_serial,
+                                       now.offset,
+                                       now.is_complete,
+                                       now.link_idle_ms,
+                                       repl_acceptor_record(shard),
+                                       now.has_stock_primary,
+                                       repl_acceptor_has_save_error(shard->server)};
     gossip_report(gossip_host__lock(host), &progress);
     resolve_names(host);
     host->applying = host->saved;

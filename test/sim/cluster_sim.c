@@ -296,7 +296,10 @@ static void replicate(struct host *h) {
         h->offset = primary->offset - (is_writing(primary) ? (int64_t)h->index * 100 : 0);
     else if (!primary && is_writing(h))
         h->offset++;
-    struct gossip_progress progress = {h->g->role.serial, h->offset, true, is_linked ? 0 : -1, {0}, false};
+    struct gossip_progress progress = {.role_serial = h->g->role.serial,
+                                       .offset = h->offset,
+                                       .is_complete = true,
+                                       .link_idle_ms = is_linked ? 0 : -1};
     if (h->sync) {
         progress.offset = h->world->sync->writes[h->sync->tip].offset;
         progress.acceptor = sync_publish(h->world->sync, h->sync);

@@ -67,6 +67,7 @@ struct repl_acceptor {
     struct buf old_path; /* a C string: the file to remove first (I2); usually empty */
     int save_error, remove_error;
     int64_t save_at_ms; /* after a failure; otherwise 0 */
+    int64_t dir_check_at_ms;
 };
 
 void repl_acceptor__init(struct server *server) {
@@ -195,9 +196,22 @@ static void on_saved(struct shard *shard, struct background_io *op) {
     repl_wake(shard);
 }
 
+/* A node may go for months without saving its file. It must not learn only in a failover that it cannot. */
+static bool finds_dir_unwritable(struct shard *shard, struct repl_acceptor *host) {
+    if (!host->is_started || shard->server->sim != NULL || repl_now_ms(shard) < host->dir_check_at_ms)
+        return false;
+    host->dir_check_at_ms = repl_now_ms(shard) + SAVE_RETRY_MS;
+    return access(".", W_OK) != 0;
+}
+
+bool repl_acceptor_has_save_error(const struct server *server) {
+    return server->repl.role->acceptor->save_at_ms != 0;
+}
+
 static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
     bool must_move = host->is_started && repl_acceptor_file__is_outdated(shard->server, &host->path); /* I2 */
-    bool is_due = must_move || host->save_at_ms != 0 || acceptor_should_save(&host->state);
+    bool is_due = must_move || host->save_at_ms != 0 || acceptor_should_save(&host->state) ||
+                  finds_dir_unwritable(shard, host);
     if (!is_due || host->is_saving || (!must_move && repl_now_ms(shard) < host->save_at_ms) ||
         shard->server->repl.history->is_stopped)
         return;
@@ -517,6 +531,7 @@ void repl_acceptor__describe(const struct server *server, struct buf *text) {
     unsigned replicas = record.settled ? record.settled - 1 : 0;
     buf_printf(text, "\r\ngroup_name:%" PRIu64 "\r\nmember_replicas:%u\r\nwitness_replicas:%u\r\n",
                record.group, replicas, replicas);
+    buf_printf(text, "group_state_save_status:%s\r\n", repl_acceptor_has_save_error(server) ? "err" : "ok");
 }
 
 /* ---- a replica's link ---- */

@@ -317,7 +317,9 @@ void replication_describe(const struct server *server, struct buf *text) {
     repl_handover__describe(server, text);
     if (config_replication(server->config)->min_replicas_to_write != 0 &&
         config_replication(server->config)->min_replicas_max_lag != 0)
-        buf_printf(text, "min_slaves_good_slaves:%d\r\n", atomic_load(&server->good_replicas));
+        buf_printf(text, "min_slaves_good_slaves:%d\r\ngood_replicas_needed:%d\r\n",
+                   atomic_load(&server->good_replicas),
+                   config_replication(server->config)->min_replicas_to_write);
     REPL_EACH_SESSION(session, server->repl.primary) {
         const struct repl_replica *r = &session->replica;
         int64_t lag_s =

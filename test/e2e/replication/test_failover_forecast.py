@@ -1,11 +1,13 @@
 """Every node says beforehand whether a failover would succeed (ADR 221). Redis and Valkey have no such answer."""
 
 import signal
+import subprocess
 
 import pytest
 
 from support.cluster import Node, create_cluster, meet, replicate
 from support.metrics import fetch
+from support.mounts import mounted
 from support.resp import info_dict
 from support.sentinel import PEER, Deployment
 from support.server import free_port
@@ -97,6 +99,46 @@ def test_without_the_setting_one_healthy_replica_is_enough_and_ckquorum_counts_o
     peer.kill()
     assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 1000) == "OK"
     agreed(nodes, f"2 of the sentinels must vote but only 1 can; the sentinel 127.0.0.1:{peer.port} is down")
+
+
+def test_a_successor_needs_its_min_replicas_to_write(site):
+    *nodes, lost = (site.add_data("shards 1", "min-replicas-to-write 1", program=None) for _ in range(3))
+    nodes.append(site.add_sentinel(quorum=1))
+    site.wait_for_discovery()
+    agreed(nodes, "possible")
+    lost.kill()
+    agreed(nodes, f"too few replicas to accept writes; 127.0.0.1:{lost.port} has no link to the primary")
+
+
+def test_a_cluster_counts_min_replicas_to_write_too(new_server):
+    *nodes, lost = create_cluster(new_server, 1, 2, shards=1, args={"min-replicas-to-write": 1})
+    lost.server.kill()
+    wait_until(lambda: all(f"{lost.address} has no link to the primary" in answer(node) for node in nodes))
+
+
+@pytest.mark.parametrize("mode", ["sentinel", "cluster"])
+def test_a_replica_with_a_read_only_directory_is_named_until_it_can_vote_again(site, new_server, tmp_path, mode):
+    """It has no persistence, so nothing else would notice. The cluster's nodes.conf is on another file system."""
+    def remount(option):  # fails while a file is open for writing
+        wait_until(lambda: subprocess.run(["mount", "-o", f"remount,{option}", directory], check=False).returncode == 0)
+
+    (directory := tmp_path / "data").mkdir()
+    with mounted("-t", "tmpfs", "tmpfs", directory):
+        if mode == "sentinel":
+            primary, replica = (site.add_data(SYNC, "shards 1", *lines, program=None) for lines in ([], [f"dir {directory}"]))
+            site.add_sentinel(quorum=1)
+        else:
+            args = {"min-replicas-to-ack": 1, "cluster-node-timeout": 600000}
+            primary, = create_cluster(new_server, 1, shards=1, args=args)
+            replica = Node(new_server, args | {"dir": directory, "cluster-config-file": tmp_path / "nodes.conf"}, shards=1)
+            meet([primary, replica])
+            replicate(replica, primary)
+        wait_until(lambda: info_dict(replica("INFO")).get("member_replicas") == "1")
+        obstacle = f"127.0.0.1:{replica.port} cannot save its state file"
+        remount("ro")
+        wait_until(lambda: obstacle in (answer(primary) or ""))
+        remount("rw")
+        wait_until(lambda: obstacle not in (answer(primary) or obstacle))
 
 
 def test_a_data_node_believes_any_sentinel_that_could_lead_and_no_replica(new_server):
