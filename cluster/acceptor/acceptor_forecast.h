@@ -18,7 +18,7 @@ struct acceptor_forecast_replica {
     bool is_foreign;  /* see acceptor_proof */
     bool is_linked;   /* it has reported a working link to the primary */
     bool has_save_error;           /* it cannot save a promise */
-    unsigned good_replicas_needed; /* its min-replicas-to-write */
+    unsigned good_replicas_needed; /* min-replicas-to-write */
 };
 
 struct acceptor_forecast {

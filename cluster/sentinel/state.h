@@ -98,7 +98,7 @@ struct sentinel_report {
     bool is_basalt;
     bool has_keys;
     bool has_save_error;          /* of its state file */
-    int64_t good_replicas_needed; /* its min-replicas-to-write, which Redis and Valkey do not report */
+    int64_t good_replicas_needed; /* min-replicas-to-write, which Redis and Valkey do not report */
     bool is_announced;
     bool is_superseded;          /* a primary serves no data, and waits to be replaced */
     bool has_unresolved_replica; /* a primary lists a replica whose hostname is not resolved yet */
