@@ -2,16 +2,19 @@
 """Runs basalt-model (README.md). Every figure that it prints for the model is modelled, not timed.
 
     bench/model/model.py table [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
+    bench/model/model.py compare --baseline PROGRAM [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
     bench/model/model.py calibrate [--write NAME]
 
-`table` prints the throughput of each workload by shard count, the median over the seeds. `calibrate` compares the
-model's CPU time per operation with that of the real server on one and two cores; it needs the release build."""
+`table` prints the throughput of each workload by shard count, the median over the seeds. `compare` runs eight workloads
+with small batches on 64 shards, beside the basalt-model of another commit. `calibrate` compares the model's CPU time
+per operation with that of the real server on one and two cores; it needs the release build."""
 
 import argparse
 import json
 import pathlib
 import re
 import shlex
+import statistics
 import subprocess
 import sys
 
@@ -50,6 +53,16 @@ MOVES = {
 for moves in ("yes", "no"):
     for name, options in MOVES.items():
         WORKLOADS[f"move-clients {moves}, {name}"] = (f"{options} -- --hz 500 --move-clients {moves}", [2, 8])
+SMALL_BATCHES = {  # for `compare` (ADR 224)
+    "GET": "--command 'GET __key__'",
+    "SET": "",
+    "GET, Zipf": "--command 'GET __key__' --zipf",
+    "MGET of 10": WORKLOADS["MGET of 10"][0],
+    "MGET of 10, no pipeline": WORKLOADS["MGET of 10, no pipeline"][0],
+    "MGET of 100, no pipeline": f"--command 'MGET{' __key__' * 100}' --operations 5000 --pipeline 1",
+    "MSET of 10, no pipeline": f"--command 'MSET{' __key__ __data__' * 10}' --operations 20000 --pipeline 1",
+    "COPY, no pipeline": "--command 'COPY __key__ __key__ REPLACE' --operations 20000 --pipeline 1",
+}
 CALIBRATION_CONNECTIONS = 50
 
 
@@ -66,13 +79,17 @@ def run(program, arguments):
     return result
 
 
+def run_seeds(program, title, arguments, shards, seeds):
+    runs = [run(program, f"--shards {shards} --seed {seed + 1} {arguments}") for seed in range(seeds)]
+    print(f"# {title}, {shards} shards: {[r['million_ops_per_s'] for r in runs]}", file=sys.stderr, flush=True)
+    return load.medians(runs)
+
+
 def table(options):
     results = {}
     for title, (arguments, shard_counts) in WORKLOADS.items():
         for shards in (options.shards or shard_counts) if re.search(options.only, title) else []:
-            runs = [run(options.model, f"--shards {shards} --seed {seed + 1} {arguments}") for seed in range(options.seeds)]
-            results.setdefault(title, {})[shards] = load.medians(runs)
-            print(f"# {title}, {shards} shards: {[r['million_ops_per_s'] for r in runs]}", file=sys.stderr, flush=True)
+            results.setdefault(title, {})[shards] = run_seeds(options.model, title, arguments, shards, options.seeds)
     columns = sorted({shards for row in results.values() for shards in row})
     rows = [
         [title] + [report.number(row[shards]["million_ops_per_s"]) if shards in row else "" for shards in columns]
@@ -81,6 +98,26 @@ def table(options):
     text = report.table(["Modelled, million commands/s, by shards", *map(str, columns)], rows)
     arguments = {title: WORKLOADS[title][0] for title in results}
     return text, {"modelled": True, "seeds": options.seeds, "arguments": arguments, "results": results}
+
+
+def compare(options):
+    if not options.baseline:
+        raise SystemExit("compare needs --baseline")
+    workloads = {title: arguments for title, arguments in SMALL_BATCHES.items() if re.search(options.only, title)}
+    rows = []
+    for shards in options.shards or [64]:
+        ratios = []
+        for title, arguments in workloads.items():
+            old, new = (
+                run_seeds(program, title, arguments, shards, options.seeds)["million_ops_per_s"]
+                for program in (options.baseline, options.model)
+            )
+            ratios.append(new / old)
+            rows.append([title, str(shards), report.number(old), report.number(new), f"{new / old:.2f}"])
+        rows.append(["geometric mean", str(shards), "", "", f"{statistics.geometric_mean(ratios):.2f}"])
+    header = ["Modelled, million commands/s", "Shards", "Baseline", "This build", "Ratio"]
+    data = {"modelled": True, "seeds": options.seeds, "arguments": workloads, "header": header, "rows": rows}
+    return report.table(header, rows), data
 
 
 def timed_cpu_us(shards, pipeline):
@@ -105,15 +142,17 @@ def calibrate(options):
 
 
 def main():
+    actions = {"table": table, "compare": compare, "calibrate": calibrate}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("action", choices=["table", "calibrate"])
+    parser.add_argument("action", choices=actions)
     parser.add_argument("--model", default=str(host.ROOT / "build" / "model" / "basalt-model"), help="the program")
+    parser.add_argument("--baseline", metavar="PROGRAM", help="for compare: the basalt-model of another commit")
     parser.add_argument("--only", default="", help="run only the workloads whose title matches")
     parser.add_argument("--shards", type=int, action="append", help="instead of each workload's own counts")
     parser.add_argument("--seeds", type=int, default=1)
     parser.add_argument("--write", metavar="NAME", help="save the results as docs/perf/NAME.json")
     options = parser.parse_args()
-    text, data = (table if options.action == "table" else calibrate)(options)
+    text, data = actions[options.action](options)
     report.publish(options.write, text, data, {}, options.write is not None)
 
 
