@@ -26,6 +26,9 @@ foreach(layer ${instrumented})
 endforeach()
 target_compile_options(shards_runtime PRIVATE "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/instrument_ck.h")
 
+# The linker wraps only calls between object files, and io_open calls io_sim__open.
+set_target_properties(core_io PROPERTIES UNITY_BUILD OFF)
+
 add_executable(basalt-model ../load/keys.c ../load/reply.c ../load/template.c)
 set_target_properties(basalt-model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 target_include_directories(basalt-model PRIVATE ${CMAKE_SOURCE_DIR})
