@@ -83,6 +83,8 @@ CASES = [
     (rules_structure.rule_commit_state, "shards/durability/aof_a.c", "commit_set_limit(shard, 0, shard->commit->lsn);", 1),
     (rules_structure.rule_commit_state, "shards/commit/command/a.c", "commit_set_limit(shard, 0, shard->commit->lsn);", 0),
     (rules_structure.rule_effect_log, "shards/replication/primary/a.c", "n = shard->repl_log->bytes;", 0),
+    (rules_structure.rule_inbox_push, "shards/txn/a.c", "inbox_push(to, m); inbox_push_lane(to, 0, 0, m);", 2),
+    (rules_structure.rule_inbox_push, "shards/runtime/delivery.c", "inbox_push(to, m);", 0),
     (rules_structure.rule_server_fs, "shards/recovery/a.c", "fs = sim ? io_sim_fs(sim, 0) : io_fs_real();", 2),
     (rules_structure.rule_server_fs, "persist/tools/a.c", "fs = io_fs_real();", 0),
     (rules.rule_atomics, "core/ds/a.c", "static _Atomic int x;\n", 1),

@@ -158,6 +158,14 @@ def rule_atomic_file(tree):
                 yield source.path, source.line_of(match.start()), f"{match[1]}: replace the file with core/io/atomic_file.h"
 
 
+def rule_inbox_push(tree):
+    """Only delivery.c pushes to an inbox. It numbers the messages, and keeps the credits that bound each lane."""
+    for source in tree:
+        if source.is_c and source.in_layer and not re.fullmatch(r"shards/runtime/(inbox\.[ch]|delivery\.c)", source.path):
+            for match in re.finditer(r"\binbox_push(?:_lane)?\b", source.code):
+                yield source.path, source.line_of(match.start()), f"{match[0]}: send through shards/runtime/delivery.h"
+
+
 # The first sets server->fs. The others write the output of an offline tool.
 REAL_FS_USERS = ("shards/server/server_lifecycle.c", "shards/server/export.c", "shards/server/tool_export.c")
 
@@ -231,4 +239,5 @@ def rule_struct_fields(tree):
 
 
 RULES = [rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
+         rule_inbox_push,
          rule_directory_size, rule_directory_cycles, rule_module_cycles, rule_table_reach]

@@ -235,13 +235,13 @@ endfunction()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55 60 61) # these take seconds to find
-    foreach(bug RANGE 1 62)
+    foreach(bug RANGE 1 64)
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52)
             set(program crash_sim)
         elseif(bug GREATER 40 AND bug LESS 51)
             set(program replica_sim)
-        elseif(bug GREATER 56)
+        elseif(bug GREATER 56 AND bug LESS 63)
             set(program group_sim)
         endif()
         if(bug EQUAL 10 OR bug EQUAL 11) # only the history checker knows the order in which clients blocked

@@ -118,7 +118,7 @@ static inline void baton_release(struct baton *baton) {
     YIELD_POINT();
 }
 
-/* True if some thread holds the baton. For assertions. */
+/* True if some thread holds the baton. A sender must call baton_fence between its pushes and this. */
 static inline bool baton_is_held(struct baton *baton) {
     return atomic_load_explicit(&baton->state, memory_order_relaxed) != BATON_FREE;
 }

@@ -7,7 +7,12 @@
  * 2. Meanwhile both shards have a part of multicast X, whose stamp is still open. Shard 2 runs B, and so puts B before
  * X. Then X gets its number, and only now shard 1 reads its inbox, where X arrived before A. In order of arrival A
  * would follow X, which follows B, although A was sent first. The number of A is lower than that of X, and so puts A
- * before X. */
+ * before X.
+ *
+ * The parts of a multicast are ordered by their number, so they may take a lane (inbox.h). A sender never reads how
+ * full its lane is. It has DELIVERY_CREDITS *credits* per destination, and a request holds one until it has returned.
+ * The lane from A to B thus holds at most that many requests of A, and as many replies to B. All other messages take
+ * the stack. */
 #include "shards/runtime/delivery.h"
 
 #include "core/base/min_max.h"
@@ -16,12 +21,19 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
-static void push(struct shard *from, unsigned to, struct message *message) {
+enum { DELIVERY_CREDITS = INBOX_LANE_SLOTS / 2 };
+
+enum delivery_way { DELIVERY_STACK, DELIVERY_LANE };
+
+static inline void push(struct shard *from, unsigned to, struct message *message, enum delivery_way way) {
     struct shard *target = from->server->shards[to];
     shard_assert_baton(from);
     prefetch_line(&target->baton); /* for outbox_notify */
     YIELD_POINT();
-    inbox_push(target->inbox, message);
+    if (way == DELIVERY_LANE)
+        inbox_push_lane(target->inbox, from->index, from->lanes[to].position++, message);
+    else
+        inbox_push(target->inbox, message);
     YIELD_POINT();
     shard_set_add(&from->outbox.to_notify, to);
 }
@@ -29,14 +41,25 @@ static void push(struct shard *from, unsigned to, struct message *message) {
 void delivery_send(struct shard *from, unsigned to, struct message *message) {
     shard_send_collected(from);
     message->stamp = NULL;
+    message->has_credit = false;
     message->number = INJECTED(STALE_NUMBER) ? STAMP_READY : stamp_clock_read(&from->server->stamp_clock);
-    push(from, to, message);
+    push(from, to, message, DELIVERY_STACK);
+}
+
+void delivery_prefetch_reply(const struct shard *from, unsigned to, const struct message *message) {
+    const struct inbox *inbox = from->server->shards[to]->inbox;
+    if (message->has_credit)
+        prefetch_line(inbox);
+    else
+        inbox_prefetch(inbox);
 }
 
 void delivery_reply(struct shard *from, unsigned to, struct message *message) {
     shard_send_collected(from);
     message->number = MAX_OF(from->sequencer.highest, from->last_stamp);
-    push(from, to, message);
+    bool takes_lane = message->has_credit &&
+                      (inbox_is_stack_drained(from->server->shards[to]->inbox) || INJECTED(LANE_OVERTAKES));
+    push(from, to, message, takes_lane ? DELIVERY_LANE : DELIVERY_STACK);
 }
 
 /* A message.run_while_busy that always postpones. Its address also marks a posted message (delivery_is_posted). */
@@ -57,19 +80,25 @@ void delivery_post(struct shard *to, struct message *message) {
     io_wake(to->io);
 }
 
+static void push_part(struct shard *from, unsigned to, struct message *part, struct stamp *stamp,
+                      enum stamp_release release) {
+    struct delivery_lane *lane = &from->lanes[to];
+    bool has_credit = release == STAMP_RELEASE_ON_RETURN && lane->credits_used < DELIVERY_CREDITS;
+    lane->credits_used += has_credit;
+    part->stamp = stamp;
+    part->number = STAMP_OPEN;
+    part->has_credit = has_credit;
+    push(from, to, part, has_credit ? DELIVERY_LANE : DELIVERY_STACK);
+}
+
 static void multicast(struct shard *from, const struct shard_set *set, struct message *const *messages,
                       enum stamp_release release) {
     shard_send_collected(from);
     unsigned count = shard_set_count(set);
     struct stamp *stamp = count > 1 && !INJECTED(NO_STAMP) ? stamp_new(count, release) : NULL;
-    for (unsigned to = shard_set_next(set, 0), next; to < SHARDS_MAX; to = next) {
-        next = shard_set_next(set, to + 1);
-        if (next < SHARDS_MAX)
-            inbox_prefetch(from->server->shards[next]->inbox);
-        messages[to]->stamp = stamp;
-        messages[to]->number = STAMP_OPEN;
+    SHARD_SET_FOR_EACH (to, set) {
         if (stamp)
-            push(from, to, messages[to]);
+            push_part(from, to, messages[to], stamp, release);
         else
             delivery_send(from, to, messages[to]);
         INJECTED_PAUSE(20);
@@ -87,7 +116,9 @@ void delivery_multicast_requests(struct shard *from, const struct shard_set *set
     multicast(from, set, messages, STAMP_RELEASE_ON_RETURN);
 }
 
-void delivery_end_request(struct message *message) {
+void delivery_end_request(struct shard *from, unsigned to, struct message *message) {
+    dcheck(from->lanes[to].credits_used >= message->has_credit);
+    from->lanes[to].credits_used -= message->has_credit;
     if (message->stamp)
         stamp_release(message->stamp);
 }

@@ -29,10 +29,17 @@
 #pragma once
 
 #include <stdbool.h>
+#include <stdint.h>
 
 struct message;
 struct shard;
 struct shard_set;
+
+/* What a shard knows about its lane in another's inbox (inbox.h). Initially zero. */
+struct delivery_lane {
+    uint8_t position;     /* pushes so far, modulo 256 */
+    uint8_t credits_used; /* requests that took the lane and have not been ended */
+};
 
 /* Sends one message to shard `to`, which may be the sender. */
 void delivery_send(struct shard *from, unsigned to, struct message *message);
@@ -48,13 +55,17 @@ void delivery_broadcast(struct shard *from, struct message *const *messages);
 void delivery_multicast_requests(struct shard *from, const struct shard_set *set,
                                  struct message *const *messages);
 
-/* Releases a returned request's reference to its stamp. Does nothing for a request without a stamp, such as one that
- * was sent by delivery_send. */
-void delivery_end_request(struct message *message);
+/* Releases the stamp and the credit of a request that has returned from shard `to`. A request that was sent by
+ * delivery_send has neither. */
+void delivery_end_request(struct shard *from, unsigned to, struct message *message);
 
 /* Sends a request back to shard `to`. The reply follows the messages that `from` has sent or run, and their causes. It
- * may overtake any other multicast, which saves reading the stamp clock. */
+ * may overtake any other multicast, which saves reading the stamp clock. Of the messages sent after it, only the
+ * replies of other shards and the parts of delivery_multicast_requests may overtake it. */
 void delivery_reply(struct shard *from, unsigned to, struct message *message);
+
+/* Starts to fetch the cache line that delivery_reply would wait for. */
+void delivery_prefetch_reply(const struct shard *from, unsigned to, const struct message *message);
 
 /* Sends a message from a thread that is not a shard, and wakes `to`, whose event loop must be open. */
 void delivery_post(struct shard *to, struct message *message);

@@ -1,19 +1,35 @@
-/* inbox.c: the inbox is a lock-free libck stack, taken as a whole and reversed.
+/* inbox.c: a lock-free libck stack, and a single-producer ring per lane (test/model/lanes.pml).
  *
- * Pushes are totally ordered by their successful compare-and-swaps, and reversing the list restores that order.
- * There is no ABA problem because nodes are never popped individually. In a linked MPSC queue, a producer that
- * stalls between its exchange and its link store hides all later messages; here it delays nobody.
+ * The stack is taken as a whole and reversed, which restores the order of the successful compare-and-swaps. There is no
+ * ABA problem because nodes are never popped individually. A producer that stalls delays nobody.
+ *
+ * A lane's *tail* counts its pushes, and its *head* counts the messages taken. Each is one byte, so one cache line has
+ * the tails of 64 lanes, and the consumer compares eight at a time. Producers only write tails and slots, and the
+ * consumer only reads them. It learns the addresses of all messages before it touches one, so their cache misses
+ * overlap, which those of a linked list cannot.
+ *
+ * A take empties the stack, then the lanes, and gives the lanes' messages first (I2 of inbox.h). That alone would let a
+ * lane overtake the stack:
+ *
+ *   producer   pushes A onto the stack            finds the stack empty, pushes B to its lane
+ *   consumer                            takes A                                                takes B; gives B, A
+ *
+ * So the stack does not count as drained until the lanes have been read (is_taking).
  *
  * The consumer must see the writes that filled a message: the push releases and the take acquires. ThreadSanitizer
  * does not see libck's fences, so this file annotates that ordering on the message's address. */
 #include "shards/runtime/inbox.h"
 
 #include "core/base/mem.h"
+#include "core/base/shard_set.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/prefetch_write.h"
 #include "shards/runtime/spin.h"
+#include "shards/runtime/yield.h"
 
 #include <ck_pr.h>
 #include <ck_stack.h>
+#include <stdatomic.h>
 
 #if defined(__SANITIZE_THREAD__)
 #define INBOX_TSAN 1
@@ -38,15 +54,42 @@ void __tsan_release(void *address);
  * wait for it. */
 enum { INBOX_BACKOFF_MIN = 32, INBOX_BACKOFF_MAX = 2048 };
 
-struct inbox {
-    _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
+enum { INBOX_WORD_LANES = sizeof(uint64_t), INBOX_WORDS_MAX = SHARDS_MAX / INBOX_WORD_LANES };
+
+/* The tails of eight lanes. C does not define atomic accesses of mixed sizes, but x86-64 and aarch64 do (ADR 224). */
+union inbox_tails {
+    _Atomic uint8_t of[INBOX_WORD_LANES];
+    _Atomic uint64_t all;
 };
 
+struct inbox_lane {
+    _Alignas(CACHE_LINE_BYTES) _Atomic(struct message *) slots[INBOX_LANE_SLOTS];
+};
+
+struct inbox {
+    _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
+    atomic_bool is_taking; /* the consumer has emptied the stack, and is reading the lanes */
+    _Alignas(CACHE_LINE_BYTES) unsigned word_count; /* the entries of `heads` and `tails` in use */
+    _Atomic uint64_t heads[INBOX_WORDS_MAX];        /* `tails` as of the last take */
+    _Alignas(CACHE_LINE_BYTES) union inbox_tails tails[INBOX_WORDS_MAX];
+    struct inbox_lane lanes[];
+};
+
+/* The positions [head, tail) of a lane, which a take has found filled. */
+struct inbox_span {
+    uint8_t lane, head, tail;
+};
+
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the first lane of a word is its lowest byte");
+_Static_assert(SHARDS_MAX <= UINT8_MAX + 1, "a lane's index fits in a byte");
 _Static_assert(offsetof(struct message, next) == 0, "a message is linked through its first field");
 _Static_assert(sizeof(struct ck_stack_entry) == sizeof(struct message *), "and that field is a stack entry");
 
-struct inbox *inbox_new(void) {
-    struct inbox *inbox = mem_zalloc_aligned(sizeof *inbox, CACHE_LINE_BYTES);
+struct inbox *inbox_new(unsigned lane_count) {
+    must(lane_count <= SHARDS_MAX);
+    struct inbox *inbox =
+        mem_zalloc_aligned(sizeof *inbox + lane_count * sizeof *inbox->lanes, CACHE_LINE_BYTES);
+    inbox->word_count = (lane_count + INBOX_WORD_LANES - 1) / INBOX_WORD_LANES;
     ck_stack_init(&inbox->stack);
     return inbox;
 }
@@ -86,10 +129,26 @@ void inbox_push(struct inbox *inbox, struct message *message) {
     ck_pr_fence_atomic_load();
 }
 
-struct message *inbox_take(struct inbox *inbox) {
-    if (inbox_is_empty(inbox))
-        return NULL;
-    struct message *newest = (struct message *)(void *)ck_stack_batch_pop_upmc(&inbox->stack);
+void inbox_push_lane(struct inbox *inbox, unsigned lane, uint8_t position, struct message *message) {
+    /* The tail's release would suffice, but ThreadSanitizer pairs only accesses to the same address. */
+    atomic_store_explicit(&inbox->lanes[lane].slots[position % INBOX_LANE_SLOTS], message,
+                          memory_order_release);
+    atomic_store_explicit(&inbox->tails[lane / INBOX_WORD_LANES].of[lane % INBOX_WORD_LANES],
+                          (uint8_t)(position + 1), memory_order_release);
+}
+
+static bool inbox_is_stack_empty(const struct inbox *inbox) {
+    return ck_pr_load_ptr(&inbox->stack.head) == NULL;
+}
+
+bool inbox_is_stack_drained(const struct inbox *inbox) {
+    return __atomic_load_n(&inbox->stack.head, __ATOMIC_ACQUIRE) == NULL &&
+           (!atomic_load_explicit(&inbox->is_taking, memory_order_acquire) || INJECTED(LANE_DURING_TAKE));
+}
+
+/* Gives the stack's messages, oldest first. */
+static struct message *inbox_take_stack(struct inbox *inbox) {
+    struct message *newest = (void *)__atomic_exchange_n(&inbox->stack.head, NULL, __ATOMIC_ACQ_REL);
     struct message *oldest = NULL;
     while (newest) {
         INBOX_ACQUIRE(newest);
@@ -101,8 +160,60 @@ struct message *inbox_take(struct inbox *inbox) {
     return oldest;
 }
 
+/* Advances the heads to the tails, lists the spans between them, and prefetches those. Returns their number. */
+static unsigned inbox_find_spans(struct inbox *inbox, struct inbox_span *spans_out) {
+    unsigned count = 0;
+    for (unsigned w = 0, word_count = inbox->word_count; w < word_count; w++) {
+        uint64_t tails = atomic_load_explicit(&inbox->tails[w].all, memory_order_acquire);
+        uint64_t heads = atomic_load_explicit(&inbox->heads[w], memory_order_relaxed);
+        if (tails == heads)
+            continue;
+        atomic_store_explicit(&inbox->heads[w], tails, memory_order_relaxed);
+        for (uint64_t changed = tails ^ heads; changed != 0;) {
+            unsigned shift = (unsigned)__builtin_ctzll(changed) / 8 * 8;
+            unsigned lane = w * INBOX_WORD_LANES + shift / 8;
+            changed &= ~((uint64_t)UINT8_MAX << shift);
+            prefetch_line(&inbox->lanes[lane].slots[(heads >> shift) % INBOX_LANE_SLOTS]);
+            spans_out[count++] =
+                (struct inbox_span){(uint8_t)lane, (uint8_t)(heads >> shift), (uint8_t)(tails >> shift)};
+        }
+    }
+    return count;
+}
+
+/* Gives the lanes' messages, followed by the list `first`. */
+static struct message *inbox_take_lanes(struct inbox *inbox, struct message *first) {
+    struct inbox_span spans[SHARDS_MAX];
+    YIELD_POINT();
+    for (unsigned count = inbox_find_spans(inbox, spans); count > 0; count--) {
+        struct inbox_span span = spans[count - 1];
+        must((uint8_t)(span.tail - span.head) <= INBOX_LANE_SLOTS);
+        while (span.tail != span.head) {
+            struct message *message = atomic_load_explicit(
+                &inbox->lanes[span.lane].slots[--span.tail % INBOX_LANE_SLOTS], memory_order_acquire);
+            prefetch_write(message);
+            message->next = first;
+            first = message;
+        }
+    }
+    return first;
+}
+
+struct message *inbox_take(struct inbox *inbox) {
+    if (inbox_is_stack_empty(inbox))
+        return inbox_take_lanes(inbox, NULL);
+    atomic_store_explicit(&inbox->is_taking, true, memory_order_relaxed);
+    struct message *first = inbox_take_lanes(inbox, inbox_take_stack(inbox));
+    atomic_store_explicit(&inbox->is_taking, false, memory_order_release);
+    return first;
+}
+
 bool inbox_is_empty(const struct inbox *inbox) {
-    return ck_pr_load_ptr(&inbox->stack.head) == NULL;
+    for (unsigned w = 0, word_count = inbox->word_count; w < word_count; w++)
+        if (atomic_load_explicit(&inbox->tails[w].all, memory_order_relaxed) !=
+            atomic_load_explicit(&inbox->heads[w], memory_order_relaxed))
+            return false;
+    return inbox_is_stack_empty(inbox);
 }
 
 #undef INBOX_TSAN

@@ -69,6 +69,8 @@ enum injected {
     INJECTED_CLAIM_UNREPLICATED, /* 60: a destination takes slots over before its replicas know of the claim */
     INJECTED_PAUSE_FORGOTTEN,    /* 61: the successor of a source accepts writes during the hand-over */
     INJECTED_OPEN_SLOT_FORGOTTEN, /* 62: a replica does not learn of open slots */
+    INJECTED_LANE_OVERTAKES,      /* 63: a reply takes its lane although earlier messages are on the stack */
+    INJECTED_LANE_DURING_TAKE,    /* 64: the stack counts as drained before the lanes have been read */
 };
 
 /* Defined only by the simulators, the server of the preset `injected`, and the benchmark that models many cores. */

@@ -27,9 +27,10 @@ struct message {
      * if it took the message. Otherwise, as with NULL, the message is postponed. It is reset to NULL before a
      * handler takes the message, so an object that is sent again needs only a new `run`. */
     message_busy_fn *run_while_busy;
-    /* The message's place in the global order (sequencer.h). Sending sets both fields. */
+    /* The message's place in the global order (sequencer.h). Sending sets these fields. */
     struct stamp *stamp; /* the stamp of the multicast that the message is part of, or NULL */
     uint64_t number;     /* STAMP_OPEN: a part whose stamp has not been read */
+    bool has_credit;     /* a request, or its reply, for which the lanes have room (delivery.c) */
 };
 
 /* The inbox message being processed, or zeroes. Its handler may have freed it already, so `run` is a copy. */

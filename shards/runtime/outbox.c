@@ -154,6 +154,7 @@ void outbox_take(struct shard *shard, void (*on_batch)(void *ctx, struct batch *
     for (unsigned to = shard_set_next(&filled, 0); to < SHARDS_MAX; to = shard_set_next(&filled, to + 1)) {
         struct message *message = outbox_take_batch(shard, to, 0);
         message->stamp = NULL;
+        message->has_credit = false;
         on_batch(ctx, CONTAINER_OF(message, struct batch, message));
     }
 }
@@ -196,10 +197,12 @@ void outbox_notify(struct shard *shard) {
         outbox->to_notify = (struct shard_set){{0}};
         if (UNLIKELY(!shard_set_is_empty(&outbox->to_wake)))
             outbox_wake_first(shard);
+        baton_fence(&shard->baton); /* one for all pushes so far */
         for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
             shard_set_remove(set, to);
-            if (to != shard->index)
-                visit(shard, shard->server->shards[to]);
+            struct shard *target = shard->server->shards[to];
+            if (!baton_is_held(&target->baton))
+                visit(shard, target);
         }
     }
 }
@@ -214,10 +217,11 @@ void outbox_wake(struct shard *shard) {
     outbox->to_notify = outbox->notifying = outbox->to_wake = (struct shard_set){{0}};
 }
 
-void outbox_recycle(struct outbox *outbox, struct batch *batch) {
+void outbox_recycle(struct shard *shard, struct batch *batch) {
+    struct outbox *outbox = &shard->outbox;
     must(outbox->outstanding > 0);
     outbox->outstanding--;
-    delivery_end_request(&batch->message);
+    delivery_end_request(shard, batch->to, &batch->message);
     size_t bytes = outbox_batch_bytes(batch);
     if (outbox->free_bytes + bytes > outbox->free_bytes_max) {
         batch_free(batch);

@@ -81,4 +81,4 @@ void outbox_wake(struct shard *shard);
 void outbox_trim(struct outbox *outbox);
 
 /* Takes a returned, empty batch and keeps it for reuse or frees it. */
-void outbox_recycle(struct outbox *outbox, struct batch *batch);
+void outbox_recycle(struct shard *shard, struct batch *batch);

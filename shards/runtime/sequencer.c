@@ -6,7 +6,7 @@
  *   I1  Every part numbered up to the horizon is in `parts` before any is given. Suppose a take finds part Y with
  *       number 8. Part X with number 7 may have been pushed after the inbox was read, or its stamp may have been read
  *       while still open. Both reads are therefore repeated after the horizon is fixed, and stamp.h guarantees that
- *       they find X. A single message needs no repetition, because its number was read before it was pushed.
+ *       they find X. No repetition is needed if the horizon was known before the first read.
  *   I2  The horizon covers everything that the first read found, except open stamps. What the second read adds above
  *       the horizon is kept for the next take.
  *   I3  A stamp can close while its part is kept, and the sender may then find the baton held. Once the baton is
@@ -124,12 +124,13 @@ ATTR_COLD static struct message *take_requeued(struct sequencer *sequencer, stru
 }
 
 struct message *sequencer_take(struct sequencer *sequencer) {
-    if (sequencer_is_empty(sequencer))
-        return NULL;
+    uint64_t known = sequencer->highest;
     read_inbox(sequencer);
+    if (!sequencer_has_kept(sequencer))
+        return NULL;
     read_stamps(sequencer);
     uint64_t horizon = sequencer->highest; /* I2 */
-    if (sequencer->parts) {                /* I1 */
+    if (horizon != known) {                /* I1 */
         if (!INJECTED(NO_SECOND_TAKE))
             read_inbox(sequencer);
         if (!INJECTED(NO_SECOND_READ) || !sequencer->open.first)
@@ -155,7 +156,7 @@ static bool has_kept_work(const struct sequencer *sequencer) {
 }
 
 bool sequencer_has_work(const struct sequencer *sequencer) {
-    return !inbox_is_empty(sequencer->inbox) || has_kept_work(sequencer);
+    return has_kept_work(sequencer) || !inbox_is_empty(sequencer->inbox);
 }
 
 bool sequencer_release_baton(const struct sequencer *sequencer, struct baton *baton) {

@@ -17,6 +17,7 @@
 #include "net/conn.h"
 #include "shards/runtime/baton.h"
 #include "shards/runtime/counters.h"
+#include "shards/runtime/delivery.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/request.h"
@@ -125,10 +126,11 @@ struct shard {
 
     size_t large_request_bytes;
     struct shard_counters counters;
-    uint64_t txn_count;      /* transactions coordinated so far; source of their IDs */
-    struct aof *aof;         /* NULL: appendonly no */
-    bool has_lsns;           /* replies may have to wait (commit.h) */
-    struct task_queue tasks; /* incremental tasks (task.h) */
+    uint64_t txn_count;                     /* transactions coordinated so far; source of their IDs */
+    struct aof *aof;                        /* NULL: appendonly no */
+    bool has_lsns;                          /* replies may have to wait (commit.h) */
+    struct task_queue tasks;                /* incremental tasks (task.h) */
+    struct delivery_lane lanes[SHARDS_MAX]; /* by destination */
 
     /* The shard's own thread only. */
     pthread_t thread;

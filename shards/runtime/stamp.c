@@ -19,7 +19,8 @@ struct stamp *stamp_new(unsigned part_count, enum stamp_release release) {
     struct stamp *stamp = mem_zalloc_aligned(sizeof *stamp, CACHE_LINE_BYTES);
     atomic_init(&stamp->number, INJECTED(READY_BEFORE_PUSH) ? STAMP_READY : STAMP_OPEN);
     stamp->release = release;
-    atomic_init(&stamp->refs, INJECTED(EARLY_REUSE) ? 1 : part_count + 1);
+    stamp->sender_refs = INJECTED(EARLY_REUSE) ? 1 : part_count + 1;
+    atomic_init(&stamp->refs, stamp->sender_refs);
     return stamp;
 }
 
@@ -55,6 +56,7 @@ uint64_t stamp_read(struct stamp *stamp, struct stamp_clock *clock) {
 }
 
 void stamp_release(struct stamp *stamp) {
-    if (atomic_fetch_sub(&stamp->refs, 1) == 1)
+    if (stamp->release == STAMP_RELEASE_ON_RETURN ? --stamp->sender_refs == 0
+                                                  : atomic_fetch_sub(&stamp->refs, 1) == 1)
         mem_free(stamp);
 }

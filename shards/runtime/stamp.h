@@ -32,13 +32,14 @@ struct stamp_clock {
 /* Who releases the reference that each part of a multicast has to its stamp. */
 enum stamp_release {
     STAMP_RELEASE_ON_RECEIPT, /* the part's receiver, after reading the number */
-    STAMP_RELEASE_ON_RETURN, /* the sender, when the part has come back; no other thread then writes `refs` */
+    STAMP_RELEASE_ON_RETURN,  /* the sender, when the part has come back, which needs no atomic operation */
 };
 
 struct stamp {
     _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t number;
     enum stamp_release release;
-    _Alignas(CACHE_LINE_BYTES) atomic_uint refs;
+    _Alignas(CACHE_LINE_BYTES) atomic_uint refs; /* with STAMP_RELEASE_ON_RECEIPT */
+    unsigned sender_refs;                        /* with STAMP_RELEASE_ON_RETURN; under the sender's baton */
 };
 
 static inline void stamp_clock_init(struct stamp_clock *clock) {

@@ -52,7 +52,7 @@ void visit_wake(struct shard *shard, struct shard *target) {
 }
 
 /* No message is lost while is_waking stops visits. The shard's thread has a memory fence between clearing is_waking and
- * reading the inbox. A sender has one between its push and reading is_waking (baton_is_free). So either the sender sees
+ * reading the inbox. A sender has one between its push and reading is_waking (outbox_notify). So either the sender sees
  * the flag cleared or the shard's thread sees the message. The wake-up cannot be lost either: visit_wake sends it after
  * setting the flag, and it ends this sleep or a later one. */
 void visit_wake_ack(struct shard *shard) {
@@ -71,7 +71,7 @@ static bool visit_is_near(const struct shard *shard, const struct shard *target)
 
 void visit(struct shard *shard, struct shard *target) {
     for (unsigned pass = 0; pass < VISIT_PASSES_MAX; pass++) {
-        if (!baton_is_free(&target->baton))
+        if (baton_is_held(&target->baton))
             return;
         YIELD_POINT();
         if (UNLIKELY(atomic_load_explicit(&target->is_waking, memory_order_relaxed)))

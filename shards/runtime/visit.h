@@ -3,8 +3,8 @@
 
 struct shard;
 
-/* Call after sending to `target`, holding the baton of `shard`. If the target is asleep, processes its inbox, or
- * wakes it when visiting is disabled. */
+/* Call after sending to `target` and then baton_fence, holding the baton of `shard`. If the target is asleep, processes
+ * its inbox, or wakes it when visiting is disabled. */
 void visit(struct shard *shard, struct shard *target);
 
 /* Like visit, for work that may be slow: wakes the target's thread and prevents visits until it runs. */

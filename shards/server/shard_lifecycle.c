@@ -90,7 +90,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     struct shard *shard = features_alloc_shard();
     shard->index = index;
     shard->server = server;
-    shard->inbox = inbox_new();
+    shard->inbox = inbox_new(server->shard_count);
     sequencer_init(&shard->sequencer, shard->inbox, &server->stamp_clock);
     baton_init(&shard->baton);
     shard->script_random = script_vm_random_state(index);

@@ -188,7 +188,7 @@ ATTR_NOINLINE static uint32_t batch_begin_timing(struct shard *shard, const stru
 static void batch_recycle(struct shard *shard, struct batch *batch) {
     turn_note_returned(shard, batch);
     batch_reset(batch);
-    outbox_recycle(&shard->outbox, batch);
+    outbox_recycle(shard, batch);
 }
 
 /* Returns a finished batch to its sender. */
@@ -218,7 +218,7 @@ void batch_run(struct shard *shard, struct message *message) {
     dcheck(batch->to == shard->index);
     bool is_local = batch->from == shard->index;
     if (!is_local)
-        inbox_prefetch(shard->server->shards[batch->from]->inbox);
+        delivery_prefetch_reply(shard, batch->from, message);
     const char *args = batch->args.ptr;
     uint32_t delivered = 0;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;

@@ -23,7 +23,7 @@
  * Receive (baton holder; the owner does this after reading its sockets and before running their commands):
  *   T1  Take the inbox. Read the stamp of each part that has no number yet; if it is READY, do P3.
  *   T2  The horizon is the highest number of any message taken so far.
- *   T3  If a part has a number, repeat T1.
+ *   T3  If T1 has raised the horizon, repeat T1.
  *   T4  Run the messages numbered up to the horizon and keep the rest. Parts run in order of number, and other
  *       messages in order of arrival, each after the parts whose number is not higher than its own.
  *
@@ -54,6 +54,9 @@
  *   K1  A shard's position is the highest number of the messages it has run, and of the clock as read before T1.
  *   K2  The key of a multicast's command is twice its number. That of any other is twice the position, plus one.
  * Keys never fall along a shard's order, a pipeline or real time. What orders equal keys is not modelled (ADR 50).
+ *
+ * With -DLANES, parts travel in lanes, and taking the inbox is several steps: the single messages, and then the parts of
+ * one sender after the other. Without it, all take the stack. lanes.pml models the inbox itself.
  *
  * Spin is sequentially consistent, so it does not verify the fences; ADR 80 justifies them.
  *
@@ -92,6 +95,7 @@ byte number[2 * NQ]; /* 0: none yet */
 byte part[2 * NQ];   /* 0: a single message; else its stamp plus one */
 byte ql[2];
 byte taken[2];
+byte highest[2] = READY; /* the highest number that the shard has taken */
 
 #define IS_OPEN(s, i) ((i) < taken[s] && part[AT(s, i)] && !number[AT(s, i)])
 #define IS_NUMBERED(s, i) ((i) < taken[s] && number[AT(s, i)])
@@ -287,28 +291,70 @@ inline run_messages(s) {
     c = 0; h = 0; i = 0; t = 0; w = 0
 }
 
-inline receive(s) {
-    d_step { taken[s] = ql[s]; next_open(s) }; /* T1 */
-    read_stamps(s);
-    d_step {
-        for (i : 0 .. NQ - 1) { /* T2 */
-            if :: IS_NUMBERED(s, i) && number[AT(s, i)] > h -> h = number[AT(s, i)] :: else fi
-        }
-        i = taken[s];
+#define SWAP(array, s) t = array[AT(s, w)]; array[AT(s, w)] = array[AT(s, w - 1)]; array[AT(s, w - 1)] = t
+#define STACK 3
+#define WAY(s, i) (part[AT(s, i)] -> what[AT(s, i)] >> 2 : STACK)
+
+/* Takes the messages of the stack, or of one sender's lane. */
+inline take_from(s, way) {
+    for (x : taken[s] .. ql[s] - 1) {
         if
-        :: ANY(IS_NUMBERED_PART, s) -> /* T3 */
-#ifndef NO_SECOND_READ
-            i = 0;
-#endif
-#ifndef NO_SECOND_TAKE
-            taken[s] = ql[s];
-#endif
-            next_open(s)
+        :: WAY(s, x) == way ->
+            w = x;
+            do :: w > taken[s] -> SWAP(what, s); SWAP(number, s); SWAP(part, s); w-- :: else -> break od;
+            taken[s]++
         :: else
         fi
-    };
+    }
+    t = 0; w = 0; x = 0
+}
+
+/* The first half of T1. */
+inline take(s) {
+#ifdef LANES
+    d_step { take_from(s, STACK) };
+    d_step { take_from(s, 0); take_from(s, 1) };
+    d_step { take_from(s, 2); next_open(s) }
+#else
+    d_step { taken[s] = ql[s]; next_open(s) }
+#endif
+}
+
+inline note_numbers(s) {
+    for (i : 0 .. NQ - 1) {
+        if :: IS_NUMBERED(s, i) && number[AT(s, i)] > highest[s] -> highest[s] = number[AT(s, i)] :: else fi
+    }
+    i = 0
+}
+
+#define IS_HIGHER(s, i) (IS_NUMBERED(s, i) && number[AT(s, i)] > highest[s])
+
+inline receive(s) {
+    take(s); /* T1 */
     read_stamps(s);
-    d_step { run_messages(s) }
+    if
+    :: atomic { ANY(IS_HIGHER, s) -> /* T3 */
+            d_step {
+                note_numbers(s);
+                h = highest[s]; /* T2 */
+#ifdef NO_SECOND_READ
+                i = taken[s]
+#endif
+            };
+#if defined(NO_SECOND_TAKE)
+            d_step { next_open(s) }
+#elif !defined(LANES)
+            take(s)
+#endif
+        };
+#if defined(LANES) && !defined(NO_SECOND_TAKE)
+        take(s);
+#endif
+        read_stamps(s);
+        d_step { note_numbers(s); run_messages(s) }
+    :: d_step { !ANY(IS_HIGHER, s) -> h = highest[s]; run_messages(s) }
+    fi;
+    skip
 }
 
 inline push(s, bits, n, stamp_plus_one) {

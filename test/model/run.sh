@@ -105,10 +105,20 @@ if [ "$tier" = long ]; then
     for shards in 121212 122112 212112 302112; do
         start "pipelines_$shards" holds $(commands $shards)
     done
+    start multicasts_in_lanes holds $(commands 300030) -DLANES
+    start pipeline_beside_lanes holds $(commands 210030) -DLANES
+    start lanes_asleep holds $(commands 200030) -DLANES -DSLEEPS
     start keys_in_a_pipeline holds $(commands 210030) -DKEYS
     start two_multicasts_asleep holds $(commands 300030) -DSLEEPS
     start two_senders_wake holds $(commands 200030) -DSLEEPS -DWAKES
 fi
+
+model=lanes.pml
+start lanes holds
+for name in LANE_DURING_TAKE LANE_OVERTAKES TAKING_READ_FIRST LANES_FIRST; do
+    start $name found -D$name
+done
+[ "$tier" != long ] || start longer_lanes holds -DEACH=3
 
 # In streams.pml a digit is a set of three shards.
 model=streams.pml

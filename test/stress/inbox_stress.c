@@ -1,5 +1,6 @@
 /* inbox_stress.c: several producers and one consumer on an inbox. Checks that no message is lost, each producer's
- * order is preserved, and writes before a push are visible.
+ * order is preserved, and writes before a push are visible. Producers use their lane whenever the rules for a reply
+ * allow it, and otherwise the stack.
  *
  * Negative control: two concurrent consumers must break the order. */
 #include "core/base/mem.h"
@@ -10,6 +11,11 @@
 
 enum { PRODUCERS = 4, MESSAGES = STRESS_IS_TSAN ? 150000 : 1000000 };
 
+enum { LANE_STEP = 5 }; /* so that some tails share a word, and some do not */
+
+/* A producer that never paused would rarely find the stack drained, so it pauses between its first bursts. */
+enum { BURST_MESSAGES = INBOX_LANE_SLOTS + 5, PAUSED_MESSAGES = 20000 };
+
 struct numbered {
     struct message message;
     unsigned producer;
@@ -19,6 +25,7 @@ struct numbered {
 
 struct inbox_run {
     struct inbox *inbox;
+    bool uses_lanes; /* not with two consumers, which would take a message twice */
     atomic_uint last[PRODUCERS];
     atomic_uint arrived;
     atomic_bool is_broken;
@@ -31,10 +38,21 @@ struct producer {
 
 static void *produce(void *ctx) {
     struct producer *p = ctx;
+    unsigned in_slot[INBOX_LANE_SLOTS] = {0}; /* the number of the last message in each slot */
+    uint8_t position = 0;
     for (unsigned n = 1; n <= MESSAGES; n++) {
         struct numbered *m = mem_zalloc(sizeof *m);
         *m = (struct numbered){.producer = p->index, .number = n, .check = n * 2654435761u};
-        inbox_push(p->run->inbox, &m->message);
+        unsigned *slot = &in_slot[position % INBOX_LANE_SLOTS];
+        if (p->run->uses_lanes && *slot <= atomic_load(&p->run->last[p->index]) &&
+            inbox_is_stack_drained(p->run->inbox)) {
+            *slot = n;
+            inbox_push_lane(p->run->inbox, p->index * LANE_STEP, position++, &m->message);
+        } else {
+            inbox_push(p->run->inbox, &m->message);
+        }
+        if (p->run->uses_lanes && n % BURST_MESSAGES == 0 && n < PAUSED_MESSAGES)
+            stress_pause();
     }
     return NULL;
 }
@@ -59,7 +77,7 @@ static void *consume(void *ctx) {
 }
 
 static bool inbox_holds(unsigned consumers) {
-    struct inbox_run run = {.inbox = inbox_new()};
+    struct inbox_run run = {.inbox = inbox_new(PRODUCERS * LANE_STEP), .uses_lanes = consumers == 1};
     struct producer producers[PRODUCERS];
     struct stress_threads threads = {0};
     for (unsigned i = 0; i < PRODUCERS; i++) {

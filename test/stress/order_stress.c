@@ -251,7 +251,7 @@ static bool order_holds(unsigned broken) {
         struct order_shard *s = &run->shards[i];
         baton_init(&s->shard.baton);
         run->shard_of[i] = &s->shard;
-        s->shard.inbox = inbox_new();
+        s->shard.inbox = inbox_new(0);
         sequencer_init(&s->shard.sequencer, s->shard.inbox, &run->server.stamp_clock);
         s->messages = mem_alloc((size_t)SENDERS * run->flushes * sizeof *s->messages);
         s->log = mem_alloc((size_t)SENDERS * run->flushes * sizeof *s->log);

@@ -157,7 +157,7 @@ static bool reply_holds(unsigned reports_early) {
     struct conn_host host = {0};
     struct stress_threads threads = {0};
     run->reports_early = reports_early;
-    run->home = inbox_new();
+    run->home = inbox_new(0);
     run->shard = mem_zalloc_aligned(sizeof *run->shard, CACHE_LINE_BYTES);
     struct pending_replies pending = {0};
     run->shard->pending_replies = &pending;
@@ -168,7 +168,7 @@ static bool reply_holds(unsigned reports_early) {
     link_init_head(&host.with_output);
     reply_order_init(&run->conn->order);
     for (unsigned i = 0; i < OWNERS; i++) {
-        run->owners[i] = (struct reply_owner){.run = run, .index = i, .inbox = inbox_new()};
+        run->owners[i] = (struct reply_owner){.run = run, .index = i, .inbox = inbox_new(0)};
         stress_start(&threads, reply_owner_main, &run->owners[i]);
     }
     reply_coordinate(run);

@@ -12,7 +12,7 @@ static struct message messages[8];
 
 static void set_up(void) {
     stamp_clock_init(&stamps);
-    sequencer_init(&sequencer, inbox_new(), &stamps);
+    sequencer_init(&sequencer, inbox_new(0), &stamps);
 }
 
 static void tear_down(void) {
