@@ -62,29 +62,36 @@ struct batch_timing {
     bool has_run;   /* the item has run and produced its reply in this batch */
 };
 
+/* The fields are grouped as message_prefetch expects, so only two cache lines travel back to the sender. */
 struct batch {
+    /* The owner writes the first two cache lines. */
     struct message message;
-    struct batch *next_free;             /* in outbox.free */
-    unsigned from;                       /* the sending shard */
-    unsigned to;                         /* the shard that runs the items */
-    struct commit_member *commit_member; /* set if the batch has parts of cross-shard writes (commit.h) */
-    int64_t sent_ns;                     /* monotonic time before the push; 0 without replication */
-    bool is_multicast;                   /* the batch is one part of a multicast (delivery.h) */
-    unsigned writers;                    /* with is_multicast: see struct repl_position */
-    uint32_t count;                      /* items in use */
-    uint32_t cap;                        /* the capacity of both `items` and `results` */
-    uint32_t at;                         /* index of the item being executed */
-    struct batch_item *items;
-    struct batch_result *results;
-    struct buf args; /* per item: u32 argc, then a u32 length and the bytes or address of each argument */
-    struct blob_list blobs; /* keeps arguments of at least BLOB_SHARE_MIN_BYTES alive until they have run */
+    unsigned from;          /* the sending shard */
+    unsigned to;            /* the shard that runs the items */
+    uint32_t count;         /* items in use */
+    bool is_multicast;      /* the batch is one part of a multicast (delivery.h) */
     bool is_prefetched;     /* the batch was prefetched together with an earlier message (batch_prefetch.h) */
     bool has_large_replies; /* some replies count in shard_conn.undelivered_bytes, and may reference blobs */
     struct buf replies;     /* the RESP replies, one after the other */
+    struct batch_item *items;
+    struct batch_result *results;
     int64_t estimated_work; /* the sum over `timings`; 0 exactly if there are none */
+    uint32_t at;            /* index of the item being executed */
+    uint32_t timings_done;  /* how many of `timings` the owner has filled in */
+
+    /* The owner only reads the rest, unless there are blobs. */
+    struct buf args; /* per item: u32 argc, then a u32 length and the bytes or address of each argument */
+    struct commit_member *commit_member; /* set if the batch has parts of cross-shard writes (commit.h) */
+    int64_t sent_ns;                     /* monotonic time before the push; 0 without replication */
+    struct batch *next_free;             /* in outbox.free */
+    unsigned writers;                    /* with is_multicast: see struct repl_position */
+    uint32_t cap;                        /* the capacity of both `items` and `results` */
+    struct blob_list blobs; /* keeps arguments of at least BLOB_SHARE_MIN_BYTES alive until they have run */
     struct DYNARRAY(struct batch_timing) timings;
-    uint32_t timings_done; /* how many of `timings` the owner has filled in */
 };
+
+_Static_assert(offsetof(struct batch, args) == MESSAGE_WRITTEN_BYTES, "the owner's fields come first");
+_Static_assert(sizeof(struct batch) <= MESSAGE_PREFETCH_BYTES, "message_prefetch covers a batch");
 
 /* Gives an empty batch of the sending shard `from`. */
 struct batch *batch_new(unsigned from);

@@ -40,6 +40,7 @@ static inline void push(struct shard *from, unsigned to, struct message *message
 
 void delivery_send(struct shard *from, unsigned to, struct message *message) {
     shard_send_collected(from);
+    inbox_prefetch(from->server->shards[to]->inbox); /* overlaps with the miss on the clock */
     message->stamp = NULL;
     message->has_credit = false;
     message->number = INJECTED(STALE_NUMBER) ? STAMP_READY : stamp_clock_read(&from->server->stamp_clock);

@@ -191,7 +191,7 @@ static struct message *inbox_take_lanes(struct inbox *inbox, struct message *fir
         while (span.tail != span.head) {
             struct message *message = atomic_load_explicit(
                 &inbox->lanes[span.lane].slots[--span.tail % INBOX_LANE_SLOTS], memory_order_acquire);
-            prefetch_write(message);
+            message_prefetch(message);
             message->next = first;
             first = message;
         }

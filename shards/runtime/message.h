@@ -7,6 +7,7 @@
 
 #include "core/base/attr.h"
 #include "core/base/bytes.h"
+#include "shards/runtime/prefetch_write.h"
 
 struct message;
 struct shard;
@@ -32,6 +33,17 @@ struct message {
     uint64_t number;     /* STAMP_OPEN: a part whose stamp has not been read */
     bool has_credit;     /* a request, or its reply, for which the lanes have room (delivery.c) */
 };
+
+enum { MESSAGE_WRITTEN_BYTES = 128, MESSAGE_PREFETCH_BYTES = 256 };
+
+/* Starts to fetch the object that begins with a request or reply: its first bytes for writing, the others for
+ * reading. */
+static inline void message_prefetch(const struct message *message) {
+    for (size_t at = 0; at < MESSAGE_WRITTEN_BYTES; at += CACHE_LINE_BYTES)
+        prefetch_write((const char *)message + at);
+    for (size_t at = MESSAGE_WRITTEN_BYTES; at < MESSAGE_PREFETCH_BYTES; at += CACHE_LINE_BYTES)
+        prefetch_line((const char *)message + at);
+}
 
 /* The inbox message being processed, or zeroes. Its handler may have freed it already, so `run` is a copy. */
 struct running_message {

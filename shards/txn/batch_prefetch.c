@@ -10,7 +10,7 @@
 
 enum {
     BATCH_PREFETCH_BATCHES = 16,
-    BATCH_PREFETCH_BYTES = 1024, /* of the arguments or replies of one window */
+    BATCH_PREFETCH_BYTES = 2048, /* of the arguments, replies or timings of one window */
 };
 
 static uint32_t window_count(const struct batch *batch, uint32_t from) {
@@ -21,8 +21,20 @@ static void prefetch_text(const char *text, size_t len) {
     prefetch_lines(text, MIN_OF(len, BATCH_PREFETCH_BYTES));
 }
 
+/* Prefetches the next timings, which the owner fills in and the sender later overwrites. */
+static void prefetch_timings(const struct batch *batch, uint32_t from) {
+    if (LIKELY(batch->estimated_work == 0) || from == batch->timings.count)
+        return;
+    const char *begin = (const char *)&batch->timings.items[from];
+    const char *end =
+        begin + MIN_OF((batch->timings.count - from) * sizeof *batch->timings.items, BATCH_PREFETCH_BYTES);
+    for (const char *at = begin - (uintptr_t)begin % CACHE_LINE_BYTES; at < end; at += CACHE_LINE_BYTES)
+        prefetch_write(at);
+}
+
 static void prefetch_items(const struct batch *batch, uint32_t from, const char *args) {
     prefetch_lines(&batch->items[from], window_count(batch, from) * sizeof *batch->items);
+    prefetch_timings(batch, batch->timings_done);
     if (args != NULL) /* a batch of callbacks has no arguments */
         prefetch_text(args, (size_t)(batch->args.ptr + batch->args.len - args));
 }
@@ -60,8 +72,8 @@ static unsigned find_batches(const struct shard *shard, struct batch *first, str
     for (unsigned i = 0; message && i < BATCH_PREFETCH_BATCHES; i++) {
         if (message->run == batch_run || message->run == batch_run_return) {
             batches_out[count++] = CONTAINER_OF(message, struct batch, message);
-            for (size_t at = CACHE_LINE_BYTES; at < sizeof(struct batch); at += CACHE_LINE_BYTES)
-                prefetch_write((const char *)message + at);
+            if (!message->has_credit) /* inbox_take has prefetched the messages of the lanes */
+                message_prefetch(message);
         }
         message = i == 0 ? shard->taken : message->next;
     }
@@ -85,6 +97,7 @@ void batch_prefetch_arrivals(struct shard *shard, struct batch *first) {
                 prefetch_write(batch->replies.ptr);
         } else {
             prefetch_lines(batch->results, window_count(batch, 0) * sizeof *batch->results);
+            prefetch_timings(batch, 0);
             if (batch->replies.ptr)
                 prefetch_text(batch->replies.ptr, batch->replies.len);
         }
