@@ -71,6 +71,7 @@
 enum {
     EVENT_LOOP_SPINS = 400,            /* inbox checks for outstanding replies: about 20 us */
     EVENT_LOOP_EXCHANGE_PASSES = 8,    /* the most passes of step 4 */
+    EVENT_LOOP_BACKLOG_MESSAGES = 8,   /* a pass that has run this many is followed by another */
     EVENT_LOOP_TIMER_MAX_MS = 1000,    /* a cron tick always precedes later timers */
     EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether suspended commands may continue */
 };
@@ -237,16 +238,20 @@ static void event_loop_run_input(struct shard *shard) {
     monitor_flush(shard);
 }
 
-/* Step 4. A visited shard's replies arrive immediately; processing them now saves an iteration. Requests from other
- * shards may keep arriving too, so this ends after one slice (turn.h). */
+/* Step 4. A visited shard's replies arrive immediately; processing them now saves an iteration. Messages from other
+ * shards may keep arriving too. Reading the inbox costs several cache misses however little it holds, so a trickle is
+ * left to gather until the next iteration. Only a visit or a backlog causes another pass, within one slice (turn.h). */
 static void event_loop_exchange(struct shard *shard) {
     uint64_t begun = shard->ticks;
+    bool has_backlog = true;
     for (int pass = 0; pass < EVENT_LOOP_EXCHANGE_PASSES; pass++) {
+        uint64_t visits = shard->counters.visits, messages = shard->counters.messages;
         outbox_push(shard);
         outbox_notify(shard);
-        if (!sequencer_has_work(&shard->sequencer))
+        if ((!has_backlog && shard->counters.visits == visits) || !sequencer_has_work(&shard->sequencer))
             return;
         shard_run_inbox(shard);
+        has_backlog = shard->counters.messages - messages >= EVENT_LOOP_BACKLOG_MESSAGES;
         if (turn_is_slice_over(shard, begun, shard->ticks))
             break;
     }
