@@ -11,12 +11,13 @@ The ratio is the last server divided by the best of the others."""
 import contextlib
 import pathlib
 import re
+import shlex
 import sys
-from typing import NamedTuple
+from typing import NamedTuple, Sequence
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from lib import chart, host, launch, load, memtier_benchmark, report  # noqa: E402
+from lib import host, launch, load, memtier_benchmark, report  # noqa: E402
 
 PINNED = "taskset -c 1"
 COMMON = "-t 1 --hide-histogram --distinct-client-seed"
@@ -31,6 +32,8 @@ class Case(NamedTuple):
     timed: str = ""
     values: str = ""  # arguments that replace the fixed value size
     maxmemory: str = ""  # with allkeys-lru; GET may miss
+    setup: Sequence = ()  # commands to send after the keys have been written
+    expected_error: str = ""  # part of an error reply that the timed run may get
 
     def data_args(self):
         return f"{self.values or f'-d {self.value_bytes}'} --key-minimum 1 --key-maximum {self.keys}"
@@ -62,9 +65,9 @@ CASES = {
 }
 
 
-def memtier(server, args, may_miss=False):
+def memtier(server, args, may_miss=False, expected_error=""):
     """Runs memtier_benchmark once and returns the totals of its JSON report. Exits on an error reply or unexpected miss."""
-    totals = memtier_benchmark.run(server, f"{COMMON} {args}".split(), PINNED.split())
+    totals = memtier_benchmark.run(server, shlex.split(f"{COMMON} {args}"), PINNED.split(), expected_error)
     if totals["Misses/sec"] and not may_miss:
         raise SystemExit(f"{server.name}: GET missed keys that were written: {args}")
     return totals
@@ -75,22 +78,24 @@ def fill(server, case):
     server.wait_ready()
     empty = server.rss_bytes()
     memtier(server, case.fill_args())
+    for command in case.setup:
+        server.call(*command)
     return {"bytes_per_key": (server.rss_bytes() - empty) / server.call("DBSIZE")}
 
 
 def timed_run(server, case, seconds):
     """Throughput is derived from the request count: the Ops/sec of memtier_benchmark 2.3.0 is unreliable in short runs."""
     before, ticks_before = server.cpu_seconds(), server.cpu_ticks()
-    totals = memtier(server, case.timed_args(seconds), may_miss=bool(case.maxmemory))
+    totals = memtier(server, case.timed_args(seconds), bool(case.maxmemory), case.expected_error)
     user, system = (now - then for now, then in zip(server.cpu_ticks(), ticks_before))
     return {"server_cpu_us": (server.cpu_seconds() - before) * 1e6 / totals["Count"], "ops_per_s": totals["Count"] / seconds,
             "p99_us": totals["Percentile Latencies"]["p99.00"] * 1e3, "kernel_share": system / max(user + system, 1)}  # fmt: skip
 
 
-def measure_cpu(case, programs, options):
+def measure_cpu(case, programs, options, shards=1):
     """Returns one dict per round, from server name to results."""
     with contextlib.ExitStack() as running:
-        servers = [running.enter_context(launch.Server(name, program, cpus=[0], options=case.server_options()))
+        servers = [running.enter_context(launch.Server(name, program, cpus=[0], shards=shards, options=case.server_options()))
                    for name, program in programs.items()]  # fmt: skip
         for server in servers:
             fill(server, case)
@@ -140,6 +145,9 @@ def main():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", type=launch.pattern, default="", help="run only the cases whose title matches this regular expression")
     options = parser.parse_args()
+    if options.write:
+        from lib import chart  # needs matplotlib, so the scripts that import this one must not depend on it
+
     cases = {title: case for title, case in CASES.items() if re.search(options.only, title)}
     programs = launch.parse(options.server)
     if len(programs) < 2:
