@@ -31,6 +31,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/placement.h"
 #include "core/base/rng.h"
+#include "core/base/shard_set.h"
 #include "core/command/command_names.h"
 #include "core/config/config.h"
 #include "core/keyspace/evict.h"
@@ -286,6 +287,8 @@ struct engine {
     uint64_t version_count;
     struct engine_indexes indexes;
     struct engine_work work;
+    /* While this engine runs a global transaction: opening a key adds its owner (shards/memory/held_usage.h). */
+    struct shard_set used_shards;
 };
 
 /* Returns the rule that assigns keys to shards in a server with this configuration. */

@@ -35,6 +35,7 @@ ATTR_NOINLINE static bool key_init_lent(struct lent_set *set, struct key_view *k
 ATTR_NOINLINE static struct engine *key_enter_owner(const struct key_view *kv) {
     struct engine *engine = key_engine(kv);
     mem_use_heap(engine->heap);
+    shard_set_add(&kv->x->engine->used_shards, engine->shard_index);
     return engine;
 }
 

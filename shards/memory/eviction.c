@@ -63,21 +63,10 @@ uint64_t eviction_published_bytes(const struct server *server) {
     return at_least_zero(atomic_load_explicit(&server->used_bytes, memory_order_relaxed));
 }
 
-static int64_t unpublished_bytes(const struct shard *shard) {
-    return eviction_used_bytes(shard) - shard->eviction->published_bytes;
-}
-
 /* A global transaction allocates from the heap of the shard whose key it has opened last, so the unpublished changes of
  * all its shards are added. */
 uint64_t eviction_peek_total_bytes(const struct shard *shard) {
-    int64_t change = unpublished_bytes(shard);
-    if (shard->stop != NULL) {
-        struct shard_set others = shard->stop->shards;
-        shard_set_add(&others, shard->stop->coordinator);
-        shard_set_remove(&others, shard->index);
-        SHARD_SET_FOR_EACH (i, &others)
-            change += unpublished_bytes(shard->server->shards[i]);
-    }
+    int64_t change = held_usage_get(shard).unpublished_bytes;
     return at_least_zero(atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) + change);
 }
 

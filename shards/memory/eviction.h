@@ -7,6 +7,7 @@
 #pragma once
 
 #include "core/keyspace/evict_pool.h"
+#include "shards/memory/held_usage.h"
 
 #include <stdatomic.h>
 
@@ -42,6 +43,8 @@ struct eviction {
     uint64_t evicted_bytes;               /* evicted here since this shard last advanced the model clock */
     uint32_t exposed_clock, ranked_clock; /* the model clock at this shard's last sampling and last ranking */
     struct evict_pool pool;               /* the best victims found by sampling */
+    /* During a global transaction; see I1 of held_usage.c. */
+    struct held_usage recorded_usage, stopped_usage;
 };
 
 /* Per server; any thread. */

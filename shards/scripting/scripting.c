@@ -33,6 +33,7 @@
 #include "shards/commit/state/effect_log.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/held_usage.h"
 #include "shards/memory/output_limit.h"
 #include "shards/request/linked_keys.h"
 #include "shards/runtime/server.h"
@@ -67,11 +68,10 @@ size_t scripting_memory_limit(const struct config *config) {
 
 /* Returns the size of the effects that wait for the end of the running request, for the AOF and the replicas.
  * It includes earlier effects, so only the difference between two calls has a meaning. */
-static size_t scripting_effect_bytes(const struct shard *shard, const struct exec *x) {
+static size_t scripting_effect_bytes(struct shard *shard, const struct exec *x) {
     size_t bytes = effect_log_savepoint(shard) + effect_log_value_bytes(shard);
     if (x->engines != NULL) {
-        SHARD_SET_FOR_EACH (i, &shard->stop->shards)
-            bytes += x->engines[i]->effects.len;
+        bytes += (size_t)held_usage_update(shard).effect_bytes;
     } else if (x->lent != NULL) {
         for (unsigned i = 0; i < x->lent->owner_count; i++)
             bytes += x->lent->effects[i].text.len;

@@ -15,6 +15,7 @@
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
 #include "shards/call/call.h"
+#include "shards/memory/held_usage.h"
 #include "shards/request/fanout.h"
 #include "shards/request/fanout_merge.h"
 #include "shards/request/key_list.h"
@@ -58,8 +59,6 @@ enum access {
  * log. */
 static enum access nested_access_keys(const struct shard *shard, const struct exec *outer,
                                       const struct nested_call *call) {
-    if (request_needs_all_shards(call->command, call->argc, call->argv))
-        return ACCESS_NEEDS_ALL;
     struct undo *undo = outer->undo;
     if (undo != NULL && linked_keys_find(shard, call->command, call->argc, call->argv) == LINKED_NEW)
         return ACCESS_NEEDS_ALL; /* linking keys also needs the clients held back */
@@ -124,23 +123,31 @@ enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bo
     return is_split ? EXEC_REACH_NEVER : reach;
 }
 
+/* True if the command may use other shards than the owners of its keys. */
+static bool nested_needs_all(const struct command *command, int argc, const struct bytes *argv) {
+    switch ((enum command_scope)command->scope) {
+    case SCOPE_KEY:
+    case SCOPE_SPLIT:
+    case SCOPE_LEND: return request_needs_all_shards(command, argc, argv);
+    case SCOPE_CONN: return command_queries_all_shards(command);
+    case SCOPE_SUBSCRIBERS: return false;
+    case SCOPE_ALL:
+    case SCOPE_NODE:
+    case SCOPE_MULTI: break;
+    }
+    return true;
+}
+
 static enum access nested_access(const struct shard *shard, const struct exec *outer,
                                  const struct nested_call *call) {
     if (nested_can_access_all(shard, outer))
         return ACCESS_HERE;
     if (outer->undo != NULL && !undo_may_hold_messages(outer->undo))
         return ACCESS_NEEDS_ALL;
-    switch ((enum command_scope)call->command->scope) {
-    case SCOPE_KEY:
-    case SCOPE_SPLIT:
-    case SCOPE_LEND: return nested_access_keys(shard, outer, call);
-    case SCOPE_CONN: return command_queries_all_shards(call->command) ? ACCESS_NEEDS_ALL : ACCESS_HERE;
-    case SCOPE_SUBSCRIBERS: return ACCESS_HERE;
-    case SCOPE_ALL:
-    case SCOPE_NODE:
-    case SCOPE_MULTI: break;
-    }
-    return ACCESS_NEEDS_ALL;
+    if (nested_needs_all(call->command, call->argc, call->argv))
+        return ACCESS_NEEDS_ALL;
+    bool has_keys = call->command->scope != SCOPE_CONN && call->command->scope != SCOPE_SUBSCRIBERS;
+    return has_keys ? nested_access_keys(shard, outer, call) : ACCESS_HERE;
 }
 
 /* Produces a guessed reply (nested_call.h): runs the call on lent keys that do not exist, and discards them. The
@@ -222,6 +229,8 @@ static enum call_result nested_dispatch(struct shard *shard, const struct call *
     const struct request *r = call->request;
     bool is_global = call->outer->engines != NULL;
     enum call_result result = CALL_DONE;
+    if (is_global && nested_needs_all(r->command, r->argc, r->argv))
+        held_usage_note_all(shard);
     if (is_global && r->command->scope == SCOPE_ALL && r->command->merge != MERGE_CURSOR &&
         !(port_request_is(r) && port_request_is_local(shard, r->command)))
         nested_run_all(shard, call);

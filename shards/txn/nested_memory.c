@@ -13,6 +13,7 @@
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/held_usage.h"
 #include "shards/request/key_list.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/server.h"
@@ -59,34 +60,10 @@ bool nested_memory_applies(const struct exec *outer, const struct command *comma
 
 /* ---- the room ---- */
 
-static struct shard_set held_shards(const struct shard *shard) {
-    struct shard_set shards = shard->stop != NULL ? shard->stop->shards : (struct shard_set){{0}};
-    shard_set_add(&shards, shard->index);
-    return shards;
-}
-
-struct held_memory {
-    int64_t used_bytes;
-    uint64_t garbage_bytes; /* deleted values that are not yet freed */
-};
-
-static struct held_memory measure_held(const struct shard *shard) {
-    struct held_memory held = {0};
-    struct shard_set shards = held_shards(shard);
-    SHARD_SET_FOR_EACH (i, &shards) {
-        const struct shard *one = shard->server->shards[i];
-        held.used_bytes += eviction_used_bytes(one);
-        held.garbage_bytes += one->engine.lazyfree.bytes + one->engine.dropped_bytes;
-    }
-    return held;
-}
-
-/* Measures the growth, and returns the room. */
-static uint64_t update_room(struct shard *shard, struct held_memory *held_out) {
+/* Records the growth up to `used`, the bytes of the held shards, and returns the room. */
+static uint64_t update_room(struct shard *shard, int64_t used) {
     struct nested_memory *memory = shard->nested_memory;
     struct nested_growth *growth = &memory->growth;
-    *held_out = measure_held(shard);
-    int64_t used = held_out->used_bytes;
     if (!growth->is_measured)
         *growth = (struct nested_growth){.is_measured = true, .start_bytes = used, .last_bytes = used};
     growth->largest_step_bytes = MAX_OF(growth->largest_step_bytes, used - growth->last_bytes);
@@ -121,12 +98,14 @@ static bool names_adding_command(struct bytes source) {
 
 /* Frees some of the deleted values. Returns false if there were none. */
 static bool free_some_garbage(struct shard *shard) {
-    struct shard_set shards = held_shards(shard);
+    struct shard_set shards = shard->stop != NULL ? shard->stop->shards : (struct shard_set){{0}};
+    shard_set_add(&shards, shard->index);
     SHARD_SET_FOR_EACH (i, &shards) {
         struct engine *engine = &shard->server->shards[i]->engine;
         struct budget budget = budget_fixed(BUDGET_ALLOWANCE);
         if (engine_has_garbage(engine)) {
             (void)engine_free_step(engine, &budget);
+            held_usage_note(shard, i);
             return true;
         }
     }
@@ -176,6 +155,7 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
     bool may_add = (r->command->flags & CMD_DENYOOM) != 0;
     if (!is_in_script)
         memory->credit_bytes += credit_for(r->argc, r->argv);
+    struct held_usage held = held_usage_update(shard);
     bool was_admitted = may_add && !is_in_script; /* the server was not full when this EXEC arrived */
     if (!memory->growth.is_measured && !was_admitted && UNLIKELY(is_credit_suspended(shard))) { /* I2 */
         if (may_add || (is_in_script && names_adding_command(memory->unchecked_source)))
@@ -183,15 +163,16 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
         memory->unchecked_source = BYTES_NONE;
         return NESTED_MEMORY_RUN;
     }
-    struct held_memory held;
     uint64_t needed = may_add ? argument_bytes(r->argc, r->argv) : 0;
-    uint64_t room = update_room(shard, &held);
-    while (UNLIKELY(room < needed) && outer->undo == NULL && free_some_garbage(shard))
-        room = update_room(shard, &held);
+    uint64_t room = update_room(shard, held.used_bytes);
+    while (UNLIKELY(room < needed) && outer->undo == NULL && free_some_garbage(shard)) {
+        held = held_usage_update(shard);
+        room = update_room(shard, held.used_bytes);
+    }
     if (UNLIKELY(room < needed))
         return NESTED_MEMORY_FULL;
     if (r->command->scope != SCOPE_ALL) /* the shards that run such a command must agree */
-        memory->room_bytes = room + MIN_OF(held.garbage_bytes, UINT64_MAX - room);
+        memory->room_bytes = room + MIN_OF((uint64_t)held.garbage_bytes, UINT64_MAX - room);
     return NESTED_MEMORY_RUN;
 }
 

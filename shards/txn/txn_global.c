@@ -33,6 +33,7 @@
 #include "shards/commit/command/effect_reservation.h"
 #include "shards/durability/aof.h"
 #include "shards/gate/client_pause.h"
+#include "shards/memory/held_usage.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/drain.h"
@@ -286,6 +287,7 @@ static bool txn_global_take_batons(struct shard *shard, struct txn_global *txn) 
         owner->stop = &txn->stop;
     }
     shard->stop = &txn->stop;
+    held_usage_begin(shard);
     if (!txn->stop.is_partial)
         shard->server->actor = shard;
     return true;
@@ -491,6 +493,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     uint64_t ticks;
     bool is_done = txn_global_call(shard, txn, &ticks);
     shard->global_txns->running = NULL;
+    held_usage_note_all(shard); /* each shard now serves its blocked clients */
     if (txn->is_linking)
         linked_keys_end_script(server);
     if (!is_done)
