@@ -1,6 +1,6 @@
 /* key_locks.c: one queue of waiters per locked key, and one for the shard lock.
  *
- *   I1  A key_lock exists exactly while its queue is not empty.
+ *   I1  The table has exactly the first entry of each queue, so a queue needs no memory of its own.
  *   I2  For a waiter in the queues of keys, `waiting` counts its entries that are not first in their queue.
  *   I3  The first waiter in shard_lock_queue wants the shard lock. No new waiter joins a key's queue while that list is
  *       not empty, except to continue an older one (key_locks_keep).
@@ -14,11 +14,6 @@
 
 #include <inttypes.h>
 #include <string.h>
-
-struct key_lock {
-    struct hashtable_node node;
-    struct link queue; /* struct lock_entry */
-};
 
 static void assert_baton(const struct key_locks *locks) {
     dcheck(locks->baton == NULL || baton_is_mine(locks->baton));
@@ -35,9 +30,10 @@ void key_locks_deinit(struct key_locks *locks) {
     hashtable_deinit(&locks->keys);
 }
 
-static struct key_lock *key_locks_find(const struct key_locks *locks, uint64_t hash) {
+/* The first entry in the queue of a key, or NULL if the key is not locked. */
+static struct lock_entry *key_locks_find(const struct key_locks *locks, uint64_t hash) {
     struct hashtable_node *node = hashtable_find(&locks->keys, hash);
-    return node ? CONTAINER_OF(node, struct key_lock, node) : NULL;
+    return node ? CONTAINER_OF(node, struct lock_entry, node) : NULL;
 }
 
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash) {
@@ -58,7 +54,7 @@ bool key_locks_may_pass(const struct key_locks *locks, enum lock_passing passing
 bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct lock_waiter *waiter) {
     for (const struct lock_entry *own = waiter->entries; own < waiter->entries + waiter->entry_count; own++) {
         const struct lock_entry *later = own;
-        while ((later = LINK_NEXT(const struct lock_entry, later, &own->lock->queue, link)) != NULL)
+        while ((later = LINK_NEXT(const struct lock_entry, later, &own->link, link)) != NULL)
             if (later->waiter->use != LOCK_USE_UNORDERED)
                 return true;
     }
@@ -66,37 +62,34 @@ bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct 
 }
 
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter) {
-    const struct key_lock *lock = key_locks_find(locks, hash);
-    return lock && CONTAINER_OF(lock->queue.next, const struct lock_entry, link)->waiter == waiter;
+    const struct lock_entry *first = key_locks_find(locks, hash);
+    return first && first->waiter == waiter;
 }
 
 uint64_t key_locks_hash(const struct lock_entry *entry) {
-    return entry->lock->node.hash;
+    return entry->node.hash;
 }
 
 /* Appends `entry` to the queue of one key. Returns false, and does nothing, if the waiter is already in that queue. */
 static bool key_locks_enqueue(struct key_locks *locks, struct lock_waiter *waiter, struct lock_entry *entry,
                               uint64_t hash) {
-    struct key_lock *lock = key_locks_find(locks, hash);
-    if (lock && CONTAINER_OF(lock->queue.prev, struct lock_entry, link)->waiter == waiter)
+    struct lock_entry *first = key_locks_find(locks, hash);
+    if (first && CONTAINER_OF(first->link.prev, struct lock_entry, link)->waiter == waiter)
         return false;
-    if (!lock) {
-        lock = mem_zalloc(sizeof *lock);
-        lock->node.hash = hash;
-        link_init_head(&lock->queue);
-        hashtable_add(&locks->keys, &lock->node);
-    } else {
+    *entry = (struct lock_entry){.node.hash = hash, .waiter = waiter};
+    if (first) {
+        link_push_back(&first->link, &entry->link);
         waiter->waiting++; /* I2 */
+    } else {
+        link_init_head(&entry->link);
+        hashtable_add(&locks->keys, &entry->node); /* I1 */
     }
-    entry->waiter = waiter;
-    entry->lock = lock;
-    link_push_back(&lock->queue, &entry->link);
     return true;
 }
 
 static void key_locks_enter_queues(struct key_locks *locks, struct lock_waiter *waiter,
                                    const uint64_t *hashes, unsigned count) {
-    waiter->entries = mem_zalloc(count * sizeof *waiter->entries);
+    waiter->entries = count == 1 ? &waiter->only_entry : mem_alloc(count * sizeof *waiter->entries);
     locks->uses[waiter->use]++;
     for (unsigned i = 0; i < count; i++)
         waiter->entry_count +=
@@ -152,25 +145,23 @@ void key_locks_keep(struct key_locks *locks, struct lock_waiter *waiter, uint64_
         waiter->is_running = true;
         return;
     }
-    struct link *first = waiter->entries->lock->queue.next;
-    must(CONTAINER_OF(first, struct lock_entry, link)->waiter->is_running);
+    struct lock_entry *first = key_locks_find(locks, hash);
+    must(first->waiter->is_running);
     link_remove(&waiter->entries->link);
-    link_insert_before(&waiter->entries->link, first->next);
+    link_push_front(&first->link, &waiter->entries->link);
 }
 
+/* Removes the first entry of a queue. */
 static void key_locks_dequeue(struct key_locks *locks, struct lock_entry *entry) {
-    struct key_lock *lock = entry->lock;
-    dcheck(lock->queue.next == &entry->link);
-    link_remove(&entry->link);
-    if (link_is_empty(&lock->queue)) { /* I1 */
-        hashtable_remove(&locks->keys, &lock->node);
-        mem_free(lock);
+    hashtable_remove(&locks->keys, &entry->node);
+    if (link_is_empty(&entry->link))
         return;
-    }
-    struct lock_waiter *first = CONTAINER_OF(lock->queue.next, struct lock_entry, link)->waiter;
-    must(first->waiting > 0);
-    if (--first->waiting == 0)
-        link_push_back(&locks->ready, &first->link);
+    struct lock_entry *next = CONTAINER_OF(entry->link.next, struct lock_entry, link);
+    link_remove(&entry->link);
+    hashtable_add(&locks->keys, &next->node); /* I1 */
+    must(next->waiter->waiting > 0);
+    if (--next->waiter->waiting == 0)
+        link_push_back(&locks->ready, &next->waiter->link);
 }
 
 /* After a shard lock is released, admits the following waiters up to the next one that wants the shard lock (I4). */
@@ -202,7 +193,8 @@ void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
     locks->uses[waiter->use]--;
     for (unsigned i = 0; i < waiter->entry_count; i++)
         key_locks_dequeue(locks, &waiter->entries[i]);
-    mem_free(waiter->entries);
+    if (waiter->entries != &waiter->only_entry)
+        mem_free(waiter->entries);
     waiter->entries = NULL;
 }
 
@@ -233,10 +225,9 @@ void key_locks_run_ready(struct shard *shard, struct key_locks *locks) {
 
 void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct buf *text) {
     for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
-        const struct key_lock *lock = CONTAINER_OF(n, struct key_lock, node);
-        const struct lock_entry *first = CONTAINER_OF(lock->queue.next, const struct lock_entry, link);
+        const struct lock_entry *first = CONTAINER_OF(n, struct lock_entry, node);
         buf_printf(text, "  key %016" PRIx64 ": %u in its queue, the first for %" PRId64 " ms%s\n", n->hash,
-                   (unsigned)link_count(&lock->queue), now_ms - first->waiter->entered_ms,
+                   (unsigned)link_count(&first->link) + 1, now_ms - first->waiter->entered_ms,
                    first->waiter->waiting ? ", which waits for other keys too" : "");
     }
     if (!link_is_empty(&locks->shard_lock_queue))
@@ -248,7 +239,9 @@ void key_locks_check(const struct key_locks *locks) {
     hashtable_check(&locks->keys);
     must((locks->keys.count == 0) == key_locks_passes_queues(locks, LOCK_PASS_NONE));
     for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
-        const struct key_lock *lock = CONTAINER_OF(n, struct key_lock, node);
-        must(!link_is_empty(&lock->queue));
+        const struct lock_entry *first = CONTAINER_OF(n, struct lock_entry, node), *later = first;
+        must(hashtable_find_next(n) == NULL); /* I1 */
+        while ((later = LINK_NEXT(const struct lock_entry, later, &first->link, link)) != NULL)
+            must(later->waiter->waiting != 0); /* I2 */
     }
 }

@@ -33,7 +33,6 @@
 
 struct baton;
 struct shard;
-struct key_lock;
 struct lock_waiter;
 
 /* The hash of a pseudo-key that orders the messages to this shard's subscribers. */
@@ -59,9 +58,9 @@ enum lock_passing {
 
 /* A waiter's entry in the queue of one key. */
 struct lock_entry {
-    struct link link;
+    struct hashtable_node node; /* has the key's hash; in key_locks.keys while the entry heads its queue */
+    struct link link;           /* the queue: a ring of its entries, without a separate head */
     struct lock_waiter *waiter;
-    struct key_lock *lock;
 };
 
 struct lock_waiter {
@@ -69,7 +68,8 @@ struct lock_waiter {
     void (*on_ready)(struct shard *shard, struct lock_waiter *waiter);
     enum lock_use use;          /* of a waiter with keys; constant until it leaves */
     enum lock_passing passing;  /* of a waiter for the shard lock */
-    struct lock_entry *entries; /* entry_count items, allocated by key_locks_enter */
+    struct lock_entry *entries; /* entry_count items: `only_entry`, or allocated for several keys */
+    struct lock_entry only_entry;
     unsigned entry_count;
     unsigned waiting;   /* entries that are not at the head of their queue */
     bool is_shard_lock; /* the waiter has no keys, and wants the whole shard */
@@ -83,7 +83,7 @@ struct key_locks {
     unsigned waiters;              /* waiters that have entered and not left */
     struct link ready;             /* waiters whose on_ready is due */
     struct link shard_lock_queue;  /* the oldest waiter for the shard lock, then all later waiters */
-    struct hashtable keys;         /* struct key_lock: the locked keys */
+    struct hashtable keys;         /* struct lock_entry: the first in the queue of each locked key */
     const struct baton *baton;     /* the shard's baton, for assertions; may be NULL */
     unsigned uses[LOCK_USE_COUNT]; /* counts the waiters in the queues of keys, by enum lock_use */
 };
