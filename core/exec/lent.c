@@ -3,78 +3,65 @@
 #include "core/exec/lent.h"
 
 #include "core/base/keyhash.h"
-#include "core/base/mem.h"
 
 enum { LENT_LINEAR_MAX = 16 };
 
-void lent_index_init(struct lent_index *index, unsigned key_count_max) {
-    *index = (struct lent_index){0};
-    if (key_count_max <= LENT_LINEAR_MAX)
-        return;
-    index->slot_count = 2 * LENT_LINEAR_MAX;
-    while (index->slot_count < 2 * key_count_max)
-        index->slot_count *= 2;
-    index->slots = mem_zalloc(index->slot_count * sizeof *index->slots);
+static unsigned lent_slot_count(struct lent_size size) {
+    if (size.key_count_max <= LENT_LINEAR_MAX)
+        return 0;
+    unsigned count = 2 * LENT_LINEAR_MAX;
+    while (count < 2 * size.key_count_max)
+        count *= 2;
+    return count;
 }
 
-void lent_index_deinit(struct lent_index *index) {
-    mem_free(index->slots);
-    *index = (struct lent_index){0};
+size_t lent_set_bytes(struct lent_size size) {
+    return size.key_count_max * sizeof(struct lent_key) + size.owner_count * sizeof(struct lent_effects) +
+           lent_slot_count(size) * sizeof(uint32_t);
 }
 
-void lent_index_add(struct lent_index *index, const struct lent_key *keys, unsigned at) {
-    if (!index->slots)
-        return;
-    unsigned slot = (unsigned)keys[at].hash & (index->slot_count - 1);
-    while (index->slots[slot])
-        slot = (slot + 1) & (index->slot_count - 1);
-    index->slots[slot] = at + 1;
+void lent_set_init(struct lent_set *set, struct lent_size size, void *memory, uint64_t hash_seed) {
+    *set = (struct lent_set){.keys = memory,
+                             .slot_count = lent_slot_count(size),
+                             .hash_seed = hash_seed,
+                             .owner_count = size.owner_count};
+    set->effects = (void *)(set->keys + size.key_count_max);
+    set->slots = (void *)(set->effects + size.owner_count);
+    for (unsigned i = 0; i < size.owner_count; i++)
+        set->effects[i].db = -1;
 }
 
 static bool lent_key_equals(const struct lent_key *lent, int db, struct bytes key) {
     return lent->db == db && bytes_equal(lent->key, key);
 }
 
-unsigned lent_index_find(const struct lent_index *index, const struct lent_key *keys, unsigned count, int db,
-                         struct bytes key, uint64_t hash) {
-    unsigned at = 0;
-    if (!index->slots) {
-        while (at < count && !lent_key_equals(&keys[at], db, key))
-            at++;
-        return at;
-    }
-    unsigned slot = (unsigned)hash & (index->slot_count - 1);
-    for (; (at = index->slots[slot]) != 0; slot = (slot + 1) & (index->slot_count - 1))
-        if (lent_key_equals(&keys[at - 1], db, key))
-            return at - 1;
-    return count;
-}
-
-void lent_set_init(struct lent_set *set, unsigned key_count, unsigned owner_count, uint64_t hash_seed) {
-    set->keys = mem_zalloc(key_count * sizeof *set->keys);
-    set->key_count = key_count;
-    set->hash_seed = hash_seed;
-    lent_index_init(&set->index, key_count);
-    set->effects = mem_zalloc(owner_count * sizeof *set->effects);
-    set->owner_count = owner_count;
-    set->only_key = NULL;
-    for (unsigned i = 0; i < owner_count; i++)
-        set->effects[i].db = -1;
-}
-
-void lent_set_deinit(struct lent_set *set) {
-    for (unsigned i = 0; i < set->key_count; i++)
-        entry_free(set->keys[i].entry);
-    for (unsigned i = 0; i < set->owner_count; i++)
-        buf_deinit(&set->effects[i].text);
-    lent_index_deinit(&set->index);
-    mem_free(set->keys);
-    mem_free(set->effects);
-    *set = (struct lent_set){0};
+/* The slot that has the key, or else the empty one where it belongs. */
+static uint32_t *lent_probe(const struct lent_set *set, int db, struct bytes key, uint64_t hash) {
+    unsigned mask = set->slot_count - 1, slot = (unsigned)hash & mask;
+    while (set->slots[slot] != 0 && !lent_key_equals(&set->keys[set->slots[slot] - 1], db, key))
+        slot = (slot + 1) & mask;
+    return &set->slots[slot];
 }
 
 struct lent_key *lent_set_find(struct lent_set *set, int db, struct bytes key) {
-    uint64_t hash = set->index.slots ? keyhash_hash(key, set->hash_seed) : 0;
-    unsigned at = lent_index_find(&set->index, set->keys, set->key_count, db, key, hash);
-    return at < set->key_count ? &set->keys[at] : NULL;
+    if (set->slot_count != 0) {
+        uint32_t at = *lent_probe(set, db, key, keyhash_hash(key, set->hash_seed));
+        return at != 0 ? &set->keys[at - 1] : NULL;
+    }
+    for (unsigned at = 0; at < set->key_count; at++)
+        if (lent_key_equals(&set->keys[at], db, key))
+            return &set->keys[at];
+    return NULL;
+}
+
+struct lent_key *lent_set_add(struct lent_set *set, int db, struct bytes key, unsigned owner) {
+    uint64_t hash = keyhash_hash(key, set->hash_seed);
+    uint32_t *slot = set->slot_count != 0 ? lent_probe(set, db, key, hash) : NULL;
+    if (slot != NULL ? *slot != 0 : lent_set_find(set, db, key) != NULL)
+        return NULL;
+    struct lent_key *added = &set->keys[set->key_count++];
+    *added = (struct lent_key){.key = key, .hash = hash, .db = db, .owner = owner};
+    if (slot != NULL)
+        *slot = set->key_count;
+    return added;
 }

@@ -7,7 +7,7 @@
  * instead of a keyspace. key_view.h hides the difference from handlers. Modified entries and effects (one buffer per
  * owner) stay in the set until they are returned to the owners.
  *
- * The coordinator owns the set and the entries in it. lent_set_deinit frees any entry that was not returned. */
+ * The set allocates nothing but the text of its effects. Its user takes the entries and those texts out of it. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -31,7 +31,7 @@ static inline void lent_uses_add_change(struct lent_uses *uses) {
 }
 
 struct lent_key {
-    struct bytes key; /* borrowed from the transaction's arguments */
+    struct bytes key; /* borrowed from the transaction */
     uint64_t hash;
     int db;
     unsigned owner;      /* the key's index in lent_set.effects */
@@ -47,27 +47,13 @@ struct lent_effects {
     uint64_t dirty; /* changes to add to the owner's dirty counter */
 };
 
-/* Hash index over an array of lent keys. One EXEC may have 100,000 of them. */
-struct lent_index {
-    uint32_t *slots; /* array index + 1, or 0 if empty; NULL for small arrays (linear search) */
-    unsigned slot_count;
-};
-
-/* Initializes an empty index with a fixed capacity. */
-void lent_index_init(struct lent_index *index, unsigned key_count_max);
-void lent_index_deinit(struct lent_index *index);
-
-/* Adds keys[at], which must be initialized, to the index. */
-void lent_index_add(struct lent_index *index, const struct lent_key *keys, unsigned at);
-
-/* Returns the key's index in keys[0..count), or `count` if it is not found. */
-unsigned lent_index_find(const struct lent_index *index, const struct lent_key *keys, unsigned count, int db,
-                         struct bytes key, uint64_t hash);
-
 struct lent_set {
     struct lent_key *keys;
     unsigned key_count;
-    struct lent_index index;
+    /* A hash index, because one EXEC may have 100,000 keys. Each slot is an index into `keys` plus 1, or 0 if it is
+     * empty. A small set has no slots. */
+    unsigned slot_count;
+    uint32_t *slots;
     uint64_t hash_seed;
     struct lent_effects *effects; /* one for each of the owner_count owners */
     unsigned owner_count;
@@ -76,9 +62,19 @@ struct lent_set {
     const struct bytes *only_key;
 };
 
-/* Allocates the set. The caller fills in set->keys and calls lent_index_add for each key. */
-void lent_set_init(struct lent_set *set, unsigned key_count, unsigned owner_count, uint64_t hash_seed);
-void lent_set_deinit(struct lent_set *set);
+struct lent_size {
+    unsigned key_count_max;
+    unsigned owner_count;
+};
+
+/* The memory that a set needs. It is a multiple of 8 bytes. */
+size_t lent_set_bytes(struct lent_size size);
+
+/* Initializes an empty set. It borrows `memory`, lent_set_bytes of zeros, for as long as it is used. */
+void lent_set_init(struct lent_set *set, struct lent_size size, void *memory, uint64_t hash_seed);
+
+/* Appends a key without an entry, and returns it. Returns NULL if the set has the key already. */
+struct lent_key *lent_set_add(struct lent_set *set, int db, struct bytes key, unsigned owner);
 
 /* The lent key with this name and database, or NULL. */
 struct lent_key *lent_set_find(struct lent_set *set, int db, struct bytes key);

@@ -60,6 +60,8 @@ enum access {
 static enum access nested_access_keys(const struct shard *shard, const struct exec *outer,
                                       const struct nested_call *call) {
     struct undo *undo = outer->undo;
+    if (undo == NULL && outer->lent != NULL)
+        return ACCESS_HERE; /* the request has declared all its keys, which opening each one asserts */
     if (undo != NULL && linked_keys_find(shard, call->command, call->argc, call->argv) == LINKED_NEW)
         return ACCESS_NEEDS_ALL; /* linking keys also needs the clients held back */
     struct key_list keys;
@@ -158,20 +160,21 @@ static void nested_guess(struct shard *shard, struct call call) {
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
     struct lent_set set;
-    lent_set_init(&set, keys.count, 1, shard->engine.hash_seed);
-    for (unsigned i = 0; i < keys.count; i++) {
-        const struct key_ref *key = &keys.items[i];
-        set.keys[i] = (struct lent_key){
-            .key = key->name, .hash = keyhash_hash(key->name, set.hash_seed), .db = key->db};
-        lent_index_add(&set.index, set.keys, i);
-    }
+    struct lent_size size = {keys.count, 1};
+    void *memory = mem_zalloc(lent_set_bytes(size));
+    lent_set_init(&set, size, memory, shard->engine.hash_seed);
+    for (unsigned i = 0; i < keys.count; i++)
+        (void)lent_set_add(&set, keys.items[i].db, keys.items[i].name, 0);
     struct exec outer = *call.outer;
     outer.engines = NULL;
     outer.lent = &set;
     outer.undo->has_diverged = true;
     call.outer = &outer;
     (void)call_run(shard, &call);
-    lent_set_deinit(&set);
+    for (unsigned i = 0; i < set.key_count; i++)
+        entry_free(set.keys[i].entry);
+    buf_deinit(&set.effects->text);
+    mem_free(memory);
     key_list_deinit(&keys);
 }
 

@@ -1,25 +1,25 @@
 /* txn_lend.h: two-phase transactions, for commands whose keys are on several shards and depend on each other.
  *
  * `RENAME a b` cannot be split, because the owner of `b` needs the value of `a`. So the owners *lend* their keys: each
- * takes the entries out of its table and sends the pointers to the coordinator, which runs the ordinary handler. No
+ * takes the entries out of its table and gives the pointers to the coordinator, which runs the ordinary handler. No
  * value is copied, and all other keys of the owners stay available.
  *
  *   route   the coordinator sends each owner the list of keys to lend, in one ordered multicast
- *   lend    each owner locks its keys and moves their entries to the coordinator
+ *   lend    each owner locks its keys and moves their entries to the transaction; the last one tells the coordinator
  *   run     the coordinator runs the ordinary handler on the lent keys (core/exec/lent.h)
  *   return  each owner reinserts its entries, appends its effects to the AOF and unlocks the keys
  *
  *   owner of a        coordinator        owner of b
  *       <---- lend a -------+------- lend b ---->
- *       ----- entry ------->+<------ missing ----
+ *                           +<---- all are lent -
  *                      cmd_rename
  *       <-- effects --------+-- entry, effects ->
  *
  * The reply may be sent right after `run`, because no command can see the keys until they are unlocked. If replies can
- * be held (the AOF or replication is on), or the client can receive pushes, the reply waits until every owner has
- * reported that its keys are back.
+ * be held (the AOF or replication is on), or the client can receive pushes, the reply waits until the last owner has
+ * reported that all keys are back.
  *
- * The coordinator owns struct txn_lend. It allocates a struct lend for each owner, which travels between the two. */
+ * A transaction with k owners takes 3k + 1 messages, or one more if its reply waits (ADR 225). */
 #pragma once
 
 #include "shards/runtime/request.h"

@@ -59,6 +59,16 @@ def test_pipeline_and_mget(sharded, first):
     assert messages(first, lambda: first("MGET", *keys)) == 2 * owners
 
 
+def test_lent_keys(sharded, first):
+    """Each owner gets a batch, returns it unless it is the coordinator, and gets its keys back. Only the last one reports."""
+    keys, owners = remote_keys(sharded, 8)
+    keys += keys_of(0, sharded.shards)
+    assert messages(first, lambda: first("SUNION", *keys)) == 3 * owners + 2 + 1
+    tracking = client_on(sharded, 0)  # its reply waits for one more report
+    tracking("CLIENT", "TRACKING", "ON")
+    assert messages(first, lambda: tracking("SUNION", *keys)) == 3 * owners + 2 + 2
+
+
 @pytest.mark.parametrize("section", ["server", "cpu", "cluster", "replication"])
 def test_info_sections_that_need_no_other_shard(first, section):
     assert messages(first, lambda: first("INFO", section)) == 3

@@ -26,6 +26,7 @@ struct aof_fixture {
     struct io_fs *fs;
     struct config *config;
     struct server *server;
+    bool is_aof_off;    /* appendonly no, and nothing is loaded */
     bool refuses_tails; /* aof-load-truncated no */
     bool is_everysec;   /* appendfsync; always otherwise */
     int hz;             /* 0: the default */
@@ -52,7 +53,7 @@ static inline bool fixture_start(struct aof_fixture *fixture, int shards) {
     fixture->config = mem_zalloc(sizeof *fixture->config);
     config_init_defaults(fixture->config);
     config_basalt_mut(fixture->config)->shards = shards;
-    config_aof_mut(fixture->config)->appendonly = true;
+    config_aof_mut(fixture->config)->appendonly = !fixture->is_aof_off;
     config_aof_mut(fixture->config)->aof_load_truncated = !fixture->refuses_tails;
     config_aof_mut(fixture->config)->appendfsync =
         fixture->is_everysec ? APPENDFSYNC_EVERYSEC : APPENDFSYNC_ALWAYS;
@@ -69,6 +70,8 @@ static inline bool fixture_start(struct aof_fixture *fixture, int shards) {
         server_set_up_shard(fixture->server->shards[i]);
         cr_assert(event_loop_open(fixture->server->shards[i], why, sizeof why));
     }
+    if (fixture->is_aof_off)
+        return true;
     struct recovery *recovery = recovery_new(fixture->server);
     bool ok = recovery_run_single_thread(recovery);
     recovery_free(recovery);
