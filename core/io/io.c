@@ -143,9 +143,17 @@ static unsigned reap_others(struct io *io) {
     return (io->pool ? io_pool_reap(io->pool) : 0) + (io->tls && io_tls__is_due(io->tls));
 }
 
+/* Accepts the pending wake-up, and then returns reap_others. The exchange makes all that the callers of io_wake have
+ * written visible to this thread. */
+static unsigned end_poll(struct io *io) {
+    if (atomic_load_explicit(&io->is_wake_pending, memory_order_relaxed))
+        (void)atomic_exchange(&io->is_wake_pending, false);
+    return reap_others(io);
+}
+
 unsigned io_poll(struct io *io, int64_t timeout_ns) {
     unsigned events = io->ops->poll(io, reap_others(io) ? 0 : timeout_ns);
-    return events + reap_others(io);
+    return events + end_poll(io);
 }
 
 bool io_can_poll_many(const struct io *io) {
@@ -154,7 +162,7 @@ bool io_can_poll_many(const struct io *io) {
 
 unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
     unsigned events = io->ops->poll_many(io, reap_others(io) ? 0 : timeout_ns, count);
-    return events + reap_others(io);
+    return events + end_poll(io);
 }
 
 void io_trim(struct io *io) {
@@ -170,8 +178,11 @@ void io_dispatch(struct io *io) {
         io_tls__dispatch(io);
 }
 
+/* A thread takes a while to wake, and only the first caller in that time makes a system call. No wake-up is lost:
+ * whoever sets the flag then ends a poll, so a caller that finds it set precedes an end_poll. */
 void io_wake(struct io *io) {
-    io->ops->wake(io);
+    if (!atomic_exchange(&io->is_wake_pending, true))
+        io->ops->wake(io);
 }
 
 /* ---- listeners, streams, files ---- */

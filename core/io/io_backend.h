@@ -67,6 +67,7 @@ struct io {
     int64_t now_ns;                   /* monotonic clock of the last poll */
     int64_t wall_ms;                  /* wall clock of the last poll */
     _Atomic int64_t blocked_since_ns; /* see io_file_block_begin; 0: not blocked. Publishes no other data */
+    _Atomic bool is_wake_pending;     /* io_wake was called, and no poll has returned since */
 };
 
 /* Bits of io_stream.flags. The first group has the same meaning in all backends. */

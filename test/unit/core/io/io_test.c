@@ -2,6 +2,7 @@
 #include "test/unit/core/io/io_fixture.h"
 
 #include "core/base/rng.h"
+#include "core/io/io_backend.h"
 
 #include <linux/filter.h>
 #include <linux/seccomp.h>
@@ -553,6 +554,26 @@ Test(io, a_wake_from_another_thread_ends_the_sleep) {
         }
         io_close(io);
     }
+}
+
+static void count_wake(struct io *io) {
+    io->syscalls++;
+}
+
+Test(io, wakes_between_two_polls_reach_the_backend_once) {
+    struct io *io;
+    cr_assert_eq(io_open(&(struct io_options){.backend = IO_EPOLL}, &io), ERR_OK);
+    struct io_ops counting = *io->ops;
+    counting.wake = count_wake;
+    io->ops = &counting;
+    for (unsigned round = 0; round < 2; round++) {
+        uint64_t before = io_syscalls(io);
+        for (unsigned i = 0; i < 10; i++)
+            io_wake(io);
+        cr_assert_eq(io_syscalls(io), before + 1);
+        io_poll(io, 0);
+    }
+    io_close(io);
 }
 
 Test(io, poll_honors_its_timeout_with_few_spurious_wakeups) {
