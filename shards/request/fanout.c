@@ -15,7 +15,9 @@
 
 /* The sizes of fanout.spare: the room per part for its header and trailer, the room per key for a short value, and the
  * most in total. */
-enum { SPARE_PART_BYTES = 32, SPARE_KEY_BYTES = 64, SPARE_BYTES_MAX = 2048 };
+enum { SPARE_PART_BYTES = 32, SPARE_KEY_BYTES = 64, SPARE_BYTES_MAX = 16 * 1024 };
+
+enum { SPLIT_STACK_ARGS = 256 }; /* the parts of a command with more arguments are built on the heap */
 
 /* Makes one allocation for the fan-out, `part_max` parts, the arguments to log, a part index for each key, and spare
  * room. */
@@ -72,19 +74,16 @@ void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const str
     outbox_add_part(shard, owner, &r);
 }
 
-/* Makes a part for each owner of keys and notes the part of each key; key_counts gets the number of keys of each
- * part. */
+/* Makes a part for each owner of keys and notes the part of each key. */
 static void fanout_find_parts(struct shard *shard, struct fanout *f, const struct request *request,
-                              const struct command_keys *keys, int *key_counts) {
+                              const struct command_keys *keys) {
     uint16_t part_of[SHARDS_MAX]; /* valid for participants only */
     for (int k = 0; k < keys->count; k++) {
         unsigned owner = shard_of_key(shard->server, request->argv[keys->index[k]]);
-        if (!shard_set_has(&f->participants, owner)) {
+        if (!shard_set_has(&f->participants, owner))
             part_of[owner] = (uint16_t)fanout_add_part(f, owner);
-            key_counts[part_of[owner]] = 0;
-        }
         f->key_part[k] = part_of[owner];
-        key_counts[part_of[owner]]++;
+        f->parts[part_of[owner]].key_count++;
     }
 }
 
@@ -92,20 +91,19 @@ static void fanout_find_parts(struct shard *shard, struct fanout *f, const struc
 void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *keys) {
     unsigned part_max = MIN_OF((unsigned)keys->count, shard->server->shard_count);
     struct fanout *f = fanout_new(shard, request, part_max, keys->count);
-    int key_counts[SHARDS_MAX];
-    fanout_find_parts(shard, f, request, keys, key_counts);
+    fanout_find_parts(shard, f, request, keys);
     int first = request->command->keys[0].first;
     int step = request->command->keys[0].step;
-    struct bytes *argv = mem_alloc_uncounted(
-        ((size_t)keys->count * (size_t)step + f->part_count * (size_t)first) * sizeof *argv);
+    size_t arg_count = (size_t)keys->count * (size_t)step + f->part_count * (size_t)first;
+    struct bytes few[SPLIT_STACK_ARGS];
+    struct bytes *argv = arg_count <= SPLIT_STACK_ARGS ? few : mem_alloc_uncounted(arg_count * sizeof *argv);
     struct bytes *ends[SHARDS_MAX]; /* end of each part's arguments */
     struct bytes *at = argv;
     for (unsigned part = 0; part < f->part_count; part++) {
         for (int i = 0; i < first; i++)
             at[i] = request->argv[i];
         ends[part] = at + first;
-        /* NOLINTNEXTLINE(clang-analyzer-core.UndefinedBinaryOperatorResult): set with each part */
-        at += first + key_counts[part] * step;
+        at += first + (int)f->parts[part].key_count * step;
     }
     for (int k = 0; k < keys->count; k++)
         for (int i = 0; i < step; i++)
@@ -114,12 +112,13 @@ void fanout_split(struct shard *shard, const struct request *request, const stru
     struct request r = *request;
     r.argv = argv;
     for (unsigned part = 0; part < f->part_count; part++) {
-        r.argc = first + key_counts[part] * step;
+        r.argc = first + (int)f->parts[part].key_count * step;
         r.hash = keyhash_hash(r.argv[first], shard->engine.hash_seed);
         fanout_send(shard, f, part, &r);
         r.argv += r.argc;
     }
-    mem_free(argv);
+    if (argv != few)
+        mem_free(argv);
 }
 
 void fanout_multicast(struct shard *shard, const struct request *request, const struct shard_set *shards) {

@@ -33,6 +33,7 @@ struct fanout_part {
     uint64_t lsn;         /* the LSN of that shard that the reply depends on; 0: none */
     size_t merged_bytes;  /* bytes of `text` consumed by the merge */
     uint32_t merged_keys; /* keys of this part whose element has been merged */
+    uint32_t key_count;   /* set by fanout_split */
 };
 
 struct fanout {

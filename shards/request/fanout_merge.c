@@ -82,7 +82,8 @@ static void merge_keys(struct fanout *f, int64_t now_ms, struct resp_out *out) {
         struct fanout_part *part = &f->parts[f->key_part[k]];
         struct bytes rest =
             bytes_of(part->text.ptr + part->merged_bytes, part->text.len - part->merged_bytes);
-        size_t len = merge_element_len(part, rest);
+        /* A part's last element need not be parsed. With many shards, it is usually the only one. */
+        size_t len = part->merged_keys + 1 == part->key_count ? rest.len : merge_element_len(part, rest);
         must(len != 0 && len != RESP_REPLY_BROKEN);
         if (UNLIKELY(fanout_clock_is_expired(&part->clock, part->merged_keys, now_ms)))
             resp_null(out);

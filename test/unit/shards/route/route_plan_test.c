@@ -6,7 +6,7 @@
 
 #ifndef NDEBUG /* for mem_abort_nth */
 
-enum { SHARD_COUNT = 16, ARGS_MAX = 32 };
+enum { SHARD_COUNT = 16, ARGS_MAX = 512 };
 
 /* Routes a command on shard 0, and runs all messages that follow. */
 static void run(struct server *server, struct conn *conn, const char *line) {
@@ -36,7 +36,8 @@ static void check_allocations(const char *line, const char *reply, uint64_t coun
     shard->outbox.free_bytes_max = SIZE_MAX; /* batches are reused */
     shard->host.extra_bytes = SHARD_CONN_EXTRA_BYTES;
     struct conn *conn = conn_new(&shard->host, 1);
-    run(fixture.server, conn, line);
+    for (unsigned i = 0; i < SHARD_COUNT; i++) /* a batch may go to another owner each time */
+        run(fixture.server, conn, line);
     mem_abort_nth(count_max + 1);
     run(fixture.server, conn, line);
     mem_abort_nth(0);
@@ -51,6 +52,26 @@ static void check_allocations(const char *line, const char *reply, uint64_t coun
 Test(route_plan, lending_takes_five_blocks) {
     check_allocations("COPY a b", ":0\r\n", 5);
     check_allocations("MSETNX a 1 b 1 c 1 d 1 0 1 1 1 2 1 3 1", ":0\r\n", 5);
+}
+
+/* The fan-out and the stamp. */
+Test(route_plan, a_fan_out_takes_two_blocks) {
+    check_allocations("DEL a b c d 0 1 2 3", ":0\r\n", 2);
+    check_allocations("MGET a b c a", "*4\r\n$-1\r\n$-1\r\n$-1\r\n$-1\r\n", 2);
+}
+
+/* The positions of the keys, their flags and the arguments of the parts are a block each, but the replies are not. */
+Test(route_plan, a_long_fan_out_takes_five_blocks) {
+    struct buf line = {0}, reply = {0};
+    buf_printf(&line, "MGET");
+    buf_printf(&reply, "*500\r\n");
+    for (int i = 0; i < 500; i++) {
+        buf_printf(&line, " %d", i);
+        buf_printf(&reply, "$-1\r\n");
+    }
+    check_allocations(line.ptr, reply.ptr, 5);
+    buf_deinit(&line);
+    buf_deinit(&reply);
 }
 
 #endif
