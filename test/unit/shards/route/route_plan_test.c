@@ -33,7 +33,7 @@ static void check_allocations(const char *line, const char *reply, uint64_t coun
     struct shard *shard = fixture.server->shards[0];
     for (unsigned i = 0; i < SHARD_COUNT; i++)
         fixture.server->shards[i]->stats->slow_ticks = UINT64_MAX; /* an entry of the slow log is a block */
-    shard->outbox.free_bytes_max = SIZE_MAX; /* batches are reused */
+    shard->outbox.free_bytes_max = SIZE_MAX;                       /* batches are reused */
     shard->host.extra_bytes = SHARD_CONN_EXTRA_BYTES;
     struct conn *conn = conn_new(&shard->host, 1);
     for (unsigned i = 0; i < SHARD_COUNT; i++) /* a batch may go to another owner each time */
@@ -51,7 +51,7 @@ static void check_allocations(const char *line, const char *reply, uint64_t coun
 /* The list of keys, the transaction, its arguments, the stamp and the reply. */
 Test(route_plan, lending_takes_five_blocks) {
     check_allocations("COPY a b", ":0\r\n", 5);
-    check_allocations("MSETNX a 1 b 1 c 1 d 1 0 1 1 1 2 1 3 1", ":0\r\n", 5);
+    check_allocations("LMPOP 8 a b c d 0 1 2 3 LEFT", "*-1\r\n", 5);
 }
 
 /* The fan-out and the stamp. */
