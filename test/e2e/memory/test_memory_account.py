@@ -172,10 +172,17 @@ def test_the_table_of_lcs_may_not_exceed_maxmemory(new_server):
 
 def test_a_ttl_enlarges_a_key_of_a_full_server_only_once(new_server):
     client = new_server(shards=1, args={"slowlog-log-slower-than": -1}).client()
+
+    def used_without_clients():
+        """The client's buffers depend on how its pipelines arrive, and stay large while it is active."""
+        memory = info_dict(client("INFO", "memory"))
+        return int(memory["used_memory"]) - int(memory["mem_clients_normal"])
+
     run(client, [("EXPIRE", "none", 1), *[("SET", i, "v" * 100) for i in range(5000)]])
     limit(client, "noeviction", -1)
+    before = used_without_clients()
     run(client, (("EXPIRE", i, 1000 * turn + i) for turn in range(1, 4) for i in range(5000)))
-    wait_until(lambda: info(client, "used_memory") < info(client, "maxmemory") + 5000 * 16)
+    wait_until(lambda: used_without_clients() < before + 5000 * 16)
 
 
 def indexes_with_documents(client, count):
