@@ -72,6 +72,14 @@ def simulated(write_us, megabytes_per_s=0, mount_options="defaults"):
                 device.terminate()
 
 
+def write_requests(directory):
+    """Returns how many writes and cache flushes the directory's block device has completed; zeros if there is no such device."""
+    device = os.stat(directory).st_dev
+    path = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+    fields = path.read_text().split() if path.exists() else []
+    return (int(fields[4]), int(fields[15])) if len(fields) > 15 else (0, 0)
+
+
 def append_us(directory):
     """Returns the median time to append 3,000 bytes and fdatasync them, in microseconds."""
     times = []
