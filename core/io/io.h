@@ -94,7 +94,8 @@ void io_dispatch(struct io *io);
 /* Makes a sleeping io_poll of this io return soon. Any thread. Calls between two polls may be merged into one. */
 void io_wake(struct io *io);
 
-/* io_now_ns and io_wall_ms return the clocks cached by the last io_poll; io_fresh_ns reads the monotonic clock. */
+/* io_now_ns and io_wall_ms return the clocks cached by the last io_poll; io_fresh_ns reads the monotonic clock, on
+ * any thread. */
 int64_t io_now_ns(const struct io *io);
 int64_t io_wall_ms(const struct io *io);
 int64_t io_fresh_ns(const struct io *io);
@@ -277,6 +278,10 @@ struct io_file_op {
     bool drops_cache;
     /* `result` is ERR_OK or the write or fsync error; `written` counts the bytes that reached the file. */
     void (*on_done)(struct io_file_op *op, enum err result, size_t written);
+    /* Optional. Makes this a *shared* operation, which does not depend on the io's event loop: any thread may submit
+     * it, and both callbacks run on the queue's thread. `prepare` either sets kind, offset and data and returns 0, or
+     * returns the nanoseconds after which it is to be called again. */
+    int64_t (*prepare)(struct io_file_op *op);
     bool fsync_failed; /* tells which half of WRITE_FSYNC failed */
 
     /* Private to the backend. */

@@ -18,6 +18,7 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <time.h>
 #include <unistd.h>
 
 /* Snapshot writes of this size start writeback at once, so that the next fsync holds up their queue only briefly. */
@@ -71,9 +72,21 @@ static void perform(struct io_file_op *op) {
         io_fs_drop_cache(io_fs_real(), op->fd);
 }
 
+static void run_shared(struct io_file_op *op) {
+    for (int64_t ns; (ns = op->prepare(op)) != 0;)
+        nanosleep(&(struct timespec){ns / NS_PER_S, ns % NS_PER_S}, NULL);
+    perform(op);
+    op->on_done(op, op->result, op->done_bytes);
+}
+
 static void run_task(void *ctx, struct link *task) {
     struct io_pool *pool = ctx;
-    perform(CONTAINER_OF(task, struct io_file_op, link));
+    struct io_file_op *op = CONTAINER_OF(task, struct io_file_op, link);
+    if (op->prepare) {
+        run_shared(op);
+        return;
+    }
+    perform(op);
     pthread_mutex_lock(&pool->lock);
     link_push_back(&pool->done, task);
     atomic_fetch_add(&pool->done_count, 1); /* I2 */

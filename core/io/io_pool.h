@@ -12,7 +12,7 @@ struct io_pool *io_pool_new(struct io *io);
 /* Takes the pool. Every operation must have been dispatched. */
 void io_pool_free(struct io_pool *pool);
 
-/* Borrows op until its on_done is called. */
+/* Borrows op until its on_done is called. Any thread may submit a shared operation. */
 void io_pool_submit(struct io_pool *pool, struct io_file_op *op);
 
 /* Collects completed operations; returns how many await io_pool_dispatch. */

@@ -35,6 +35,7 @@ struct sim_file_op {
     struct link link;
     struct io_file_op *op;
     int64_t due_ns;
+    bool is_prepared;
 };
 
 static struct sim_io *sim_io_of(const struct io *io) {
@@ -279,15 +280,37 @@ static void poll_listener(struct sim_io *s, struct sim_listener *l) {
     }
 }
 
-static void poll_files(struct sim_io *s) {
+static int64_t disk_delay_ns(struct io_sim *sim) {
+    const struct io_sim_options *o = &sim->options;
+    int64_t max = o->disk_delay_max_ns ? o->disk_delay_max_ns : DISK_MAX_DEFAULT_NS;
+    int64_t min = o->disk_delay_min_ns ? o->disk_delay_min_ns : DISK_MIN_DEFAULT_NS;
+    return io_sim__between(sim, MIN_OF(min, max), max);
+}
+
+/* A simulated io has no file threads, so its polls run the callbacks of shared operations. Returns how many of
+ * those have ended. They count as events, because a callback may have woken this io. */
+static unsigned poll_files(struct sim_io *s) {
+    unsigned shared_count = 0;
     LINK_FOR_EACH_SAFE (struct sim_file_op, f, &s->file_ops, link) {
         if (file_op_due(s, f) > s->sim->now_ns)
             continue;
-        io_sim_disk__perform(s->sim, f->op);
-        io_reaped__file(&s->reaped, f->op);
+        struct io_file_op *op = f->op;
+        if (op->prepare && !f->is_prepared) {
+            int64_t wait_ns = op->prepare(op);
+            f->is_prepared = wait_ns == 0;
+            f->due_ns = s->sim->now_ns + (f->is_prepared ? disk_delay_ns(s->sim) : wait_ns);
+            continue;
+        }
+        io_sim_disk__perform(s->sim, op);
         link_remove(&f->link);
         mem_free(f);
+        shared_count += op->prepare != NULL;
+        if (op->prepare)
+            op->on_done(op, op->result, op->done_bytes);
+        else
+            io_reaped__file(&s->reaped, op);
     }
+    return shared_count;
 }
 
 static int64_t sim_fresh_wall_ms(const struct io *io) {
@@ -308,9 +331,9 @@ static unsigned sim_poll(struct io *io, int64_t timeout_ns) {
     s->is_due_known = false;
     LINK_FOR_EACH (struct sim_listener, l, &s->listeners, link)
         poll_listener(s, l);
-    poll_files(s);
+    unsigned events = poll_files(s);
     update_clock(s);
-    unsigned events = io_reaped__waiting(&s->reaped);
+    events += io_reaped__waiting(&s->reaped);
     s->is_awake = events > 0 || timeout_ns == 0;
     s->sleeps_until_ns = timeout_ns < 0 ? SIM_NEVER : s->sim->now_ns + timeout_ns;
     return events;
@@ -390,12 +413,9 @@ static void sim_stream_close(struct io *io, struct io_stream *stream) {
 
 static void sim_file_submit(struct io *io, struct io_file_op *op) {
     struct sim_io *s = sim_io_of(io);
-    const struct io_sim_options *o = &s->sim->options;
-    int64_t max = o->disk_delay_max_ns ? o->disk_delay_max_ns : DISK_MAX_DEFAULT_NS;
-    int64_t min = o->disk_delay_min_ns ? o->disk_delay_min_ns : DISK_MIN_DEFAULT_NS;
     struct sim_file_op *f = mem_zalloc_uncounted(sizeof *f);
     f->op = op;
-    f->due_ns = s->sim->now_ns + io_sim__between(s->sim, MIN_OF(min, max), max);
+    f->due_ns = s->sim->now_ns + (op->prepare ? 0 : disk_delay_ns(s->sim));
     link_push_back(&s->file_ops, &f->link);
 }
 
