@@ -85,6 +85,8 @@ CASES = [
     (rules_structure.rule_effect_log, "shards/replication/primary/a.c", "n = shard->repl_log->bytes;", 0),
     (rules_structure.rule_inbox_push, "shards/txn/a.c", "inbox_push(to, m); inbox_push_lane(to, 0, 0, m);", 2),
     (rules_structure.rule_inbox_push, "shards/runtime/delivery.c", "inbox_push(to, m);", 0),
+    (rules_structure.rule_commit_journal, "persist/tools/a.c", "e = segment_scan(r, &scan, why, size);", 1),
+    (rules_structure.rule_commit_journal, "persist/tools/a.c", "r->patch = patch; e = segment_scan(r, &scan, why, size);", 0),
     (rules_structure.rule_server_fs, "shards/recovery/a.c", "fs = sim ? io_sim_fs(sim, 0) : io_fs_real();", 2),
     (rules_structure.rule_server_fs, "persist/tools/a.c", "fs = io_fs_real();", 0),
     (rules.rule_atomics, "core/ds/a.c", "static _Atomic int x;\n", 1),

@@ -166,6 +166,15 @@ def rule_inbox_push(tree):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: send through shards/runtime/delivery.h"
 
 
+def rule_commit_journal(tree):
+    """Code that scans a segment gives the reader its patch, because acknowledged writes may be only in the commit journal."""
+    for source in tree:
+        if source.is_c and source.in_layer and not source.path.startswith("persist/aof/segment_scan."):
+            scan = re.search(r"\bsegment_scan\(", source.code)
+            if scan and not re.search(r"(\.|->)patch = ", source.code):
+                yield source.path, source.line_of(scan.start()), "segment_scan: set the reader's patch from journal_file_read"
+
+
 # The first sets server->fs. The others write the output of an offline tool.
 REAL_FS_USERS = ("shards/server/server_lifecycle.c", "shards/server/export.c", "shards/server/tool_export.c")
 
@@ -239,5 +248,5 @@ def rule_struct_fields(tree):
 
 
 RULES = [rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
-         rule_inbox_push,
+         rule_inbox_push, rule_commit_journal,
          rule_directory_size, rule_directory_cycles, rule_module_cycles, rule_table_reach]

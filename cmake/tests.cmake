@@ -216,7 +216,7 @@ endif()
 # server makes that seed miss the bug, the search continues with the following seeds.
 set(first_seeds
     injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=34 injected_9=152 injected_12=33 injected_13=61 injected_15=102
-    injected_17=718 injected_18=56 injected_29=105 injected_51=57 injected_61=84
+    injected_17=718 injected_18=56 injected_29=105 injected_51=57 injected_61=84 injected_66=21
     injected_20=50 injected_22=12 injected_23=12 injected_26=52 injected_28=14 injected_40=28 injected_42=478 injected_43=37 injected_48=16
     injected_50=22 cluster_injected_4=128 cluster_injected_7=178 cluster_injected_8=556 cluster_injected_9=49
     sentinel_injected_4=55 sentinel_injected_7=32 sentinel_injected_8=194 sentinel_injected_9=112 sentinel_injected_10=1359
@@ -235,9 +235,9 @@ endfunction()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55 60 61) # these take seconds to find
-    foreach(bug RANGE 1 64)
+    foreach(bug RANGE 1 66)
         set(program shards_sim)
-        if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52)
+        if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52 OR bug EQUAL 65 OR bug EQUAL 66)
             set(program crash_sim)
         elseif(bug GREATER 40 AND bug LESS 51)
             set(program replica_sim)

@@ -19,7 +19,7 @@
 static const struct failpoint_row {
     const char *name;
     enum failpoint_operation operation;
-    const char *part; /* substring of the file name */
+    const char *part; /* substrings of the file name, separated by `|` */
 } failpoint_rows[] = {
 #define FAILPOINT(name, operation, part, what) {#name, FAILPOINT_##operation, part},
 #include "core/io/failpoints.def"
@@ -101,12 +101,18 @@ const char *failpoint_name(unsigned point, uint64_t *seen_out) {
 
 /* ---- evaluation ---- */
 
+static bool name_matches(const char *name, const char *parts) {
+    size_t len = strcspn(parts, "|");
+    return memmem(name, strlen(name), parts, len) != NULL ||
+           (parts[len] && name_matches(name, parts + len + 1));
+}
+
 /* Returns the first matching failpoint, or FAILPOINTS if none matches. */
 static unsigned point_of_path(enum failpoint_operation operation, const char *path) {
     const char *slash = strrchr(path, '/');
     const char *name = slash != NULL ? slash + 1 : path;
     for (unsigned i = 0; i < FAILPOINTS; i++)
-        if (failpoint_rows[i].operation == operation && strstr(name, failpoint_rows[i].part) != NULL)
+        if (failpoint_rows[i].operation == operation && name_matches(name, failpoint_rows[i].part))
             return i;
     return FAILPOINTS;
 }

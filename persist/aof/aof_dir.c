@@ -4,6 +4,7 @@
 
 #include "core/base/digest/crc64.h"
 #include "persist/aof/aof_files.h"
+#include "persist/aof/journal_file.h"
 #include "persist/aof/segment.h"
 
 #include <errno.h>
@@ -100,6 +101,20 @@ static enum err dir_hash_segment(const struct manifest_location *location, const
                                                                                               : ERR_CORRUPT;
 }
 
+/* Adds the identity of the commit journal, if there is one, to *hash. */
+static enum err dir_hash_journal(const struct manifest_location *location,
+                                 const struct manifest_generation *g, uint64_t *hash) {
+    char path[MANIFEST_PATH_MAX];
+    int fd;
+    journal_file_path(location, g, path);
+    enum err e = io_fs_open(location->fs, path, O_RDONLY | O_NONBLOCK, 0, &fd);
+    if (e != ERR_OK)
+        return e == ERR_NOTFOUND ? ERR_OK : e;
+    e = aof_dir_add_to_fingerprint(hash, 0, fd);
+    io_fs_close(location->fs, fd);
+    return e;
+}
+
 static enum err dir_inspect(const struct manifest_location *location, uint64_t *fingerprint_out, char *why,
                             size_t why_size) {
     char path[MANIFEST_PATH_MAX] = "";
@@ -116,6 +131,9 @@ static enum err dir_inspect(const struct manifest_location *location, uint64_t *
             e = dir_explain(dir_hash_segment(location, path, g->segments[k].id, fingerprint_out), path, why,
                             why_size);
         }
+        if (e == ERR_OK && g->shard_count > 1)
+            e = dir_explain(dir_hash_journal(location, g, fingerprint_out), "the commit journal", why,
+                            why_size);
     }
     manifest_deinit(&manifest);
     return e;

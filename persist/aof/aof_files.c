@@ -8,6 +8,7 @@
 #include "core/base/digest/crc64.h"
 #include "core/base/min_max.h"
 #include "core/io/io_fs_at.h"
+#include "persist/aof/journal_file.h"
 #include "persist/aof/segment.h"
 #include "persist/aof/tail_table.h"
 
@@ -49,7 +50,8 @@ static void files_on_name(void *ctx, const char *name) {
     char path[MANIFEST_PATH_MAX];
     size_t prefix = strlen(location->name);
     if (search->found[0] || strncmp(name, location->name, prefix) != 0 ||
-        (name[prefix] != '.' && name[prefix] != '\0') || strstr(name + prefix, TAIL_TABLE_SUFFIX))
+        (name[prefix] != '.' && name[prefix] != '\0') || strstr(name + prefix, TAIL_TABLE_SUFFIX) ||
+        strstr(name + prefix, JOURNAL_FILE_SUFFIX))
         return;
     snprintf(path, sizeof path, "%s/%s", location->dir, name);
     size_t len = strlen(name);
@@ -278,8 +280,9 @@ void aof_files_remove_segments(const struct manifest_location *location,
         (void)e; /* the next rewrite that succeeds tries again */
     }
     tail_table_path(location, g, path);
-    enum err e = io_fs_unlink(location->fs, path);
-    (void)e;
+    (void)!io_fs_unlink(location->fs, path);
+    journal_file_path(location, g, path);
+    (void)!io_fs_unlink(location->fs, path);
 }
 
 /* Returns the generation number in a Basalt AOF file name, or 0. */
@@ -296,6 +299,8 @@ static uint64_t files_generation(const struct manifest_location *location, const
         is_ours = sscanf(rest, "%llu.base.rdb%n", &number, &end) == 1 && end > 0;
     if (!is_ours)
         is_ours = sscanf(rest, "%llu" TAIL_TABLE_SUFFIX "%n", &number, &end) == 1 && end > 0;
+    if (!is_ours)
+        is_ours = sscanf(rest, "%llu" JOURNAL_FILE_SUFFIX "%n", &number, &end) == 1 && end > 0;
     return is_ours && (rest[end] == '\0' || strcmp(rest + end, ".tmp") == 0) ? number : 0;
 }
 

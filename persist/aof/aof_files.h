@@ -53,5 +53,5 @@ enum err aof_files_publish_segments(const struct manifest_location *location,
  * the manifest lists. If a crash has left the file under its temporary name, `path` is changed to that name. */
 void aof_files_find_listed(const struct manifest_location *location, char *path);
 
-/* Removes the generation's segments, under either name, and its tail table. */
+/* Removes the generation's segments, under either name, its tail table and its commit journal. */
 void aof_files_remove_segments(const struct manifest_location *location, const struct manifest_generation *g);

@@ -110,13 +110,17 @@ static bool writer_begin_write(struct aof_writer *w) {
     return e == ERR_OK;
 }
 
-/* True if the frames in flight now count as written. */
-static bool writer_end_write(struct aof_writer *w, enum err result) {
+/* True if the frames in flight now count as written. They are then passed to `copy`, unless that is NULL. */
+static bool writer_end_write(struct aof_writer *w, enum err result, aof_writer_copy *copy) {
     if (result == ERR_OK)
         result = tail_entry_end_write(&w->tail, w->in_flight - w->base_seq);
     if (result != ERR_OK) {
         writer_roll_back(w, result);
         return false;
+    }
+    if (copy) {
+        w->copied = w->in_flight;
+        copy(w, w->offset, buf_bytes(&w->flight));
     }
     w->offset += w->flight.len;
     w->written = w->in_flight;
@@ -137,7 +141,7 @@ static void writer_on_written(struct io_file_op *op, enum err result, size_t wri
     must(result != ERR_OK || written == w->flight.len);
     if (result != ERR_OK && op->fsync_failed)
         writer_poison(w, result);
-    else if (writer_end_write(w, result))
+    else if (writer_end_write(w, result, NULL))
         writer_advance_durable(w, w->written); /* I3 */
 }
 
@@ -205,11 +209,12 @@ static bool writer_can_write(const struct aof_writer *w) {
 
 /* Writes the buffered frames synchronously. The loop repeats only after a retry, when more frames were buffered
  * meanwhile. */
-static void writer_write_now(struct aof_writer *w) {
+static void writer_write_now(struct aof_writer *w, aof_writer_copy *copy) {
     while (writer_can_write(w)) {
         io_file_block_begin(w->io);
-        bool is_written = writer_begin_write(w) &&
-                          writer_end_write(w, io_fs_write(w->fs, w->fd, buf_bytes(&w->flight), w->offset));
+        bool is_written =
+            writer_begin_write(w) &&
+            writer_end_write(w, io_fs_write(w->fs, w->fd, buf_bytes(&w->flight), w->offset), copy);
         io_file_block_end(w->io);
         if (!is_written)
             return;
@@ -222,8 +227,17 @@ void aof_writer_write(struct aof_writer *w) {
         w->durable = w->written = w->appended;
         w->ops->on_progress(w);
     } else if (w->fault == ERR_OK) {
-        writer_write_now(w);
+        writer_write_now(w, NULL);
     }
+}
+
+bool aof_writer_can_copy(const struct aof_writer *w) {
+    return w->fault == ERR_OK && writer_can_write(w) && MAX_OF(w->durable, w->copied) == w->written;
+}
+
+void aof_writer_write_copied(struct aof_writer *w, aof_writer_copy *copy) {
+    dcheck(aof_writer_can_copy(w));
+    writer_write_now(w, copy);
 }
 
 void aof_writer_sync_now(struct aof_writer *w) {
@@ -275,7 +289,7 @@ static bool writer_must_sync(const struct aof_writer *w, enum aof_sync sync) {
     switch (sync) {
     case AOF_SYNC_NO: return false;
     case AOF_SYNC_EVERYSEC: return io_now_ns(w->io) - w->synced_ns >= NS_PER_S;
-    case AOF_SYNC_ALWAYS: return !w->is_writing;
+    case AOF_SYNC_ALWAYS: return !w->is_writing && w->copied != w->written;
     }
     return false;
 }
@@ -294,7 +308,7 @@ bool aof_writer_flush(struct aof_writer *w, enum aof_sync sync) {
     if (may_write && sync == AOF_SYNC_ALWAYS)
         writer_start_write(w);
     else if (may_write)
-        writer_write_now(w);
+        writer_write_now(w, NULL);
     if (sync == AOF_SYNC_ALWAYS && w->is_writing)
         writer_preallocate(w);
     if (writer_must_sync(w, sync))

@@ -3,6 +3,7 @@
  * Frames are buffered until the next flush. Under AOF_SYNC_NO and AOF_SYNC_EVERYSEC the flush writes them to the
  * page cache synchronously, and under the latter a background fsync follows once a second. Under AOF_SYNC_ALWAYS
  * write and fsync are one background operation; frames appended meanwhile go out with the next one (group commit).
+ * Alternatively, the caller makes a copy of the frames durable (aof_writer_write_copied).
  *
  * Preallocation: an fsync after an overwrite costs half as much as one after an append, because no block mapping
  * changes. Under AOF_SYNC_ALWAYS the file is therefore extended with zeros in advance. Closing the segment truncates
@@ -44,6 +45,7 @@ struct aof_writer {
     uint64_t appended; /* number of the last frame appended */
     uint64_t written;  /* number of the last frame written to the file */
     uint64_t durable;  /* number of the last frame covered by an fsync */
+    uint64_t copied;   /* number of the last frame written by aof_writer_write_copied */
     enum err fault;    /* result of the last operation */
     bool is_poisoned;  /* an fsync or a truncation has failed, so the file is never written again */
 
@@ -99,6 +101,16 @@ uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, st
 /* Writes the buffered frames synchronously, unless a background write or a retry is pending. Does not use the event
  * loop, so any holder of the shard's baton may call it. Reports through the callbacks. */
 void aof_writer_write(struct aof_writer *w);
+
+/* True if frames can be written now, and all earlier ones have been copied or fsynced. */
+bool aof_writer_can_copy(const struct aof_writer *w);
+
+/* Borrows frames that are in the file at `offset`. The last of them is number w->copied. */
+typedef void aof_writer_copy(struct aof_writer *w, uint64_t offset, struct bytes frames);
+
+/* Like aof_writer_write, and passes the frames to `copy` if the write succeeds. AOF_SYNC_ALWAYS starts no fsync for
+ * them. Requires aof_writer_can_copy. */
+void aof_writer_write_copied(struct aof_writer *w, aof_writer_copy *copy);
 
 /* Writes and fsyncs synchronously, for start-up. The writer must be idle. Reports through the callbacks. */
 void aof_writer_sync_now(struct aof_writer *w);

@@ -34,6 +34,16 @@ static enum err reader_fill(struct segment_reader *r, uint64_t offset, size_t wa
     return e;
 }
 
+/* Lays the restored frames over the window, which has `got` of the `want` bytes at `offset`. Returns its new length. */
+static size_t reader_overlay(struct segment_reader *r, uint64_t offset, size_t want, size_t got) {
+    uint64_t from = MAX_OF(offset, r->restored_at);
+    uint64_t to = MIN_OF(offset + want, r->restored_at + r->restored.len);
+    if (from >= to || from > offset + got)
+        return got;
+    memcpy(r->window + (from - offset), r->restored.ptr + (from - r->restored_at), to - from);
+    return MAX_OF(got, to - offset);
+}
+
 /* Loads [offset, offset + len), clamped to the limit, and sets *view_out to it. */
 static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t len, struct bytes *view_out) {
     *view_out = BYTES_NONE;
@@ -52,6 +62,7 @@ static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t le
         enum err e = reader_fill(r, offset, want, &got);
         if (e != ERR_OK)
             return e;
+        got = reader_overlay(r, offset, want, got);
         r->window_at = offset; /* I1 */
         r->window_len = got;
         len = MIN_OF(len, got);
@@ -123,6 +134,37 @@ enum segment_read segment_reader_next(struct segment_reader *r, bool is_checked,
     r->at = r->next;
     r->next += whole;
     return SEGMENT_READ_FRAME;
+}
+
+bool segment_reader_restore(struct segment_reader *r, uint64_t seq) {
+    const struct segment_patch *patch = r->patch;
+    if (!patch || r->restored.len != 0 || r->next < patch->offset ||
+        r->next - patch->offset >= patch->frames.len)
+        return false;
+    size_t skipped = r->next - patch->offset, line_bytes;
+    struct bytes rest = bytes_of(patch->frames.ptr + skipped, patch->frames.len - skipped);
+    struct segment_frame frame;
+    if (segment_parse_frame(rest, &frame, &line_bytes) != SEGMENT_LINE || frame.seq != seq)
+        return false;
+    r->restored = rest;
+    r->restored_at = r->next;
+    r->limit = r->size = MAX_OF(r->size, r->next + rest.len);
+    r->window_len = 0;
+    return true;
+}
+
+enum err segment_reader_write_restored(const struct segment_reader *r, const char *path) {
+    int fd;
+    if (r->restored.len == 0)
+        return ERR_OK;
+    enum err e = io_fs_open(r->fs, path, O_RDWR, 0, &fd);
+    if (e != ERR_OK)
+        return e;
+    e = io_fs_write(r->fs, fd, r->restored, r->restored_at);
+    if (e == ERR_OK)
+        e = io_fs_fsync(r->fs, fd);
+    io_fs_close(r->fs, fd);
+    return e;
 }
 
 enum err segment_reader_find_zeros(struct segment_reader *r, uint64_t from, uint64_t *end_out) {

@@ -8,6 +8,12 @@
 #include "core/io/io.h"
 #include "persist/aof/segment.h"
 
+/* A copy of consecutive frames of a segment, which a power loss may have taken from its file (journal_file.h). */
+struct segment_patch {
+    uint64_t offset;
+    struct buf frames;
+};
+
 struct segment_reader {
     struct io_fs *fs;
     int fd;
@@ -25,6 +31,12 @@ struct segment_reader {
     /* Optional; set it after opening. Called before each read and every few frames; an error counts as a read error. */
     enum err (*on_chunk)(void *ctx);
     void *ctx;
+
+    /* Optional and borrowed; set it before the scan. */
+    const struct segment_patch *patch;
+    /* The part of the patch that is read in place of the file's bytes, and its offset. `size` includes it. */
+    struct bytes restored;
+    uint64_t restored_at;
 
     /* Private. */
     unsigned frames_read;
@@ -51,6 +63,13 @@ void segment_reader_seek(struct segment_reader *r, uint64_t offset);
 
 /* Reads the next frame and, if `is_checked`, verifies its checksum. SEGMENT_READ_FAULT sets *fault_out. */
 enum segment_read segment_reader_next(struct segment_reader *r, bool is_checked, enum err *fault_out);
+
+/* Call where the file's valid frames end. If the patch has frame `seq` at `next`, returns true and reads from the patch
+ * from there on. The file is not changed. */
+bool segment_reader_restore(struct segment_reader *r, uint64_t seq);
+
+/* Writes the restored frames, if any, to the segment's file at `path`, and fsyncs it. */
+enum err segment_reader_write_restored(const struct segment_reader *r, const char *path) ATTR_MUST_USE;
 
 /* Sets *end_out to the start of the trailing zeros: at least `from`, and `limit` if there are none. */
 enum err segment_reader_find_zeros(struct segment_reader *r, uint64_t from, uint64_t *end_out) ATTR_MUST_USE;

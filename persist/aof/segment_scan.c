@@ -118,7 +118,13 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
     *s = (struct segment_scan){.size = r->size, .first = r->first, .end = r->first};
     enum err fault;
     for (;;) {
-        switch (segment_reader_next(r, true, &fault)) {
+        enum segment_read found = segment_reader_next(r, true, &fault);
+        if ((found == SEGMENT_READ_END || found == SEGMENT_READ_DAMAGED) &&
+            segment_reader_restore(r, s->seq + 1)) {
+            s->size = r->size;
+            continue;
+        }
+        switch (found) {
         case SEGMENT_READ_FRAME:
             if (scan_add_frame(s, r))
                 continue;

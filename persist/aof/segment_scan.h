@@ -42,7 +42,8 @@ struct segment_scan {
     size_t marker_cap;
 };
 
-/* Reads all frames. On ERR_OK, end < size means a torn tail. Returns ERR_CORRUPT and fills `why` if durable frames
+/* Reads all frames, including those that only the reader's patch has.
+ * On ERR_OK, end < size means a torn tail. Returns ERR_CORRUPT and fills `why` if durable frames
  * are damaged, or returns a read error. Call segment_scan_deinit either way. */
 enum err segment_scan(struct segment_reader *r, struct segment_scan *scan_out, char *why,
                       size_t why_size) ATTR_MUST_USE;

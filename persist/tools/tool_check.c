@@ -10,6 +10,7 @@
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/aof_files.h"
+#include "persist/aof/journal_file.h"
 #include "persist/aof/redis_aof.h"
 #include "persist/aof/redis_files.h"
 #include "persist/aof/tail_table.h"
@@ -134,13 +135,15 @@ static bool check_redis_files(const struct redis_files *files) {
 
 /* ---- Basalt AOF ---- */
 
-static bool check_segment(const char *path, struct segment_reader *reader, struct segment_scan *scan) {
+static bool check_segment(const char *path, const struct segment_patch *patch, struct segment_reader *reader,
+                          struct segment_scan *scan) {
     char why[CHECK_WHY_MAX];
     enum err e = segment_reader_open(reader, io_fs_real(), path);
     if (e != ERR_OK) {
         printf("%s: %s\n", path, e == ERR_CORRUPT ? "invalid segment header" : err_explain(e));
         return false;
     }
+    reader->patch = patch;
     if (segment_scan(reader, scan, why, sizeof why) != ERR_OK) {
         printf("%s: damaged: %s\n", path, why);
         return false;
@@ -186,14 +189,17 @@ static bool check_generation(const struct manifest_location *location, const str
                              struct tool_check_loss *loss) {
     struct segment_reader *readers = mem_zalloc(g->shard_count * sizeof *readers);
     struct segment_scan *scans = mem_zalloc(g->shard_count * sizeof *scans);
-    bool ok = true;
+    struct segment_patch *patches;
+    bool ok = journal_file_read(location, g, &patches) == ERR_OK;
+    if (!ok)
+        printf("%s: the commit journal of generation %" PRIu64 " cannot be read\n", location->dir, g->number);
     for (unsigned k = 0; k < g->shard_count; k++) {
         char path[MANIFEST_PATH_MAX];
         const struct manifest_segment *m = &g->segments[k];
         manifest_segment_path(location, g, k, path);
         aof_files_find_listed(location, path);
         readers[k].fd = -1;
-        bool is_read = check_segment(path, &readers[k], &scans[k]);
+        bool is_read = check_segment(path, &patches[k], &readers[k], &scans[k]);
         if (is_read && (readers[k].header.id != m->id ||
                         (m->is_closed && (scans[k].end != m->end_bytes || scans[k].seq != m->end_frames)))) {
             printf("%s: id, size or frame count does not match the manifest\n", path);
@@ -212,6 +218,7 @@ static bool check_generation(const struct manifest_location *location, const str
             segment_reader_close(&readers[k]);
         segment_scan_deinit(&scans[k]);
     }
+    journal_file_free_patches(patches, g->shard_count);
     mem_free(readers);
     mem_free(scans);
     return ok;
@@ -318,7 +325,7 @@ bool tool_check_is_directory(const char *path) {
 static bool check_lone_segment(const char *path) {
     struct segment_reader reader = {.fd = -1};
     struct segment_scan scan = {0};
-    bool ok = check_segment(path, &reader, &scan);
+    bool ok = check_segment(path, NULL, &reader, &scan);
     if (ok && scan.rest == SEGMENT_REST_OVERTAKEN) {
         printf("%s: zeros at offset %" PRIu64 "; check the directory to see whether it loads\n", path,
                scan.end);

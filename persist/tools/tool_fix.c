@@ -12,7 +12,7 @@
  * --fix-aof cuts both segments after M7, and keeps each original as NAME.damaged. --cut-aof ends at the last common
  * marker before which every write is known to be old enough, and keeps the originals as NAME.whole.
  *   I1  No segment is modified in place. The prefix to keep is copied to a new file (core/io/atomic_file.h), and the
- *       original is kept under an unused name.
+ *       original is kept under an unused name. But the original first gets the frames that only the commit journal has.
  *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut. */
 #include "persist/tools/tool_fix.h"
 #include "core/base/mem.h"
@@ -23,6 +23,7 @@
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/aof_files.h"
+#include "persist/aof/journal_file.h"
 #include "persist/aof/redis_files.h"
 #include "persist/aof/tail_table.h"
 #include "persist/tools/tool_check.h"
@@ -214,6 +215,7 @@ struct fix {
     const struct manifest_location *location;
     struct manifest manifest;
     size_t at; /* index of the current generation */
+    struct segment_patch *patches;
     struct segment_reader *readers;
     struct segment_scan *scans;
     struct aof_cut_tail *tails;
@@ -230,6 +232,7 @@ static void fix_close(struct fix *fix) {
         segment_scan_deinit(&fix->scans[k]);
         aof_cut_tail_deinit(&fix->tails[k]);
     }
+    journal_file_free_patches(fix->patches, fix_generation(fix)->shard_count);
     mem_free(fix->readers);
     mem_free(fix->scans);
     mem_free(fix->tails);
@@ -239,7 +242,10 @@ static void fix_close(struct fix *fix) {
 static bool fix_open(struct fix *fix, bool *is_damaged_out) {
     const struct manifest_generation *g = fix_generation(fix);
     char path[MANIFEST_PATH_MAX], why[FIX_WHY_MAX];
-    bool is_open = true;
+    bool is_open = journal_file_read(fix->location, g, &fix->patches) == ERR_OK;
+    if (!is_open)
+        printf("%s: the commit journal of generation %" PRIu64 " cannot be read\n", fix->location->dir,
+               g->number);
     fix->readers = mem_zalloc(g->shard_count * sizeof *fix->readers);
     fix->scans = mem_zalloc(g->shard_count * sizeof *fix->scans);
     fix->tails = mem_zalloc(g->shard_count * sizeof *fix->tails);
@@ -256,6 +262,7 @@ static bool fix_open(struct fix *fix, bool *is_damaged_out) {
             continue;
         }
         struct segment_scan *scan = &fix->scans[k];
+        fix->readers[k].patch = &fix->patches[k];
         e = segment_scan(&fix->readers[k], scan, why, sizeof why);
         if (e != ERR_OK) {
             printf("%s: %s\n", path, why);
@@ -324,11 +331,29 @@ static bool fix_publish_segments(const struct fix *fix) {
     return e == ERR_OK;
 }
 
+/* Completes the segments from the commit journal and removes it, or a start would restore what the cut drops. */
+static bool fix_remove_journal(const struct fix *fix) {
+    const struct manifest_generation *g = fix_generation(fix);
+    char path[MANIFEST_PATH_MAX];
+    enum err e = ERR_OK;
+    for (unsigned k = 0; k < g->shard_count && e == ERR_OK; k++) {
+        manifest_segment_path(fix->location, g, k, path);
+        e = segment_reader_write_restored(&fix->readers[k], path);
+        if (e == ERR_OK && fix->patches[k].frames.len != 0) /* the frames may be only in the page cache */
+            e = io_fs_fsync(io_fs_real(), fix->readers[k].fd);
+    }
+    if (e == ERR_OK)
+        e = journal_file_remove(fix->location, g);
+    if (e != ERR_OK)
+        printf("The commit journal could not be applied: %s\n", err_explain(e));
+    return e == ERR_OK;
+}
+
 /* Applies the cut in fix->tails: sets the later generations aside, truncates this one and replaces the manifest. */
 static bool fix_write(struct fix *fix) {
     char path[MANIFEST_PATH_MAX];
     struct manifest_generation *g = fix_generation(fix);
-    if (!fix_publish_segments(fix))
+    if (!fix_publish_segments(fix) || !fix_remove_journal(fix))
         return false;
     for (size_t i = fix->at + 1; i < fix->manifest.count; i++)
         for (unsigned k = 0; k < fix->manifest.generations[i].shard_count; k++) {

@@ -91,6 +91,7 @@ void aof__drain(struct aof *aof) {
 
 /* Asks shard 0 for another epoch marker (aof_epoch.c). Call it after every frame other than a marker. */
 static void mark_dirty(struct aof *aof) {
+    aof__note_write(aof);
     aof->write_seq = aof->last_seq;
     if (aof->is_dirty)
         return;

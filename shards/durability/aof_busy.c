@@ -49,4 +49,8 @@ void aof_flush_while_busy(struct shard *shard) {
     struct aof *aof = shard->aof;
     split_effects(aof);
     (void)aof_writer_flush(&aof->writer, aof__write_policy(aof));
+    if (aof->writer.durable <
+        aof->writer.copied) /* this replaces the journal's result, and lets it reuse its file */
+        aof_writer_sync(&aof->writer);
+    aof__poll_journal(aof);
 }

@@ -178,6 +178,7 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     writer.seq = options->seq;
     aof->shard = shard;
     aof->generation = options->generation;
+    aof->lane = options->lane;
     aof->sync = options->sync;
     aof->last_seq = aof->acked = options->seq;
     aof->write_seq = options->write_seq;
@@ -196,8 +197,10 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
 void aof_write(struct shard *shard) {
     struct aof *aof = shard->aof;
     bool is_always = aof__write_policy(aof) == AOF_SYNC_ALWAYS;
-    if (!is_always)
-        aof__end_frame(aof);
+    aof__end_frame(aof);
+    aof__poll_journal(aof);
+    if (is_always)
+        aof__write_journaled(aof);
     if (is_always || aof->writer.written == aof->writer.appended) {
         aof__commit(aof);
         return;
@@ -212,7 +215,7 @@ bool aof_needs_flush(const struct shard *shard) {
     const struct aof *aof = shard->aof;
     if (!aof)
         return false;
-    if (aof->rotation != NULL && !aof->is_rotation_reported)
+    if ((aof->rotation != NULL && !aof->is_rotation_reported) || aof__must_sync_journaled(aof))
         return true;
     bool has_effects = shard->engine.effects.len > 0 && link_is_empty(&aof->queue);
     return aof_writer_has_work(&aof->writer) || (has_effects && !aof->writer.is_writing);
@@ -244,9 +247,10 @@ static void publish_acked_end(struct aof *aof) {
 
 void aof_flush(struct shard *shard) {
     struct aof *aof = shard->aof;
-    aof__end_frame(aof);
     aof_write(shard);
     flush_writer(aof);
+    if (aof__must_sync_journaled(aof))
+        aof_writer_sync(&aof->writer);
     if (aof->sync == AOF_SYNC_ALWAYS)
         publish_acked_end(aof);
     if (UNLIKELY(aof->rotation != NULL))
@@ -281,6 +285,7 @@ void aof__free(struct aof *aof) {
     struct shard *shard = aof->shard;
     if (aof->is_full)
         gate_open(shard->server, GATE_BACKPRESSURE);
+    aof_journal_close(aof->lane, aof->writer.durable);
     aof_writer_close(&aof->writer);
     DYNARRAY_DEINIT(&aof->frame_cuts);
     mem_free(aof);
@@ -303,6 +308,8 @@ static void wait_until_durable(struct aof *aof) {
     struct aof_writer *w = &aof->writer;
     while (w->durable < w->appended && !w->is_poisoned && w->fault == ERR_OK) {
         aof_writer_flush(w, AOF_SYNC_ALWAYS);
+        if (!w->is_writing && w->durable < w->copied)
+            aof_writer_sync(w);
         wait_for_io(aof);
     }
 }
@@ -322,7 +329,7 @@ enum err aof_close(struct shard *shard, uint64_t last_epoch) {
     aof_append_marker(shard, last_epoch, 0, aof->sync);
     wait_until_durable(aof);
     struct aof_writer *w = &aof->writer;
-    while (!aof_writer_is_idle(w))
+    while (!aof__is_idle(aof))
         wait_for_io(aof);
     enum err e = w->fault;
     aof__free(aof);

@@ -6,6 +6,7 @@
 #include "core/base/link.h"
 #include "persist/aof/aof_writer.h"
 #include "shards/durability/aof.h"
+#include "shards/durability/aof_journal.h"
 #include "shards/durability/fsync_delay.h"
 
 #include <stdatomic.h>
@@ -47,6 +48,10 @@ struct aof {
     struct aof_reservation *rotation_boundary; /* the boundary in `queue`; never filled */
     bool is_rotation_reported;                 /* rotation->on_complete has been called */
     bool is_disabling;                         /* the AOF is being disabled: new replies do not wait for it */
+    /* The commit journal (aof_commit.c). */
+    struct aof_journal_lane *lane;       /* NULL: there is none */
+    struct aof_journal_progress journal; /* as last polled */
+    unsigned overlap_score;              /* decides whether writes use the journal */
     /* Pending replies. */
     struct fsync_delay fsync_delay;
     uint64_t acked;                       /* the last frame that is stored, with all that it depends on */
@@ -84,6 +89,23 @@ uint64_t aof__count_acked(struct aof *aof);
 
 /* Reports to commit.h what the writer has stored, which may release replies. */
 void aof__commit(struct aof *aof);
+
+/* Call for each new frame other than a marker, before write_seq changes. */
+void aof__note_write(struct aof *aof);
+
+/* Updates aof->journal. Follow it with aof__commit. */
+void aof__poll_journal(struct aof *aof);
+
+/* Under appendfsync always: writes the buffered frames if they are to be committed through the journal. */
+void aof__write_journaled(struct aof *aof);
+
+/* True if an fsync of the segment should start for frames that were given to the journal. */
+bool aof__must_sync_journaled(const struct aof *aof);
+
+/* True if no file operation is running or due for frames that have been written. */
+static inline bool aof__is_idle(const struct aof *aof) {
+    return aof_writer_is_idle(&aof->writer) && aof_journal_is_idle(aof->lane);
+}
 
 /* Clears this shard's error state after the failed segment has been closed. */
 void aof__reset_errors(struct shard *shard);

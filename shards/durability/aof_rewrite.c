@@ -50,6 +50,7 @@
 #include "persist/aof/manifest.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
+#include "shards/durability/aof_journal.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
@@ -99,6 +100,7 @@ struct aof_rewrite_run {
     uint64_t epoch;     /* of its first marker */
     enum aof_sync sync; /* if is_initial: the policy of the new AOF */
     struct aof_rewrite_part *parts;
+    struct aof_journal *journal;        /* of the new generation; aof_rotate_commit takes its lanes */
     bool is_initial;                    /* there is no complete AOF to fall back on */
     bool is_aof_enabled;                /* false with appendonly no: the new segments stay empty */
     bool is_displaced;                  /* this rewrite replaces a displaced AOF */
@@ -208,6 +210,8 @@ static void run_update_fingerprint(const struct aof_rewrite_run *run) {
     bool is_known = run->dir_fd >= 0 && run->is_aof_enabled;
     for (unsigned i = 0; i < run->server->shard_count && is_known; i++)
         is_known = aof_dir_add_to_fingerprint(&fingerprint, run->parts[i].id, run->parts[i].fd) == ERR_OK;
+    if (is_known && run->journal)
+        is_known = aof_dir_add_to_fingerprint(&fingerprint, 0, aof_journal_fd(run->journal)) == ERR_OK;
     run->server->aof->fingerprint = is_known ? fingerprint : 0;
 }
 
@@ -232,8 +236,10 @@ static void run_close_segments(struct aof_rewrite_run *run) {
         if (run->parts[i].fd >= 0)
             io_fs_close(run->location.fs, run->parts[i].fd);
         tail_entry_close(&run->parts[i].tail);
+        aof_journal_close(aof_journal_lane(run->journal, i), 0);
         run->parts[i].fd = -1;
     }
+    run->journal = NULL;
 }
 
 /* Completes the base and writes the manifest that lists it. That manifest is the commit point, so the name of the
@@ -313,11 +319,13 @@ static void part_on_rotated(struct shard *shard, struct message *message) {
 static void part_on_rotate(struct shard *shard, struct message *message) {
     struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
     if (part->fd >= 0)
-        aof_rotate_commit(shard, &(struct aof_options){.fd = part->fd,
-                                                       .tail = part->tail,
-                                                       .id = part->id,
-                                                       .generation = part->generation,
-                                                       .offset = part->offset});
+        aof_rotate_commit(shard,
+                          &(struct aof_options){.fd = part->fd,
+                                                .tail = part->tail,
+                                                .lane = aof_journal_lane(part->run->journal, shard->index),
+                                                .id = part->id,
+                                                .generation = part->generation,
+                                                .offset = part->offset});
     else
         aof_rotate_abort(shard);
     if (part->run->is_manifest_uncertain)
@@ -448,6 +456,8 @@ static enum err run_open_segments(struct aof_rewrite_run *run) {
         if (e == ERR_OK)
             e = tail_entry_open(&run->location, g, i, 0, &part->tail);
     }
+    if (e == ERR_OK) /* the journal's name becomes durable with the manifest that lists the segments */
+        e = aof_journal_open(run->server, &run->location, g, &run->journal);
     aof_files_base_paths(&run->location, run->number, path, run->base_path);
     if (e == ERR_OK)
         e = io_fs_open(run->location.fs, run->base_path, O_RDWR | O_CREAT | O_TRUNC, 0644, &run->snapshot.fd);

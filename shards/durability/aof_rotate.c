@@ -45,7 +45,7 @@ void aof__check_rotation(struct aof *aof) {
     if (aof->is_rotation_reported || aof->queue.next != &aof->rotation_boundary->link)
         return;
     if (w->fault != ERR_OK) {
-        if (aof_writer_is_idle(w))
+        if (aof__is_idle(aof))
             report_rotation(aof, true);
         return;
     }
@@ -55,7 +55,7 @@ void aof__check_rotation(struct aof *aof) {
         aof_writer_sync(w);
         return;
     }
-    if (!aof_writer_is_idle(w))
+    if (!aof__is_idle(aof))
         return;
     aof->rotation->end_bytes = w->offset;
     aof->rotation->end_frames = w->appended - w->base_seq;
@@ -76,6 +76,8 @@ void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     must(aof->is_rotation_reported);
     struct aof_writer_options writer = aof__writer_options(shard, aof->writer.fs, next);
     writer.seq = writer.base_seq = aof->writer.appended;
+    aof_journal_close(aof->lane, aof->writer.durable);
+    aof->lane = next->lane;
     aof_writer_close(&aof->writer);
     aof_writer_open(&aof->writer, &writer);
     aof->generation = next->generation;

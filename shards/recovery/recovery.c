@@ -13,7 +13,7 @@
  *
  * First, thread 0 reads the manifest or creates a new AOF. An RDB file is then loaded (recovery_rdb.c), or Redis files
  * are imported (recovery_redis.c). For each generation:
- *   scan      All threads read and verify the segments.
+ *   scan      All threads read and verify the segments, completed from the commit journal.
  *   cut       Thread 0 decides how much of each to keep (persist/aof/aof_cut.h).
  *   reshard   All move the keys loaded so far to engines for the generation's placement (4 steps).
  *   replay    All execute the effects.
@@ -21,10 +21,11 @@
  *   truncate  All truncate and fsync the files. This is last, so that a failed replay leaves them unchanged.
  *
  * Finally the keys are moved to the server's shards, the files are copied if something in them was skipped
- * (recovery_skip.c), a new generation is added if the placement has changed, and every shard opens its segment and
- * appends a marker.
+ * (recovery_skip.c), a new generation is added if the placement has changed, the commit journal is emptied, and every
+ * shard opens its segment and appends a marker.
  *   I1  has_failed affects the sequence only between two steps, so all threads agree on it.
  *   I2  Truncation is durable before data commands are served, so a dropped frame cannot reappear among newer ones.
+ *       For the same reason, the commit journal is durably empty before any frame is appended.
  *   I3  A generation is replayed with its original placement, because FLUSHALL or SWAPDB in a segment applies only to
  *       that shard's keys.
  *
@@ -41,10 +42,12 @@
 #include "persist/aof/aof_files.h"
 #include "persist/aof/aof_load.h"
 #include "persist/aof/aof_repl_state.h"
+#include "persist/aof/journal_file.h"
 #include "persist/aof/manifest.h"
 #include "persist/aof/reshard.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
+#include "shards/durability/aof_journal.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/gate/gate.h"
@@ -201,6 +204,12 @@ void recovery__path(const struct recovery *r, unsigned k, char *path) {
 
 /* ---- a generation ---- */
 
+static void recovery_fail_journal(struct recovery *r, enum err e) {
+    char path[MANIFEST_PATH_MAX];
+    journal_file_path(&r->location, r->generation, path);
+    recovery__fail(r, path, err_explain(e));
+}
+
 static void recovery_open_generation(struct recovery *r, size_t i) {
     r->generation = &r->manifest.generations[i];
     r->segment_count = r->generation->shard_count;
@@ -209,6 +218,9 @@ static void recovery_open_generation(struct recovery *r, size_t i) {
         r->segments[k].recovery = r;
         r->segments[k].index = k;
     }
+    enum err e = journal_file_read(&r->location, r->generation, &r->patches);
+    if (e != ERR_OK)
+        recovery_fail_journal(r, e);
 }
 
 static void recovery_close_generation(struct recovery *r) {
@@ -223,6 +235,8 @@ static void recovery_close_generation(struct recovery *r) {
         r->effects += s->loaded.effects;
         r->bytes += s->loaded.bytes;
     }
+    journal_file_free_patches(r->patches, r->segment_count);
+    r->patches = NULL;
     mem_free(r->segments);
     r->segments = NULL;
 }
@@ -438,6 +452,17 @@ static void recovery_add_generation(struct recovery *r) {
     r->epoch = r->settled = 0; /* the new generation has no markers */
 }
 
+/* I2 */
+static void recovery_open_journal(struct recovery *r) {
+    enum err e = aof_journal_open(r->server, &r->location, r->generation, &r->journal);
+    if (r->journal)
+        e = io_fs_fsync(r->location.fs, aof_journal_fd(r->journal));
+    if (r->journal && e == ERR_OK)
+        e = io_fs_sync_dir(r->location.fs, r->location.dir);
+    if (e != ERR_OK)
+        recovery_fail_journal(r, e);
+}
+
 static void recovery_open_aof(struct recovery *r, struct shard *shard) {
     struct recovery_segment *s = &r->segments[shard->index];
     char path[MANIFEST_PATH_MAX];
@@ -455,6 +480,7 @@ static void recovery_open_aof(struct recovery *r, struct shard *shard) {
     shard->txn_count = r->txn_count;
     struct aof_options options = {
         .fd = fd,
+        .lane = aof_journal_lane(r->journal, shard->index),
         .fs = r->location.fs,
         .id = s->reader.header.id,
         .generation = r->generation->number,
@@ -521,7 +547,9 @@ static void recovery_finish(struct recovery *r) {
 }
 
 static void recovery_abort(struct recovery *r, struct shard *shard) {
-    if (shard->aof && aof_close(shard, r->epoch + 2) != ERR_OK)
+    if (!shard->aof)
+        aof_journal_close(aof_journal_lane(r->journal, shard->index), 0);
+    else if (aof_close(shard, r->epoch + 2) != ERR_OK)
         logger_log(&r->server->logger, LOGLEVEL_WARNING, "Shard %u: the AOF could not be closed",
                    shard->index);
     if (shard->index != 0)
@@ -566,6 +594,7 @@ static void recovery_step_global(struct recovery *r) {
         return;
     case STEP_KEEP_ORIGINALS: recovery__keep_originals(r); return;
     case STEP_ADD_GENERATION: recovery_add_generation(r); return;
+    case STEP_OPEN_JOURNAL: recovery_open_journal(r); return;
     case STEP_FINISH: recovery_finish(r); return;
     case STEP_RDB_LOAD:
     case STEP_REDIS_WRITE:
@@ -640,7 +669,8 @@ static enum recovery_step recovery_after_reshard(const struct recovery *r) {
         return STEP_FINISH;
     if (r->redis)
         return STEP_REDIS_BEGIN;
-    return placement_equal(r->generation->placement, r->server->placement) ? STEP_OPEN : STEP_ADD_GENERATION;
+    return placement_equal(r->generation->placement, r->server->placement) ? STEP_OPEN_JOURNAL
+                                                                           : STEP_ADD_GENERATION;
 }
 
 static bool recovery_must_reshard(const struct recovery *r) {
@@ -669,7 +699,7 @@ static enum recovery_step recovery_next(struct recovery *r) {
     case STEP_REDIS_REPLAY: return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : recovery_after_reshard(r);
     case STEP_REDIS_BEGIN: return STEP_REDIS_WRITE;
     case STEP_REDIS_WRITE: return STEP_REDIS_COMMIT;
-    case STEP_REDIS_COMMIT: return STEP_OPEN;
+    case STEP_REDIS_COMMIT: return STEP_OPEN_JOURNAL;
     case STEP_NEXT_GENERATION: return STEP_SCAN;
     case STEP_SCAN: return STEP_CUT;
     case STEP_CUT: return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : STEP_REPLAY;
@@ -684,7 +714,8 @@ static enum recovery_step recovery_next(struct recovery *r) {
         if (++r->generations_done < r->manifest.count)
             return STEP_NEXT_GENERATION;
         return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : recovery_after_reshard(r);
-    case STEP_ADD_GENERATION: return STEP_OPEN;
+    case STEP_ADD_GENERATION: return STEP_OPEN_JOURNAL;
+    case STEP_OPEN_JOURNAL: return STEP_OPEN;
     case STEP_OPEN: return STEP_FINISH;
     case STEP_FINISH:
     case STEP_ABORT:

@@ -85,6 +85,7 @@ void recovery__scan(struct recovery *r, unsigned k) {
     s->is_open = true;
     s->reader.on_chunk = recovery_on_chunk;
     s->reader.ctx = s;
+    s->reader.patch = INJECTED(JOURNAL_IGNORED) ? NULL : &r->patches[k];
     const struct segment_header *h = &s->reader.header;
     if (h->id != g->segments[k].id || h->generation != g->number || h->shard != k ||
         h->shard_count != g->shard_count) {
@@ -224,6 +225,18 @@ static bool recovery_save_dropped(struct recovery *r, unsigned k, const char *pa
     return false;
 }
 
+/* Writes the frames that only the commit journal had to segment k. Returns false if the load has failed. */
+static bool recovery_write_restored(struct recovery *r, unsigned k, const char *path) {
+    const struct segment_reader *reader = &r->segments[k].reader;
+    enum err e = r->is_read_only ? ERR_OK : segment_reader_write_restored(reader, path);
+    if (e != ERR_OK)
+        recovery__fail(r, path, err_explain(e));
+    else if (reader->restored.len != 0)
+        logger_log(&r->server->logger, LOGLEVEL_NOTICE,
+                   "%s: completed with %zu bytes from the commit journal", path, reader->restored.len);
+    return e == ERR_OK;
+}
+
 void recovery__keep_dropped(struct recovery *r, unsigned k) {
     static const char *const reasons[] = {
         [AOF_CUT_CRASH] = "the last write or transaction is incomplete, as after a process crash",
@@ -243,7 +256,7 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
         return;
     }
     recovery__path(r, k, path);
-    if (s->tail.end == s->scan.size ||
+    if (!recovery_write_restored(r, k, path) || s->tail.end == s->scan.size ||
         (!r->is_read_only && !recovery_save_dropped(r, k, path, where, sizeof where)))
         return;
     uint64_t bytes = s->scan.size - s->tail.end,

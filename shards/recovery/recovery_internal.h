@@ -55,6 +55,7 @@ enum recovery_step {
     STEP_NEXT_GENERATION,
     STEP_KEEP_ORIGINALS, /* copy the files in which something was skipped */
     STEP_ADD_GENERATION, /* the placement has changed: create new segments */
+    STEP_OPEN_JOURNAL,   /* empty the commit journal, which the segments no longer need */
     STEP_OPEN,           /* open the segments for appending */
     STEP_FINISH,
     STEP_ABORT,
@@ -94,6 +95,7 @@ struct recovery {
     size_t generations_done;
     struct manifest_generation *generation;
     struct recovery_segment *segments;
+    struct segment_patch *patches; /* from the commit journal, one per segment */
     unsigned segment_count;
     struct engine **engines; /* hold the keys loaded so far; NULL at first */
     unsigned engine_count;
@@ -110,7 +112,8 @@ struct recovery {
     uint64_t effects;
     uint64_t bytes;
     int64_t begun_ns;
-    enum aof_sync sync; /* the policy that the AOF is opened with */
+    enum aof_sync sync;          /* the policy that the AOF is opened with */
+    struct aof_journal *journal; /* from STEP_OPEN_JOURNAL until the shards take their lanes */
 };
 
 /* Marks recovery as failed and logs the reason. Returns false, without logging, if the server is stopping anyway. */

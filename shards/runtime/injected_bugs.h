@@ -71,6 +71,8 @@ enum injected {
     INJECTED_OPEN_SLOT_FORGOTTEN, /* 62: a replica does not learn of open slots */
     INJECTED_LANE_OVERTAKES,      /* 63: a reply takes its lane although earlier messages are on the stack */
     INJECTED_LANE_DURING_TAKE,    /* 64: the stack counts as drained before the lanes have been read */
+    INJECTED_JOURNAL_EARLY_REUSE, /* 65: the commit journal is overwritten before the segments are fsynced */
+    INJECTED_JOURNAL_IGNORED,     /* 66: recovery does not complete the segments from the commit journal */
 };
 
 /* Defined only by the simulators, the server of the preset `injected`, and the benchmark that models many cores. */

@@ -35,7 +35,7 @@ def make_aof(new_server, seed, commands=120, policy="always", shards=2):
 
 
 def aof_files(data_dir):
-    return sorted(path for path in data_dir.glob("appendonlydir/*") if path.is_file() and path.suffix != ".tails")
+    return sorted(path for path in data_dir.glob("appendonlydir/*") if path.is_file() and path.suffix not in (".tails", ".journal"))
 
 
 def try_start(new_server, data_dir, shards=3):

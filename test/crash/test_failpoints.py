@@ -381,7 +381,7 @@ def check_leftovers(server):
     """Checks that a rewrite removes the files left behind by crashes."""
     assert rewrite(server.client()) == "ok"
     kinds = sorted(name.removeprefix("appendonly.aof.").lstrip("0123456789.") for name in files(server) if ".dropped" not in name)
-    assert kinds == sorted(["manifest", "base.rdb", "tails", *[f"-of-{server.shards}.seg"] * server.shards]), files(server)
+    assert kinds == sorted(["manifest", "base.rdb", "tails", "journal", *[f"-of-{server.shards}.seg"] * server.shards]), files(server)
 
 
 def rewrite_while_writing(server, acked):

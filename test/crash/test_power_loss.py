@@ -22,7 +22,7 @@ from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pic
 from support.mounts import Disk
 from support.placement import client_on, owner
 from support.resp import Status
-from support.wait import let_time_pass
+from support.wait import let_time_pass, wait_until
 
 
 class FsyncProbe(threading.Thread):
@@ -123,6 +123,26 @@ def test_state_after_a_power_cut_is_consistent_with_the_history(history_program,
             restart_randomized(server, rng)
             violation = crash_check.verify() if policy == "always" else crash_check.verify(cut_at - loss_seconds)
         assert not violation, f"after {number} cuts: {violation}"
+
+
+@pytest.mark.slow
+def test_writes_that_only_the_commit_journal_has_survive_a_power_cut(history_program, disk, new_disk_server):
+    """A cut may come just after the segments were fsynced, so it is repeated until a start has needed the journal."""
+    rng = new_disk_server.rng
+    server = new_disk_server("always", shards=4)
+    journal, = disk.data_dir.glob("appendonlydir/*.journal")
+    for _ in range(20):
+        with CrashCheck(history_program, server, "registers", rng.getrandbits(30), clients=16) as crash_check:
+            wait_until(lambda: len(journal.read_bytes().rstrip(b"\0")) > 20000)
+            disk.cut(server.process)
+            server.wait_for_exit()
+            disk.unmount()
+            disk.mount()
+            server.start()
+            assert not crash_check.verify()
+        if "from the commit journal" in server.log():
+            return
+    pytest.fail("no start has needed the journal")
 
 
 @pytest.mark.slow

@@ -10,7 +10,7 @@
 #include <time.h>
 
 enum { CLIENTS = 6, RUN_MS = STRESS_IS_TSAN ? 1500 : 1000, PIPELINE_MAX = 40, LARGE_BYTES = 40000 };
-enum { CACHE_ROUNDS = 100 };
+enum { CACHE_ROUNDS = 100, JOURNAL_ROUNDS = 200, JOURNAL_VALUE_BYTES = 12000 };
 
 struct run {
     struct embedded embedded;
@@ -349,6 +349,44 @@ static bool run_cache(const char *socket) {
     return bytes < 4 << 20 && !atomic_load(&run.has_failed);
 }
 
+static void *journal_client_main(void *ctx) {
+    struct client *c = ctx;
+    rng_init(&c->rng, c->index);
+    while (!client_connect(c))
+        stress_pause();
+    for (unsigned i = 0; i < JOURNAL_ROUNDS; i += !is_loading_error(buf_bytes(&c->in))) {
+        buf_printf(&c->out, "SET k%u %0*d", client_pick(c, 20), JOURNAL_VALUE_BYTES, 0);
+        client_command(c, "x");
+        if (c->index == 0 && i == JOURNAL_ROUNDS * 9 / 10)
+            client_command(c, "BGREWRITEAOF");
+        if (!client_exchange(c))
+            atomic_store(&c->run->has_failed, true);
+        buf_clear(&c->out, SIZE_MAX);
+    }
+    close(c->fd);
+    buf_deinit(&c->in);
+    buf_deinit(&c->out);
+    return NULL;
+}
+
+/* Concurrent writers under appendfsync always write more than the commit journal holds; then a rewrite replaces it. */
+static bool run_journal(const char *socket) {
+    struct run run = {
+        .embedded = {.socket = socket,
+                     .backend = "auto",
+                     .more_config = "appendfsync always\nappenddirname journal\ndbfilename journal.rdb\n"}};
+    struct client clients[CLIENTS];
+    struct stress_threads threads = {0};
+    embedded_start(&run.embedded, "3", "yes");
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        clients[i] = (struct client){.run = &run, .index = i};
+        stress_start(&threads, journal_client_main, &clients[i]);
+    }
+    stress_join(&threads);
+    embedded_stop(&run.embedded);
+    return !atomic_load(&run.has_failed);
+}
+
 int main(void) {
     struct stress_tally tally = {0};
     char dir[] = "/tmp/server-stress-XXXXXX";
@@ -357,6 +395,7 @@ int main(void) {
     stress_expect(&tally, "three shards, then two", run_and_restart(socket, "auto", "3", "2"), true);
     stress_expect(&tally, "two shards, then four", run_and_restart(socket, "epoll", "2", "4"), true);
     stress_expect(&tally, "a full cache", run_cache(socket), true);
+    stress_expect(&tally, "the commit journal", run_journal(socket), true);
     embedded_leave(dir);
     return stress_end(&tally);
 }

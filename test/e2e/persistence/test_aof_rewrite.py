@@ -41,7 +41,7 @@ def test_a_rewritten_aof_restores_the_same_data(new_server, seed):
     client("XREADGROUP", "GROUP", "group", "me", "STREAMS", "stream", ">")
     digest = client("DEBUG", "DIGEST")
     assert files(server) == ["appendonly.aof.3.0-of-3.seg", "appendonly.aof.3.1-of-3.seg", "appendonly.aof.3.2-of-3.seg",
-                             "appendonly.aof.3.base.rdb", "appendonly.aof.3.tails", "appendonly.aof.manifest"]
+                             "appendonly.aof.3.base.rdb", "appendonly.aof.3.journal", "appendonly.aof.3.tails", "appendonly.aof.manifest"]
     assert server.terminate() == 0
     server.start(shards=2)
     assert server.client()("DEBUG", "DIGEST") == digest

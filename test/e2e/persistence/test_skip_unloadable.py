@@ -114,7 +114,7 @@ def test_an_effect_that_fails_because_of_the_data(new_server, tmp_path, shards):
     assert named in checked and OPTION in checked and named in server.log_since_start()
     assert client.pipeline("SELECT 2", "MGET {t}text {t}list {t}later") == ["OK", [b"v", None, b"v"]]
     kept = files(server, ".unloadable")
-    assert kept == {name: data for name, data in before.items() if not name.endswith(".replication")}
+    assert kept == {name: data for name, data in before.items() if not name.endswith((".replication", ".journal"))}
 
     replica("REPLICAOF", "127.0.0.1", server.port)
     client("SET", "more", "v")

@@ -90,6 +90,8 @@ static bool delete_flushall(struct backup *backup) {
         struct archived_file *file = &backup->aof.files.items[i];
         char *at = memmem(file->text.ptr, file->text.len, line, strlen(line));
         const char *suffix = strrchr(file->name, '.');
+        if (at != NULL && suffix != NULL && strcmp(suffix, ".journal") == 0)
+            return false; /* the node has crashed, and the guide requires a start before the edit */
         if (at == NULL || suffix == NULL || strcmp(suffix, ".seg") != 0)
             continue;
         file->text.len -= strlen(line);

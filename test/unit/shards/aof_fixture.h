@@ -4,7 +4,6 @@
 #include "core/base/mem.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
-#include "core/config/sections/process.h"
 #include "core/io/io_sim.h"
 #include "core/value/str.h"
 #include "shards/durability/aof.h"
@@ -30,6 +29,7 @@ struct aof_fixture {
     bool refuses_tails; /* aof-load-truncated no */
     bool is_everysec;   /* appendfsync; always otherwise */
     int hz;             /* 0: the default */
+    const char *more_config; /* lines of directives, or NULL */
 };
 
 /* Killed servers cannot be freed cleanly. They stay reachable here so that leak detection ignores them. */
@@ -57,8 +57,8 @@ static inline bool fixture_start(struct aof_fixture *fixture, int shards) {
     config_aof_mut(fixture->config)->aof_load_truncated = !fixture->refuses_tails;
     config_aof_mut(fixture->config)->appendfsync =
         fixture->is_everysec ? APPENDFSYNC_EVERYSEC : APPENDFSYNC_ALWAYS;
-    if (fixture->hz != 0)
-        config_process_mut(fixture->config)->hz = fixture->hz;
+    if (fixture->more_config)
+        cr_assert(config_load_text(fixture->config, bytes_cstr(fixture->more_config), &(struct buf){0}));
     fixture->server = server_new(fixture->config, "test", why, sizeof why);
     cr_assert(fixture->server != NULL, "%s", why);
     cr_assert_lt(killed_count, COUNT_OF(killed_servers));

@@ -167,7 +167,7 @@ Test(aof, a_long_tick_is_not_taken_for_a_stalled_shard) {
     struct aof_fixture fixture;
     fixture_begin(&fixture);
     fixture.is_everysec = true;
-    fixture.hz = 1;
+    fixture.more_config = "hz 1";
     cr_assert(fixture_start(&fixture, 3));
     cr_assert_not(run_until_full(&fixture, 3, 2500));
     RUN(&fixture, 0, "SET", "b", "1");
