@@ -1,7 +1,8 @@
 /* journal_file.c: encodes the commit journal, and reduces it to one patch per segment.
  *
  * A block is a frame (segment.h), so it is valid as a whole or not at all. The file is reused from its start, so the
- * newest block may be followed by an older one, whose number then does not fit.
+ * newest block may be followed by older ones, which have lower numbers. Reading continues after an invalid block: only
+ * the last second's blocks are needed, and damage to an earlier one must not hide them.
  *
  * Example: the records of one segment hold its bytes 100-200, 200-250, 900-950 and 950-990. The gap shows that the
  * segment was fsynced up to 900, so its patch is 900-990. */
@@ -65,18 +66,25 @@ static bool journal_parse_records(struct bytes rest, struct segment_patch *patch
     return rest.len == 0;
 }
 
-static void journal_parse_blocks(struct bytes rest, const struct manifest_generation *g,
+static void journal_parse_blocks(struct bytes file, const struct manifest_generation *g,
                                  struct segment_patch *patches) {
-    struct segment_frame block;
-    size_t line_bytes;
-    for (uint64_t last = 0; segment_parse_frame(rest, &block, &line_bytes) == SEGMENT_LINE;
-         last = block.seq) {
+    const char *at = file.ptr, *end = file.ptr + file.len;
+    uint64_t last = 0, budget = file.len * SEGMENT_SEARCH_FACTOR;
+    while ((at = memchr(at, '#', (size_t)(end - at))) != NULL) {
+        struct bytes rest = bytes_of(at, (size_t)(end - at));
+        struct segment_frame block;
+        size_t line_bytes;
+        at++;
+        if (segment_parse_frame(rest, &block, &line_bytes) != SEGMENT_LINE || block.seq <= last ||
+            block.payload_bytes > MIN_OF(rest.len - line_bytes, budget))
+            continue;
         struct bytes records = bytes_of(rest.ptr + line_bytes, (size_t)block.payload_bytes);
-        if ((last != 0 && block.seq != last + 1) || records.len > rest.len - line_bytes ||
-            !segment_verify(journal_file_id(g), bytes_of(rest.ptr, line_bytes), records) ||
+        budget -= records.len;
+        if (!segment_verify(journal_file_id(g), bytes_of(rest.ptr, line_bytes), records) ||
             !journal_parse_records(records, patches, g->shard_count))
-            return;
-        rest = bytes_of(records.ptr + records.len, rest.len - line_bytes - records.len);
+            continue;
+        last = block.seq;
+        at = records.ptr + records.len;
     }
 }
 

@@ -30,8 +30,8 @@ void journal_file_put_record(struct buf *records, unsigned shard, uint64_t offse
 /* Appends a block. Blocks are numbered consecutively from 1, also when writing restarts at offset 0. */
 void journal_file_put_block(struct buf *to, uint64_t id, uint64_t number, struct bytes records);
 
-/* Gives one patch per segment of `g`, also on failure. They are empty if `g` is closed or has no journal. Reading ends
- * at the first invalid block, and fails only if the file exists and cannot be read. */
+/* Gives one patch per segment of `g`, also on failure. They are empty if `g` is closed or has no journal. Reading skips
+ * invalid blocks, and fails only if the file exists and cannot be read. */
 enum err journal_file_read(const struct manifest_location *location, const struct manifest_generation *g,
                            struct segment_patch **patches_out) ATTR_MUST_USE;
 

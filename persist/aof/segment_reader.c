@@ -14,8 +14,6 @@
 enum {
     SEGMENT_READER_BYTES = 256 << 10,
     SEGMENT_CHUNK_FRAMES = 128,
-    /* Payloads can imitate frames, so a search hashes at most this multiple of the remaining bytes. */
-    SEGMENT_SEARCH_FACTOR = 16,
 };
 
 /* Reads up to `want` bytes into the window, a chunk at a time. */

@@ -8,6 +8,9 @@
 #include "core/io/io.h"
 #include "persist/aof/segment.h"
 
+/* Payloads can imitate frames, so a search hashes at most this multiple of the remaining bytes. */
+enum { SEGMENT_SEARCH_FACTOR = 16 };
+
 /* A copy of consecutive frames of a segment, which a power loss may have taken from its file (journal_file.h). */
 struct segment_patch {
     uint64_t offset;

@@ -141,7 +141,21 @@ Test(aof_journal, closing_keeps_the_frames_that_no_segment_has_synced) {
     journal_end(&f);
 }
 
-Test(aof_journal, reading_ends_at_a_stale_foreign_malformed_or_damaged_block) {
+Test(aof_journal, damage_does_not_hide_later_blocks) {
+    struct journal_fixture f;
+    journal_begin(&f);
+    int fd = aof_journal_fd(f.journal);
+    cr_assert(commits(&f, 0, 1, 0));
+    cr_assert(commits(&f, 0, 2, 1));
+    cr_assert_eq(io_fs_write(f.aof.fs, fd, BYTES_LIT("damage"), FRAME_BYTES), ERR_OK);
+    assert_patch(&f, 0, 2, 1);
+    cr_assert_eq(io_fs_truncate(f.aof.fs, fd, 0), ERR_OK);
+    cr_assert(commits(&f, 0, 3, 2));
+    assert_patch(&f, 0, 3, 1);
+    journal_end(&f);
+}
+
+Test(aof_journal, reading_skips_a_stale_foreign_malformed_or_damaged_block) {
     static const struct {
         uint64_t number, id_change;
         unsigned shard;
