@@ -134,8 +134,9 @@ enum segment_read segment_reader_next(struct segment_reader *r, bool is_checked,
     return SEGMENT_READ_FRAME;
 }
 
-bool segment_reader_restore(struct segment_reader *r, uint64_t seq) {
+bool segment_reader_restore(struct segment_reader *r, uint64_t seq, enum err *fault_out) {
     const struct segment_patch *patch = r->patch;
+    *fault_out = ERR_OK;
     if (!patch || r->restored.len != 0 || r->next < patch->offset ||
         r->next - patch->offset >= patch->frames.len)
         return false;
@@ -143,6 +144,10 @@ bool segment_reader_restore(struct segment_reader *r, uint64_t seq) {
     struct bytes rest = bytes_of(patch->frames.ptr + skipped, patch->frames.len - skipped);
     struct segment_frame frame;
     if (segment_parse_frame(rest, &frame, &line_bytes) != SEGMENT_LINE || frame.seq != seq)
+        return false;
+    struct bytes common;
+    *fault_out = reader_view(r, patch->offset, skipped, &common);
+    if (*fault_out != ERR_OK || !bytes_equal(common, bytes_of(patch->frames.ptr, skipped)))
         return false;
     r->restored = rest;
     r->restored_at = r->next;

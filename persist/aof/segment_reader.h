@@ -67,9 +67,10 @@ void segment_reader_seek(struct segment_reader *r, uint64_t offset);
 /* Reads the next frame and, if `is_checked`, verifies its checksum. SEGMENT_READ_FAULT sets *fault_out. */
 enum segment_read segment_reader_next(struct segment_reader *r, bool is_checked, enum err *fault_out);
 
-/* Call where the file's valid frames end. If the patch has frame `seq` at `next`, returns true and reads from the patch
- * from there on. The file is not changed. */
-bool segment_reader_restore(struct segment_reader *r, uint64_t seq);
+/* Call where the file's valid frames end. If the patch has frame `seq` at `next`, and agrees with the file before that,
+ * returns true and reads from the patch from there on. The two can disagree if a version without the commit journal has
+ * continued the segment. The file is not changed. */
+bool segment_reader_restore(struct segment_reader *r, uint64_t seq, enum err *fault_out);
 
 /* Writes the restored frames, if any, to the segment's file at `path`, and fsyncs it. */
 enum err segment_reader_write_restored(const struct segment_reader *r, const char *path) ATTR_MUST_USE;

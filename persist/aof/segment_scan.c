@@ -120,11 +120,11 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
     for (;;) {
         enum segment_read found = segment_reader_next(r, true, &fault);
         if ((found == SEGMENT_READ_END || found == SEGMENT_READ_DAMAGED) &&
-            segment_reader_restore(r, s->seq + 1)) {
+            segment_reader_restore(r, s->seq + 1, &fault)) {
             s->size = r->size;
             continue;
         }
-        switch (found) {
+        switch (fault == ERR_OK ? found : SEGMENT_READ_FAULT) {
         case SEGMENT_READ_FRAME:
             if (scan_add_frame(s, r))
                 continue;

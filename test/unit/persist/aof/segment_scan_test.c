@@ -29,7 +29,8 @@ static struct sample sample_new(unsigned lag) {
     return s;
 }
 
-static enum err scan_text(const struct fixture *fixture, struct bytes text, struct segment_scan *scan) {
+static enum err scan_patched(const struct fixture *fixture, struct bytes text,
+                             const struct segment_patch *patch, struct segment_scan *scan) {
     struct segment_reader r;
     char why[512];
     fixture_write(fixture, "s", text);
@@ -37,9 +38,14 @@ static enum err scan_text(const struct fixture *fixture, struct bytes text, stru
     enum err e = segment_reader_open(&r, fixture->fs, "s");
     if (e != ERR_OK)
         return e;
+    r.patch = patch;
     e = segment_scan(&r, scan, why, sizeof why);
     segment_reader_close(&r);
     return e;
+}
+
+static enum err scan_text(const struct fixture *fixture, struct bytes text, struct segment_scan *scan) {
+    return scan_patched(fixture, text, NULL, scan);
 }
 
 Test(segment_scan, a_whole_segment_is_valid_to_its_end) {
@@ -213,4 +219,31 @@ Test(segment_scan, intact_frames_that_contradict_each_other_are_refused) {
         buf_deinit(&text);
     }
     io_sim_free(fixture.sim);
+}
+
+/* ---- patches from the commit journal ---- */
+
+/* Scans the first `count` frames of `file`, with the frames `first` to `last` of `journal` as the patch. Returns the
+ * number of valid frames. */
+static uint64_t count_patched(const struct sample *file, unsigned count, const struct sample *journal,
+                              unsigned first, unsigned last) {
+    struct fixture fixture = fixture_new();
+    struct segment_patch patch = {.offset = journal->ends[first - 1]};
+    struct segment_scan scan;
+    buf_put(&patch.frames, journal->text.ptr + patch.offset, journal->ends[last] - patch.offset);
+    (void)scan_patched(&fixture, bytes_of(file->text.ptr, file->ends[count]), &patch, &scan);
+    uint64_t seq = scan.seq;
+    segment_scan_deinit(&scan);
+    buf_deinit(&patch.frames);
+    io_sim_free(fixture.sim);
+    return seq;
+}
+
+Test(segment_scan, a_patch_does_not_continue_other_frames_of_the_same_size) {
+    struct sample s = sample_new(1), other = sample_new(2);
+    cr_assert_eq(s.ends[5], other.ends[5]);
+    cr_assert_eq(count_patched(&s, 5, &s, 4, FRAMES), FRAMES);
+    cr_assert_eq(count_patched(&other, 5, &s, 4, FRAMES), 5);
+    buf_deinit(&s.text);
+    buf_deinit(&other.text);
 }
