@@ -184,6 +184,11 @@ static bool cut_find_loss(const struct segment_scan *scan, const struct aof_cut_
                  "%s at offset %" PRIu64 ", after frame %" PRIu64 ": epoch marker %" PRIu64
                  " is missing although it was durable in all segments",
                  scan->rest == SEGMENT_REST_GARBLED ? "is damaged" : "ends", scan->end, scan->seq, settled);
+    else if (scan->seq < scan->acknowledged)
+        snprintf(why, why_size,
+                 "ends after frame %" PRIu64
+                 ", but the commit journal shows that frames up to number %" PRIu64 " were acknowledged",
+                 scan->seq, scan->acknowledged);
     else if (tail->seq < scan->acknowledged)
         snprintf(why, why_size,
                  "frames up to number %" PRIu64

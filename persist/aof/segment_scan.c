@@ -114,8 +114,27 @@ static enum err scan_classify_damage(struct segment_reader *r, struct segment_sc
     return fault;
 }
 
-enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *why, size_t why_size) {
-    *s = (struct segment_scan){.size = r->size, .first = r->first, .end = r->first};
+/* What the frames of a patch say about their segment. The fields are those of segment_scan. */
+struct patch_summary {
+    uint64_t acknowledged;
+};
+
+static struct patch_summary scan_summarize_patch(const struct segment_patch *patch) {
+    struct patch_summary summary = {0};
+    struct bytes rest = patch ? buf_bytes(&patch->frames) : BYTES_NONE;
+    struct segment_frame frame;
+    size_t line_bytes;
+    while (rest.len != 0 && segment_parse_frame(rest, &frame, &line_bytes) == SEGMENT_LINE &&
+           frame.payload_bytes <= rest.len - line_bytes) {
+        if (frame.is_always)
+            summary.acknowledged = MAX_OF(summary.acknowledged, frame.known);
+        size_t whole = line_bytes + (size_t)frame.payload_bytes;
+        rest = bytes_of(rest.ptr + whole, rest.len - whole);
+    }
+    return summary;
+}
+
+static enum err scan_frames(struct segment_reader *r, struct segment_scan *s, char *why, size_t why_size) {
     enum err fault;
     for (;;) {
         enum segment_read found = segment_reader_next(r, true, &fault);
@@ -147,6 +166,15 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
         snprintf(why, why_size, "cannot be read at offset %" PRIu64 ": %s", r->next, err_explain(fault));
         return fault;
     }
+}
+
+enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *why, size_t why_size) {
+    *s = (struct segment_scan){.size = r->size, .first = r->first, .end = r->first};
+    enum err e = scan_frames(r, s, why, why_size);
+    uint64_t acknowledged = scan_summarize_patch(r->patch).acknowledged;
+    if (acknowledged > s->seq) /* the patch could not be used; aof_cut reports the loss */
+        s->acknowledged = acknowledged;
+    return e;
 }
 
 void segment_scan_deinit(struct segment_scan *s) {

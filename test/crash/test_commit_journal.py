@@ -120,3 +120,16 @@ def test_a_deleted_journal_is_replaced(server):
     assert journal(server).name == "appendonly.aof.2.journal"
     server.kill()
     assert set(server.start().client()("MGET", *KEYS)) == {value}
+
+
+def test_a_loss_that_only_the_journal_shows_is_reported(server):
+    """The segments lack all writes, and the journal lacks the first of them."""
+    empty = {path: path.read_bytes() for path in server.data_dir.glob("appendonlydir/*.seg")}
+    write_until(server, lambda: True)
+    count = len(blocks(server))
+    write_until(server, lambda: len(blocks(server)) > count + 2)
+    server.kill()
+    for path, data in empty.items():
+        path.write_bytes(data)
+    assert server.start().client()("DBSIZE") == 0
+    assert "the commit journal shows that frames" in server.log()
