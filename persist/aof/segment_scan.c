@@ -117,6 +117,7 @@ static enum err scan_classify_damage(struct segment_reader *r, struct segment_sc
 /* What the frames of a patch say about their segment. The fields are those of segment_scan. */
 struct patch_summary {
     uint64_t acknowledged;
+    uint64_t settled;
 };
 
 static struct patch_summary scan_summarize_patch(const struct segment_patch *patch) {
@@ -128,18 +129,32 @@ static struct patch_summary scan_summarize_patch(const struct segment_patch *pat
            frame.payload_bytes <= rest.len - line_bytes) {
         if (frame.is_always)
             summary.acknowledged = MAX_OF(summary.acknowledged, frame.known);
+        summary.settled = MAX_OF(summary.settled, frame.settled);
         size_t whole = line_bytes + (size_t)frame.payload_bytes;
         rest = bytes_of(rest.ptr + whole, rest.len - whole);
     }
     return summary;
 }
 
+/* Continues in the patch, if a power loss can explain why the file's valid frames end here. It cannot if a later marker
+ * is settled. The file was then cut or edited, as to undo a FLUSHALL, and the patch must not revert that. */
+static bool scan_restore(struct segment_reader *r, const struct segment_scan *s, enum err *fault_out) {
+    if (r->patch == NULL || r->patch->offset + r->patch->frames.len <= s->end)
+        return false;
+    uint64_t epoch = s->marker_count != 0 ? s->markers[s->marker_count - 1].epoch : 0;
+    uint64_t settled = scan_summarize_patch(r->patch).settled;
+    bool gave_up;
+    while (settled <= epoch && segment_reader_search(r, &gave_up, fault_out))
+        settled = r->frame.settled;
+    segment_reader_seek(r, s->end);
+    return *fault_out == ERR_OK && settled <= epoch && segment_reader_restore(r, s->seq + 1, fault_out);
+}
+
 static enum err scan_frames(struct segment_reader *r, struct segment_scan *s, char *why, size_t why_size) {
     enum err fault;
     for (;;) {
         enum segment_read found = segment_reader_next(r, true, &fault);
-        if ((found == SEGMENT_READ_END || found == SEGMENT_READ_DAMAGED) &&
-            segment_reader_restore(r, s->seq + 1, &fault)) {
+        if ((found == SEGMENT_READ_END || found == SEGMENT_READ_DAMAGED) && scan_restore(r, s, &fault)) {
             s->size = r->size;
             continue;
         }

@@ -64,9 +64,16 @@ def segment(server, shard):
 
 def crash_and_lose_journaled_frames(server):
     """Erases from each segment the frames of its last record, as a power cut may. Returns the value of the keys."""
-    value = write_until(server, lambda: any(len(block) > 1 for block in blocks(server)[:-1]))
-    server.kill()
-    for shard, (offset, length) in {shard: place for block in blocks(server) for shard, *place in block}.items():
+    while True:
+        value = write_until(server, lambda: any(len(block) > 1 for block in blocks(server)[:-1]))
+        server.kill()
+        last = {shard: place for block in blocks(server) for shard, *place in block}
+        # A record that two markers follow may be settled, and no power cut loses that.
+        unsettled = {shard: place for shard, place in last.items() if segment(server, shard).read_bytes().count(b"#M ", place[0]) < 2}
+        if unsettled:
+            break
+        assert server.start().client()("DEBUG", "FAILPOINT", "aof_fsync", "delay=10") == "OK"
+    for shard, (offset, length) in unsettled.items():
         data = segment(server, shard).read_bytes()
         segment(server, shard).write_bytes((data[:offset] + bytes(length) + data[offset + length:]).rstrip(b"\0"))
     return value

@@ -247,3 +247,16 @@ Test(segment_scan, a_patch_does_not_continue_other_frames_of_the_same_size) {
     buf_deinit(&s.text);
     buf_deinit(&other.text);
 }
+
+/* Frame 6 shows that the marker in frame 3 is settled. */
+Test(segment_scan, a_patch_does_not_undo_an_edit_before_a_settled_marker) {
+    struct sample s = sample_new(1), edited = sample_new(1);
+    cr_assert_eq(count_patched(&s, 1, &s, 1, 5), 5);
+    cr_assert_eq(count_patched(&s, 1, &s, 1, 6), 1);
+    cr_assert_eq(count_patched(&s, 3, &s, 1, 6), 6);
+    edited.text.ptr[edited.ends[2] - 3] = 'x';
+    cr_assert_eq(count_patched(&edited, 5, &s, 1, 2), 5);
+    cr_assert_eq(count_patched(&edited, 6, &s, 1, 2), 1);
+    buf_deinit(&s.text);
+    buf_deinit(&edited.text);
+}
