@@ -23,7 +23,7 @@
 struct message;
 struct server;
 struct shard;
-struct aof_journal_lane;
+struct aof_journal_queue;
 struct aof_reservation;
 
 /* ---- commands ---- */
@@ -110,9 +110,9 @@ enum aof_sync aof_policy(const struct shard *shard);
 /* ---- the segment ---- */
 
 struct aof_options {
-    int fd;                        /* taken */
-    struct tail_entry tail;        /* taken */
-    struct aof_journal_lane *lane; /* taken; may be NULL */
+    int fd;                          /* taken */
+    struct tail_entry tail;          /* taken */
+    struct aof_journal_queue *queue; /* taken; may be NULL */
     struct io_fs *fs;
     uint64_t id;         /* of the segment, as in the manifest */
     uint64_t generation; /* the number of the segment's generation */
@@ -163,7 +163,7 @@ void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation);
 /* Like aof_rotate_begin, to disable the AOF: later frames will be discarded, and no reply waits for them. */
 void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *rotation);
 
-/* Continues in the segment given by fd, tail, lane, id, generation and offset of `next`. Commits all frames of the old
+/* Continues in the segment given by fd, tail, queue, id, generation and offset of `next`. Commits all frames of the old
  * segment, even if it failed; in that case they must be in a snapshot, or the AOF must be abandoned. */
 void aof_rotate_commit(struct shard *shard, const struct aof_options *next);
 

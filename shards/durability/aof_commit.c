@@ -72,10 +72,10 @@ void aof__note_write(struct aof *aof) {
 }
 
 void aof__poll_journal(struct aof *aof) {
-    if (aof->lane == NULL)
+    if (aof->journal_queue == NULL)
         return;
     uint64_t before = aof->journal.committed;
-    aof->journal = aof_journal_poll(aof->lane, aof->writer.durable);
+    aof->journal = aof_journal_poll(aof->journal_queue, aof->writer.durable);
     if (aof->journal.committed > before)
         latency_record(aof->shard, LATENCY_AOF_FSYNC_ALWAYS, (uint64_t)aof->journal.flush_ns / NS_PER_MS);
 }
@@ -83,14 +83,14 @@ void aof__poll_journal(struct aof *aof) {
 static void copy_to_journal(struct aof_writer *writer, uint64_t offset, struct bytes frames) {
     struct aof *aof = CONTAINER_OF(writer, struct aof, writer);
     struct aof_journal_write write = {frames, offset, writer->copied, aof->fsync_delay.waiting};
-    aof_journal_add(aof->lane, &write);
+    aof_journal_add(aof->journal_queue, &write);
     fsync_delay_begin(&aof->fsync_delay);
 }
 
 void aof__write_journaled(struct aof *aof) {
-    if (aof->lane == NULL || aof->overlap_score < OVERLAP_SCORE_FOR_JOURNAL ||
+    if (aof->journal_queue == NULL || aof->overlap_score < OVERLAP_SCORE_FOR_JOURNAL ||
         !aof_writer_can_copy(&aof->writer) ||
-        !aof_journal_has_room(aof->lane, aof_writer_buffered(&aof->writer)))
+        !aof_journal_has_room(aof->journal_queue, aof_writer_buffered(&aof->writer)))
         return;
     aof_writer_write_copied(&aof->writer, copy_to_journal);
 }

@@ -178,7 +178,7 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     writer.seq = options->seq;
     aof->shard = shard;
     aof->generation = options->generation;
-    aof->lane = options->lane;
+    aof->journal_queue = options->queue;
     aof->sync = options->sync;
     aof->last_seq = aof->acked = options->seq;
     aof->write_seq = options->write_seq;
@@ -285,7 +285,7 @@ void aof__free(struct aof *aof) {
     struct shard *shard = aof->shard;
     if (aof->is_full)
         gate_open(shard->server, GATE_BACKPRESSURE);
-    aof_journal_close(aof->lane, aof->writer.durable);
+    aof_journal_close(aof->journal_queue, aof->writer.durable);
     aof_writer_close(&aof->writer);
     DYNARRAY_DEINIT(&aof->frame_cuts);
     mem_free(aof);

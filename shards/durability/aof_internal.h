@@ -49,9 +49,9 @@ struct aof {
     bool is_rotation_reported;                 /* rotation->on_complete has been called */
     bool is_disabling;                         /* the AOF is being disabled: new replies do not wait for it */
     /* The commit journal (aof_commit.c). */
-    struct aof_journal_lane *lane;       /* NULL: there is none */
-    struct aof_journal_progress journal; /* as last polled */
-    unsigned overlap_score;              /* decides whether writes use the journal */
+    struct aof_journal_queue *journal_queue; /* NULL: there is none */
+    struct aof_journal_progress journal;     /* as last polled */
+    unsigned overlap_score;                  /* decides whether writes use the journal */
     /* Pending replies. */
     struct fsync_delay fsync_delay;
     uint64_t acked;                       /* the last frame that is stored, with all that it depends on */
@@ -104,7 +104,7 @@ bool aof__must_sync_journaled(const struct aof *aof);
 
 /* True if no file operation is running or due for frames that have been written. */
 static inline bool aof__is_idle(const struct aof *aof) {
-    return aof_writer_is_idle(&aof->writer) && aof_journal_is_idle(aof->lane);
+    return aof_writer_is_idle(&aof->writer) && aof_journal_is_idle(aof->journal_queue);
 }
 
 /* Clears this shard's error state after the failed segment has been closed. */

@@ -6,13 +6,13 @@
  * When the file is full, all shards are asked to fsync their segments, and flushes refuse their frames. Once all have
  * done so, writing restarts at offset 0.
  *
- *   I1  A lane with frames is in `waiting`, or is about to be put there or emptied. While `waiting` has members, a
+ *   I1  A queue with frames is in `waiting`, or is about to be put there or emptied. While `waiting` has members, a
  *       flush is running. A shard thus takes `lock` once per flush, however many commands it runs.
  *   I2  A block is overwritten only when all segments are fsynced beyond their committed frames.
- *   I3  A lane's frames are committed only if all that it was refused are fsynced. Otherwise a flush could refuse frame
+ *   I3  A queue is committed only if the frames that were refused are fsynced. Otherwise a flush could refuse frame
  *       7, the shard add frame 8 before it notices, and the next flush commit frame 8 after a gap.
- *   I4  A flush uses a shard's io only while the lane is open. A shard may see its last result and close before it is
- *       woken, so the end of a flush and the closing of a lane both hold `close_lock`. */
+ *   I4  A flush uses a shard's io only while the queue is open. A shard may see its last result and close before it is
+ *       woken, so the end of a flush and the closing of a queue both hold `close_lock`. */
 #include "shards/durability/aof_journal.h"
 
 #include "core/base/mem.h"
@@ -28,14 +28,14 @@
 #include <stdatomic.h>
 
 enum {
-    LANE_BYTES_MAX = 64 * 1024,      /* larger writes are not copied: they have an fsync of their own */
-    JOURNAL_GROWTH_STEPS = 32,       /* the file is extended with zeros, in this many steps (ADR 25) */
-    JOURNAL_SIMULATED_BYTES = 4096,  /* small, so that simulations often fill the journal */
-    JOURNAL_KEEP_BYTES = 512 * 1024, /* of each buffer between flushes */
+    JOURNAL_QUEUE_BYTES_MAX = 64 * 1024, /* larger writes are not copied: they have an fsync of their own */
+    JOURNAL_GROWTH_STEPS = 32,           /* the file is extended with zeros, in this many steps (ADR 25) */
+    JOURNAL_SIMULATED_BYTES = 4096,      /* small, so that simulations often fill the journal */
+    JOURNAL_KEEP_BYTES = 512 * 1024,     /* of each buffer between flushes */
     JOURNAL_DELAY_CHECKS = 8, /* how often a delayed flush counts the commands, per duration of an fsync */
 };
 
-struct aof_journal_lane {
+struct aof_journal_queue {
     _Alignas(CACHE_LINE_BYTES) struct aof_journal *journal;
     unsigned shard;
     /* What awaits the next flush. Changed under `lock`. */
@@ -71,7 +71,7 @@ struct aof_journal {
     struct io_file_op op;
     struct io *io; /* whose thread runs it */
     struct fsync_delay delay;
-    struct shard_set taken;    /* the lanes that it has emptied */
+    struct shard_set taken;    /* the queues that it has emptied */
     struct shard_set included; /* those of them that are in the block */
     struct buf records, block;
     size_t block_bytes; /* without the zeros that extend the file; 0: nothing is written */
@@ -80,19 +80,19 @@ struct aof_journal {
     uint64_t offset;     /* of the next block; `capacity` while the journal is full */
     uint64_t file_bytes; /* the size of the file */
 
-    struct aof_journal_lane lanes[];
+    struct aof_journal_queue queues[];
 };
 
 /* True if a segment has committed frames that are durable only in the journal. */
 static bool journal_is_needed(const struct aof_journal *journal) {
     for (unsigned k = 0; k < journal->server->shard_count; k++)
-        if (journal->lanes[k].synced < journal->lanes[k].committed)
+        if (journal->queues[k].synced < journal->queues[k].committed)
             return true;
     return false;
 }
 
-static bool lane_owes_fsync(const struct aof_journal_lane *lane) {
-    return lane->synced < lane->must_sync;
+static bool queue_owes_fsync(const struct aof_journal_queue *queue) {
+    return queue->synced < queue->must_sync;
 }
 
 /* ---- the start of a flush ---- */
@@ -104,20 +104,20 @@ static void flush_count_commands(struct aof_journal *journal) {
     pthread_mutex_unlock(&journal->lock);
     journal->delay.waiting = 0;
     SHARD_SET_FOR_EACH (k, &waiting)
-        journal->delay.waiting += journal->lanes[k].command_count;
+        journal->delay.waiting += journal->queues[k].command_count;
 }
 
-static void flush_take_lane(struct aof_journal *journal, struct aof_journal_lane *lane) {
-    pthread_mutex_lock(&lane->lock);
-    dcheck(lane->frames.len != 0); /* I1 */
-    if (!lane_owes_fsync(lane)) {  /* I3 */
-        journal_file_put_record(&journal->records, lane->shard, lane->offset, buf_bytes(&lane->frames));
-        shard_set_add(&journal->included, lane->shard);
+static void flush_take_queue(struct aof_journal *journal, struct aof_journal_queue *queue) {
+    pthread_mutex_lock(&queue->lock);
+    dcheck(queue->frames.len != 0); /* I1 */
+    if (!queue_owes_fsync(queue)) { /* I3 */
+        journal_file_put_record(&journal->records, queue->shard, queue->offset, buf_bytes(&queue->frames));
+        shard_set_add(&journal->included, queue->shard);
     }
-    lane->taken = lane->added;
-    lane->frames.len = 0;
-    lane->bytes = lane->command_count = 0;
-    pthread_mutex_unlock(&lane->lock);
+    queue->taken = queue->added;
+    queue->frames.len = 0;
+    queue->bytes = queue->command_count = 0;
+    pthread_mutex_unlock(&queue->lock);
 }
 
 /* Encodes the block, unless it is empty or does not fit. */
@@ -150,7 +150,7 @@ static int64_t flush_prepare(struct io_file_op *op) {
     journal->waiting = journal->included = (struct shard_set){{0}};
     pthread_mutex_unlock(&journal->lock);
     SHARD_SET_FOR_EACH (k, &journal->taken)
-        flush_take_lane(journal, &journal->lanes[k]);
+        flush_take_queue(journal, &journal->queues[k]);
     flush_build_block(journal);
     journal->begun_ns = now_ns;
     op->kind = journal->block_bytes != 0 ? IO_FILE_WRITE_FSYNC : IO_FILE_WRITE;
@@ -168,8 +168,8 @@ static void flush_commit(struct aof_journal *journal) {
     flush_count_commands(journal);
     fsync_delay_end(&journal->delay, now_ns, now_ns - journal->begun_ns);
     SHARD_SET_FOR_EACH (k, &journal->included) {
-        journal->lanes[k].flush_ns = now_ns - journal->begun_ns;
-        journal->lanes[k].committed = journal->lanes[k].taken;
+        journal->queues[k].flush_ns = now_ns - journal->begun_ns;
+        journal->queues[k].committed = journal->queues[k].taken;
     }
 }
 
@@ -191,12 +191,12 @@ static void flush_answer(struct aof_journal *journal) {
     bool is_full = journal->offset == journal->capacity;
     struct shard_set to_wake = journal->taken;
     SHARD_SET_FOR_EACH (k, is_full ? &journal->open : &journal->taken) {
-        struct aof_journal_lane *lane = &journal->lanes[k];
-        if ((is_full || lane->committed != lane->taken) && lane->must_sync != lane->taken) {
-            lane->must_sync = lane->taken;
+        struct aof_journal_queue *queue = &journal->queues[k];
+        if ((is_full || queue->committed != queue->taken) && queue->must_sync != queue->taken) {
+            queue->must_sync = queue->taken;
             shard_set_add(&to_wake, k);
         }
-        lane->answered = lane->taken;
+        queue->answered = queue->taken;
     }
     SHARD_SET_FOR_EACH (k, &to_wake)
         io_wake(journal->server->shards[k]->io);
@@ -232,46 +232,47 @@ static void flush_start(struct aof_journal *journal, unsigned shard) {
     io_file_submit(journal->io, &journal->op);
 }
 
-/* ---- lanes ---- */
+/* ---- queues ---- */
 
-bool aof_journal_has_room(const struct aof_journal_lane *lane, size_t bytes) {
-    return lane->bytes + bytes <= LANE_BYTES_MAX && !lane_owes_fsync(lane) && !lane->journal->has_failed;
+bool aof_journal_has_room(const struct aof_journal_queue *queue, size_t bytes) {
+    return queue->bytes + bytes <= JOURNAL_QUEUE_BYTES_MAX && !queue_owes_fsync(queue) &&
+           !queue->journal->has_failed;
 }
 
-void aof_journal_add(struct aof_journal_lane *lane, const struct aof_journal_write *write) {
-    struct aof_journal *journal = lane->journal;
+void aof_journal_add(struct aof_journal_queue *queue, const struct aof_journal_write *write) {
+    struct aof_journal *journal = queue->journal;
     YIELD_POINT();
-    pthread_mutex_lock(&lane->lock);
-    bool is_waiting = lane->frames.len != 0;
-    if (lane->offset + lane->frames.len != write->offset) { /* all earlier frames are taken or fsynced */
-        lane->offset = write->offset;
-        lane->frames.len = 0;
+    pthread_mutex_lock(&queue->lock);
+    bool is_waiting = queue->frames.len != 0;
+    if (queue->offset + queue->frames.len != write->offset) { /* all earlier frames are taken or fsynced */
+        queue->offset = write->offset;
+        queue->frames.len = 0;
     }
-    buf_put_bytes(&lane->frames, write->frames);
-    lane->added = write->seq;
-    lane->bytes = lane->frames.len;
-    lane->command_count += write->command_count;
-    pthread_mutex_unlock(&lane->lock);
+    buf_put_bytes(&queue->frames, write->frames);
+    queue->added = write->seq;
+    queue->bytes = queue->frames.len;
+    queue->command_count += write->command_count;
+    pthread_mutex_unlock(&queue->lock);
     if (is_waiting)
         return;
     YIELD_POINT();
     pthread_mutex_lock(&journal->lock);
-    shard_set_add(&journal->waiting, lane->shard); /* I1 */
+    shard_set_add(&journal->waiting, queue->shard); /* I1 */
     bool was_flushing = journal->is_flushing;
     journal->is_flushing = true;
     pthread_mutex_unlock(&journal->lock);
     if (!was_flushing)
-        flush_start(journal, lane->shard);
+        flush_start(journal, queue->shard);
 }
 
-struct aof_journal_progress aof_journal_poll(struct aof_journal_lane *lane, uint64_t synced) {
-    if (lane->synced != synced)
-        lane->synced = synced;
-    return (struct aof_journal_progress){lane->committed, lane->must_sync, lane->flush_ns};
+struct aof_journal_progress aof_journal_poll(struct aof_journal_queue *queue, uint64_t synced) {
+    if (queue->synced != synced)
+        queue->synced = synced;
+    return (struct aof_journal_progress){queue->committed, queue->must_sync, queue->flush_ns};
 }
 
-bool aof_journal_is_idle(const struct aof_journal_lane *lane) {
-    return lane == NULL || lane->answered == lane->added;
+bool aof_journal_is_idle(const struct aof_journal_queue *queue) {
+    return queue == NULL || queue->answered == queue->added;
 }
 
 /* ---- opening and closing ---- */
@@ -289,7 +290,7 @@ enum err aof_journal_open(struct server *server, const struct manifest_location 
     if (e != ERR_OK)
         return e;
     struct aof_journal *journal =
-        mem_zalloc_aligned(sizeof *journal + g->shard_count * sizeof *journal->lanes, CACHE_LINE_BYTES);
+        mem_zalloc_aligned(sizeof *journal + g->shard_count * sizeof *journal->queues, CACHE_LINE_BYTES);
     journal->server = server;
     journal->fd = fd;
     journal->id = journal_file_id(g);
@@ -297,9 +298,9 @@ enum err aof_journal_open(struct server *server, const struct manifest_location 
     must(pthread_mutex_init(&journal->lock, NULL) == 0);
     must(pthread_mutex_init(&journal->close_lock, NULL) == 0);
     for (unsigned k = 0; k < g->shard_count; k++) {
-        journal->lanes[k].journal = journal;
-        journal->lanes[k].shard = k;
-        must(pthread_mutex_init(&journal->lanes[k].lock, NULL) == 0);
+        journal->queues[k].journal = journal;
+        journal->queues[k].shard = k;
+        must(pthread_mutex_init(&journal->queues[k].lock, NULL) == 0);
         shard_set_add(&journal->open, k);
     }
     *journal_out = journal;
@@ -310,8 +311,8 @@ int aof_journal_fd(const struct aof_journal *journal) {
     return journal->fd;
 }
 
-struct aof_journal_lane *aof_journal_lane(struct aof_journal *journal, unsigned shard) {
-    return journal ? &journal->lanes[shard] : NULL;
+struct aof_journal_queue *aof_journal_queue(struct aof_journal *journal, unsigned shard) {
+    return journal ? &journal->queues[shard] : NULL;
 }
 
 static void journal_free(struct aof_journal *journal) {
@@ -326,16 +327,16 @@ static void journal_free(struct aof_journal *journal) {
     mem_free(journal);
 }
 
-void aof_journal_close(struct aof_journal_lane *lane, uint64_t synced) {
-    if (lane == NULL)
+void aof_journal_close(struct aof_journal_queue *queue, uint64_t synced) {
+    if (queue == NULL)
         return;
-    struct aof_journal *journal = lane->journal;
-    must(aof_journal_is_idle(lane));
-    lane->synced = synced;
-    buf_deinit(&lane->frames);
-    pthread_mutex_destroy(&lane->lock);
+    struct aof_journal *journal = queue->journal;
+    must(aof_journal_is_idle(queue));
+    queue->synced = synced;
+    buf_deinit(&queue->frames);
+    pthread_mutex_destroy(&queue->lock);
     pthread_mutex_lock(&journal->close_lock); /* I4 */
-    shard_set_remove(&journal->open, lane->shard);
+    shard_set_remove(&journal->open, queue->shard);
     bool is_last = shard_set_is_empty(&journal->open);
     pthread_mutex_unlock(&journal->close_lock);
     if (is_last)

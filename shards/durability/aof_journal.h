@@ -1,23 +1,23 @@
 /* aof_journal.h: the commit journal, through which one fsync commits the writes of many shards (ADR 226).
  *
- * A shard writes frames to its segment without an fsync, and adds a copy to its *lane* of the journal. A background
- * *flush* writes the contents of all lanes to one file, fsyncs that, and wakes the shards.
+ * A shard writes frames to its segment without an fsync, and adds a copy to its *queue* of the journal. A background
+ * *flush* writes the contents of all queues to one file, fsyncs that, and wakes the shards.
  *
  * The journal may refuse frames after it has accepted them, because it is full or cannot be written. The shard then
  * fsyncs its own segment. So the journal never makes one shard wait for another, and has no errors to handle.
  *
- * Frames have the numbers of aof_writer.h. Thread: a lane belongs to the holder of its shard's baton. */
+ * Frames have the numbers of aof_writer.h. Thread: a queue belongs to the holder of its shard's baton. */
 #pragma once
 
 #include "core/base/bytes.h"
 #include "persist/aof/manifest.h"
 
 struct aof_journal;
-struct aof_journal_lane;
+struct aof_journal_queue;
 struct server;
 
 /* Creates or empties the journal of `g`, blocking. The caller makes that durable before a segment is written. Each
- * shard's lane must be closed once. *journal_out is NULL on failure, and with one shard, which needs no journal. */
+ * shard's queue must be closed once. *journal_out is NULL on failure, and with one shard, which needs no journal. */
 enum err aof_journal_open(struct server *server, const struct manifest_location *location,
                           const struct manifest_generation *g,
                           struct aof_journal **journal_out) ATTR_MUST_USE;
@@ -25,15 +25,15 @@ enum err aof_journal_open(struct server *server, const struct manifest_location 
 /* The descriptor of the journal's file. */
 int aof_journal_fd(const struct aof_journal *journal);
 
-/* Returns a shard's lane, or NULL if `journal` is NULL. */
-struct aof_journal_lane *aof_journal_lane(struct aof_journal *journal, unsigned shard);
+/* Returns a shard's queue, or NULL if `journal` is NULL. */
+struct aof_journal_queue *aof_journal_queue(struct aof_journal *journal, unsigned shard);
 
-/* Takes an idle lane, or NULL. The shard's segment is fsynced up to frame `synced`. Closing the last lane frees the
+/* Takes an idle queue, or NULL. The shard's segment is fsynced up to frame `synced`. Closing the last queue frees the
  * journal, and empties its file unless a segment still depends on it. */
-void aof_journal_close(struct aof_journal_lane *lane, uint64_t synced);
+void aof_journal_close(struct aof_journal_queue *queue, uint64_t synced);
 
-/* True if the lane can take this many more bytes. It cannot while its shard owes an fsync (aof_journal_progress). */
-bool aof_journal_has_room(const struct aof_journal_lane *lane, size_t bytes);
+/* True if the queue can take this many more bytes. It cannot while its shard owes an fsync (aof_journal_progress). */
+bool aof_journal_has_room(const struct aof_journal_queue *queue, size_t bytes);
 
 /* Frames that a shard has just written. All its earlier frames must have been added or fsynced. */
 struct aof_journal_write {
@@ -44,7 +44,7 @@ struct aof_journal_write {
 };
 
 /* Copies the frames, and starts a flush unless one is running. Requires aof_journal_has_room. */
-void aof_journal_add(struct aof_journal_lane *lane, const struct aof_journal_write *write);
+void aof_journal_add(struct aof_journal_queue *queue, const struct aof_journal_write *write);
 
 struct aof_journal_progress {
     uint64_t committed; /* the frames up to this one survive a power loss */
@@ -54,7 +54,7 @@ struct aof_journal_progress {
 
 /* Reports that the segment is fsynced up to frame `synced`, and returns what the flushes have done. Call it whenever
  * the shard has been woken. */
-struct aof_journal_progress aof_journal_poll(struct aof_journal_lane *lane, uint64_t synced);
+struct aof_journal_progress aof_journal_poll(struct aof_journal_queue *queue, uint64_t synced);
 
 /* True if all added frames have been committed or refused, and for NULL. */
-bool aof_journal_is_idle(const struct aof_journal_lane *lane);
+bool aof_journal_is_idle(const struct aof_journal_queue *queue);

@@ -100,7 +100,7 @@ struct aof_rewrite_run {
     uint64_t epoch;     /* of its first marker */
     enum aof_sync sync; /* if is_initial: the policy of the new AOF */
     struct aof_rewrite_part *parts;
-    struct aof_journal *journal;        /* of the new generation; aof_rotate_commit takes its lanes */
+    struct aof_journal *journal;        /* of the new generation; aof_rotate_commit takes its queues */
     bool is_initial;                    /* there is no complete AOF to fall back on */
     bool is_aof_enabled;                /* false with appendonly no: the new segments stay empty */
     bool is_displaced;                  /* this rewrite replaces a displaced AOF */
@@ -236,7 +236,7 @@ static void run_close_segments(struct aof_rewrite_run *run) {
         if (run->parts[i].fd >= 0)
             io_fs_close(run->location.fs, run->parts[i].fd);
         tail_entry_close(&run->parts[i].tail);
-        aof_journal_close(aof_journal_lane(run->journal, i), 0);
+        aof_journal_close(aof_journal_queue(run->journal, i), 0);
         run->parts[i].fd = -1;
     }
     run->journal = NULL;
@@ -322,7 +322,7 @@ static void part_on_rotate(struct shard *shard, struct message *message) {
         aof_rotate_commit(shard,
                           &(struct aof_options){.fd = part->fd,
                                                 .tail = part->tail,
-                                                .lane = aof_journal_lane(part->run->journal, shard->index),
+                                                .queue = aof_journal_queue(part->run->journal, shard->index),
                                                 .id = part->id,
                                                 .generation = part->generation,
                                                 .offset = part->offset});

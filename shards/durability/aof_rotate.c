@@ -76,8 +76,8 @@ void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     must(aof->is_rotation_reported);
     struct aof_writer_options writer = aof__writer_options(shard, aof->writer.fs, next);
     writer.seq = writer.base_seq = aof->writer.appended;
-    aof_journal_close(aof->lane, aof->writer.durable);
-    aof->lane = next->lane;
+    aof_journal_close(aof->journal_queue, aof->writer.durable);
+    aof->journal_queue = next->queue;
     aof_writer_close(&aof->writer);
     aof_writer_open(&aof->writer, &writer);
     aof->generation = next->generation;

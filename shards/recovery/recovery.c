@@ -480,7 +480,7 @@ static void recovery_open_aof(struct recovery *r, struct shard *shard) {
     shard->txn_count = r->txn_count;
     struct aof_options options = {
         .fd = fd,
-        .lane = aof_journal_lane(r->journal, shard->index),
+        .queue = aof_journal_queue(r->journal, shard->index),
         .fs = r->location.fs,
         .id = s->reader.header.id,
         .generation = r->generation->number,
@@ -548,7 +548,7 @@ static void recovery_finish(struct recovery *r) {
 
 static void recovery_abort(struct recovery *r, struct shard *shard) {
     if (!shard->aof)
-        aof_journal_close(aof_journal_lane(r->journal, shard->index), 0);
+        aof_journal_close(aof_journal_queue(r->journal, shard->index), 0);
     else if (aof_close(shard, r->epoch + 2) != ERR_OK)
         logger_log(&r->server->logger, LOGLEVEL_WARNING, "Shard %u: the AOF could not be closed",
                    shard->index);

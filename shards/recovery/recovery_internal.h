@@ -113,7 +113,7 @@ struct recovery {
     uint64_t bytes;
     int64_t begun_ns;
     enum aof_sync sync;          /* the policy that the AOF is opened with */
-    struct aof_journal *journal; /* from STEP_OPEN_JOURNAL until the shards take their lanes */
+    struct aof_journal *journal; /* from STEP_OPEN_JOURNAL until the shards take their queues */
 };
 
 /* Marks recovery as failed and logs the reason. Returns false, without logging, if the server is stopping anyway. */

@@ -25,10 +25,10 @@ struct aof_fixture {
     struct io_fs *fs;
     struct config *config;
     struct server *server;
-    bool is_aof_off;    /* appendonly no, and nothing is loaded */
-    bool refuses_tails; /* aof-load-truncated no */
-    bool is_everysec;   /* appendfsync; always otherwise */
-    int hz;             /* 0: the default */
+    bool is_aof_off;         /* appendonly no, and nothing is loaded */
+    bool refuses_tails;      /* aof-load-truncated no */
+    bool is_everysec;        /* appendfsync; always otherwise */
+    int hz;                  /* 0: the default */
     const char *more_config; /* lines of directives, or NULL */
 };
 

@@ -12,7 +12,7 @@ struct journal_fixture {
     struct manifest manifest;
     struct manifest_location location;
     struct aof_journal *journal;
-    struct aof_journal_lane *lanes[SHARDS];
+    struct aof_journal_queue *queues[SHARDS];
 };
 
 static void journal_begin(struct journal_fixture *f) {
@@ -23,12 +23,12 @@ static void journal_begin(struct journal_fixture *f) {
     manifest_add(&f->manifest, f->aof.server->placement, (uint64_t[]){1, 2, 3});
     cr_assert_eq(aof_journal_open(f->aof.server, &f->location, f->manifest.generations, &f->journal), ERR_OK);
     for (unsigned k = 0; k < SHARDS; k++)
-        f->lanes[k] = aof_journal_lane(f->journal, k);
+        f->queues[k] = aof_journal_queue(f->journal, k);
 }
 
 static void journal_end(struct journal_fixture *f) {
     for (unsigned k = 0; k < SHARDS; k++)
-        aof_journal_close(f->lanes[k], 0);
+        aof_journal_close(f->queues[k], 0);
     manifest_deinit(&f->manifest);
     fixture_kill(&f->aof);
     fixture_end(&f->aof);
@@ -37,20 +37,20 @@ static void journal_end(struct journal_fixture *f) {
 static void add(struct journal_fixture *f, unsigned k, uint64_t seq) {
     char frame[FRAME_BYTES];
     memset(frame, (int)seq, sizeof frame);
-    aof_journal_add(f->lanes[k],
+    aof_journal_add(f->queues[k],
                     &(struct aof_journal_write){bytes_of(frame, sizeof frame), seq * FRAME_BYTES, seq, 1});
 }
 
 /* Adds a frame and returns whether it gets committed. */
 static bool commits(struct journal_fixture *f, unsigned k, uint64_t seq, uint64_t synced) {
-    (void)aof_journal_poll(f->lanes[k], synced);
+    (void)aof_journal_poll(f->queues[k], synced);
     add(f, k, seq);
-    while (!aof_journal_is_idle(f->lanes[k])) {
+    while (!aof_journal_is_idle(f->queues[k])) {
         io_sim_advance(f->aof.sim, 1000000);
         for (unsigned i = 0; i < SHARDS; i++)
             io_poll(f->aof.server->shards[i]->io, 0);
     }
-    struct aof_journal_progress progress = aof_journal_poll(f->lanes[k], synced);
+    struct aof_journal_progress progress = aof_journal_poll(f->queues[k], synced);
     cr_assert_neq(progress.committed == seq, progress.must_sync == seq);
     return progress.committed == seq;
 }
@@ -75,7 +75,7 @@ Test(aof_journal, one_fsync_commits_all_shards) {
     cr_assert(commits(&f, 2, 1, 0));
     cr_assert_eq(io_sim_faults(f.aof.sim, 0)->lie_fsyncs, 9);
     for (unsigned k = 0; k < SHARDS; k++) {
-        cr_assert_eq(aof_journal_poll(f.lanes[k], 0).committed, 1);
+        cr_assert_eq(aof_journal_poll(f.queues[k], 0).committed, 1);
         assert_patch(&f, k, 1, 1);
     }
     journal_end(&f);
@@ -101,7 +101,7 @@ Test(aof_journal, a_full_journal_refuses_frames_until_all_shards_have_synced) {
         seq++;
     cr_assert_not(commits(&f, 0, seq + 1, seq));
     assert_patch(&f, 1, 1, 1);
-    cr_assert_eq(aof_journal_poll(f.lanes[1], 1).must_sync, 1);
+    cr_assert_eq(aof_journal_poll(f.queues[1], 1).must_sync, 1);
     cr_assert(commits(&f, 0, seq + 2, seq + 1));
     assert_patch(&f, 0, seq + 2, 1);
     assert_patch(&f, 1, 0, 0);
@@ -124,7 +124,7 @@ Test(aof_journal, is_not_used_after_a_failed_fsync) {
     journal_begin(&f);
     io_sim_faults(f.aof.sim, 0)->fail_fsyncs = 1;
     cr_assert_not(commits(&f, 0, 1, 0));
-    cr_assert_not(aof_journal_has_room(f.lanes[1], 1));
+    cr_assert_not(aof_journal_has_room(f.queues[1], 1));
     cr_assert_not(commits(&f, 0, 2, 1));
     journal_end(&f);
 }
@@ -134,8 +134,8 @@ Test(aof_journal, closing_keeps_the_frames_that_no_segment_has_synced) {
     journal_begin(&f);
     cr_assert(commits(&f, 0, 1, 0));
     for (unsigned k = 0; k < SHARDS; k++) {
-        aof_journal_close(f.lanes[k], 0);
-        f.lanes[k] = NULL;
+        aof_journal_close(f.queues[k], 0);
+        f.queues[k] = NULL;
     }
     assert_patch(&f, 0, 1, 1);
     journal_end(&f);
