@@ -215,12 +215,12 @@ endif()
 # The search for an injected bug starts at seed 1, or at the seed given here, which is known to find it. If a change to the
 # server makes that seed miss the bug, the search continues with the following seeds.
 set(first_seeds
-    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=34 injected_9=152 injected_12=33 injected_13=61 injected_15=102
-    injected_17=718 injected_18=56 injected_29=105 injected_51=57 injected_61=84 injected_66=21
-    injected_20=50 injected_22=12 injected_23=12 injected_26=52 injected_28=14 injected_40=28 injected_42=478 injected_43=37 injected_48=16
-    injected_50=22 cluster_injected_4=128 cluster_injected_7=178 cluster_injected_8=556 cluster_injected_9=49
-    sentinel_injected_4=55 sentinel_injected_7=32 sentinel_injected_8=194 sentinel_injected_9=112 sentinel_injected_10=1359
-    sentinel_injected_11=158)
+    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=151 injected_9=152 injected_12=33 injected_13=61
+    injected_15=102 injected_17=718 injected_18=56 injected_20=50 injected_22=12 injected_23=12 injected_26=52 injected_28=14
+    injected_29=105 injected_40=28 injected_42=497 injected_43=37 injected_44=12 injected_48=16 injected_50=166 injected_51=57
+    injected_52=6 injected_56=6 injected_61=84 injected_63=38 injected_64=2153 injected_65=8 injected_66=70 cluster_injected_4=128
+    cluster_injected_7=178 cluster_injected_8=556 cluster_injected_9=49 sentinel_injected_4=55 sentinel_injected_7=32
+    sentinel_injected_8=194 sentinel_injected_9=112 sentinel_injected_10=1359 sentinel_injected_11=158)
 
 # injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
 function(injected_test name label program bug seeds)
@@ -234,7 +234,7 @@ endfunction()
 
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
-    set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55 60 61) # these take seconds to find
+    set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55 60 61 64) # these take seconds to find
     foreach(bug RANGE 1 66)
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52 OR bug EQUAL 65 OR bug EQUAL 66)

@@ -28,7 +28,6 @@ struct aof_fixture {
     bool is_aof_off;         /* appendonly no, and nothing is loaded */
     bool refuses_tails;      /* aof-load-truncated no */
     bool is_everysec;        /* appendfsync; always otherwise */
-    int hz;                  /* 0: the default */
     const char *more_config; /* lines of directives, or NULL */
 };
 
