@@ -2,6 +2,7 @@
 """Measures what a first benchmark shows: default settings, with memtier_benchmark on the same CPUs. It must be on PATH.
 
     bench/compare/defaults.py --server 'Redis 8.8=PATH' --server 'Valkey 9.1=PATH' --server basalt
+    bench/compare/defaults.py --server 'Valkey, 2 I/O threads=PATH --io-threads 2' --server memcached --server basalt
 
 Every process may use all CPUs, and Basalt has one shard for each. memtier_benchmark has its default of 4 threads with 50 connections each.
 Rounds are interleaved. The last server's figure is divided by each other's in every round; a ratio is the least favourable of the medians."""
@@ -19,10 +20,12 @@ from lib import launch, memtier_benchmark, report  # noqa: E402
 
 KEYS = ["--key-minimum=1", "--key-maximum=100000"]
 FILL = [*KEYS, "-t1", "-c1", "--ratio=1:0", "--key-pattern=P:P", "--requests=allkeys", "--pipeline=64"]
-CASES = {"memtier's defaults": [], "MGET of 10": [*KEYS, "--command=MGET" + " __key__" * 10]}
+CASES = {"memtier's defaults": [], "Pipeline 16": [*KEYS, "--pipeline=16"], "MGET of 10": [*KEYS, "--command=MGET" + " __key__" * 10]}
+MEMCACHED_CASES = CASES | {"MGET of 10": [*KEYS, "--ratio=0:10", "--multi-key-get=10"]}
 
 
-def run(server, args, seconds):
+def run(server, title, seconds):
+    args = (MEMCACHED_CASES if server.program.is_memcached else CASES)[title]
     before = server.cpu_seconds()
     totals = memtier_benchmark.run(server, [*args, f"--test-time={seconds}"])
     percentiles = totals["Percentile Latencies"]
@@ -57,7 +60,7 @@ def main():
             for server in servers:
                 server.wait_ready()
                 memtier_benchmark.run(server, FILL)
-            rounds = [[run(server, CASES[title], options.seconds) for server in servers] for _ in range(options.rounds)]
+            rounds = [[run(server, title, options.seconds) for server in servers] for _ in range(options.rounds)]
         rows += rows_of(title, list(programs), rounds)
     report.publish_table("defaults", ["workload", "server", "k op/s", "p50, ms", "p99, ms", "server CPU, µs"], rows, programs, options)
 

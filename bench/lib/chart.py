@@ -9,6 +9,13 @@ except ImportError:
     raise SystemExit("matplotlib is missing: apt-get install python3-matplotlib") from None
 
 COLORS = {"basalt": "#1f6091", "redis": "#d9776f", "valkey": "#e3bd6b", "ceiling": "#8a8f98"}
+SECOND_COLOR = "#8fb8d6"  # for a second configuration of a server
+
+
+def color_of(server, servers):
+    kinds = [name.split()[0].rstrip(",").lower() for name in servers]
+    at = servers.index(server)
+    return SECOND_COLOR if kinds[at] in kinds[:at] else COLORS.get(kinds[at])
 
 
 def save(figure, name, path=None):
@@ -20,13 +27,13 @@ def save(figure, name, path=None):
 def relative_bars(name, title, values, units):
     """Draws values[case][server] as bars relative to the first server, labelled with the value and units[case]."""
     servers = list(next(iter(values.values())))
-    figure = Figure(figsize=(9, 1.3 + 0.22 * len(values) * len(servers)), layout="constrained")
+    figure = Figure(figsize=(9, 1.3 + 0.18 * len(values) * len(servers)), layout="constrained")
     axes = figure.subplots()
     height = 0.8 / len(servers)
     for i, server in enumerate(servers):
         positions = [row - 0.4 + (i + 0.5) * height for row in range(len(values))]
         widths = [row[server] / row[servers[0]] for row in values.values()]
-        bars = axes.barh(positions, widths, height, label=server, color=COLORS.get(server.split()[0].lower()))
+        bars = axes.barh(positions, widths, height, label=server, color=color_of(server, servers))
         labels = [f"{report.number(row[server])} {units[case]}" for case, row in values.items()]
         axes.bar_label(bars, labels, padding=3, fontsize=8)
     axes.set_yticks(range(len(values)), list(values))
@@ -74,7 +81,7 @@ def sorted_ratios(name, title, y_label, points, path=None):
     figure = Figure(figsize=(9, 4), layout="constrained")
     axes = figure.subplots()
     ranked = list(enumerate(sorted(points), 1))
-    for group, color in zip(sorted({group for _, group in points}), ("#8fb8d6", COLORS["basalt"])):
+    for group, color in zip(sorted({group for _, group in points}), (SECOND_COLOR, COLORS["basalt"])):
         ranks, ratios = zip(*((rank, ratio) for rank, (ratio, other) in ranked if other == group))
         axes.bar(ranks, [ratio - 1 for ratio in ratios], 1, bottom=1, color=color, label=group)
     axes.set(yscale="log", xlabel="Workloads, sorted", ylabel=f"{y_label}\n(lower is better)", xmargin=0.01)

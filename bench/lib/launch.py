@@ -2,6 +2,7 @@
 
 import argparse
 import ctypes
+import getpass
 import os
 import pathlib
 import re
@@ -30,11 +31,11 @@ def built(name):
     return str(pathlib.Path(os.environ.get("BENCH_BUILD", host.ROOT / "build" / "release"), name))
 
 
-KNOWN = {"ceiling": built("basalt-ceiling"), "redis": "redis-server", "basalt": built("basalt-server")}
+KNOWN = {"ceiling": built("basalt-ceiling"), "redis": "redis-server", "memcached": "memcached", "basalt": built("basalt-server")}
 
 
 class Program:
-    """A server executable and extra arguments. Unless its file name is one of Basalt's, it takes Redis's options."""
+    """A server executable and extra arguments. Unless its file name is memcached or one of Basalt's, it takes Redis's options."""
 
     def __init__(self, path, *extra):
         if not shutil.which(path):
@@ -44,15 +45,25 @@ class Program:
         self.wrapper = []  # a command that runs the server, such as valgrind
         self.is_basalt = os.path.basename(path).startswith("basalt-server")
         self.is_ceiling = os.path.basename(path) == "basalt-ceiling"
+        self.is_memcached = os.path.basename(path) == "memcached"
 
     def argv(self, port, directory, shards, cpus, persistence, value_bytes):
-        if self.is_ceiling:
+        if self.is_memcached:  # its default limits are 64 MB in all, and 1 MB for an item with its header
+            args = ["--listen", "127.0.0.1", "--user", getpass.getuser(), "--memory-limit", 16384, "--max-item-size", "2m"]
+            args += ["--threads", len(cpus)] if shards is not None else []
+        elif self.is_ceiling:
             args = ["--cpu", cpus[0], "--value-bytes", value_bytes]
         else:
             args = ["--bind", "127.0.0.1", "--dir", directory, "--save", "", *PERSISTENCE[persistence]]
         if self.is_basalt and shards is not None:
             args += ["--shards", shards, "--cpu-list", ",".join(map(str, cpus))]
         return [*self.wrapper, self.path, "--port", str(port), *map(str, args), *self.extra]
+
+    def cache_options(self, megabytes):
+        """The options of an LRU cache of that many MiB."""
+        if self.is_memcached:
+            return ["--memory-limit", str(megabytes)]
+        return ["--maxmemory", f"{megabytes}mb", "--maxmemory-policy", "allkeys-lru"]
 
     def version(self):
         match = re.search(r"\d+\.\d+\.\d+", host.output(self.path, "--version").split("basalt_version=")[-1])
@@ -96,6 +107,15 @@ def parse(specs):
     return programs
 
 
+def by_shards(programs, counts):
+    """Returns `programs` with one entry of each Basalt for each shard count. Basalt's entries come last."""
+    expanded = {name: program for name, program in programs.items() if not program.is_basalt}
+    for name, program in programs.items():
+        for shards in counts if program.is_basalt else ():
+            expanded[f"{name}, {shards} shard{'s' * (shards > 1)}"] = Program(program.path, *program.extra, "--shards", str(shards))
+    return expanded
+
+
 def free_port():
     with socket.socket() as s:
         s.bind(("127.0.0.1", 0))
@@ -115,6 +135,7 @@ class Server:
 
     def __init__(self, name, program, *, cpus, shards=1, persistence="none", value_bytes=32, directory=None, options=()):
         self.name = name
+        self.program = program
         self.port = free_port()
         self.cpus = cpus
         self.own_directory = None
@@ -133,6 +154,20 @@ class Server:
     def log(self):
         return self.log_path.read_text(encoding="utf-8", errors="replace")
 
+    def memcached_stats(self):
+        with socket.create_connection(("127.0.0.1", self.port)) as connection, connection.makefile() as reply:
+            connection.sendall(b"stats\r\nquit\r\n")
+            return dict(line.split(maxsplit=2)[1:] for line in reply if line.startswith("STAT "))
+
+    def is_ready(self, timeout):
+        if self.program.is_memcached:
+            return bool(self.memcached_stats())
+        with Client(self.port, timeout) as client:
+            return client.call("PING") == "PONG" and not is_loading(client)
+
+    def key_count(self):
+        return int(self.memcached_stats()["curr_items"]) if self.program.is_memcached else self.call("DBSIZE")
+
     def wait_ready(self, timeout=120.0):
         """Seconds from start to the first PONG of a loaded server."""
         deadline = time.monotonic() + timeout
@@ -140,9 +175,8 @@ class Server:
             if self.process.poll() is not None:
                 raise SystemExit(f"{self.name} exited with {self.process.returncode}:\n{self.log()[-2000:]}")
             try:
-                with Client(self.port, timeout) as client:
-                    if client.call("PING") == "PONG" and not is_loading(client):
-                        return time.monotonic() - self.started
+                if self.is_ready(timeout):
+                    return time.monotonic() - self.started
             except (OSError, Client.Error):
                 pass
             time.sleep(0.002)

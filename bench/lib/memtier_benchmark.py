@@ -13,6 +13,7 @@ def run(server, args, wrapper=(), expected_error=""):
         raise SystemExit("memtier_benchmark is not on PATH")
     with tempfile.NamedTemporaryFile("r") as output:
         argv = [*wrapper, "memtier_benchmark", "-s", "127.0.0.1", "-p", str(server.port), *args, "--json-out-file", output.name]
+        argv += ["--protocol", "memcache_text"] if server.program.is_memcached else []
         done = subprocess.run(argv, capture_output=True, text=True, check=False)
         errors = [line for line in done.stderr.splitlines() if "error response" in line]
         if done.returncode != 0 or any(not expected_error or expected_error not in line for line in errors):
