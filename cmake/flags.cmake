@@ -37,6 +37,10 @@ target_compile_options(basalt_flags INTERFACE
 if(BASALT_WERROR)
     target_compile_options(basalt_flags INTERFACE -Werror)
 endif()
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+    # Lets prefetch_write use PREFETCHW. CPUs that lack the instruction ignore it.
+    target_compile_options(basalt_flags INTERFACE -mprfchw)
+endif()
 if(BASALT_LTO AND CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
     # gcc clears a struct of some hundred bytes by `rep stos`, which takes 30 cycles to begin: 2 % of a SET.
     # Not in other builds: clang-tidy reads their command lines, and refuses this.

@@ -263,7 +263,7 @@ def rule_calls(tree):
 def rule_prefetch(tree):
     """Prefetches use core/base/attr.h: GCC otherwise removes a function that only prefetches."""
     for source in tree:
-        if source.is_c and source.path not in ("core/base/attr.h", "shards/runtime/prefetch_write.c", "bench/model/instrument.h"):
+        if source.is_c and source.path not in ("core/base/attr.h", "bench/model/instrument.h"):
             for match in re.finditer(r"\b__builtin_prefetch\b", source.code):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: use prefetch_line"
 

@@ -46,12 +46,27 @@ static inline void prefetch_line(const void *address) {
     __asm__ volatile("" : : "r"(address));
 }
 
+/* Like prefetch_line, but fetches the line for exclusive use. A line in another core's cache otherwise travels twice:
+ * once to be read, and once more to be written. */
+static inline void prefetch_write(const void *address) {
+    __builtin_prefetch(address, 1);
+    __asm__ volatile("" : : "r"(address));
+}
+
 /* Prefetches every cache line of a `len`-byte range. */
 static inline void prefetch_lines(const void *from, size_t len) {
     const char *end = (const char *)from + len;
     for (const char *at = (const char *)from - ((uintptr_t)from & (CACHE_LINE_BYTES - 1)); at < end;
          at += CACHE_LINE_BYTES)
         prefetch_line(at);
+}
+
+/* Like prefetch_lines, for a range that is about to be written. */
+static inline void prefetch_write_lines(const void *from, size_t len) {
+    const char *end = (const char *)from + len;
+    for (const char *at = (const char *)from - ((uintptr_t)from & (CACHE_LINE_BYTES - 1)); at < end;
+         at += CACHE_LINE_BYTES)
+        prefetch_write(at);
 }
 
 /* Reports a broken invariant and aborts. */

@@ -318,6 +318,8 @@ ATTR_HOT_INLINE void heap_free_local(struct heap *heap, void *block) {
 
 /* Frees a block of a heap that the caller is not using, by pushing it on that heap's remote_frees (I4). */
 ATTR_NOINLINE static void heap_free_remote(struct heap *current, struct heap *heap, void *block) {
+    prefetch_write(&heap->remote_frees);
+    prefetch_write(block);
     heap_uncount(current, heap, page_heap_span_of(block)->counted_bytes);
     void *top = atomic_load_explicit(&heap->remote_frees, memory_order_relaxed);
     do

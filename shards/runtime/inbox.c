@@ -23,7 +23,6 @@
 #include "core/base/mem.h"
 #include "core/base/shard_set.h"
 #include "shards/runtime/injected_bugs.h"
-#include "shards/runtime/prefetch_write.h"
 #include "shards/runtime/spin.h"
 #include "shards/runtime/yield.h"
 

@@ -7,7 +7,6 @@
 
 #include "core/base/attr.h"
 #include "core/base/bytes.h"
-#include "shards/runtime/prefetch_write.h"
 
 struct message;
 struct shard;

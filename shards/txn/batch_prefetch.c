@@ -4,7 +4,6 @@
 
 #include "core/base/min_max.h"
 #include "shards/runtime/batch.h"
-#include "shards/runtime/prefetch_write.h"
 #include "shards/runtime/shard.h"
 #include "shards/txn/batch_run.h"
 
@@ -25,11 +24,8 @@ static void prefetch_text(const char *text, size_t len) {
 static void prefetch_timings(const struct batch *batch, uint32_t from) {
     if (LIKELY(batch->estimated_work == 0) || from == batch->timings.count)
         return;
-    const char *begin = (const char *)&batch->timings.items[from];
-    const char *end =
-        begin + MIN_OF((batch->timings.count - from) * sizeof *batch->timings.items, BATCH_PREFETCH_BYTES);
-    for (const char *at = begin - (uintptr_t)begin % CACHE_LINE_BYTES; at < end; at += CACHE_LINE_BYTES)
-        prefetch_write(at);
+    size_t bytes = (batch->timings.count - from) * sizeof *batch->timings.items;
+    prefetch_write_lines(&batch->timings.items[from], MIN_OF(bytes, BATCH_PREFETCH_BYTES));
 }
 
 static void prefetch_items(const struct batch *batch, uint32_t from, const char *args) {
@@ -40,14 +36,18 @@ static void prefetch_items(const struct batch *batch, uint32_t from, const char 
 }
 
 /* Adds the keys of a window that are in database `db`; nearly always, all are. A write is assumed to touch as much of
- * the old value as it supplies, estimated from the batch's average argument size. */
+ * the old value as it supplies, estimated from the batch's average argument size. A callback has no key here, and
+ * is itself prefetched. */
 static void plan_keys(struct keyspace_plan *plan, const struct batch *batch, uint32_t from, int db) {
     bool has_long_values = batch->args.len / KEYSPACE_LONG_VALUE_BYTES >= batch->count;
     const struct batch_item *end = &batch->items[from + window_count(batch, from)];
-    for (const struct batch_item *item = &batch->items[from]; item < end; item++)
+    for (const struct batch_item *item = &batch->items[from]; item < end; item++) {
         if (item->kind == BATCH_COMMAND && item->hash != 0 && item->db == db)
             keyspace_plan_add(plan, item->hash,
                               has_long_values || !(command_get(item->command)->flags & CMD_WRITE));
+        else if (item->kind == BATCH_CALLBACK)
+            prefetch_line(item->callback);
+    }
 }
 
 static void prefetch_keys(const struct shard *shard, const struct keyspace_plan *plan, int db) {

@@ -44,6 +44,8 @@
 #include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
 
+enum { TXN_PREFETCH_KEYS = 16 };
+
 /* One owner's part of a transaction. Owners write their parts at the same time, so these share no cache line. */
 struct lend {
     _Alignas(CACHE_LINE_BYTES) struct message message;
@@ -86,6 +88,27 @@ struct txn_lend {
     struct message message; /* tells the coordinator that `pending` is 0 */
     struct lend lends[];
 };
+
+/* Starts to fetch what an owner needs of a lend and its transaction. The coordinator has just written these cache
+ * lines, and their misses would otherwise follow one another. */
+static void txn_prefetch_for_owner(const struct lend *lend) {
+    prefetch_write_lines(lend, sizeof *lend);
+    prefetch_lines(lend->txn, offsetof(struct txn_lend, argv));
+    prefetch_write(&lend->txn->pending);
+    prefetch_write(lend->keys);
+    prefetch_line(lend->hashes);
+    prefetch_line(lend->effects);
+}
+
+/* Starts to fetch the lends and the first keys, which the owners have written. */
+static void txn_prefetch_for_coordinator(const struct txn_lend *txn) {
+    for (const struct lend *lend = txn->lends; lend < txn->lends + txn->set.owner_count; lend++)
+        prefetch_write_lines(lend, offsetof(struct lend, waiter));
+    unsigned count = MIN_OF(txn->set.key_count, TXN_PREFETCH_KEYS);
+    prefetch_write_lines(txn->set.keys, count * sizeof *txn->set.keys);
+    for (unsigned k = 0; k < count; k++)
+        prefetch_line(txn->set.keys[k].entry);
+}
 
 /* Ends this shard's use of the transaction. Returns true if no other shard uses it any more (I6). */
 static bool txn_count_down(struct shard *shard, struct txn_lend *txn) {
@@ -264,6 +287,7 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
 /* On the owner: reserves the transaction's place in the logs, and queues for the locks of its keys. */
 static void txn_on_request(struct shard *shard, struct callback *arrival) {
     struct lend *lend = CONTAINER_OF(arrival, struct lend, arrival);
+    txn_prefetch_for_owner(lend);
     effect_reservation_reserve_part(shard, &lend->reservation, lend->txn->id,
                                     lend->is_write ? &lend->txn->participants : NULL);
     lend->waiter.on_ready = txn_lend_ready;
@@ -371,6 +395,7 @@ static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source
  * for the owners. */
 static void txn_run(struct shard *shard, struct message *message) {
     struct txn_lend *txn = CONTAINER_OF(message, struct txn_lend, message);
+    txn_prefetch_for_coordinator(txn);
     struct blocked_client *retried = txn->retried;
     struct conn *conn = txn->request.to.conn;
     for (unsigned i = 0; txn->request.multi != NULL && i < txn->set.owner_count; i++)
@@ -457,6 +482,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct engine *engine = &shard->engine;
     dcheck(lend->owner == shard->index); /* I3 */
+    txn_prefetch_for_owner(lend);
     struct push_cause outer = shard->cause;
     shard->cause = lend->txn->cause;
     for (unsigned i = 0; i < lend->key_count; i++) {
