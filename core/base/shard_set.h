@@ -38,25 +38,22 @@ static inline bool shard_set_has(const struct shard_set *set, unsigned shard) {
 static inline unsigned shard_set_count(const struct shard_set *set) {
     unsigned n = 0;
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
-        n += (unsigned)__builtin_popcountll(set->words[w]);
+        if (set->words[w] != 0) /* most words are empty, and counting is a call on x86-64 */
+            n += (unsigned)__builtin_popcountll(set->words[w]);
     return n;
 }
 
 static inline bool shard_set_is_empty(const struct shard_set *set) {
-    for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
-        if (set->words[w])
-            return false;
-    return true;
+    _Static_assert(SHARD_SET_WORDS == 4, "each word is tested");
+    return (set->words[0] | set->words[1] | set->words[2] | set->words[3]) == 0;
 }
 
 /* The first member >= from, or SHARDS_MAX. */
 static inline unsigned shard_set_next(const struct shard_set *set, unsigned from) {
-    for (unsigned w = from / 64; w < SHARD_SET_WORDS; w++) {
-        uint64_t bits = set->words[w];
-        if (w == from / 64)
-            bits &= ~(uint64_t)0 << (from % 64);
+    for (; from < SHARDS_MAX; from = (from | 63) + 1) {
+        uint64_t bits = set->words[from / 64] >> (from % 64);
         if (bits)
-            return w * 64 + (unsigned)__builtin_ctzll(bits);
+            return from + (unsigned)__builtin_ctzll(bits);
     }
     return SHARDS_MAX;
 }

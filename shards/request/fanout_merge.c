@@ -71,7 +71,7 @@ static size_t merge_element_len(const struct fanout_part *part, struct bytes res
 
 /* One element per key: the n-th element of the command is the next one of the part that holds the n-th key. */
 static void merge_keys(struct fanout *f, int64_t now_ms, struct resp_out *out) {
-    for (struct fanout_part *part = f->parts; part < f->parts + f->part_count; part++) {
+    for (struct fanout_part *part = f->parts, *end = part + f->part_count; part < end; part++) {
         size_t at = sizeof "*1\r" - 1; /* skips the array's header */
         while (part->text.ptr[at] != '\n')
             at++;
@@ -145,38 +145,30 @@ static void merge_cursor(struct fanout *f, int64_t now_ms, struct resp_out *out)
     merge_concat(f, now_ms, out);
 }
 
-/* Fills each part's text and clock; returns the latest clock. */
-static int64_t merge_split(struct fanout *f) {
-    int64_t now_ms = 0;
-    for (unsigned i = 0; i < f->part_count; i++) {
-        struct fanout_part *part = &f->parts[i];
-        part->text = fanout_clock_split(part->text, &part->clock);
-        now_ms = MAX_OF(part->clock.now_ms, now_ms);
-    }
-    return now_ms;
-}
-
 bool fanout_merge_gaps(const struct fanout *f, struct resp_out *out) {
+    const struct fanout_part *end = f->parts + f->part_count;
     bool has_gap = false;
+    for (const struct fanout_part *part = f->parts; part < end; part++)
+        has_gap |=
+            UNLIKELY(part->reply.refs != NULL) && buf_span_has_gap(buf_span_in(&part->reply, part->text));
+    if (LIKELY(!has_gap))
+        return false;
     size_t bytes = 0;
-    for (unsigned i = 0; i < f->part_count; i++) {
-        struct buf_span reply = buf_span_in(&f->parts[i].reply, f->parts[i].text);
-        has_gap |= UNLIKELY(reply.source != NULL) && buf_span_has_gap(reply);
-        bytes += buf_span_size(reply);
-    }
-    if (has_gap)
-        buf_replace_with_gap(out->buf, out->buf->len, bytes);
-    return has_gap;
+    for (const struct fanout_part *part = f->parts; part < end; part++)
+        bytes += buf_span_size(buf_span_in(&part->reply, part->text));
+    buf_replace_with_gap(out->buf, out->buf->len, bytes);
+    return true;
 }
 
 void fanout_merge(struct fanout *f, struct resp_out *out, struct rng *rng) {
     if (fanout_merge_gaps(f, out))
         return;
-    int64_t now_ms = merge_split(f);
-    for (unsigned i = 0; i < f->part_count; i++) {
-        if (resp_reply_is_error(f->parts[i].text)) {
-            /* resp_error also counts the error. */
-            resp_error(out, bytes_of(f->parts[i].text.ptr + 1, f->parts[i].text.len - 3));
+    int64_t now_ms = 0; /* the latest clock of the parts */
+    for (struct fanout_part *part = f->parts, *end = part + f->part_count; part < end; part++) {
+        struct bytes text = part->text = fanout_clock_split(part->text, &part->clock);
+        now_ms = MAX_OF(part->clock.now_ms, now_ms);
+        if (resp_reply_is_error(text)) {
+            resp_error(out, bytes_of(text.ptr + 1, text.len - 3)); /* this also counts the error */
             return;
         }
     }
