@@ -7,7 +7,7 @@ A full sync lasts from REPLICAOF until a new replica's link is up; the primary i
 primary's main process above its RSS before the first sync, so it omits Redis's forked child. The SETs (50 connections)
 go to a second pair; their generator shares the replica's CPU. The delay from a write's reply to its arrival in the
 standard stream is the time in which a crash loses it there. Rounds alternate between the servers. For Basalt, a pair with
---shards shards each also reports the CPU time of its busiest thread over the mean of its shards, at pipeline 16."""
+--shards shards each also reports the CPU time of its busiest thread over the mean of its shards, with four connections per shard and pipeline 64."""
 
 import collections
 import contextlib
@@ -100,7 +100,7 @@ def measure_balance(name, program, visiting, options, results):
         replica.call("REPLICAOF", "127.0.0.1", primary.port)
         catch_up(primary, replica)
         before = threads.thread_seconds(primary), threads.thread_seconds(replica)
-        load.run(primary, requests=options.sets, connections=4 * options.shards, pipeline=16, commands=SET, cpus=[1],
+        load.run(primary, requests=options.sets, connections=4 * options.shards, pipeline=64, commands=SET, cpus=[1],
                  keys=options.set_keys, key_bytes=16, data_bytes=options.value_bytes)
         catch_up(primary, replica)
         for role, server, idle in zip(ROLES, (primary, replica), before):
