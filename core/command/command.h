@@ -114,7 +114,8 @@ enum command_trait {
      * 181). */
     TRAIT_WAITS_UNORDERED = 1 << 20,
     TRAIT_SETS_DIRECTIVES = 1 << 21, /* has pairs of a directive and its value from argv[2] on */
-    /* Is fast whatever the data, so the router need not time it to share a shard fairly among connections (ADR 189). */
+    /* Is fast for each key whatever the data, so the router need not time it on a few keys to share a shard fairly
+     * among connections (ADR 189). */
     TRAIT_CONSTANT_COST = 1 << 22,
     TRAIT_STOPS_SERVER = 1 << 23,         /* has the options of SHUTDOWN */
     TRAIT_LOGS_IN = 1 << 24,              /* the arguments are an optional user name and a password */

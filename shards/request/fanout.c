@@ -56,22 +56,26 @@ unsigned fanout_add_part(struct fanout *f, unsigned owner) {
 }
 
 static void fanout_free(struct fanout *f) {
-    for (unsigned i = 0; i < f->part_count; i++)
-        if (f->parts[i].reply.ptr != NULL)
-            buf_deinit(&f->parts[i].reply);
+    for (struct fanout_part *part = f->parts, *end = part + f->part_count; part < end; part++)
+        if (part->reply.ptr != NULL)
+            buf_deinit(&part->reply);
     mem_free(f);
 }
 
-void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const struct request *request) {
+/* Returns a copy of the request whose reply goes to part 0 of the fan-out. */
+static struct request fanout_request_of(const struct shard *shard, struct fanout *f,
+                                        const struct request *request) {
     struct request r = *request;
-    unsigned owner = f->parts[part].shard;
     r.flags |= REQUEST_IS_PART;
-    r.to = (struct reply_to){.conn = f->conn,
-                             .position = f->position,
-                             .fanout = f,
-                             .part = (uint16_t)part,
-                             .coordinator = (uint16_t)shard->index};
-    outbox_add_part(shard, owner, &r);
+    r.to = (struct reply_to){
+        .conn = f->conn, .position = f->position, .fanout = f, .coordinator = (uint16_t)shard->index};
+    return r;
+}
+
+void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const struct request *request) {
+    struct request r = fanout_request_of(shard, f, request);
+    r.to.part = (uint16_t)part;
+    outbox_add_part(shard, f->parts[part].shard, &r);
 }
 
 /* Makes a part for each owner of keys and notes the part of each key. */
@@ -109,12 +113,16 @@ void fanout_split(struct shard *shard, const struct request *request, const stru
         for (int i = 0; i < step; i++)
             /* NOLINTNEXTLINE(clang-analyzer-core.uninitialized.Assign): each key has a part */
             *ends[f->key_part[k]]++ = request->argv[keys->index[k] + i];
-    struct request r = *request;
+    struct request r = fanout_request_of(shard, f, request);
+    uint16_t flags = r.flags, untimed = flags & (uint16_t)~REQUEST_IS_TIMED;
     r.argv = argv;
-    for (unsigned part = 0; part < f->part_count; part++) {
-        r.argc = first + (int)f->parts[part].key_count * step;
+    for (unsigned part = 0, part_count = f->part_count; part < part_count; part++) {
+        unsigned owner = f->parts[part].shard, key_count = f->parts[part].key_count;
+        r.to.part = (uint16_t)part;
+        r.argc = first + (int)key_count * step;
         r.hash = keyhash_hash(r.argv[first], shard->engine.hash_seed);
-        fanout_send(shard, f, part, &r);
+        r.flags = turn_is_cheap_part(shard, r.command, key_count, owner) ? untimed : flags;
+        outbox_add_part(shard, owner, &r);
         r.argv += r.argc;
     }
     if (argv != few)
@@ -131,7 +139,7 @@ void fanout_multicast(struct shard *shard, const struct request *request, const 
 
 uint64_t fanout_part_ticks(const struct fanout *f) {
     uint64_t sum = f->earlier_ticks;
-    for (unsigned i = 0; i < f->part_count; i++) {
+    for (unsigned i = 0, count = f->part_count; i < count; i++) {
         uint64_t ticks = fanout_clock_ticks(f->parts[i].text);
         if (ticks != FANOUT_CLOCK_NOT_RUN)
             sum += ticks;
@@ -186,13 +194,15 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
         return;
     }
     struct reply_source sources[SHARDS_MAX];
-    for (unsigned i = 0; i < f->part_count; i++)
-        sources[i] = (struct reply_source){f->parts[i].shard, f->parts[i].lsn};
+    unsigned source_count = 0;
+    for (const struct fanout_part *p = f->parts, *end = p + f->part_count; p < end; p++)
+        if (p->lsn != 0)
+            sources[source_count++] = (struct reply_source){p->shard, p->lsn};
     struct resp_out out;
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, f->proto);
     fanout_finish(shard, f, &out);
-    reply_deliver_merged(shard, f->conn, f->position, buf_span_all(&shard->scratch), sources, f->part_count);
+    reply_deliver_merged(shard, f->conn, f->position, buf_span_all(&shard->scratch), sources, source_count);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     fanout_free(f);
 }

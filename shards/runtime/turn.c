@@ -19,6 +19,7 @@ enum {
     MINIMUM_PER_SLICE = 5,
     ESTIMATE_UNIT_WORK = 128, /* the unit of turn_account.estimates, which can therefore reach 8 ms */
     ESTIMATE_WEIGHT = 4,      /* a measurement moves an estimate by this fraction of the difference */
+    CHEAP_PART_KEYS = 4,      /* an MGET of this many keys takes about TURN_REQUEST_WORK */
     OVERRUN_SLICES = 4,       /* see has_overrun */
 };
 
@@ -280,6 +281,12 @@ static int64_t add_estimate(struct shard *shard, struct batch *batch, const stru
 
 void turn_note_request(struct shard *shard, struct batch *batch, const struct request *request) {
     (void)add_estimate(shard, batch, request);
+}
+
+ATTR_LINK_INLINE bool turn_is_cheap_part(const struct shard *shard, const struct command *command,
+                                         unsigned key_count, unsigned owner) {
+    return command_has(command, TRAIT_CONSTANT_COST) && key_count <= CHEAP_PART_KEYS &&
+           !is_full(shard, owner);
 }
 
 void turn_note_txn(struct shard *shard, const struct request *request, unsigned owner) {

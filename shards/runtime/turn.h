@@ -22,7 +22,7 @@
  * Commands that run here are measured. A command for another shard is estimated from the connection's earlier commands
  * of the same name, and the first one counts as a whole slice. A command with TRAIT_CONSTANT_COST, such as GET, is
  * neither measured nor estimated. A window of such commands (conn.h) on the fast path is not interrupted, and each
- * counts as TURN_REQUEST_WORK.
+ * counts as TURN_REQUEST_WORK. So does a small part of a split command with that trait, such as MGET.
  *
  * Call these functions only on the shard's own thread, unless their comment allows any holder of the baton. */
 #pragma once
@@ -32,6 +32,7 @@
 #include "net/conn.h"
 
 struct batch;
+struct command;
 struct request;
 struct shard;
 
@@ -135,6 +136,11 @@ bool turn_awaits_owner(const struct shard *shard, const struct conn *conn);
 
 /* Adds the estimate of a request to the batch whose last item it is. The batch keeps the connection alive. */
 void turn_note_request(struct shard *shard, struct batch *batch, const struct request *request);
+
+/* True if the part of a split command that has `key_count` keys of `owner` needs no estimate, and may count like a GET.
+ * That is so for a few keys of constant cost, unless the owner is full: only an estimate then ends the turn (I2). */
+bool turn_is_cheap_part(const struct shard *shard, const struct command *command, unsigned key_count,
+                        unsigned owner);
 
 /* Adds the estimate of a transaction that has just been started with callbacks (callback.h), the first of them in the
  * batch for `owner`. The transaction itself will run after that batch has returned. */

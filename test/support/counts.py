@@ -11,6 +11,7 @@ def read_counters(client):
     info = info_dict(client("INFO", "threads", "stats"))
     lines = [line for name, line in info.items() if re.fullmatch(r"shard_\d+", name)]
     return SimpleNamespace(messages=sum(int(re.search(r"messages=(\d+)", line)[1]) for line in lines),
+                           wakes=sum(int(re.search(r"wakes=(\d+)", line)[1]) for line in lines),
                            stops=[int(re.search(r"stops=(\d+)", line)[1]) for line in lines],
                            global_stops=int(info["global_stops"]), rollbacks=int(info["script_rollbacks"]))
 

@@ -11,6 +11,7 @@ import socket
 
 import pytest
 
+from support import stall
 from support.placement import client_on, keys_of
 from support.resp import encode, info_dict
 from support.wait import suspend, wait_until
@@ -103,6 +104,21 @@ def test_streams_of_cross_shard_transactions_take_turns(new_server):
     tags = make_set(server, 1), make_set(server, 2)
     clients = [client_on(server, 0) for _ in range(2)]
     assert longest_run(positions(server, clients, slow_command("command", *tags) + encode("INCR", tags[0] + "n"))) <= 10
+
+
+def test_a_stream_of_split_commands_stops_at_a_full_owner(new_server):
+    """The parts are not estimated at first. The full owner is not that of the first key, which stands for a window of commands."""
+    server = new_server(shards=2, args=ARGS | stall.ARGS)
+    (local,), (remote,) = keys_of(0, 2), keys_of(1, 2)
+    streamer, observer = client_on(server, 0), client_on(server, 0)
+    streamer.pipeline(*[("SET", remote, 0)] * 100)  # until it has seen short replies, a connection keeps few in flight
+    with stall.stalled(server, 1):
+        streamer.send_raw(b"".join(encode("MSET", local, n, remote, n) for n in range(1, 501)))
+        wait_until(lambda: observer("GET", local) is not None)
+        for _ in range(500):  # each takes an event loop iteration, in which the stream could advance
+            routed = int(observer("GET", local))
+    assert routed <= 2 * TURN_US * 4  # a part counts as a quarter of a microsecond
+    assert [streamer.reply() for _ in range(500)] == ["OK"] * 500
 
 
 def test_a_slow_command_is_not_estimated_from_the_cheap_ones_before_it(new_server):

@@ -5,7 +5,7 @@ import statistics
 
 import pytest
 
-from support.counts import counting
+from support.counts import counting, read_counters
 from support.placement import client_on, keys_of, shard_of
 from support.resp import encode
 from support.server import Server
@@ -57,6 +57,22 @@ def test_pipeline_and_mget(sharded, first):
     keys, owners = remote_keys(sharded, 8)
     assert messages(first, lambda: first.pipeline(*[("GET", key) for key in keys])) == 2 * owners
     assert messages(first, lambda: first("MGET", *keys)) == 2 * owners
+
+
+@pytest.mark.parametrize("command", ["MGET", "EXISTS"])
+def test_the_first_fan_out_of_a_connection_wakes_no_owner(new_server, command):
+    """Clients that connect for each request would otherwise pay a wake-up per key. INFO wakes shards too."""
+    server = new_server(shards=16, args=ARGS)
+    observer, (keys, owners) = server.client(), remote_keys(server, 8)
+
+    def wakes(arguments):
+        clients = [client_on(server, 0) for _ in range(REPEATS)]
+        before = read_counters(observer).wakes
+        for client in clients:
+            client(command, *arguments)
+        return read_counters(observer).wakes - before
+
+    assert min(wakes(keys) - wakes(keys[:1]) for _ in range(3)) < REPEATS * owners / 4
 
 
 def test_lent_keys(sharded, first):
