@@ -210,6 +210,12 @@ bool acceptor_can_lead(const struct acceptor *w, uint64_t term) {
            term != w->crash.promised; /* I12 */
 }
 
+/* The files of a primary that was leading may be a snapshot, after which it has acknowledged more writes of that term.
+ * The promise rules that out (I1). */
+bool acceptor_is_electable(const struct acceptor *w) {
+    return is_primary(w) && w->self.term == 0 && w->prior.term != 0 && w->prior.term < w->crash.promised;
+}
+
 void acceptor__begin_term(struct acceptor *w, uint64_t term) {
     w->self.term = term;
     w->offer.term = w->prior.term = 0;

@@ -165,6 +165,10 @@ const char *acceptor_fence(struct acceptor *w, uint64_t term);
 /* True if the promise and the data are still those that a proof for `term` has seen. */
 bool acceptor_can_lead(const struct acceptor *w, uint64_t term);
 
+/* True for a primary that has started without a term, but with evidence from before a promise of a later term. Usually
+ * it has won that term, and was stopped before it could begin it. It may stand and vouch as a replica would. */
+bool acceptor_is_electable(const struct acceptor *w);
+
 /* The node becomes, or stays, a primary with a proof for `term`. Any other promotion counts as forced, and its term
  * is provisional until enough replicas follow it. */
 void acceptor_lead(struct acceptor *w, uint64_t term);

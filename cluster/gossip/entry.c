@@ -177,6 +177,7 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     if (progress->role_serial != g->role.serial)
         return;
     g->myself->acceptor = progress->acceptor;
+    g->myself->is_electable = progress->is_electable;
     g->has_save_error = progress->has_save_error;
     g->is_link_up = progress->link_idle_ms >= 0;
     if (!g->role.is_replica || !progress->is_complete)

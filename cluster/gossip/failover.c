@@ -243,6 +243,8 @@ void gossip_failover_run(struct gossip *g) {
     }
     if (is_candidate(g))
         run_election(g);
+    else if (!gossip_is_replica(g->myself) && !g->is_restarting)
+        gossip_fencing_run_as_primary(g);
 }
 
 /* ---- resigning ---- */

@@ -7,7 +7,11 @@
  *
  * The records travel in the heartbeats within the shard. A candidate promises the term itself, and marks its record as
  * a request to do the same. The voters take no part, so they may be Redis or Valkey nodes. Safety rests on the proof
- * alone; the other rules here only keep candidates from disturbing each other. */
+ * alone; the other rules here only keep candidates from disturbing each other.
+ *
+ * The winner saves nodes.conf before its acceptor begins the term. If it stops in between, it restarts as a primary
+ * without a term. Such a primary is *electable*: it takes part with the record that it had as a replica. If it can get
+ * a proof again, it needs no votes, because it has the slots already. Otherwise it vouches for a replica. */
 #include "cluster/gossip/fencing.h"
 
 #include "cluster/gossip/heartbeat.h"
@@ -16,17 +20,31 @@
 
 #include <inttypes.h>
 
-/* The first character of BUS_EXT_ACCEPTOR: no request, or a request to promise for an automatic or manual failover. */
-enum { MARK_PLAIN = 'w', MARK_AUTOMATIC = 'a', MARK_MANUAL = 'm' };
-
-/* True if a candidate asks this node for a promise. It asks the primary only in a manual failover. */
-static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
-    return !(node->flags & NODE_FAILING) && (node->primary || g->manual.is_ready);
-}
+/* The first character of BUS_EXT_ACCEPTOR: no request, or a request to promise for an automatic or manual failover.
+ * An electable primary that makes no request has its own mark. */
+enum { MARK_PLAIN = 'w', MARK_AUTOMATIC = 'a', MARK_MANUAL = 'm', MARK_ELECTABLE = 'e' };
 
 /* A node that has just been moved to this shard may still announce its record from the previous one. */
 static bool is_foreign(const struct gossip *g, const struct gossip_node *node) {
     return acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group);
+}
+
+/* A primary is not electable if a replica has data of a later term. The primary's files may then be an old snapshot,
+ * which lacks writes that it has acknowledged in that term. */
+static bool is_electable(const struct gossip *g, const struct gossip_node *primary) {
+    if (!primary->is_electable || gossip_is_replica(primary))
+        return false;
+    GOSSIP_EACH_REPLICA(node, primary) {
+        if (node->acceptor.term > primary->acceptor.term && !is_foreign(g, node))
+            return false;
+    }
+    return true;
+}
+
+/* True if a candidate asks this node for a promise. It asks a primary that is not electable only in a manual
+ * failover. */
+static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
+    return is_electable(g, node) || (!(node->flags & NODE_FAILING) && (node->primary || g->manual.is_ready));
 }
 
 bool gossip_fencing_is_needed(const struct gossip *g) {
@@ -98,10 +116,22 @@ bool gossip_fencing_run(struct gossip *g) {
     return false;
 }
 
+void gossip_fencing_run_as_primary(struct gossip *g) {
+    if (!is_electable(g, g->myself)) {
+        g->election = (struct gossip_election){0};
+    } else if (gossip_fencing_is_provable(g, g->myself) && gossip_fencing_run(g) && g->election.term != 0 &&
+               g->role.orders.lead != g->election.term) {
+        gossip_log(g, LOGLEVEL_NOTICE, "Completing the promotion with term %" PRIu64, g->election.term);
+        g->role.orders.lead = g->election.term;
+        g->version++;
+    }
+}
+
 static bool is_requesting(const struct gossip *g) {
     const struct gossip_node *me = g->myself;
-    return g->election.term != 0 && me->primary && me->acceptor.promised == g->election.term &&
-           ((me->primary->flags & NODE_FAIL) || g->manual.is_ready) && gossip_fencing_can_succeed(g, NULL);
+    return g->election.term != 0 && me->acceptor.promised == g->election.term &&
+           (me->primary ? (me->primary->flags & NODE_FAIL) || g->manual.is_ready : is_electable(g, me)) &&
+           gossip_fencing_can_succeed(g, NULL);
 }
 
 void gossip_fencing_tick(struct gossip *g) {
@@ -116,17 +146,21 @@ void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, st
     if (!(to->marks & BUS_MARK_ACCEPTOR) || g->myself->acceptor.id == 0 ||
         gossip_primary_of(to) != gossip_primary_of(g->myself))
         return;
-    buf_put_char(text, !is_requesting(g) ? MARK_PLAIN : g->manual.is_ready ? MARK_MANUAL : MARK_AUTOMATIC);
+    if (is_requesting(g))
+        buf_put_char(text, g->manual.is_ready ? MARK_MANUAL : MARK_AUTOMATIC);
+    else
+        buf_put_char(text, g->myself->is_electable ? MARK_ELECTABLE : MARK_PLAIN);
     acceptor_record_put(&g->myself->acceptor, text);
 }
 
 void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct bytes text) {
     const struct gossip_node *me = g->myself;
+    sender->is_electable = text.len != 0 && text.ptr[0] == MARK_ELECTABLE;
     if (!acceptor_record_parse(text.len ? bytes_of(text.ptr + 1, text.len - 1) : text, &sender->acceptor) ||
-        sender->primary != gossip_primary_of(me) || is_foreign(g, sender))
+        gossip_primary_of(sender) != gossip_primary_of(me) || is_foreign(g, sender))
         return;
     bool is_manual = text.ptr[0] == MARK_MANUAL && (me->primary || g->manual.replica == sender);
-    bool is_automatic = text.ptr[0] == MARK_AUTOMATIC && me->primary && (me->primary->flags & NODE_FAILING);
+    bool is_automatic = text.ptr[0] == MARK_AUTOMATIC && (me->primary ? sender == me->primary || (me->primary->flags & NODE_FAILING) : is_electable(g, me));
     if ((!is_manual && !is_automatic) || sender->acceptor.promised < g->role.orders.fence ||
         !acceptor_term_is_plausible(sender->acceptor.promised, me->acceptor.promised))
         return;

@@ -22,6 +22,9 @@ bool gossip_fencing_is_done(const struct gossip *g);
 /* Starts or continues fencing for g->election. Returns gossip_fencing_is_done. */
 bool gossip_fencing_run(struct gossip *g);
 
+/* On a primary: begins a term, if the node is electable and can get a proof. */
+void gossip_fencing_run_as_primary(struct gossip *g);
+
 /* Once per tick: repeats a candidate's request. */
 void gossip_fencing_tick(struct gossip *g);
 

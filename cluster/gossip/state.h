@@ -80,6 +80,7 @@ struct gossip_node {
     uint64_t seen_epoch;           /* the highest current epoch that it has sent */
     int64_t offset;
     struct acceptor_record acceptor; /* known only for the nodes of our own shard */
+    bool is_electable;               /* as of that record; see acceptor_is_electable */
 
     struct DYNARRAY(struct gossip_failure_report) reports; /* about this node, at most one per reporter */
     uint64_t vote_epoch;                                   /* the last epoch in which it voted for us */
@@ -94,7 +95,7 @@ struct gossip_ban {
     int64_t until_ms;
 };
 
-/* This replica's attempt to replace its primary. */
+/* This replica's attempt to replace its primary. An electable primary (fencing.c) uses only `term`. */
 struct gossip_election {
     int64_t start_ms; /* when votes are requested */
     uint64_t epoch;   /* of the request for votes; 0 before it is sent */

@@ -252,14 +252,13 @@ void repl_acceptor__describe_stop(const struct server *server, const char *id, i
  * file is from before its promotion. It then keeps its term, as in a demotion.
  *
  * Copied files may be an old backup. A primary learns that from its replicas, but nobody would tell a replica. */
-static bool is_restored(const struct server *server, const struct acceptor_record *saved,
+static bool has_data_of_stop(const struct server *server, const struct acceptor_record *saved,
                         const struct repl_acceptor_stop *stop) {
     const struct repl_history *history = server->repl.history;
     if (!history->is_active)
         return false;
     if (!atomic_load(&server->is_replica))
-        return !stop->is_replica &&
-               is_data_of_stop(stop, saved, history->previous_id, history->previous_id_end - 1);
+        return is_data_of_stop(stop, saved, history->previous_id, history->previous_id_end - 1);
     return is_data_of_stop(stop, saved, history->id, history->backlog.end) &&
            !server->repl.role->acceptor->has_copied_files;
 }
@@ -301,14 +300,15 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
     bool has_old_file = (has_stopped || lacks_checkpoint) && /* I1, I3 */
                         repl_acceptor_file__write(host->fs, &host->path, &saved, NULL) != 0;
     bool has_own_term = stop.prior.term == 0 || saved.record.term > saved.record.promised;
-    bool is_intact = has_stopped && !has_old_file && is_restored(server, &saved.record, &stop);
-    acceptor_init(&host->state, server_random(), &saved, is_intact && has_own_term, facts);
+    bool is_intact = has_stopped && !has_old_file && has_data_of_stop(server, &saved.record, &stop);
+    bool is_promoted = stop.is_replica && facts->upstream == 0; /* its record gives it no right to lead */
+    acceptor_init(&host->state, server_random(), &saved, is_intact && has_own_term && !is_promoted, facts);
     if (has_old_file) /* it acknowledges nothing until the file has been replaced */
         acceptor_note_saved(&host->state, &(struct acceptor_file){0});
     host->checkpoint =
         repl_checkpoint__new(server, host->incarnation, acceptor_recover(&host->state, &host->recovered));
     if (is_intact && !host->has_copied_files)
-        (void)acceptor_recover(&host->state, &stop.prior);
+        (void)acceptor_recover(&host->state, is_promoted ? &saved.record : &stop.prior);
     host->is_started = true;
 }
 
@@ -573,6 +573,10 @@ int64_t repl_acceptor__ack_offset(struct shard *shard) {
 
 struct acceptor_record repl_acceptor_record(struct shard *shard) {
     return acceptor_publish(update_acceptor(shard));
+}
+
+bool repl_acceptor_is_electable(const struct server *server) {
+    return acceptor_is_electable(repl_acceptor__state(server));
 }
 
 void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *orders) {

@@ -15,6 +15,7 @@ struct shard;
 
 void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *orders);
 struct acceptor_record repl_acceptor_record(struct shard *shard);
+bool repl_acceptor_is_electable(const struct server *server); /* see acceptor_is_electable */
 
 /* True while the state file cannot be saved. The node then makes no promise, and so cannot take part in a failover. */
 bool repl_acceptor_has_save_error(const struct server *server);

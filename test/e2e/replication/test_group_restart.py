@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import os
 import shutil
 import signal
 import subprocess
@@ -129,6 +130,55 @@ def test_a_cluster_returns_by_itself_after_all_nodes_have_crashed(new_server, mo
         node.server.args["cluster-node-timeout"] = 1000
         node.start()
     wait_until(lambda: any(node("GET", "a") == b"1" for node in nodes), seconds=90)
+
+
+def save_as_primary(winner, old):
+    """Changes the nodes.conf of a stopped replica, as its election does before it takes the role."""
+    path = winner.server.data_dir / "nodes.conf"
+    lines = {line.split()[0]: line.split() for line in path.read_text().splitlines()}
+    lines[winner.id][2:4], lines[winner.id][6], lines["vars"][2] = ["myself,master", "-"], "9", "9"
+    lines[winner.id].append(lines[old.id].pop())
+    path.write_text("".join(" ".join(line) + "\n" for line in lines.values()))
+
+
+@pytest.mark.parametrize("stop, is_behind", [("crash", False), ("crash", True), ("clean", False), ("copy", False), ("snapshot", False)])
+def test_the_winner_of_an_election_counts_if_it_was_stopped_before_it_took_the_role(new_server, monkeypatch, stop, is_behind):
+    """The old primary does not return. A winner that is behind vouches for the other replica. Copied files do not count, nor do
+    those without the promise, which look like a snapshot of a working primary."""
+    args = {"min-replicas-to-ack": 1, "appendonly": "yes", "appendfsync": "everysec" if stop == "clean" else "always",
+            "repl-ping-replica-period": 3600}
+    nodes = old, winner, other = create_cluster(new_server, 1, 2, args=args)
+    wait_for_membership(*nodes)
+    wait_until(lambda: old.client.pipeline("SET a 1", "WAITAOF 0 2 2000") == ["OK", [1, 2]])
+    if stop != "snapshot":
+        term = term_of(winner) + (1 << 32)
+        assert winner("REPLCONF", "fence", term) == "OK"
+        wait_until(lambda: f"-{term}-" in state(winner)["acceptor"])
+    if stop in ("clean", "copy"):
+        assert winner.server.terminate() == 0
+    else:
+        crash(winner.server)
+    assert not is_behind or old("SET", "a", 2) == "OK"
+    crash(old.server)
+    if stop == "clean":
+        assert other.server.terminate() == 0
+    else:
+        crash(other.server)
+    save_as_primary(winner, old)
+    if stop == "copy":
+        path = winner.server.data_dir / STATE_FILE
+        os.replace(shutil.copy(path, f"{path}.copy"), path)
+    for node in winner, other:
+        monkeypatch.setattr("support.server.free_port", lambda: node.port)
+        node.server.args["cluster-node-timeout"] = 500
+        node.start()
+    if stop in ("copy", "snapshot"):
+        wait_until(lambda: other.nodes()[other.id].primary == winner.id and "fail" in winner.nodes()[old.id].flags)
+        assert "Fencing" not in winner.server.log() + other.server.log() and winner("PING").code == "MASTERDOWN"
+        return
+    primary = other if is_behind else winner
+    wait_until(lambda: primary("SET", "b", 1) == "OK")
+    assert primary("GET", "a") == (b"2" if is_behind else b"1")
 
 
 @pytest.mark.parametrize("name, off, on", [("appendfsync", "everysec", "always"), ("appendonly", "no", "yes")])

@@ -53,6 +53,7 @@ struct simulation {
     struct thread *current; /* NULL in the scheduler */
     uint64_t log_lines;     /* of all processes; its address is notified for each line */
     uint64_t actions;       /* the calls of simulation_log; its address is notified for each */
+    uint64_t saves;         /* of nodes.conf and other small files; its address is notified for each */
     bool is_logging;
 };
 

@@ -7,6 +7,7 @@
 #include "test/sim/group/round.h"
 
 #include "core/base/min_max.h"
+#include "core/base/time_units.h"
 #include "test/sim/group/restore.h"
 
 #include <stdio.h>
@@ -307,11 +308,58 @@ static void lose_node(struct node *node) {
     machine_kill(node->machine);
 }
 
+static bool is_saved_as_primary(const struct node *node) {
+    struct buf text = {0};
+    bool is_primary = machine_read_file(node->machine, "nodes.conf", &text) && text.len != 0 &&
+                      memmem(text.ptr, text.len, "myself,master", strlen("myself,master")) != NULL;
+    buf_deinit(&text);
+    return is_primary;
+}
+
+/* Returns a cluster replica at the moment when it has saved its victory, but has not taken the role; or NULL. */
+static struct node *await_winner(const struct group *group) {
+    int64_t until_ns = simulation_now_ns() + 10 * MS_PER_S * (int64_t)NS_PER_MS;
+    while (simulation_now_ns() < until_ns) {
+        thread_wait_for_event(&simulation.saves, until_ns);
+        EACH_NODE(node) {
+            if (node->group == group && node != group->primary && is_saved_as_primary(node))
+                return node;
+        }
+    }
+    return NULL;
+}
+
+/* Stops the winner of the next election before it takes the role. No node loses data, so the group must recover. */
+static void interrupt_promotion(struct round *round) {
+    struct node *winner = await_winner(round->group);
+    if (winner == NULL)
+        return;
+    if (!deployment_has(TRAIT_FSYNC_ALWAYS) || random_one_in(3)) {
+        machine_disk_faults(winner->machine)->stall_until_ns = simulation_now_ns() + random_scale(1, 500) * NS_PER_MS;
+        node_stop(winner);
+        round_linger();
+        node_release(winner);
+        return;
+    }
+    round->group->has_had_crash |= round->faults != NULL; /* a disk fault may have removed a checkpoint */
+    EACH_NODE(node) {
+        if (node->group == round->group && (node == winner || random_one_in(2)))
+            machine_kill(node->machine);
+    }
+    round_linger();
+    EACH_NODE(node) {
+        if (node->group == round->group)
+            node_start(node);
+    }
+}
+
 /* The primary does not return after a failover, and an empty node takes its place. */
 static void replace_primary(struct round *round) {
     struct node *old = round->group->primary;
     old->is_amnesic = true;
     lose_node(old);
+    if (deployment_has(TRAIT_CLUSTER | TRAIT_FILES) && random_one_in(2))
+        interrupt_promotion(round);
     if (group_find_primary(round->group) == old) {
         node_release(old);
         return;

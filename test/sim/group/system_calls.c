@@ -288,6 +288,8 @@ static bool save_small_file(const char *path, struct bytes text, bool may_overwr
     enum err e = machine_write_file(calling_machine(), path, text);
     disk->capacity_bytes = capacity_bytes;
     buf_deinit(&old);
+    simulation.saves++;
+    thread_notify(&simulation.saves);
     wait_for_disk();
     return is_ok_or_set_errno(e);
 }
