@@ -119,7 +119,7 @@ void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete
 /* In cluster mode all keys of a command have one slot. An index covers all slots. */
 static bool writes_to(const struct engine *engine, const struct slot_set *slots,
                       const struct conn_request *request) {
-    const struct command *command = repl_names_find(engine, false, request->argc, request->argv);
+    const struct command *command = repl_names_find(engine, REPL_NAMES_PEER_SAME, request->argc, request->argv);
     if (command != NULL && command->group == GROUP_SEARCH)
         return true;
     struct command_keys keys;
@@ -167,7 +167,7 @@ const struct command *slot_export_find_unknown(const struct engine *engine, stru
         repl_stream_parse(&stream, &window);
         must(!stream.is_corrupt);
         for (struct conn_request *r = window.requests; r < window.requests + window.count; r++) {
-            r->command = repl_names_find(engine, false, r->argc, r->argv);
+            r->command = repl_names_find(engine, REPL_NAMES_PEER_SAME, r->argc, r->argv);
             if (unknown == NULL && (*why_out = why_unknown(engine, r)) != NULL)
                 unknown = r->command;
             (void)repl_stream_drop(&stream, r);

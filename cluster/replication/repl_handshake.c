@@ -53,6 +53,10 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     put_option(h, "capa", "eof");
     put_option(h, "capa", "psync2");
     put_option(h, "capa", "basalt");
+    char names[sizeof "names-4294967295"];
+    snprintf(names, sizeof names, "names-%u", (unsigned)options->names_digest);
+    if (options->names_digest != 0)
+        put_option(h, "capa", names);
     if (options->streams != REPL_STREAMS_UNUSED)
         put_option(h, "capa", REPL_STREAMS_CAPABILITY);
     if (options->acceptor) /* last, for `check` */
@@ -195,6 +199,7 @@ static enum repl_event on_streams_used(struct repl_handshake *h, struct bytes li
 /* A primary may refuse any option. It would also refuse a PSYNC that is pipelined after them. */
 static enum repl_event on_option(struct repl_handshake *h, struct bytes line, struct buf *out) {
     h->is_basalt |= bytes_is_word(line, "+OK basalt");
+    h->has_same_names |= bytes_is_word(line, "+OK names");
     if (take_prefix(&line, "-NOAUTH "))
         return fail(h, "the primary needs a password; set masterauth", line);
     if (take_prefix(&line, "+OK shard-streams ") && !take_offer(h, line))

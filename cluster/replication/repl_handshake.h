@@ -11,6 +11,7 @@
  * 7.0.15, Redis 8.8.0 and Valkey 9.1.0. */
 #pragma once
 
+#include "cluster/replication/repl_names.h"
 #include "core/base/buf.h"
 
 #include <stdint.h>
@@ -61,6 +62,7 @@ struct repl_handshake_options {
     bool is_uncompressed;          /* ask for an RDB file without LZF */
     enum repl_streams_use streams; /* to ask for */
     bool is_failover;              /* ask the peer to become the primary */
+    uint32_t names_digest; /* from repl_names_digest */
     const char *acceptor;          /* this node's record, for REPLCONF ACCEPTOR */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
     const char *(*check)(void *ctx, struct bytes reply);
@@ -78,6 +80,7 @@ struct repl_handshake {
     int64_t block_offset,
         block_bytes;       /* the range that they fill and the payload skips; set at the end of HEADER */
     bool is_basalt;        /* the primary has acknowledged `capa basalt` */
+    bool has_same_names; /* the primary has acknowledged the digest of the new names */
     unsigned stream_count; /* that the primary offers; at most SHARDS_MAX */
     char token[REPL_TOKEN_SIZE]; /* names this link on the connections of its streams */
     struct bytes payload;        /* a view of the input */
@@ -91,6 +94,11 @@ struct repl_handshake {
     void *ctx;
     char mark[REPL_ID_CHARS];
 };
+
+/* How to read the primary's stream. */
+static inline enum repl_names_peer repl_handshake_writer(const struct repl_handshake *h) {
+    return !h->is_basalt ? REPL_NAMES_PEER_STOCK : h->has_same_names ? REPL_NAMES_PEER_SAME : REPL_NAMES_PEER_OTHER;
+}
 
 /* Appends the first request to `out`. */
 void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,

@@ -1,11 +1,35 @@
-/* repl_names.c: applies repl-command-names. */
+/* repl_names.c: applies repl-command-names.
+ *
+ *   I1  Basalt writes no original name for another command. It relays one from a stock primary to no Basalt replica.
+ *   I2  A replica applies a new name of a Basalt primary only if their digests are equal. So each new name in its own
+ *       backlog means what its own lines say, also over a chain and after a promotion. */
 #include "cluster/replication/repl_names.h"
 
+#include "core/base/keyhash.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/replication.h"
 
+#include <ctype.h>
+
 static struct bytes original_name(const struct command *command) {
     return bytes_of(command->fullname, strcspn(command->fullname, "|"));
+}
+
+/* The sum does not depend on the order of the lines, nor on that of the command table. */
+uint32_t repl_names_digest(const struct engine *engine) {
+    uint64_t sum = 0;
+    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT && engine->names != NULL; id++) {
+        const struct command *command = command_get((enum command_id)id);
+        struct bytes name = command_names_current(engine->names, command);
+        if (!((command->flags & CMD_WRITE) || command_has(command, TRAIT_FROM_PRIMARY)) || name.len == 0 ||
+            bytes_equal_nocase(name, original_name(command)))
+            continue;
+        uint64_t hash = keyhash_hash(bytes_cstr(command->fullname), 0);
+        for (size_t i = 0; i < name.len; i++)
+            hash = keyhash_hash(bytes_of(&(char){(char)tolower((unsigned char)name.ptr[i])}, 1), hash);
+        sum += hash;
+    }
+    return sum != 0 ? (uint32_t)sum | 1 : 0;
 }
 
 struct bytes repl_names_choose(const struct engine *engine, const struct command *command,
@@ -13,7 +37,8 @@ struct bytes repl_names_choose(const struct engine *engine, const struct command
     if (config_replication(engine->config)->repl_command_names != REPL_NAMES_RENAMED)
         return original;
     struct bytes current = command_names_current(engine->names, command);
-    return current.len == 0 || bytes_equal_nocase(current, original) ? original : current;
+    bool is_new = current.len != 0 && command_names_find_either(NULL, false, 1, &current) == NULL; /* I1 */
+    return is_new ? current : original;
 }
 
 bool repl_names_is_known(const struct engine *engine, const struct command *command, struct bytes name) {
@@ -32,25 +57,59 @@ bool repl_names_can_relay(const struct engine *engine, const struct conn_request
     return !is_needed || repl_names_is_known(engine, command, request->argv[0]);
 }
 
-const struct command *repl_names_find(const struct engine *engine, bool is_from_stock, int argc,
-                                      const struct bytes *argv) {
-    bool prefers_renamed =
-        is_from_stock || config_replication(engine->config)->repl_command_names == REPL_NAMES_RENAMED;
-    return command_names_find_either(engine->names, prefers_renamed, argc, argv);
+static bool is_misread(const struct engine *engine, enum repl_names_peer reader, const struct conn_request *request) {
+    return request->command != repl_names_find(engine, reader, request->argc, request->argv);
 }
 
 bool repl_names_is_ambiguous(const struct engine *engine, const struct conn_request *request) {
-    return request->command != NULL &&
-           request->command != repl_names_find(engine, false, request->argc, request->argv);
+    return request->command != NULL && is_misread(engine, REPL_NAMES_PEER_SAME, request);
 }
 
-struct bytes repl_names_translate(const struct engine *engine, int argc, const struct bytes *argv) {
-    const struct command *command = repl_names_find(engine, true, argc, argv);
-    return command == repl_names_find(engine, false, argc, argv) ? argv[0] : original_name(command);
+static unsigned conflict_bit(const struct engine *engine, enum repl_names_peer replica) {
+    unsigned setting = config_replication(engine->config)->repl_command_names;
+    return 1U << (setting * REPL_NAMES_PEER_COUNT + replica);
 }
 
-void repl_names_resolve(const struct engine *engine, bool is_from_stock, struct conn_request *request) {
-    const struct command *command = repl_names_find(engine, is_from_stock, request->argc, request->argv);
+unsigned repl_names_find_conflicts(const struct engine *engine, const struct conn_request *request,
+                                   bool is_known) {
+    const struct command *command = request->command;
+    if (command == NULL || command->id == COMMAND_FLUSHALL || command->id == COMMAND_FLUSHDB)
+        return 0;
+    unsigned conflicts = is_known ? 0 : conflict_bit(engine, REPL_NAMES_PEER_STOCK);
+    if (is_misread(engine, REPL_NAMES_PEER_OTHER, request))
+        conflicts |= conflict_bit(engine, REPL_NAMES_PEER_OTHER);
+    if (is_misread(engine, REPL_NAMES_PEER_SAME, request))
+        conflicts |= conflict_bit(engine, REPL_NAMES_PEER_SAME);
+    return conflicts;
+}
+
+const char *repl_names_find_refusal(const struct engine *engine, unsigned conflicts,
+                                    enum repl_names_peer replica) {
+    static const char *const refusals[REPL_NAMES_PEER_COUNT] = {
+        [REPL_NAMES_PEER_OTHER] = "NOMASTERLINK Can't SYNC: the stream has renamed commands; give the replica "
+                                  "its primary's rename-command lines",
+        [REPL_NAMES_PEER_SAME] = "NOMASTERLINK Can't SYNC: rename-command gives one command the name of another; "
+                                 "follow this server's primary directly",
+        [REPL_NAMES_PEER_STOCK] = "NOMASTERLINK Can't SYNC: the replica may not know a renamed or disabled "
+                                  "command of the stream; set repl-command-names on its primary",
+    };
+    return conflicts & conflict_bit(engine, replica) ? refusals[replica] : NULL;
+}
+
+const struct command *repl_names_find(const struct engine *engine, enum repl_names_peer writer, int argc,
+                                      const struct bytes *argv) {
+    return command_names_find_either(writer == REPL_NAMES_PEER_OTHER ? NULL : engine->names, /* I2 */
+                                     writer == REPL_NAMES_PEER_STOCK, argc, argv);
+}
+
+struct bytes repl_names_translate(const struct engine *engine, enum repl_names_peer writer, int argc,
+                                  const struct bytes *argv) {
+    const struct command *command = repl_names_find(engine, writer, argc, argv);
+    return command == repl_names_find(engine, REPL_NAMES_PEER_OTHER, argc, argv) ? argv[0] : original_name(command);
+}
+
+void repl_names_resolve(const struct engine *engine, enum repl_names_peer writer, struct conn_request *request) {
+    const struct command *command = repl_names_find(engine, writer, request->argc, request->argv);
     if (command == request->command)
         return;
     request->command = command;

@@ -221,7 +221,7 @@ const char *repl_replica_find_fault(const struct repl_replica *replica, const st
     if (!repl_replica_can_follow(replica, backlog)) /* I2 */
         return backlog->level_end[REPL_LEVEL_BASALT] > replica->offset
                    ? "it may not know a command that rename-command has changed here, or one of a module "
-                     "type, so it gets a full sync; set repl-command-names or repl-redis-modules to avoid "
+                     "type; set repl-command-names or repl-redis-modules to avoid "
                      "this"
                    : repl_peer_limitation(replica->peer.level);
     bool may_be_silent =

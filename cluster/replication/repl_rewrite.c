@@ -41,6 +41,8 @@ ATTR_NOINLINE static void put_renamed(const struct rewrite *r, enum repl_level l
     bool is_known = repl_names_is_known(r->engine, command, copy[0]) &&
                     (r->effect->db == 0 ||
                      repl_names_is_known(r->engine, command_get(COMMAND_SELECT), BYTES_LIT("SELECT")));
+    struct conn_request request = {.command = command, .argc = argc, .argv = copy};
+    r->log->name_conflicts |= repl_names_find_conflicts(r->engine, &request, is_known);
     repl_log_put(r->log, r->effect->db, is_known ? level : REPL_LEVEL_BASALT, argc, copy);
     mem_free(copy);
 }

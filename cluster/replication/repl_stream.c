@@ -2,7 +2,6 @@
 #include "cluster/replication/repl_stream.h"
 
 #include "cluster/replication/repl_descriptor.h"
-#include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_relay.h"
 #include "cluster/replication/repl_types.h"
 #include "core/base/min_max.h"
@@ -164,15 +163,15 @@ void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *ou
     resp_parser_deinit(&parser);
 }
 
-void repl_stream_translate(const struct engine *engine, struct buf *commands, size_t start) {
+void repl_stream_translate(const struct engine *engine, enum repl_names_peer writer, struct buf *commands, size_t start) {
     struct resp_parser parser;
     struct buf translated = {0};
-    if (engine->names == NULL || commands->len == start)
+    if (engine->names == NULL || writer == REPL_NAMES_PEER_OTHER || commands->len == start)
         return;
     resp_parser_init(&parser);
     for (struct bytes rest = bytes_of(commands->ptr + start, commands->len - start);
          take_command(&parser, &rest).len != 0;) {
-        struct bytes name = repl_names_translate(engine, parser.argc, parser.argv);
+        struct bytes name = repl_names_translate(engine, writer, parser.argc, parser.argv);
         const char *after_name = parser.argv[0].ptr + parser.argv[0].len;
         buf_printf(&translated, "*%d\r\n$%zu\r\n", parser.argc, name.len);
         buf_put_bytes(&translated, name);

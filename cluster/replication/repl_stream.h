@@ -7,6 +7,7 @@
 #pragma once
 
 #include "cluster/replication/repl_backlog.h"
+#include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_handshake.h"
 #include "core/base/dynarray.h"
 #include "net/conn.h"
@@ -86,9 +87,8 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s);
  * stream that begins by selecting `db`. Appends nothing if they have no write. */
 void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *out);
 
-/* From `start` on, `commands` has whole commands of a Redis or Valkey primary. If rename-command makes a name mean
- * something else there than in Basalt's streams, replaces it by Basalt's (repl_names.h). */
-void repl_stream_translate(const struct engine *engine, struct buf *commands, size_t start);
+/* From `start` on, `commands` has whole commands of `writer`. Gives them their original names. */
+void repl_stream_translate(const struct engine *engine, enum repl_names_peer writer, struct buf *commands, size_t start);
 
 /* Removes the commands with keys that run in `db` from `commands`, a standard stream that begins with a SELECT. */
 void repl_stream_remove_db(struct buf *commands, int db);

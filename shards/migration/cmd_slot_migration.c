@@ -128,7 +128,10 @@ static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
             return;
         }
     }
-    resp_ok(x->out);
+    if (state->slot_peer->is_basalt)
+        RESP_SIMPLE_LIT(x->out, "OK basalt");
+    else
+        resp_ok(x->out);
 }
 
 /* Makes room for the next attempt of the node `caller`. A destination that has lost its power closes no connection, so

@@ -279,6 +279,8 @@ static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
     repl_stream_feed(&exporter->stream, buf_bytes(&piece));
     buf_deinit(&piece);
     slot_export_filter(&shard->engine, &exporter->stream, &task->slots, &out);
+    if (exporter->is_to_basalt) /* it may have other new names */
+        repl_stream_translate(&shard->engine, REPL_NAMES_PEER_SAME, &out, 0);
     if (!check_commands(shard, exporter, &out))
         return;
     exporter->sent_bytes += (int64_t)out.len;

@@ -53,6 +53,9 @@ struct repl_history {
     uint64_t started_round, merged_round;
     uint64_t first_round; /* the one that turned the logs on */
 
+    /* Of the commands since the last change of the role or the link (repl_names.h). Any shard adds to it. */
+    atomic_uint name_conflicts;
+
     struct repl_counters counters;
 };
 
@@ -69,6 +72,12 @@ void repl_history_retire_id(struct repl_history *history);
 
 /* True if a replica that asks to continue `id` at `first_byte`, counted from 1, has an earlier state of this data. */
 bool repl_history_is_known(const struct repl_history *history, const char *id, int64_t first_byte);
+
+/* Adds to history->name_conflicts, on any shard. */
+static inline void repl_history_note_conflicts(struct repl_history *history, unsigned conflicts) {
+    if (conflicts & ~atomic_load_explicit(&history->name_conflicts, memory_order_relaxed))
+        atomic_fetch_or(&history->name_conflicts, conflicts);
+}
 
 /* Copies the text to history->slot_record. */
 void repl_history_keep_slot_record(struct repl_history *history, struct bytes text);

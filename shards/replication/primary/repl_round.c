@@ -189,6 +189,10 @@ static void on_effect(void *ctx, const struct effect *effect) {
     commit_note_effect(shard, effect->is_incidental ? COMMIT_EFFECT_INCIDENTAL : COMMIT_EFFECT_DATA);
     shard->repl_log->record.kind = kind_of(effect);
     repl_rewrite(shard->repl_log, &shard->engine, effect);
+    if (UNLIKELY(shard->repl_log->name_conflicts != 0)) {
+        repl_history_note_conflicts(shard->server->repl.history, shard->repl_log->name_conflicts);
+        shard->repl_log->name_conflicts = 0;
+    }
     if (slot_stats_is_on(shard) && effect->key.ptr != NULL) {
         uint64_t copies = (uint64_t)atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed);
         uint64_t bytes = copies * stats_command_bytes(effect->argc, effect->argv);

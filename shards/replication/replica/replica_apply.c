@@ -31,6 +31,11 @@ static bool may_skip_failure(void *ctx, const char *failure) {
     return may_skip;
 }
 
+/* The unapplied writes have their original names. */
+static enum repl_names_peer writer_of(const struct replica *replica) {
+    return replica->state == REPLICA_LINK_PROMOTING ? REPL_NAMES_PEER_OTHER : repl_handshake_writer(&replica->handshake);
+}
+
 void replica_apply__begin(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
@@ -42,6 +47,7 @@ void replica_apply__begin(struct shard *shard) {
     replica->stream.may_skip = may_skip_failure;
     replica->stream.ctx = shard;
     replica->stream.engine = &shard->engine;
+    atomic_store(&server->repl.history->name_conflicts, 0);
 }
 
 void replica_apply__end(struct shard *shard) {
@@ -79,7 +85,7 @@ void replica_apply__collect(struct shard *shard) {
     backlog->db = conn->db; /* read only while idle */
     replica->conn_host.now_ms = shard->host.now_ms;
     replica_unapplied__subtract(&replica->unapplied, backlog,
-                                replica->handshake.is_basalt ? NULL : &shard->engine);
+                                &shard->engine, writer_of(replica));
 }
 
 bool replica_apply__can_route(struct shard *shard) {
@@ -157,9 +163,7 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     struct conn *conn = replica->conn;
     enum repl_command_kind kind = REPL_COMMAND_PLAIN;
     if (UNLIKELY(shard->engine.names != NULL || request->command == NULL))
-        repl_names_resolve(&shard->engine,
-                           !replica->handshake.is_basalt && replica->state != REPLICA_LINK_PROMOTING,
-                           request);
+        (void)replica_policy__resolve(shard, writer_of(replica), request);
     if (UNLIKELY(!request->is_simple) && repl_descriptor_matches(request->argc, request->argv))
         return take_descriptor(shard, request);
     if (UNLIKELY(replica->rounds != NULL))

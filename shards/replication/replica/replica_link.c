@@ -241,6 +241,7 @@ void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_opt
     options->announced_port = announced_port != 0 ? announced_port : config_replication_port(config);
     options->id = history->is_active ? history->id : NULL;
     options->offset = history->backlog.end;
+    options->names_digest = repl_names_digest(&shard->engine);
     options->is_uncompressed = config_replication(config)->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
                                config_flushes_before_sync(config);
     repl_handshake_init(&replica->handshake, options, &out);
@@ -321,6 +322,7 @@ static void copy_from_streams(const struct server *server, struct buf_span *reco
     const struct replica *replica = server->repl.replica;
     int64_t offset = server->repl.history->backlog.end;
     unsigned count = replica_streams_count(replica->streams);
+    size_t first = out->len;
     if (offset < replica->merged_end)
         buf_put(out, repl_stream_unapplied(&replica->stream).ptr, (size_t)(replica->merged_end - offset));
     struct bytes kept[SHARDS_MAX];
@@ -331,6 +333,7 @@ static void copy_from_streams(const struct server *server, struct buf_span *reco
     for (unsigned i = 0; i < count; i++)
         records[i].text = kept[i];
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
+    repl_stream_translate(&server->shards[0]->engine, repl_handshake_writer(&replica->handshake), out, first);
 }
 
 /* The link's input directly follows the offset, unless a round was lost. It may repeat unapplied writes of an earlier
@@ -341,8 +344,7 @@ static void copy_from_link(const struct server *server, struct buf *out) {
     size_t first = out->len, start = 0;
     if (replica->conn != NULL && replica->fault == REPLICA_FAULT_NONE)
         repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
-    if (!replica->handshake.is_basalt)
-        repl_stream_translate(&server->shards[0]->engine, out, first);
+    repl_stream_translate(&server->shards[0]->engine, repl_handshake_writer(&replica->handshake), out, first);
     buf_put_bytes(&earlier, replica_unapplied_view(&replica->unapplied));
     if (earlier.len != 0 && out->len != first)
         repl_stream_subtract(&earlier, &start, bytes_of(out->ptr + first, out->len - first));

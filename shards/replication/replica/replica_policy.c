@@ -3,6 +3,7 @@
 
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
+#include "shards/replication/history/repl_history.h"
 #include "shards/runtime/server.h"
 
 /* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block
@@ -11,6 +12,16 @@ bool replica_policy__is_supported(const struct command *command, int argc) {
     if (command == NULL || !command_arity_ok(command, argc) || (command->flags & CMD_BLOCKING))
         return false;
     return (command->flags & CMD_WRITE) || command_has(command, TRAIT_FROM_PRIMARY);
+}
+
+bool replica_policy__resolve(struct shard *shard, enum repl_names_peer writer, struct conn_request *request) {
+    const struct engine *engine = &shard->engine;
+    repl_names_resolve(engine, writer, request);
+    if (engine->names == NULL)
+        return true;
+    bool can_relay = repl_names_can_relay(engine, request);
+    repl_history_note_conflicts(shard->server->repl.history, repl_names_find_conflicts(engine, request, can_relay));
+    return can_relay;
 }
 
 bool replica_policy__can_evict(const struct config *config) {

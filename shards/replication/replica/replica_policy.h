@@ -1,14 +1,16 @@
 /* replica_policy.h: which of its primary's commands a replica runs, and which failures it tolerates. Any shard. */
 #pragma once
 
-#include <stdbool.h>
+#include "cluster/replication/repl_names.h"
 
-struct command;
-struct config;
 struct shard;
 
 /* True if a primary may send this command, which may be NULL. */
 bool replica_policy__is_supported(const struct command *command, int argc);
+
+/* Looks up the command that `writer` means, and notes which chained replicas cannot read its name. Returns
+ * repl_names_can_relay. */
+bool replica_policy__resolve(struct shard *shard, enum repl_names_peer writer, struct conn_request *request);
 
 /* True if the replica evicts keys by itself. */
 bool replica_policy__can_evict(const struct config *config);

@@ -22,13 +22,12 @@ void replica_unapplied_clear(struct replica_unapplied *unapplied) {
 
 /* A partial resync brings the writes again, among others. The primary may die before it has brought them all. */
 void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog,
-                                 const struct engine *stock_names) {
+                                 const struct engine *engine, enum repl_names_peer writer) {
     if (LIKELY(replica_unapplied_is_empty(unapplied)) || unapplied->offset == backlog->end)
         return;
     struct buf applied = {0};
     (void)repl_backlog_read(backlog, unapplied->offset, SIZE_MAX, &applied);
-    if (stock_names != NULL)
-        repl_stream_translate(stock_names, &applied, 0);
+    repl_stream_translate(engine, writer, &applied, 0);
     repl_stream_subtract(&unapplied->commands, &unapplied->start, buf_bytes(&applied));
     unapplied->offset = backlog->end;
     buf_deinit(&applied);

@@ -20,6 +20,7 @@
  * Thread: the holder of shard 0's baton. */
 #pragma once
 
+#include "cluster/replication/repl_names.h"
 #include "core/base/buf.h"
 
 struct engine;
@@ -45,10 +46,9 @@ void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *com
 /* Forgets all commands, and frees their memory. */
 void replica_unapplied_clear(struct replica_unapplied *unapplied);
 
-/* Removes the writes that the backlog has gained since the last call (I2). If they are from Redis or Valkey,
- * `stock_names` is the engine whose rename-command lines apply to them; otherwise it is NULL. */
+/* Removes the writes that the backlog has gained since the last call (I2). They are from `writer`. */
 void replica_unapplied__subtract(struct replica_unapplied *unapplied, struct repl_backlog *backlog,
-                                 const struct engine *stock_names);
+                                 const struct engine *engine, enum repl_names_peer writer);
 
 /* Removes the writes to one database. */
 void replica_unapplied_remove_db(struct replica_unapplied *unapplied, int db);

@@ -1,4 +1,5 @@
 /* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
+#include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
@@ -14,6 +15,8 @@
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/scatter_gather.h"
+
+#include <stdio.h>
 
 static struct repl_link *get_link(struct conn *conn) {
     if (shard_conn_of(conn)->repl_link == NULL) {
@@ -39,6 +42,20 @@ static void note_ack(const struct exec *x, struct repl_link *link) {
     link->has_new_ack = true;
 }
 
+/* Other servers accept any capability, so Basalt names those that it shares. */
+static void answer_capability(struct exec *x, struct repl_peer *peer) {
+    char names[sizeof "names-4294967295"];
+    snprintf(names, sizeof names, "names-%u", (unsigned)repl_names_digest(x->engine));
+    if (bytes_is_word(x->argv[2], "basalt")) {
+        RESP_SIMPLE_LIT(x->out, "OK basalt");
+    } else if (bytes_is_word(x->argv[2], names)) {
+        peer->has_same_names = true;
+        RESP_SIMPLE_LIT(x->out, "OK names");
+    } else {
+        resp_ok(x->out);
+    }
+}
+
 /* REPLCONF [option value ...] */
 void cmd_replconf(struct exec *x) {
     if (x->argc % 2 == 0 || x->conn == NULL) {
@@ -61,8 +78,8 @@ void cmd_replconf(struct exec *x) {
             return;
         }
     }
-    if (x->argc == 3 && bytes_is_word(x->argv[1], "capa") && bytes_is_word(x->argv[2], "basalt"))
-        RESP_SIMPLE_LIT(x->out, "OK basalt"); /* other servers accept any capability */
+    if (x->argc == 3 && bytes_is_word(x->argv[1], "capa"))
+        answer_capability(x, &link->peer);
     else
         resp_ok(x->out);
 }

@@ -24,6 +24,7 @@
  *   I5  The state is not STEADY during a FAILOVER. */
 #include "shards/replication/role/repl_role.h"
 
+#include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/config/sections/replication.h"
 #include "shards/blocking/blocking.h"
@@ -257,6 +258,7 @@ static void promote(struct shard *shard) {
         replica_load_resume_persistence(shard);
     }
     history->is_following = history->backlog.has_db = false;
+    atomic_store(&history->name_conflicts, 0);
     primary->last_replica_ms = repl_now_ms(shard);
     repl_round_start_then(shard, on_logs_on);
     history->first_round = history->started_round;
@@ -363,7 +365,11 @@ static const char *find_refusal(const struct server *server, const struct repl_s
     if (replica->host[0] != '\0' &&
         (!atomic_load(&server->is_link_up) || (!session->replica.is_tool && repl_role__is_stale(server))))
         return "NOMASTERLINK Can't SYNC while not connected with my master";
-    return NULL;
+    const struct repl_peer *peer = &session->replica.peer;
+    enum repl_names_peer kind = peer->level != REPL_LEVEL_BASALT ? REPL_NAMES_PEER_STOCK
+                                : peer->has_same_names ? REPL_NAMES_PEER_SAME : REPL_NAMES_PEER_OTHER;
+    unsigned conflicts = session->replica.is_tool ? 0 : atomic_load(&server->repl.history->name_conflicts);
+    return repl_names_find_refusal(&server->shards[0]->engine, conflicts, kind);
 }
 
 void repl_role__admit(struct shard *shard, struct message *message) {

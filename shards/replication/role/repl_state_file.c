@@ -17,6 +17,7 @@
  *   I2  There is one job at a time. It belongs to the shards during the gather, and then to the background thread. */
 #include "shards/replication/role/repl_state_file.h"
 
+#include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/config/sections/aof.h"
@@ -43,7 +44,8 @@ enum {
 
 /* The start of the state. The bytes of the unapplied writes and of the backlog follow it. */
 struct saved_state {
-    int64_t format; /* sizeof(struct saved_state) */
+    uint32_t format; /* sizeof(struct saved_state) */
+    uint32_t names_digest; /* of the new names that the backlog may have (repl_names.h) */
     char id[RUN_ID_CHARS];
     int64_t start;
     int64_t db;
@@ -100,7 +102,7 @@ void repl_state_file__encode(const struct server *server, int64_t start, struct 
                              struct buf *out) {
     struct repl_backlog *backlog = &server->repl.history->backlog;
     struct saved_state state = {
-        .format = sizeof state, .start = start, .db = backlog->db, .unapplied_bytes = unapplied.len};
+        .format = sizeof state, .names_digest = repl_names_digest(&server->shards[0]->engine), .start = start, .db = backlog->db, .unapplied_bytes = unapplied.len};
     memcpy(state.id, server->repl.history->id, sizeof state.id);
     memcpy(state.level_end, backlog->level_end, sizeof state.level_end);
     memcpy(state.excluded_end, backlog->excluded_end, sizeof state.excluded_end);
@@ -155,6 +157,8 @@ bool repl_state_file__adopt(struct server *server, struct bytes data) {
                         bytes_of(data.ptr + state.unapplied_bytes, data.len - state.unapplied_bytes));
     adopt_unapplied(server, bytes_of(data.ptr, state.unapplied_bytes));
     backlog->write_end = backlog->end;
+    if (state.names_digest != repl_names_digest(&server->shards[0]->engine))
+        repl_backlog_trim(backlog, backlog->end);
     memcpy(backlog->level_end, state.level_end, sizeof state.level_end);
     memcpy(backlog->excluded_end, state.excluded_end, sizeof state.excluded_end);
     return true;

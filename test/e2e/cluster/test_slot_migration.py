@@ -66,8 +66,25 @@ def test_slots_move_there_and_back_under_load(new_server, peer):
 
 def test_writes_under_a_new_name_are_migrated(new_server, start_until):
     source, dest = create_cluster(new_server, 2, args={"rename-command": ["INCR", "bump"], "repl-command-names": "renamed"})
+    assert dest.server.terminate() == 0
+    dest.server.args["rename-command"] = ["DECR", "bump"]
+    dest.start()
+    wait_for_agreement([source, dest])
     gate = start_until(source, dest, "SNAPSHOT-EOF")
     assert source("bump", KEYS[0]) == 2
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    assert dest("GET", KEYS[0]) == b"2"
+
+
+@pytest.mark.parametrize("peer", [None, *REDIS_8[:1]])
+def test_a_migration_keeps_the_meaning_of_exchanged_names(new_server, start_until, peer):
+    """Redis sends the names that its clients use, and Basalt the original ones."""
+    names = "INCR tmp --rename-command DECR INCR --rename-command tmp DECR".split()
+    source, dest = create_cluster(new_server, [peer, None], args={"rename-command": names})
+    assert dest("CONFIG", "SET", "repl-command-names", "unknown" if peer else "renamed") == "OK"
+    gate = start_until(source, dest, "SNAPSHOT-EOF")
+    assert source("DECR", KEYS[0]) == 2
     gate.opened.set()
     wait_for_state(dest, "completed")
     assert dest("GET", KEYS[0]) == b"2"

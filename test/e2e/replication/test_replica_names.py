@@ -10,8 +10,9 @@ from support.replication import (DEBUG, NEWER_PEERS, PEERS, WRITES, RawReplica, 
 from support.server import REDIS, tool
 from support.wait import wait_for_info, wait_until
 
-ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600}
+ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-diskless-sync-delay": 0}
 SWAP = ["LPUSH tmp", "RPUSH LPUSH", "tmp RPUSH"]
+NEW, CROSSED = ["LPUSH front", "RPUSH back"], ["LPUSH back", "RPUSH front"]
 
 
 def renames(*lines):
@@ -81,7 +82,7 @@ def test_replicas_with_the_same_lines_follow_when_every_write_is_renamed(new_ser
 
 @pytest.mark.parametrize("program", [None, REDIS], ids=["basalt", "redis"])
 def test_a_basalt_replica_understands_exchanged_names(new_server, program):
-    server = new_server(program=program, args=ARGS | renames(*SWAP) | {"repl-diskless-sync-delay": 0})
+    server = new_server(program=program, args=ARGS | renames(*SWAP))
     client, replica = server.client(), start_replica(new_server, server, None, renames(*SWAP))
     wait_for_info(replica, "replication", "master_link_status", "up")
     client.do("LPUSH l 1 2 3")
@@ -89,20 +90,84 @@ def test_a_basalt_replica_understands_exchanged_names(new_server, program):
     assert replica.do("LRANGE l 0 -1") == [b"1", b"2", b"3"] and info(client, "sync_full") == "1"
 
 
-@pytest.mark.parametrize("setting, full_syncs", [("unknown", "2"), ("renamed", "1")])
-def test_a_chained_basalt_replica_does_not_misread_the_exchanged_names_of_redis(new_server, setting, full_syncs):
-    args = ARGS | renames(*SWAP) | {"repl-diskless-sync-delay": 0}
-    server = new_server(program=REDIS, args=args)
-    args = args | {"repl-command-names": setting}
-    middle = new_server(args=args)
-    client, relay = server.client(), middle.client()
-    relay("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(relay, "replication", "master_link_status", "up")
-    chained = start_replica(new_server, middle, None, args)
-    wait_for_info(chained, "replication", "master_link_status", "up")
-    client.pipeline("MULTI", "SET a 1", "LPUSH l 1 2 3", "EXEC")
+def follow(new_server, primary, args, **options):
+    """Returns a new Basalt replica and its client, once it is in sync."""
+    server = new_server(args=ARGS | args, **options)
+    client = server.client()
+    client("REPLICAOF", "127.0.0.1", primary.port)
+    wait_for_info(client, "replication", "master_link_status", "up")
+    return server, client
+
+
+def wait_for_refusal(replica, remedy):
+    wait_until(lambda: remedy in replica("INFO", "replication").decode())
+
+
+@pytest.mark.parametrize("ours, theirs, lines", [("renamed", "unknown", SWAP), ("unknown", "renamed", SWAP), ("renamed", "renamed", ["KEYS"])])
+def test_exchanged_names_mean_the_same_whatever_the_settings(new_server, ours, theirs, lines):
+    server = new_server(args=ARGS | renames(*SWAP))
+    client, (_, replica) = server.client(), follow(new_server, server, renames(*lines) | {"repl-command-names": theirs})
+    client.pipeline(f"CONFIG SET repl-command-names {ours}", "LPUSH l 1 2 3")
+    wait_for_replicas(client)
+    assert replica.do("LRANGE l 0 -1") == [b"1", b"2", b"3"] and info(client, "sync_full") == "1"
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_replica_with_other_new_names_is_refused_while_the_stream_has_them(new_server, shards):
+    server = new_server(shards=shards, args=ARGS | renames(*NEW))
+    client, (_, replica) = server.client(), follow(new_server, server, renames(*CROSSED), shards=shards)
+    client.pipeline("back l 1 2", "WAIT 1 0", "CONFIG SET repl-command-names renamed", "back l 3")
+    wait_for_refusal(replica, "its primary's rename-command lines")
+    assert replica.do("LRANGE l 0 -1") == [b"1", b"2"] and info(client, "sync_full") == "1"
+    client.do("CONFIG SET repl-command-names unknown")
+    wait_until(lambda: replica.do("LRANGE l 0 -1") == [b"1", b"2", b"3"])
+
+
+@pytest.mark.parametrize("program, lines, chained_lines, push, remedy", [
+    (REDIS, SWAP, SWAP, "LPUSH", "follow this server's primary directly"),
+    (REDIS, NEW, CROSSED, "back", "its primary's rename-command lines"),
+    (None, NEW, CROSSED, "back", "its primary's rename-command lines"),
+], ids=["exchanged", "redis", "basalt"])
+def test_a_chained_replica_that_cannot_read_a_name_is_refused_until_a_promotion(new_server, program, lines, chained_lines, push, remedy):
+    """The promoted node's backlog still has the command."""
+    setting = {"repl-command-names": "renamed"} if program is None else {}
+    server = new_server(program=program, args=ARGS | renames(*lines) | setting)
+    middle, relay = follow(new_server, server, renames(*lines))
+    _, chained = follow(new_server, middle, renames(*chained_lines))
+    server.client().pipeline("MULTI", "SET a 1", f"{push} l 1 2 3", "EXEC")
+    wait_for_refusal(chained, remedy)
+    assert chained.do("EXISTS a l") == 0 and info(relay, "sync_full") == "1"
+    relay.do("REPLICAOF NO ONE")
     wait_until(lambda: chained.do("LLEN l") == 3)
-    assert chained.do("LRANGE l 0 -1") == [b"1", b"2", b"3"] and info(relay, "sync_full") == full_syncs
+    assert chained.do("LRANGE l 0 -1") == [b"1", b"2", b"3"]
+
+
+def test_a_flush_under_a_secret_name_reaches_a_chained_replica_without_that_name(new_server):
+    server = new_server(program=REDIS, args=ARGS | renames("FLUSHALL secret"))
+    middle, _ = follow(new_server, server, renames("FLUSHALL secret"))
+    _, chained = follow(new_server, middle, {})
+    server.client().pipeline("SET a 1", "secret", "SET b 1")
+    wait_until(lambda: chained.do("KEYS *") == [b"b"])
+
+
+@pytest.mark.parametrize("lines, is_kept", [(NEW, True), (CROSSED, False)])
+def test_a_restart_with_other_new_names_drops_the_backlog(new_server, lines, is_kept):
+    args = ARGS | {"repl-command-names": "renamed", "appendonly": "yes"}
+    server = new_server(args=args | renames(*NEW))
+    client, raw = server.client(), RawReplica(server)
+    client.do("back l 1")
+    assert server.terminate() == 0
+    server.start(args=args | renames(*lines))
+    assert RawReplica(server, raw.replid, raw.offset + 1).reply.startswith("+CONTINUE" if is_kept else "+FULLRESYNC")
+
+
+def test_a_stock_replica_is_refused_after_a_renamed_write_until_the_setting_is_made(new_server):
+    server = new_server(args=ARGS | renames("SADD add"))
+    client, raw = server.client(), RawReplica(server)
+    client.do("add s 1")
+    assert raw.file.read() == b"" and "set repl-command-names" in RawReplica(server).reply
+    client.do("CONFIG SET repl-command-names renamed")
+    assert RawReplica(server).reply.startswith("+FULLRESYNC")
 
 
 def test_a_chained_stock_replica_is_dropped_before_a_renamed_command(new_server):
@@ -116,6 +181,7 @@ def test_a_chained_stock_replica_is_dropped_before_a_renamed_command(new_server)
     client.pipeline("MULTI", "add s 1", "SET b 1", "EXEC")
     assert chained.file.read() == b""
     wait_until(lambda: "set repl-command-names" in middle.log())
+    assert "set repl-command-names" in RawReplica(middle).reply
 
 
 @pytest.mark.parametrize("peer", [REDIS, *NEWER_PEERS[:1]])
