@@ -160,7 +160,9 @@ void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct
         gossip_primary_of(sender) != gossip_primary_of(me) || is_foreign(g, sender))
         return;
     bool is_manual = text.ptr[0] == MARK_MANUAL && (me->primary || g->manual.replica == sender);
-    bool is_automatic = text.ptr[0] == MARK_AUTOMATIC && (me->primary ? sender == me->primary || (me->primary->flags & NODE_FAILING) : is_electable(g, me));
+    bool is_automatic =
+        text.ptr[0] == MARK_AUTOMATIC &&
+        (me->primary ? sender == me->primary || (me->primary->flags & NODE_FAILING) : is_electable(g, me));
     if ((!is_manual && !is_automatic) || sender->acceptor.promised < g->role.orders.fence ||
         !acceptor_term_is_plausible(sender->acceptor.promised, me->acceptor.promised))
         return;

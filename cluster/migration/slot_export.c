@@ -119,7 +119,8 @@ void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete
 /* In cluster mode all keys of a command have one slot. An index covers all slots. */
 static bool writes_to(const struct engine *engine, const struct slot_set *slots,
                       const struct conn_request *request) {
-    const struct command *command = repl_names_find(engine, REPL_NAMES_PEER_SAME, request->argc, request->argv);
+    const struct command *command =
+        repl_names_find(engine, REPL_NAMES_PEER_SAME, request->argc, request->argv);
     if (command != NULL && command->group == GROUP_SEARCH)
         return true;
     struct command_keys keys;

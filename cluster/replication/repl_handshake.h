@@ -62,7 +62,7 @@ struct repl_handshake_options {
     bool is_uncompressed;          /* ask for an RDB file without LZF */
     enum repl_streams_use streams; /* to ask for */
     bool is_failover;              /* ask the peer to become the primary */
-    uint32_t names_digest; /* from repl_names_digest */
+    uint32_t names_digest;         /* from repl_names_digest */
     const char *acceptor;          /* this node's record, for REPLCONF ACCEPTOR */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
     const char *(*check)(void *ctx, struct bytes reply);
@@ -80,7 +80,7 @@ struct repl_handshake {
     int64_t block_offset,
         block_bytes;       /* the range that they fill and the payload skips; set at the end of HEADER */
     bool is_basalt;        /* the primary has acknowledged `capa basalt` */
-    bool has_same_names; /* the primary has acknowledged the digest of the new names */
+    bool has_same_names;   /* the primary has acknowledged the digest of the new names */
     unsigned stream_count; /* that the primary offers; at most SHARDS_MAX */
     char token[REPL_TOKEN_SIZE]; /* names this link on the connections of its streams */
     struct bytes payload;        /* a view of the input */
@@ -97,7 +97,9 @@ struct repl_handshake {
 
 /* How to read the primary's stream. */
 static inline enum repl_names_peer repl_handshake_writer(const struct repl_handshake *h) {
-    return !h->is_basalt ? REPL_NAMES_PEER_STOCK : h->has_same_names ? REPL_NAMES_PEER_SAME : REPL_NAMES_PEER_OTHER;
+    return !h->is_basalt       ? REPL_NAMES_PEER_STOCK
+           : h->has_same_names ? REPL_NAMES_PEER_SAME
+                               : REPL_NAMES_PEER_OTHER;
 }
 
 /* Appends the first request to `out`. */

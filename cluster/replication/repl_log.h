@@ -46,7 +46,7 @@ struct repl_log {
         has_only_basalt_replicas; /* unlike oldest_reader, this ignores the destination of a slot migration */
     enum repl_level oldest_reader; /* where an effect has several forms, the one for this level is logged */
     struct repl_record record;     /* the template of the next record; the owner sets `kind` and `step` */
-    unsigned name_conflicts; /* of the commands appended (repl_names.h); the owner clears it */
+    unsigned name_conflicts;       /* of the commands appended (repl_names.h); the owner clears it */
     uint32_t local_sequence;
     struct repl_target target;
     struct link batches;          /* not taken yet, oldest first */

@@ -57,7 +57,8 @@ bool repl_names_can_relay(const struct engine *engine, const struct conn_request
     return !is_needed || repl_names_is_known(engine, command, request->argv[0]);
 }
 
-static bool is_misread(const struct engine *engine, enum repl_names_peer reader, const struct conn_request *request) {
+static bool is_misread(const struct engine *engine, enum repl_names_peer reader,
+                       const struct conn_request *request) {
     return request->command != repl_names_find(engine, reader, request->argc, request->argv);
 }
 
@@ -86,10 +87,12 @@ unsigned repl_names_find_conflicts(const struct engine *engine, const struct con
 const char *repl_names_find_refusal(const struct engine *engine, unsigned conflicts,
                                     enum repl_names_peer replica) {
     static const char *const refusals[REPL_NAMES_PEER_COUNT] = {
-        [REPL_NAMES_PEER_OTHER] = "NOMASTERLINK Can't SYNC: the stream has renamed commands; give the replica "
-                                  "its primary's rename-command lines",
-        [REPL_NAMES_PEER_SAME] = "NOMASTERLINK Can't SYNC: rename-command gives one command the name of another; "
-                                 "follow this server's primary directly",
+        [REPL_NAMES_PEER_OTHER] =
+            "NOMASTERLINK Can't SYNC: the stream has renamed commands; give the replica "
+            "its primary's rename-command lines",
+        [REPL_NAMES_PEER_SAME] =
+            "NOMASTERLINK Can't SYNC: rename-command gives one command the name of another; "
+            "follow this server's primary directly",
         [REPL_NAMES_PEER_STOCK] = "NOMASTERLINK Can't SYNC: the replica may not know a renamed or disabled "
                                   "command of the stream; set repl-command-names on its primary",
     };
@@ -105,10 +108,12 @@ const struct command *repl_names_find(const struct engine *engine, enum repl_nam
 struct bytes repl_names_translate(const struct engine *engine, enum repl_names_peer writer, int argc,
                                   const struct bytes *argv) {
     const struct command *command = repl_names_find(engine, writer, argc, argv);
-    return command == repl_names_find(engine, REPL_NAMES_PEER_OTHER, argc, argv) ? argv[0] : original_name(command);
+    return command == repl_names_find(engine, REPL_NAMES_PEER_OTHER, argc, argv) ? argv[0]
+                                                                                 : original_name(command);
 }
 
-void repl_names_resolve(const struct engine *engine, enum repl_names_peer writer, struct conn_request *request) {
+void repl_names_resolve(const struct engine *engine, enum repl_names_peer writer,
+                        struct conn_request *request) {
     const struct command *command = repl_names_find(engine, writer, request->argc, request->argv);
     if (command == request->command)
         return;

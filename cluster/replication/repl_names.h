@@ -1,8 +1,8 @@
 /* repl_names.h: rename-command in the replication stream (ADR 145). Thread: the engine's.
  *
  * A Redis or Valkey replica knows a command by one name only, skips any other, and still acknowledges it. Between
- * Basalt nodes, an original name always means the original command. A *new name* counts only if both nodes have the same
- * new names; otherwise it is an unknown command.
+ * Basalt nodes, an original name always means the original command. A *new name* counts only if both nodes have the
+ * same new names; otherwise it is an unknown command.
  *
  * Unless stated otherwise, the functions require that engine->names is not NULL. */
 #pragma once
@@ -58,4 +58,5 @@ struct bytes repl_names_translate(const struct engine *engine, enum repl_names_p
                                   const struct bytes *argv);
 
 /* Corrects a request that was looked up and prefetched like a client's. */
-void repl_names_resolve(const struct engine *engine, enum repl_names_peer writer, struct conn_request *request);
+void repl_names_resolve(const struct engine *engine, enum repl_names_peer writer,
+                        struct conn_request *request);

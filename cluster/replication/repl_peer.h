@@ -19,7 +19,7 @@ struct repl_peer {
     int port;                      /* on which it listens */
     enum repl_level level;
     bool is_identified;   /* Valkey 8 or later, or Basalt */
-    bool has_same_names; /* its `capa names-DIGEST` has this server's repl_names_digest; the host sets it */
+    bool has_same_names;  /* set by the host: `capa names-DIGEST` has this server's repl_names_digest */
     bool has_psync2;      /* expects the replication ID after +CONTINUE */
     bool is_rdb_only;     /* wants a snapshot and no stream */
     bool has_eof;         /* accepts an RDB file of unknown length */

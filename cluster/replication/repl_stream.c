@@ -163,7 +163,8 @@ void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *ou
     resp_parser_deinit(&parser);
 }
 
-void repl_stream_translate(const struct engine *engine, enum repl_names_peer writer, struct buf *commands, size_t start) {
+void repl_stream_translate(const struct engine *engine, enum repl_names_peer writer, struct buf *commands,
+                           size_t start) {
     struct resp_parser parser;
     struct buf translated = {0};
     if (engine->names == NULL || writer == REPL_NAMES_PEER_OTHER || commands->len == start)

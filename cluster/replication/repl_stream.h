@@ -7,8 +7,8 @@
 #pragma once
 
 #include "cluster/replication/repl_backlog.h"
-#include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_handshake.h"
+#include "cluster/replication/repl_names.h"
 #include "core/base/dynarray.h"
 #include "net/conn.h"
 
@@ -88,7 +88,8 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s);
 void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *out);
 
 /* From `start` on, `commands` has whole commands of `writer`. Gives them their original names. */
-void repl_stream_translate(const struct engine *engine, enum repl_names_peer writer, struct buf *commands, size_t start);
+void repl_stream_translate(const struct engine *engine, enum repl_names_peer writer, struct buf *commands,
+                           size_t start);
 
 /* Removes the commands with keys that run in `db` from `commands`, a standard stream that begins with a SELECT. */
 void repl_stream_remove_db(struct buf *commands, int db);

@@ -6,7 +6,7 @@
  *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
  *   drain_tick     also waits, within the same time, until a replica has replaced this primary (ADR 216);
- *                  waits while the AOF is being replaced; and checks that its files are still in `dir`
+ *                  waits for a promotion or a new AOF; and checks that its files are still in `dir`
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
  *
  * For example, SIGTERM reaches a primary that has `save 3600 1` and a replica that lags by 2 s. Writes pause, 2 s later
@@ -351,6 +351,11 @@ static bool must_wait_for_aof(const struct server *server, const struct stop *st
            !atomic_load(&server->is_stopping) && aof_toggle_is_replacing(server);
 }
 
+static bool must_wait_for_promotion(const struct server *server, const struct stop *stop) {
+    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && shutdown_must_save(server, stop->options) &&
+           !atomic_load(&server->is_stopping) && replication_is_promoting(server);
+}
+
 /* A check that has begun is not awaited during a stall, because it may be queued behind the stalled operation. */
 static bool must_check_aof(const struct server *server, const struct stop *stop) {
     return !(stop->options & CONFIG_SHUTDOWN_FORCE) && dir_watch_can_check_aof(server) &&
@@ -389,6 +394,8 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
         drain_join(shard->server, stop);
     } else if (must_wait_for_aof(server, stop)) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for the AOF rewrite before shutting down.");
+        drain_join(shard->server, stop);
+    } else if (must_wait_for_promotion(server, stop)) {
         drain_join(shard->server, stop);
     } else if (must_check_aof(server, stop)) {
         drain_join(shard->server, stop);
@@ -437,7 +444,8 @@ static void drain_tick(struct shard *shard, bool is_aof_checked) {
     struct server *server = shard->server;
     if (server->shutdown->is_rewriting)
         drain_tick_rewrite(shard);
-    if (server->shutdown->is_rewriting || must_wait_for_aof(server, server->shutdown->draining))
+    if (server->shutdown->is_rewriting || must_wait_for_aof(server, server->shutdown->draining) ||
+        must_wait_for_promotion(server, server->shutdown->draining))
         return;
     bool may_wait_longer;
     const char *shortfall = drain_find_shortfall(server, &may_wait_longer);

@@ -157,11 +157,14 @@ void gossip_host_run(struct shard *shard) {
                                        repl_acceptor_record(shard),
                                        now.has_stock_primary,
                                        repl_acceptor_has_save_error(shard->server),
-repl_acceptor_is_electable(shard->server)};
+                                       repl_acceptor_is_electable(shard->server)};
     gossip_report(gossip_host__lock(host), &progress);
     resolve_names(host);
-    host->applying = host->saved;
-    host->saved = (struct gossip_update){0};
+    if (host->saved.role.is_replica || !atomic_load(&shard->server->is_replica) ||
+        replication_can_promote(shard->server)) { /* otherwise it restarts as an electable primary */
+        host->applying = host->saved;
+        host->saved = (struct gossip_update){0};
+    }
     gossip_host__unlock(host);
     if (host->applying.version != 0)
         begin_update(shard, host);

@@ -136,7 +136,9 @@ static bool route_one(struct shard *shard, struct slot_importer *importer, struc
     dcheck(importer->is_prepared);   /* I1 */
     dcheck(!importer->is_presizing); /* I3 */
     if (UNLIKELY(shard->engine.names != NULL || request->command == NULL))
-        repl_names_resolve(&shard->engine, importer->import.is_from_basalt ? REPL_NAMES_PEER_OTHER : REPL_NAMES_PEER_STOCK, request);
+        repl_names_resolve(&shard->engine,
+                           importer->import.is_from_basalt ? REPL_NAMES_PEER_OTHER : REPL_NAMES_PEER_STOCK,
+                           request);
     bool must_run = slot_import_must_run(&importer->import, request);
     if (!must_run) {
         note_count(shard, importer, request);

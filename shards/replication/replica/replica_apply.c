@@ -33,7 +33,8 @@ static bool may_skip_failure(void *ctx, const char *failure) {
 
 /* The unapplied writes have their original names. */
 static enum repl_names_peer writer_of(const struct replica *replica) {
-    return replica->state == REPLICA_LINK_PROMOTING ? REPL_NAMES_PEER_OTHER : repl_handshake_writer(&replica->handshake);
+    return replica->state == REPLICA_LINK_PROMOTING ? REPL_NAMES_PEER_OTHER
+                                                    : repl_handshake_writer(&replica->handshake);
 }
 
 void replica_apply__begin(struct shard *shard) {
@@ -84,8 +85,7 @@ void replica_apply__collect(struct shard *shard) {
     link_remove(&conn->output_link);
     backlog->db = conn->db; /* read only while idle */
     replica->conn_host.now_ms = shard->host.now_ms;
-    replica_unapplied__subtract(&replica->unapplied, backlog,
-                                &shard->engine, writer_of(replica));
+    replica_unapplied__subtract(&replica->unapplied, backlog, &shard->engine, writer_of(replica));
 }
 
 bool replica_apply__can_route(struct shard *shard) {

@@ -20,7 +20,8 @@ bool replica_policy__resolve(struct shard *shard, enum repl_names_peer writer, s
     if (engine->names == NULL)
         return true;
     bool can_relay = repl_names_can_relay(engine, request);
-    repl_history_note_conflicts(shard->server->repl.history, repl_names_find_conflicts(engine, request, can_relay));
+    repl_history_note_conflicts(shard->server->repl.history,
+                                repl_names_find_conflicts(engine, request, can_relay));
     return can_relay;
 }
 

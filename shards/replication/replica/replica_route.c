@@ -75,9 +75,10 @@ ATTR_NOINLINE static enum replica_check check_large_command(struct shard *shard,
     enum replica_check check = REPLICA_CHECK_MALFORMED;
     if (repl_record_parse_args(command, &args)) {
         int argc = (int)args.argv.count;
-        check = is_parallel(repl_names_find(&shard->engine, stream_writer(shard), argc, args.argv.items), argc)
-                    ? REPLICA_CHECK_PARALLEL
-                    : REPLICA_CHECK_SERIAL;
+        check =
+            is_parallel(repl_names_find(&shard->engine, stream_writer(shard), argc, args.argv.items), argc)
+                ? REPLICA_CHECK_PARALLEL
+                : REPLICA_CHECK_SERIAL;
     }
     repl_record_deinit_args(&args);
     return check;
@@ -106,7 +107,8 @@ enum replica_check replica_route__check(struct shard *shard, struct buf_span rec
             return REPLICA_CHECK_MALFORMED;
         if (request.argc == last_argc && bytes_equal(request.argv[0], last_name))
             continue;
-        const struct command *command = repl_names_find(&shard->engine, stream_writer(shard), request.argc, request.argv);
+        const struct command *command =
+            repl_names_find(&shard->engine, stream_writer(shard), request.argc, request.argv);
         is_serial |= !is_parallel(command, request.argc);
         last_name = request.argv[0];
         last_argc = command != NULL && command->parent == COMMAND_NONE ? request.argc : 0;
@@ -155,7 +157,8 @@ static void route_step(struct pass *pass, const struct route_step *step, struct 
             pass->place.order = step->order;
     }
     if (UNLIKELY(engine->names != NULL || request->command == NULL))
-        pass->outcome->needs_basalt |= !replica_policy__resolve(pass->shard, stream_writer(pass->shard), request);
+        pass->outcome->needs_basalt |=
+            !replica_policy__resolve(pass->shard, stream_writer(pass->shard), request);
     if (UNLIKELY(step->needs_newer_level)) {
         pass->outcome->has_store |= repl_relay_is_store(request->command);
         /* The record's level follows the primary's repl-redis-modules, which may list more than this server's. */

@@ -253,7 +253,7 @@ void repl_acceptor__describe_stop(const struct server *server, const char *id, i
  *
  * Copied files may be an old backup. A primary learns that from its replicas, but nobody would tell a replica. */
 static bool has_data_of_stop(const struct server *server, const struct acceptor_record *saved,
-                        const struct repl_acceptor_stop *stop) {
+                             const struct repl_acceptor_stop *stop) {
     const struct repl_history *history = server->repl.history;
     if (!history->is_active)
         return false;
@@ -301,7 +301,7 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
                         repl_acceptor_file__write(host->fs, &host->path, &saved, NULL) != 0;
     bool has_own_term = stop.prior.term == 0 || saved.record.term > saved.record.promised;
     bool is_intact = has_stopped && !has_old_file && has_data_of_stop(server, &saved.record, &stop);
-    bool is_promoted = stop.is_replica && facts->upstream == 0; /* its record gives it no right to lead */
+    bool is_promoted = stop.is_replica && facts->upstream == 0; /* a replica's term is no right to lead */
     acceptor_init(&host->state, server_random(), &saved, is_intact && has_own_term && !is_promoted, facts);
     if (has_old_file) /* it acknowledges nothing until the file has been replaced */
         acceptor_note_saved(&host->state, &(struct acceptor_file){0});

@@ -12,6 +12,7 @@
 #include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/scatter_gather.h"
 
 #include <stdio.h>
@@ -82,7 +83,7 @@ static void run_fence(ATTR_UNUSED struct shard *shard, struct acceptor *w, const
 static void run_lead(struct shard *shard, struct acceptor *w, const struct order *order,
                      struct outcome *outcome) {
     const struct server *server = shard->server;
-    if (server->gossip != NULL || server->repl.history->is_stopped ||
+    if (server->gossip != NULL || !replication_can_promote(server) ||
         server->repl.role->failover != REPL_FAILOVER_NONE || !acceptor_can_lead(w, order->term)) {
         outcome->error =
             "ERR This node has not promised that term, has lost its data, or cannot be promoted now";

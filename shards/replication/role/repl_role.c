@@ -367,7 +367,8 @@ static const char *find_refusal(const struct server *server, const struct repl_s
         return "NOMASTERLINK Can't SYNC while not connected with my master";
     const struct repl_peer *peer = &session->replica.peer;
     enum repl_names_peer kind = peer->level != REPL_LEVEL_BASALT ? REPL_NAMES_PEER_STOCK
-                                : peer->has_same_names ? REPL_NAMES_PEER_SAME : REPL_NAMES_PEER_OTHER;
+                                : peer->has_same_names           ? REPL_NAMES_PEER_SAME
+                                                                 : REPL_NAMES_PEER_OTHER;
     unsigned conflicts = session->replica.is_tool ? 0 : atomic_load(&server->repl.history->name_conflicts);
     return repl_names_find_refusal(&server->shards[0]->engine, conflicts, kind);
 }

@@ -44,7 +44,7 @@ enum {
 
 /* The start of the state. The bytes of the unapplied writes and of the backlog follow it. */
 struct saved_state {
-    uint32_t format; /* sizeof(struct saved_state) */
+    uint32_t format;       /* sizeof(struct saved_state) */
     uint32_t names_digest; /* of the new names that the backlog may have (repl_names.h) */
     char id[RUN_ID_CHARS];
     int64_t start;
@@ -101,8 +101,11 @@ void repl_state_file__deinit(struct server *server) {
 void repl_state_file__encode(const struct server *server, int64_t start, struct bytes unapplied,
                              struct buf *out) {
     struct repl_backlog *backlog = &server->repl.history->backlog;
-    struct saved_state state = {
-        .format = sizeof state, .names_digest = repl_names_digest(&server->shards[0]->engine), .start = start, .db = backlog->db, .unapplied_bytes = unapplied.len};
+    struct saved_state state = {.format = sizeof state,
+                                .names_digest = repl_names_digest(&server->shards[0]->engine),
+                                .start = start,
+                                .db = backlog->db,
+                                .unapplied_bytes = unapplied.len};
     memcpy(state.id, server->repl.history->id, sizeof state.id);
     memcpy(state.level_end, backlog->level_end, sizeof state.level_end);
     memcpy(state.excluded_end, backlog->excluded_end, sizeof state.excluded_end);

@@ -104,6 +104,11 @@ int64_t replication_handover_offset(const struct server *server);
 /* For the cluster bus: no replica can take over. */
 void replication_decline_handover(struct server *server);
 
+/* A promotion changes the replication ID, so it must not overlap the final snapshot, which would then not match the
+ * state file. The first is false from that snapshot on; the second is true while a promotion is under way. */
+bool replication_can_promote(const struct server *server);
+bool replication_is_promoting(const struct server *server);
+
 /* Makes the final snapshot, which starts now, record its position in the stream. Writes must be paused. */
 void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
 

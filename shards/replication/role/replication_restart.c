@@ -62,6 +62,16 @@ static void on_final_round_merged(struct shard *shard) {
     put_number(frame, "repl-stream-db", history->backlog.db);
 }
 
+bool replication_can_promote(const struct server *server) {
+    return rdb_save_can_stop(server) && !atomic_load(&server->is_stopping);
+}
+
+bool replication_is_promoting(const struct server *server) {
+    const struct repl_role *role = server->repl.role;
+    return !atomic_load(&server->is_replica) && role->state != REPL_ROLE_STEADY &&
+           role->failover == REPL_FAILOVER_NONE && !role->is_paused;
+}
+
 void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info) {
     const struct server *server = shard->server;
     const struct replica *replica = server->repl.replica;

@@ -149,7 +149,8 @@ def test_the_winner_of_an_election_counts_if_it_was_stopped_before_it_took_the_r
             "repl-ping-replica-period": 3600}
     nodes = old, winner, other = create_cluster(new_server, 1, 2, args=args)
     wait_for_membership(*nodes)
-    wait_until(lambda: old.client.pipeline("SET a 1", "WAITAOF 0 2 2000") == ["OK", [1, 2]])
+    wait_until(lambda: old.client.pipeline("SET a 1", "WAIT 2 0") == ["OK", 2])
+    wait_until(lambda: all("aof_rewrite_in_progress:0" in node("INFO").decode() for node in nodes))
     if stop != "snapshot":
         term = term_of(winner) + (1 << 32)
         assert winner("REPLCONF", "fence", term) == "OK"
@@ -174,11 +175,12 @@ def test_the_winner_of_an_election_counts_if_it_was_stopped_before_it_took_the_r
         node.start()
     if stop in ("copy", "snapshot"):
         wait_until(lambda: other.nodes()[other.id].primary == winner.id and "fail" in winner.nodes()[old.id].flags)
-        assert "Fencing" not in winner.server.log() + other.server.log() and winner("PING").code == "MASTERDOWN"
+        assert "Fencing" not in winner.server.log() + other.server.log() and "health_status:superseded" in winner("INFO").decode()
         return
-    primary = other if is_behind else winner
-    wait_until(lambda: primary("SET", "b", 1) == "OK")
-    assert primary("GET", "a") == (b"2" if is_behind else b"1")
+    if is_behind:
+        wait_until(lambda: other("GET", "a") == b"2" and other("SET", "b", 1) == "OK")
+    else:  # group_sim also waits for a write, which takes five more seconds
+        wait_until(lambda: term_of(winner) > term and "health_status:superseded" not in winner("INFO").decode())
 
 
 @pytest.mark.parametrize("name, off, on", [("appendfsync", "everysec", "always"), ("appendonly", "no", "yes")])

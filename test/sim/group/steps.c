@@ -335,7 +335,8 @@ static void interrupt_promotion(struct round *round) {
     if (winner == NULL)
         return;
     if (!deployment_has(TRAIT_FSYNC_ALWAYS) || random_one_in(3)) {
-        machine_disk_faults(winner->machine)->stall_until_ns = simulation_now_ns() + random_scale(1, 500) * NS_PER_MS;
+        machine_disk_faults(winner->machine)->stall_until_ns =
+            simulation_now_ns() + random_scale(1, 500) * NS_PER_MS;
         node_stop(winner);
         round_linger();
         node_release(winner);
