@@ -176,6 +176,16 @@ static enum err files_write_segment(const struct manifest_location *location,
     return e;
 }
 
+/* The name must be durable before a manifest lists the journal. */
+static enum err files_create_journal(const struct manifest_location *location,
+                                     const struct manifest_generation *g) {
+    char path[MANIFEST_PATH_MAX];
+    int fd;
+    journal_file_path(location, g, path);
+    enum err e = io_fs_open(location->fs, path, O_RDWR | O_CREAT | O_NOFOLLOW, 0644, &fd);
+    return e == ERR_OK ? io_fs_close(location->fs, fd) : e;
+}
+
 /* True if the segment's path holds data. No manifest has listed it, so this server did not write it. */
 static bool files_is_taken(const struct manifest_location *location, const struct manifest_generation *g,
                            unsigned shard) {
@@ -207,6 +217,8 @@ enum err aof_files_create(const struct manifest_location *location, struct manif
         }
         e = files_write_segment(location, g, k);
     }
+    if (e == ERR_OK && shard_count > 1)
+        e = files_create_journal(location, g);
     if (e == ERR_OK)
         e = io_fs_sync_dir(location->fs, location->dir);
     if (e != ERR_OK)

@@ -25,7 +25,7 @@ void aof_files_base_paths(const struct manifest_location *location, uint64_t num
                           char *temporary_out);
 enum err aof_files_publish_base(const struct manifest_location *location, uint64_t number) ATTR_MUST_USE;
 
-/* Adds a generation: creates its empty segments, then writes the manifest. */
+/* Adds a generation: creates its empty segments and journal, then writes the manifest. */
 enum err aof_files_add(const struct manifest_location *location, struct manifest *manifest,
                        struct placement placement, char *why, size_t why_size) ATTR_MUST_USE;
 

@@ -6,6 +6,7 @@
  *   file appendonly.aof.1.0-of-2.seg seq 1 type s shard 0 of 2 id 92c1... [end BYTES frames COUNT]
  *       [placement NAME] [prefixes PATTERN ...]                          on the same line
  *   file appendonly.aof.1.1-of-2.seg seq 1 type s shard 1 of 2 id 01f4...
+ *   file appendonly.aof.1.journal seq 1 type j id 77e0... end BYTES (ADVICE)    only while it may be needed
  *   check 5b0c...
  *
  * Each parsed line must print back to the same bytes, so the encoding is canonical and no byte of a line is
@@ -30,6 +31,9 @@
 
 enum { MANIFEST_BYTES_MAX = 64 << 20 };
 
+/* The end of the journal's line. Version 0.1.0 refuses that line and prints it, so the line says what to do. */
+#define MANIFEST_JOURNAL_ADVICE "(before a downgrade, start the newer version and shut it down)"
+
 uint64_t manifest_next_number(const struct manifest *m) {
     if (m->count > 0)
         return m->generations[m->count - 1].number + 1;
@@ -41,6 +45,8 @@ struct manifest_generation *manifest_add(struct manifest *m, struct placement pl
     unsigned shard_count = placement.shard_count;
     uint64_t number = manifest_next_number(m);
     must(shard_count >= 1 && shard_count <= SHARDS_MAX);
+    if (m->count > 0)
+        m->generations[m->count - 1].journal = (struct manifest_journal){0};
     m->generations = mem_realloc(m->generations, (m->count + 1) * sizeof *m->generations);
     struct manifest_generation *g = &m->generations[m->count++];
     *g = (struct manifest_generation){.number = number, .shard_count = shard_count, .placement = placement};
@@ -105,6 +111,14 @@ static void manifest_put_line(struct buf *to, const char *name, uint64_t number,
     buf_put_char(to, '\n');
 }
 
+static void manifest_put_journal(struct buf *to, const char *name, const struct manifest_generation *g) {
+    if (g->journal.id != 0)
+        buf_printf(to,
+                   "file %s.%" PRIu64 ".journal seq %" PRIu64 " type j id %016" PRIx64 " end %" PRIu64
+                   " " MANIFEST_JOURNAL_ADVICE "\n",
+                   name, g->number, g->number, g->journal.id, g->journal.bytes);
+}
+
 static void manifest_put_check(struct buf *to) {
     buf_printf(to, "check %016" PRIx64 "\n", (uint64_t)XXH3_64bits(to->len ? to->ptr : "", to->len));
 }
@@ -117,6 +131,7 @@ void manifest_print(const struct manifest *m, const char *name, struct buf *to) 
         const struct manifest_generation *g = &m->generations[i];
         for (unsigned k = 0; k < g->shard_count; k++)
             manifest_put_line(&text, name, g->number, k, g->placement, &g->segments[k]);
+        manifest_put_journal(&text, name, g);
     }
     manifest_put_check(&text);
     buf_put_bytes(to, buf_bytes(&text));
@@ -172,6 +187,23 @@ static bool manifest_read_base(struct bytes line, const char *name, struct manif
     buf_deinit(&again);
     if (is_same)
         *base_out = base;
+    return is_same;
+}
+
+/* Parses a line that names the journal of `g`. Returns false for any other line. */
+static bool manifest_read_journal(struct bytes line, const char *name, struct manifest_generation *g) {
+    char text[512];
+    struct manifest_generation listed = {.number = g->number};
+    if (g->journal.id != 0 || g->segments[0].is_closed || !manifest_cut_line(line, name, text, sizeof text) ||
+        sscanf(text, " seq %*s type j id %" SCNx64 " end %" SCNu64, &listed.journal.id,
+               &listed.journal.bytes) != 2)
+        return false;
+    struct buf again = {0};
+    manifest_put_journal(&again, name, &listed);
+    bool is_same = manifest_is_same(&again, line);
+    buf_deinit(&again);
+    if (is_same)
+        g->journal = listed.journal;
     return is_same;
 }
 
@@ -276,13 +308,12 @@ bool manifest_parse(struct bytes text, const char *name, struct manifest *m, cha
             snprintf(why, why_size, "line %u: the checksum is wrong, or files are missing before it", number);
             return false;
         }
-        if (at == 0 && newline && manifest_read_base(line, name, &m->base)) {
-            at += line.len + 1;
-            number++;
-            continue;
-        }
         struct manifest_line l;
-        if (!newline || !manifest_read_line(line, name, &l) || !manifest_take_line(m, &l, &next))
+        bool may_be_journal = next == 0 && m->count > 0;
+        if (!newline ||
+            !((at == 0 && manifest_read_base(line, name, &m->base)) ||
+              (may_be_journal && manifest_read_journal(line, name, &m->generations[m->count - 1])) ||
+              (manifest_read_line(line, name, &l) && manifest_take_line(m, &l, &next))))
             return manifest_refuse_line(line, number, why, why_size);
         at += line.len + 1;
         number++;

@@ -23,11 +23,18 @@ struct manifest_segment {
     uint64_t end_frames; /* if closed: seq of the last frame */
 };
 
+/* A commit journal that the segments may depend on (journal_file.h). */
+struct manifest_journal {
+    uint64_t id;    /* random; also in the journal's header. 0: no journal is listed */
+    uint64_t bytes; /* size of the file */
+};
+
 struct manifest_generation {
     uint64_t number; /* consecutive; starts at 1 if there is no base */
     unsigned shard_count;
     struct placement placement;        /* of the keys in the segments */
     struct manifest_segment *segments; /* shard_count elements */
+    struct manifest_journal journal;   /* only in the last generation */
 };
 
 struct manifest_base {
@@ -49,7 +56,8 @@ struct manifest_location {
     const char *name; /* appendfilename: the prefix of all file names */
 };
 
-/* Adds a generation with one given segment id per shard. The result is valid until `m` changes. */
+/* Adds a generation with one given segment id per shard, and no longer lists the journal of the previous one. The
+ * result is valid until `m` changes. */
 struct manifest_generation *manifest_add(struct manifest *m, struct placement placement, const uint64_t *ids);
 void manifest_deinit(struct manifest *m);
 

@@ -31,7 +31,9 @@ struct tail_record {
     uint64_t started;
     uint64_t finished;
     uint64_t identity; /* of the table's file; 0: unknown */
-    uint64_t unused[4];
+    /* Only in the first entry: a block that the commit journal with this ID has made durable. */
+    uint64_t journal_id, journal_block;
+    uint64_t unused[2];
 };
 
 _Static_assert(sizeof(struct tail_record) == 64, "an entry is one cache line");
@@ -85,6 +87,10 @@ enum err tail_entry_end_write(struct tail_entry *entry, uint64_t seq) {
     return store(entry, offsetof(struct tail_record, finished), seq);
 }
 
+static bool is_copied(const struct tail_record *record, uint64_t identity) {
+    return record->identity != 0 && le64toh(record->identity) != identity;
+}
+
 enum err tail_table_check(const struct manifest_location *location, const struct manifest_generation *g,
                           struct segment_scan *scans) {
     int fd;
@@ -100,20 +106,38 @@ enum err tail_table_check(const struct manifest_location *location, const struct
             continue;
         scans[k].is_complete =
             le64toh(record.finished) <= scans[k].seq && scans[k].seq <= le64toh(record.started); /* I1 */
-        scans[k].is_copy = record.identity != 0 && le64toh(record.identity) != identity;
+        scans[k].is_copy = is_copied(&record, identity);
     }
     io_fs_close(location->fs, fd);
     return e;
 }
 
+enum err tail_table_read_journal(const struct manifest_location *location,
+                                 const struct manifest_generation *g,
+                                 struct tail_table_journal *journal_out) {
+    struct tail_record record = {0};
+    size_t got;
+    int fd;
+    *journal_out = (struct tail_table_journal){0};
+    enum err e = open_table(location, g, O_RDONLY, &fd);
+    if (e != ERR_OK)
+        return e == ERR_NOTFOUND ? ERR_OK : e;
+    e = io_fs_read(location->fs, fd, &record, sizeof record, 0, &got);
+    if (le64toh(record.journal_id) == g->journal.id)
+        journal_out->number = le64toh(record.journal_block);
+    journal_out->is_copy = is_copied(&record, io_fs_identify(location->fs, fd));
+    io_fs_close(location->fs, fd);
+    return e;
+}
+
+/* Changes fields durably, without an open entry. `fields` is little-endian. */
 static enum err store_offline(const struct manifest_location *location, const struct manifest_generation *g,
-                              size_t offset, uint64_t value) {
+                              size_t offset, struct bytes fields) {
     int fd;
     enum err e = open_table(location, g, O_RDWR | O_NOFOLLOW, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
-    value = htole64(value);
-    e = io_fs_write(location->fs, fd, bytes_of(&value, sizeof value), offset);
+    e = io_fs_write(location->fs, fd, fields, offset);
     if (e == ERR_OK)
         e = io_fs_fsync(location->fs, fd);
     io_fs_close(location->fs, fd);
@@ -122,10 +146,21 @@ static enum err store_offline(const struct manifest_location *location, const st
 
 enum err tail_table_allow_truncation(const struct manifest_location *location,
                                      const struct manifest_generation *g, unsigned shard, uint64_t seq) {
+    seq = htole64(seq);
     return store_offline(location, g,
-                         shard * sizeof(struct tail_record) + offsetof(struct tail_record, finished), seq);
+                         shard * sizeof(struct tail_record) + offsetof(struct tail_record, finished),
+                         bytes_of(&seq, sizeof seq));
 }
 
 enum err tail_table_mark_copy(const struct manifest_location *location, const struct manifest_generation *g) {
-    return store_offline(location, g, offsetof(struct tail_record, identity), UINT64_MAX);
+    uint64_t identity = UINT64_MAX;
+    return store_offline(location, g, offsetof(struct tail_record, identity),
+                         bytes_of(&identity, sizeof identity));
+}
+
+enum err tail_table_store_journal(const struct manifest_location *location,
+                                  const struct manifest_generation *g, uint64_t number) {
+    uint64_t fields[] = {htole64(g->journal.id), htole64(number)};
+    return store_offline(location, g, offsetof(struct tail_record, journal_id),
+                         bytes_of(fields, sizeof fields));
 }

@@ -38,6 +38,21 @@ enum err tail_entry_end_write(struct tail_entry *entry, uint64_t seq) ATTR_MUST_
 enum err tail_table_check(const struct manifest_location *location, const struct manifest_generation *g,
                           struct segment_scan *scans) ATTR_MUST_USE;
 
+/* Records durably that the journal that `g` lists has committed block `number`, so that an older version of that file
+ * can be recognized. */
+enum err tail_table_store_journal(const struct manifest_location *location,
+                                  const struct manifest_generation *g, uint64_t number) ATTR_MUST_USE;
+
+struct tail_table_journal {
+    uint64_t number; /* as last stored for the journal that the generation lists; 0: none */
+    bool is_copy;    /* the table is a copy, so it may have been read later than the journal */
+};
+
+/* Fails only if the table exists and cannot be read. */
+enum err tail_table_read_journal(const struct manifest_location *location,
+                                 const struct manifest_generation *g,
+                                 struct tail_table_journal *journal_out) ATTR_MUST_USE;
+
 /* Call before recovery truncates a complete segment to frame `seq`: it then counts as complete at either length, in
  * case recovery is interrupted. */
 enum err tail_table_allow_truncation(const struct manifest_location *location,

@@ -190,11 +190,13 @@ static bool check_generation(const struct manifest_location *location, const str
     struct segment_reader *readers = mem_zalloc(g->shard_count * sizeof *readers);
     struct segment_scan *scans = mem_zalloc(g->shard_count * sizeof *scans);
     struct segment_patch *patches;
-    bool ok = journal_file_read(location, g, &patches) == ERR_OK;
+    char path[MANIFEST_PATH_MAX], why[CHECK_WHY_MAX];
+    enum err e = journal_file_read(location, g, &patches, why, sizeof why);
+    bool ok = e == ERR_OK || e == ERR_STALE; /* the load that follows warns of ERR_STALE */
+    journal_file_path(location, g, path);
     if (!ok)
-        printf("%s: the commit journal of generation %" PRIu64 " cannot be read\n", location->dir, g->number);
+        printf("%s: %s\n", path, why);
     for (unsigned k = 0; k < g->shard_count; k++) {
-        char path[MANIFEST_PATH_MAX];
         const struct manifest_segment *m = &g->segments[k];
         manifest_segment_path(location, g, k, path);
         aof_files_find_listed(location, path);

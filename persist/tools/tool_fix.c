@@ -216,6 +216,7 @@ struct fix {
     struct manifest manifest;
     size_t at; /* index of the current generation */
     struct segment_patch *patches;
+    bool is_journal_wrong; /* it is missing, or may lack acknowledged writes */
     struct segment_reader *readers;
     struct segment_scan *scans;
     struct aof_cut_tail *tails;
@@ -242,14 +243,16 @@ static void fix_close(struct fix *fix) {
 static bool fix_open(struct fix *fix, bool *is_damaged_out) {
     const struct manifest_generation *g = fix_generation(fix);
     char path[MANIFEST_PATH_MAX], why[FIX_WHY_MAX];
-    bool is_open = journal_file_read(fix->location, g, &fix->patches) == ERR_OK;
-    if (!is_open)
-        printf("%s: the commit journal of generation %" PRIu64 " cannot be read\n", fix->location->dir,
-               g->number);
+    enum err journal = journal_file_read(fix->location, g, &fix->patches, why, sizeof why);
+    fix->is_journal_wrong = journal == ERR_CORRUPT;
+    bool is_open = journal == ERR_OK || journal == ERR_STALE || fix->is_journal_wrong;
+    journal_file_path(fix->location, g, path);
+    if (journal != ERR_OK)
+        printf("%s: %s\n", path, why);
     fix->readers = mem_zalloc(g->shard_count * sizeof *fix->readers);
     fix->scans = mem_zalloc(g->shard_count * sizeof *fix->scans);
     fix->tails = mem_zalloc(g->shard_count * sizeof *fix->tails);
-    *is_damaged_out = false;
+    *is_damaged_out = fix->is_journal_wrong;
     for (unsigned k = 0; k < g->shard_count; k++) {
         const struct manifest_segment *m = &g->segments[k];
         manifest_segment_path(fix->location, g, k, path);
@@ -331,8 +334,9 @@ static bool fix_publish_segments(const struct fix *fix) {
     return e == ERR_OK;
 }
 
-/* Completes the segments from the commit journal and removes it, or a start would restore what the cut drops. */
-static bool fix_remove_journal(const struct fix *fix) {
+/* Completes the segments from the commit journal and ends it, or a start would restore what the cut drops. A wrong
+ * journal is kept under a backup name instead. */
+static bool fix_end_journal(const struct fix *fix) {
     const struct manifest_generation *g = fix_generation(fix);
     char path[MANIFEST_PATH_MAX];
     enum err e = ERR_OK;
@@ -342,8 +346,11 @@ static bool fix_remove_journal(const struct fix *fix) {
         if (e == ERR_OK && fix->patches[k].frames.len != 0) /* the frames may be only in the page cache */
             e = io_fs_fsync(io_fs_real(), fix->readers[k].fd);
     }
+    journal_file_path(fix->location, g, path);
+    if (e == ERR_OK && fix->is_journal_wrong && access(path, F_OK) == 0)
+        e = rename_to_backup(path, fix->request);
     if (e == ERR_OK)
-        e = journal_file_remove(fix->location, g);
+        e = journal_file_end(fix->location, g);
     if (e != ERR_OK)
         printf("The commit journal could not be applied: %s\n", err_explain(e));
     return e == ERR_OK;
@@ -353,7 +360,7 @@ static bool fix_remove_journal(const struct fix *fix) {
 static bool fix_write(struct fix *fix) {
     char path[MANIFEST_PATH_MAX];
     struct manifest_generation *g = fix_generation(fix);
-    if (!fix_publish_segments(fix) || !fix_remove_journal(fix))
+    if (!fix_publish_segments(fix) || !fix_end_journal(fix))
         return false;
     for (size_t i = fix->at + 1; i < fix->manifest.count; i++)
         for (unsigned k = 0; k < fix->manifest.generations[i].shard_count; k++) {
@@ -367,6 +374,7 @@ static bool fix_write(struct fix *fix) {
             return false;
         g->segments[k].is_closed = false;
     }
+    g->journal = (struct manifest_journal){0};
     struct manifest shorter = fix->manifest;
     shorter.count = fix->at + 1;
     enum err e = io_fs_sync_dir(io_fs_real(), fix->location->dir);
@@ -374,6 +382,8 @@ static bool fix_write(struct fix *fix) {
         e = manifest_write_offline(fix->location, &shorter); /* I2 */
     if (e != ERR_OK)
         printf("The manifest could not be replaced: %s\n", err_explain(e));
+    else if (fix->is_journal_wrong)
+        puts("The AOF no longer needs its commit journal. Writes that only the right journal had are lost.");
     return e == ERR_OK;
 }
 

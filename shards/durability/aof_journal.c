@@ -4,7 +4,7 @@
  * it, and starts the next flush itself. No step needs an event loop, so a busy shard delays only its own replies.
  *
  * When the file is full, all shards are asked to fsync their segments, and flushes refuse their frames. Once all have
- * done so, writing restarts at offset 0.
+ * done so, writing restarts after the header.
  *
  *   I1  A queue with frames is in `waiting`, or is about to be put there or emptied. While `waiting` has members, a
  *       flush is running. A shard thus takes `lock` once per flush, however many commands it runs.
@@ -18,6 +18,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "persist/aof/journal_file.h"
+#include "shards/durability/aof_state.h"
 #include "shards/durability/fsync_delay.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -29,7 +30,7 @@
 
 enum {
     JOURNAL_QUEUE_BYTES_MAX = 64 * 1024, /* larger writes are not copied: they have an fsync of their own */
-    JOURNAL_GROWTH_STEPS = 32,           /* the file is extended with zeros, in this many steps (ADR 25) */
+    JOURNAL_GROWTH_STEPS = 32,           /* the file is filled with zeros, in this many steps (ADR 25) */
     JOURNAL_SIMULATED_BYTES = 4096,      /* small, so that simulations often fill the journal */
     JOURNAL_KEEP_BYTES = 512 * 1024,     /* of each buffer between flushes */
     JOURNAL_DELAY_CHECKS = 8, /* how often a delayed flush counts the commands, per duration of an fsync */
@@ -56,9 +57,10 @@ struct aof_journal_queue {
 struct aof_journal {
     struct server *server;
     int fd;
-    uint64_t id;
+    uint64_t generation_id;
     uint64_t capacity;
-    atomic_bool has_failed; /* the file is never written again */
+    atomic_uint_fast64_t id;
+    atomic_bool is_usable; /* set by aof_journal_enable, and cleared for good by an error */
 
     _Alignas(CACHE_LINE_BYTES) pthread_mutex_t lock; /* guards the next two fields */
     struct shard_set waiting;
@@ -74,11 +76,14 @@ struct aof_journal {
     struct shard_set taken;    /* the queues that it has emptied */
     struct shard_set included; /* those of them that are in the block */
     struct buf records, block;
-    size_t block_bytes; /* without the zeros that extend the file; 0: nothing is written */
+    size_t block_bytes; /* without the zeros that fill the file; 0: nothing is written */
     int64_t begun_ns;
     uint64_t number;     /* of the last block */
     uint64_t offset;     /* of the next block; `capacity` while the journal is full */
-    uint64_t file_bytes; /* the size of the file */
+    uint64_t file_bytes; /* how far the file has been written; the rest is a hole */
+    /* The last block that is durable. Any thread may read its number. */
+    uint64_t durable_offset, durable_end;
+    atomic_uint_fast64_t durable_number;
 
     struct aof_journal_queue queues[];
 };
@@ -123,10 +128,14 @@ static void flush_take_queue(struct aof_journal *journal, struct aof_journal_que
 /* Encodes the block, unless it is empty or does not fit. */
 static void flush_build_block(struct aof_journal *journal) {
     journal->block_bytes = 0;
-    if (journal->offset == journal->capacity && !journal->has_failed && !journal_is_needed(journal)) /* I2 */
-        journal->offset = 0;
-    if (journal->offset + SEGMENT_LINE_MAX + journal->records.len > journal->capacity)
-        journal->offset = INJECTED(JOURNAL_EARLY_REUSE) ? 0 : journal->capacity;
+    uint64_t bytes_max = SEGMENT_LINE_MAX + journal->records.len;
+    if (journal->offset == journal->capacity && journal->is_usable && !journal_is_needed(journal)) { /* I2 */
+        bool spares_durable =
+            JOURNAL_FILE_HEADER_BYTES + bytes_max <= journal->durable_offset; /* journal_file.h */
+        journal->offset = spares_durable ? JOURNAL_FILE_HEADER_BYTES : journal->durable_end;
+    }
+    if (journal->offset + bytes_max > journal->capacity)
+        journal->offset = INJECTED(JOURNAL_EARLY_REUSE) ? JOURNAL_FILE_HEADER_BYTES : journal->capacity;
     if (journal->offset == journal->capacity || journal->records.len == 0)
         return;
     journal_file_put_block(&journal->block, journal->id, ++journal->number, buf_bytes(&journal->records));
@@ -164,7 +173,9 @@ static int64_t flush_prepare(struct io_file_op *op) {
 /* Commits the frames in the block, which is durable. */
 static void flush_commit(struct aof_journal *journal) {
     int64_t now_ns = io_fresh_ns(journal->io);
-    journal->offset += journal->block_bytes;
+    journal->durable_offset = journal->offset;
+    journal->durable_end = journal->offset += journal->block_bytes;
+    journal->durable_number = journal->number;
     flush_count_commands(journal);
     fsync_delay_end(&journal->delay, now_ns, now_ns - journal->begun_ns);
     SHARD_SET_FOR_EACH (k, &journal->included) {
@@ -178,7 +189,7 @@ static void flush_fail(struct aof_journal *journal, enum err fault) {
     journal->offset = journal->capacity;
     if (!journal->op.fsync_failed && (fault == ERR_NOSPACE || fault == ERR_QUOTA))
         return;
-    journal->has_failed = true;
+    journal->is_usable = false;
     logger_log(
         &journal->server->logger, LOGLEVEL_WARNING,
         "The AOF's commit journal cannot be written (%s), so each shard syncs its own segment, which is "
@@ -236,7 +247,7 @@ static void flush_start(struct aof_journal *journal, unsigned shard) {
 
 bool aof_journal_has_room(const struct aof_journal_queue *queue, size_t bytes) {
     return queue->bytes + bytes <= JOURNAL_QUEUE_BYTES_MAX && !queue_owes_fsync(queue) &&
-           !queue->journal->has_failed;
+           queue->journal->is_usable;
 }
 
 void aof_journal_add(struct aof_journal_queue *queue, const struct aof_journal_write *write) {
@@ -286,15 +297,16 @@ enum err aof_journal_open(struct server *server, const struct manifest_location 
     if (g->shard_count == 1)
         return ERR_OK;
     journal_file_path(location, g, path);
-    enum err e = io_fs_open(location->fs, path, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW, 0644, &fd);
+    enum err e = io_fs_open(location->fs, path, O_RDWR | O_CREAT | O_NOFOLLOW, 0644, &fd);
     if (e != ERR_OK)
         return e;
     struct aof_journal *journal =
         mem_zalloc_aligned(sizeof *journal + g->shard_count * sizeof *journal->queues, CACHE_LINE_BYTES);
     journal->server = server;
     journal->fd = fd;
-    journal->id = journal_file_id(g);
-    journal->capacity = server->sim ? JOURNAL_SIMULATED_BYTES : JOURNAL_FILE_BYTES_MAX;
+    journal->generation_id = g->segments[0].id;
+    journal->capacity = aof_journal_bytes(server);
+    journal->offset = journal->durable_end = JOURNAL_FILE_HEADER_BYTES;
     must(pthread_mutex_init(&journal->lock, NULL) == 0);
     must(pthread_mutex_init(&journal->close_lock, NULL) == 0);
     for (unsigned k = 0; k < g->shard_count; k++) {
@@ -307,6 +319,25 @@ enum err aof_journal_open(struct server *server, const struct manifest_location 
     return ERR_OK;
 }
 
+uint64_t aof_journal_bytes(const struct server *server) {
+    return server->sim ? JOURNAL_SIMULATED_BYTES : JOURNAL_FILE_BYTES_MAX;
+}
+
+void aof_journal_enable(struct aof_journal *journal, uint64_t id) {
+    must(journal->id == 0);
+    must(id != 0);
+    journal->id = id;
+    journal->is_usable = true;
+}
+
+struct aof_journal_status aof_journal_status(const struct aof_journal *journal) {
+    return (struct aof_journal_status){journal->generation_id, journal->id, journal->durable_number};
+}
+
+struct aof_journal *aof_journal_of(const struct aof_journal_queue *queue) {
+    return queue ? queue->journal : NULL;
+}
+
 int aof_journal_fd(const struct aof_journal *journal) {
     return journal->fd;
 }
@@ -317,8 +348,7 @@ struct aof_journal_queue *aof_journal_queue(struct aof_journal *journal, unsigne
 
 static void journal_free(struct aof_journal *journal) {
     must(!journal->is_flushing);
-    if (journal->file_bytes != 0 && !journal_is_needed(journal))
-        (void)!io_fs_truncate(journal->server->fs, journal->fd, 0); /* the blocks are harmless if they stay */
+    journal->server->aof->listing.unneeded_id = journal_is_needed(journal) ? 0 : journal->generation_id;
     io_fs_close(journal->server->fs, journal->fd);
     buf_deinit(&journal->records);
     buf_deinit(&journal->block);

@@ -16,11 +16,31 @@ struct aof_journal;
 struct aof_journal_queue;
 struct server;
 
-/* Creates or empties the journal of `g`, blocking. The caller makes that durable before a segment is written. Each
- * shard's queue must be closed once. *journal_out is NULL on failure, and with one shard, which needs no journal. */
+/* Opens the journal's file of `g`, blocking, and creates it if it is missing. The journal refuses all frames until
+ * aof_journal_enable. Each shard's queue must be closed once. *journal_out is NULL on failure, and with one shard,
+ * which needs no journal. */
 enum err aof_journal_open(struct server *server, const struct manifest_location *location,
                           const struct manifest_generation *g,
                           struct aof_journal **journal_out) ATTR_MUST_USE;
+
+/* The size to pass to journal_file_begin. */
+uint64_t aof_journal_bytes(const struct server *server);
+
+/* Lets the journal accept frames. Call it once, with the ID from journal_file_begin, when every manifest that lists the
+ * segments also lists that journal. Any thread, while a queue is open. */
+void aof_journal_enable(struct aof_journal *journal, uint64_t id);
+
+struct aof_journal_status {
+    uint64_t generation_id; /* the ID of the generation's first segment */
+    uint64_t id;            /* as given to aof_journal_enable; 0 until then */
+    uint64_t block;         /* the number of the last block that is durable */
+};
+
+/* Any thread, while a queue is open. */
+struct aof_journal_status aof_journal_status(const struct aof_journal *journal);
+
+/* Returns the journal that `queue` belongs to, or NULL for NULL. */
+struct aof_journal *aof_journal_of(const struct aof_journal_queue *queue);
 
 /* The descriptor of the journal's file. */
 int aof_journal_fd(const struct aof_journal *journal);
@@ -29,7 +49,7 @@ int aof_journal_fd(const struct aof_journal *journal);
 struct aof_journal_queue *aof_journal_queue(struct aof_journal *journal, unsigned shard);
 
 /* Takes an idle queue, or NULL. The shard's segment is fsynced up to frame `synced`. Closing the last queue frees the
- * journal, and empties its file unless a segment still depends on it. */
+ * journal, and sets aof_listing.unneeded_id. */
 void aof_journal_close(struct aof_journal_queue *queue, uint64_t synced);
 
 /* True if the queue can take this many more bytes. It cannot while its shard owes an fsync (aof_journal_progress). */

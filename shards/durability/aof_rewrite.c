@@ -47,6 +47,7 @@
 #include "core/os/workdir.h"
 #include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
+#include "persist/aof/journal_file.h"
 #include "persist/aof/manifest.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
@@ -101,6 +102,7 @@ struct aof_rewrite_run {
     enum aof_sync sync; /* if is_initial: the policy of the new AOF */
     struct aof_rewrite_part *parts;
     struct aof_journal *journal;        /* of the new generation; aof_rotate_commit takes its queues */
+    bool wants_journal;                 /* the policy was appendfsync always when the rewrite began */
     bool is_initial;                    /* there is no complete AOF to fall back on */
     bool is_aof_enabled;                /* false with appendonly no: the new segments stay empty */
     bool is_displaced;                  /* this rewrite replaces a displaced AOF */
@@ -442,7 +444,7 @@ static void run_on_snapshot_point(struct shard *shard, struct snapshot *snapshot
 /* ---- prepare ---- */
 
 static enum err run_open_segments(struct aof_rewrite_run *run) {
-    const struct manifest_generation *g = &run->manifest.generations[run->manifest.count - 1];
+    struct manifest_generation *g = &run->manifest.generations[run->manifest.count - 1];
     char path[MANIFEST_PATH_MAX];
     enum err e = ERR_OK;
     for (unsigned i = 0; i < g->shard_count && e == ERR_OK; i++) {
@@ -456,8 +458,12 @@ static enum err run_open_segments(struct aof_rewrite_run *run) {
         if (e == ERR_OK)
             e = tail_entry_open(&run->location, g, i, 0, &part->tail);
     }
-    if (e == ERR_OK) /* the journal's name becomes durable with the manifest that lists the segments */
+    if (e == ERR_OK)
         e = aof_journal_open(run->server, &run->location, g, &run->journal);
+    /* The manifest lists the journal together with the segments. After a failure, aof_listing.c tries again. */
+    if (run->journal && run->wants_journal &&
+        journal_file_begin(&run->location, g, aof_journal_bytes(run->server)) == ERR_OK)
+        aof_journal_enable(run->journal, g->journal.id);
     aof_files_base_paths(&run->location, run->number, path, run->base_path);
     if (e == ERR_OK)
         e = io_fs_open(run->location.fs, run->base_path, O_RDWR | O_CREAT | O_TRUNC, 0644, &run->snapshot.fd);
@@ -653,6 +659,7 @@ void aof_rewrite_start(struct shard *shard) {
     run->begun_s = shard->engine.now_ms / MS_PER_S;
     run->server = server;
     run->is_aof_enabled = config_aof(server->config)->appendonly;
+    run->wants_journal = run->is_aof_enabled && aof_epoch_policy(server->config) == AOF_SYNC_ALWAYS;
     run->is_initial = !aof_rewrite_has_aof(shard);
     run->is_displaced = server->rewrite->is_displaced;
     run->rivalry = server->rewrite->rivalry;

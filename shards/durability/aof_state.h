@@ -1,6 +1,10 @@
 /* aof_state.h: AOF state that exists whether or not a segment is open: errors and epochs. */
 #pragma once
 
+#include "core/base/err.h"
+#include "shards/durability/aof_journal.h"
+#include "shards/runtime/background_io.h"
+
 #include <stdatomic.h>
 #include <stdint.h>
 
@@ -14,6 +18,25 @@ struct aof_status {
     atomic_uint_fast64_t file_bytes; /* published copy of aof_sizes.file_bytes */
     /* Under appendfsync always: the last frame that any recovery will keep, as an aof_checkpoint_end. */
     atomic_uint_fast64_t acked_end;
+};
+
+enum aof_listing_job { AOF_LISTING_NONE, AOF_LISTING_LIST, AOF_LISTING_RECORD, AOF_LISTING_UNLIST };
+
+/* The state of aof_listing.h. */
+struct aof_listing {
+    /* The generation_id of the journal that was closed last, or 0 if its segments depend on it. Any thread. */
+    atomic_uint_fast64_t unneeded_id;
+
+    /* Private to aof_listing.c. */
+    struct background_io bg_io;
+    struct server *server;
+    enum aof_listing_job job;          /* the one that is running */
+    struct aof_journal_status subject; /* of the job */
+    enum err fault;                    /* the result of the last job */
+    bool has_warned;                   /* about the failures since the last success */
+    struct aof_journal_status seen;    /* at the last check */
+    struct aof_journal_status recorded;
+    int64_t next_ns; /* of the next check */
 };
 
 /* Per server. Any thread may use the atomic fields; the others belong to shard 0. */
@@ -35,4 +58,5 @@ struct aof_shared {
     atomic_uint_fast64_t fingerprint; /* of the segments in use (aof_dir.h) */
     atomic_uint closing_count;        /* shards that have yet to close an AOF being disabled */
     int64_t next_marker_ns;           /* earliest time of the next marker under appendfsync always */
+    struct aof_listing listing;
 };

@@ -20,12 +20,12 @@
  *   keep      All copy what the cut drops to other files (persist/aof/aof_dropped.h).
  *   truncate  All truncate and fsync the files. This is last, so that a failed replay leaves them unchanged.
  *
- * Finally the keys are moved to the server's shards, the files are copied if something in them was skipped
- * (recovery_skip.c), a new generation is added if the placement has changed, the commit journal is emptied, and every
- * shard opens its segment and appends a marker.
+ * Finally the commit journal is ended, the keys are moved to the server's shards, the files are copied if something in
+ * them was skipped (recovery_skip.c), a new generation is added if the placement has changed, a new journal is begun,
+ * and every shard opens its segment and appends a marker.
  *   I1  has_failed affects the sequence only between two steps, so all threads agree on it.
  *   I2  Truncation is durable before data commands are served, so a dropped frame cannot reappear among newer ones.
- *       For the same reason, the commit journal is durably empty before any frame is appended.
+ *       For the same reason, the old commit journal is durably ended before any frame is appended.
  *   I3  A generation is replayed with its original placement, because FLUSHALL or SWAPDB in a segment applies only to
  *       that shard's keys.
  *
@@ -204,12 +204,6 @@ void recovery__path(const struct recovery *r, unsigned k, char *path) {
 
 /* ---- a generation ---- */
 
-static void recovery_fail_journal(struct recovery *r, enum err e) {
-    char path[MANIFEST_PATH_MAX];
-    journal_file_path(&r->location, r->generation, path);
-    recovery__fail(r, path, err_explain(e));
-}
-
 static void recovery_open_generation(struct recovery *r, size_t i) {
     r->generation = &r->manifest.generations[i];
     r->segment_count = r->generation->shard_count;
@@ -218,9 +212,7 @@ static void recovery_open_generation(struct recovery *r, size_t i) {
         r->segments[k].recovery = r;
         r->segments[k].index = k;
     }
-    enum err e = journal_file_read(&r->location, r->generation, &r->patches);
-    if (e != ERR_OK)
-        recovery_fail_journal(r, e);
+    recovery__read_journal(r);
 }
 
 static void recovery_close_generation(struct recovery *r) {
@@ -276,6 +268,8 @@ static void recovery_prepare_aof(struct recovery *r) {
         e = (r->is_read_only ? aof_files_lock_existing : aof_files_lock)(&r->location, &lock, why,
                                                                          sizeof why);
     r->server->aof->lock = lock;
+    if (!r->is_read_only) /* a reload may find other files than those that it has closed */
+        r->server->aof->listing.unneeded_id = 0;
     if (e == ERR_OK)
         e = manifest_read(&r->location, &r->manifest, why, sizeof why);
     if (e == ERR_OK) {
@@ -452,17 +446,6 @@ static void recovery_add_generation(struct recovery *r) {
     r->epoch = r->settled = 0; /* the new generation has no markers */
 }
 
-/* I2 */
-static void recovery_open_journal(struct recovery *r) {
-    enum err e = aof_journal_open(r->server, &r->location, r->generation, &r->journal);
-    if (r->journal)
-        e = io_fs_fsync(r->location.fs, aof_journal_fd(r->journal));
-    if (r->journal && e == ERR_OK)
-        e = io_fs_sync_dir(r->location.fs, r->location.dir);
-    if (e != ERR_OK)
-        recovery_fail_journal(r, e);
-}
-
 static void recovery_open_aof(struct recovery *r, struct shard *shard) {
     struct recovery_segment *s = &r->segments[shard->index];
     char path[MANIFEST_PATH_MAX];
@@ -594,7 +577,8 @@ static void recovery_step_global(struct recovery *r) {
         return;
     case STEP_KEEP_ORIGINALS: recovery__keep_originals(r); return;
     case STEP_ADD_GENERATION: recovery_add_generation(r); return;
-    case STEP_OPEN_JOURNAL: recovery_open_journal(r); return;
+    case STEP_OPEN_JOURNAL: recovery__open_journal(r); return;
+    case STEP_END_JOURNAL: recovery__end_journal(r); return;
     case STEP_FINISH: recovery_finish(r); return;
     case STEP_RDB_LOAD:
     case STEP_REDIS_WRITE:
@@ -711,9 +695,8 @@ static enum recovery_step recovery_next(struct recovery *r) {
     case STEP_REPLAY: return STEP_KEEP_DROPPED;
     case STEP_KEEP_DROPPED: return STEP_TRUNCATE;
     case STEP_TRUNCATE:
-        if (++r->generations_done < r->manifest.count)
-            return STEP_NEXT_GENERATION;
-        return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : recovery_after_reshard(r);
+        return ++r->generations_done < r->manifest.count ? STEP_NEXT_GENERATION : STEP_END_JOURNAL;
+    case STEP_END_JOURNAL: return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : recovery_after_reshard(r);
     case STEP_ADD_GENERATION: return STEP_OPEN_JOURNAL;
     case STEP_OPEN_JOURNAL: return STEP_OPEN;
     case STEP_OPEN: return STEP_FINISH;

@@ -9,7 +9,9 @@
 #include "core/config/sections/aof.h"
 #include "persist/aof/aof_checkpoint.h"
 #include "persist/aof/aof_dropped.h"
+#include "persist/aof/journal_file.h"
 #include "persist/aof/tail_table.h"
+#include "shards/durability/aof_journal.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
 #include "shards/runtime/injected_bugs.h"
@@ -43,6 +45,48 @@ static void recovery_fail_repairable(struct recovery *r, unsigned k, const char 
     recovery__path(r, k, path);
     if (recovery__fail(r, path, why))
         recovery__name_repair(r, r->location.dir);
+}
+
+/* ---- the commit journal ---- */
+
+static void recovery_fail_journal(struct recovery *r, enum err e) {
+    char path[MANIFEST_PATH_MAX];
+    journal_file_path(&r->location, r->generation, path);
+    recovery__fail(r, path, err_explain(e));
+}
+
+void recovery__read_journal(struct recovery *r) {
+    char path[MANIFEST_PATH_MAX], why[RECOVERY_WHY_MAX];
+    enum err e = journal_file_read(&r->location, r->generation, &r->patches, why, sizeof why);
+    journal_file_path(&r->location, r->generation, path);
+    if (e == ERR_STALE)
+        logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s: %s", path, why);
+    else if (e != ERR_OK && recovery__fail(r, path, why) && e == ERR_CORRUPT)
+        recovery__name_repair(r, r->location.dir);
+}
+
+/* A full disk must not prevent a restart. If the manifest cannot be replaced, the ended journal stays listed. */
+void recovery__end_journal(struct recovery *r) {
+    if (r->is_read_only || journal_file_unlist(&r->location, &r->manifest) == ERR_OK)
+        return;
+    enum err e = journal_file_end(&r->location, r->generation);
+    if (e != ERR_OK)
+        recovery_fail_journal(r, e);
+}
+
+/* If the journal cannot be listed, the server starts without it, and aof_listing.c tries again. */
+void recovery__open_journal(struct recovery *r) {
+    enum err e = aof_journal_open(r->server, &r->location, r->generation, &r->journal);
+    if (r->journal)
+        e = io_fs_sync_dir(r->location.fs, r->location.dir);
+    /* An ended journal must not pass for the active one of a backup that is later restored without it. */
+    if (r->journal && e == ERR_OK && r->generation->journal.id == 0)
+        e = io_fs_truncate(r->location.fs, aof_journal_fd(r->journal), 0);
+    if (e != ERR_OK)
+        recovery_fail_journal(r, e);
+    else if (r->journal && config_aof(r->config)->appendfsync == APPENDFSYNC_ALWAYS &&
+             journal_file_list(&r->location, &r->manifest, aof_journal_bytes(r->server)) == ERR_OK)
+        aof_journal_enable(r->journal, r->generation->journal.id);
 }
 
 /* ---- scan ---- */

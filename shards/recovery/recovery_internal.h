@@ -47,6 +47,7 @@ enum recovery_step {
     STEP_CUT,          /* decide how much of each segment is kept */
     STEP_KEEP_DROPPED, /* copy the rest to other files */
     STEP_TRUNCATE,
+    STEP_END_JOURNAL,   /* the segments no longer need the commit journal */
     STEP_RESHARD_BEGIN, /* the four steps that move the keys to other engines (reshard.h) */
     STEP_RESHARD_TAKE,
     STEP_RESHARD_PUT,
@@ -55,7 +56,7 @@ enum recovery_step {
     STEP_NEXT_GENERATION,
     STEP_KEEP_ORIGINALS, /* copy the files in which something was skipped */
     STEP_ADD_GENERATION, /* the placement has changed: create new segments */
-    STEP_OPEN_JOURNAL,   /* empty the commit journal, which the segments no longer need */
+    STEP_OPEN_JOURNAL,   /* begin a new commit journal */
     STEP_OPEN,           /* open the segments for appending */
     STEP_FINISH,
     STEP_ABORT,
@@ -199,6 +200,13 @@ void recovery__name_repair(const struct recovery *r, const char *path);
 
 /* Adds all segment sizes to loading.total_bytes, before INFO can be served. */
 void recovery__sum_sizes(struct recovery *r);
+
+/* Reads the patches of the current generation. Fails if its commit journal is listed, but missing or wrong. */
+void recovery__read_journal(struct recovery *r);
+
+/* STEP_END_JOURNAL and STEP_OPEN_JOURNAL. */
+void recovery__end_journal(struct recovery *r);
+void recovery__open_journal(struct recovery *r);
 
 /* Opens segment k, reads and verifies it. */
 void recovery__scan(struct recovery *r, unsigned k);

@@ -15,6 +15,7 @@
 #include "core/io/io_fs_at.h"
 #include "persist/aof/aof_dir.h"
 #include "shards/durability/aof.h"
+#include "shards/durability/aof_listing.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
@@ -100,11 +101,12 @@ void reload_begin_snapshot(struct exec *x) {
     reload_request(x, true);
 }
 
-/* True if any request is in flight, other than the reload command and those of blocked clients. */
+/* True if any request is in flight, other than the reload command and those of blocked clients, or if the manifest
+ * may be changing. */
 static bool reload_is_busy(const struct shard *shard) {
     const struct conn *caller = shard->server->reload->deferred->request.to.conn; /* compared only */
     if (!key_locks_is_empty(&shard->locks) || shard->outbox.outstanding != 0 ||
-        !sequencer_is_empty(&shard->sequencer))
+        !sequencer_is_empty(&shard->sequencer) || (shard->index == 0 && !aof_listing_is_idle(shard->server)))
         return true;
     LINK_FOR_EACH (const struct conn, conn, &shard->conns, all_link) {
         unsigned waiting = (conn == caller ? 1u : 0u) + (conn->blocked_client != NULL ? 1u : 0u);

@@ -19,6 +19,7 @@
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
+#include "shards/durability/aof_listing.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/aof_toggle.h"
@@ -189,6 +190,7 @@ void cron_run(struct shard *shard) {
     shutdown_tick(shard);
     rdb_save_tick(shard);
     aof_rewrite_tick(shard);
+    aof_listing_tick(shard);
     if (dir_watch_tick(shard) && shard->server->gossip)
         gossip_host_request_save(shard->server);
 }

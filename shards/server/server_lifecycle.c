@@ -31,6 +31,7 @@
 #include "shards/control/shutdown.h"
 #include "shards/control/watchdog.h"
 #include "shards/durability/aof.h"
+#include "shards/durability/aof_listing.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/dir_watch.h"
@@ -367,6 +368,7 @@ void server_end_shard(struct shard *shard) {
         dir_watch_end(shard);
         rdb_save_end(shard);
         aof_rewrite_end(shard);
+        SHARD_WAIT_UNTIL(shard, aof_listing_is_idle(server));
         replication_stop(shard);
     }
     event_loop_close_conns(shard);
@@ -551,6 +553,7 @@ int server_run(struct server *server, int parent_fd) {
     for (unsigned i = 0; i < thread_count; i++)
         pthread_join(server->shards[i]->thread, NULL);
     background_io_stop(server);
+    aof_listing_finish(server);
     replication_save_state(server);
     return server_progress_of(server)->failed || server->has_failed ? 1 : 0;
 }

@@ -1,5 +1,7 @@
-"""The commit journal of `appendfsync always` (ADR 226): shared fsyncs, recovery from the journal, and the offline tools."""
+"""The commit journal of `appendfsync always` (ADR 226): shared fsyncs, recovery from the journal, refusals without it, and the tools."""
 
+import re
+import shutil
 import struct
 import subprocess
 
@@ -28,7 +30,7 @@ def journal(server):
 
 def blocks(server):
     """The journal's blocks, each as a list of (shard, offset, length)."""
-    found, rest = [], journal(server).read_bytes()
+    found, rest = [], re.sub(rb"\A#BASALT-JOURNAL .*\n", b"", journal(server).read_bytes())
     while rest.startswith(b"#E "):
         line, rest = rest.split(b"\r\n", 1)
         size = int(line.split()[2], 16)
@@ -79,10 +81,38 @@ def crash_and_lose_journaled_frames(server):
     return value
 
 
-def tool(server, *words):
+def tool(server, *words, status=0):
     done = subprocess.run([server.program, *words, server.data_dir / "appendonlydir"], capture_output=True, text=True, input="y", timeout=60)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == status, done.stdout + done.stderr
     return done.stdout
+
+
+def is_listed(server):
+    """Whether the manifest has the journal's line, which is the only one that version 0.1.0 refuses."""
+    lines = (server.data_dir / "appendonlydir/appendonly.aof.manifest").read_text().splitlines()
+    unknown = [line for line in lines if not re.fullmatch(r"file \S+ seq \d+ type [bs] .*|check \w+", line)]
+    assert all("before a downgrade" in line for line in unknown)
+    return bool(unknown)
+
+
+def aof_files(server):
+    return {path: path.read_bytes() for path in server.data_dir.glob("appendonlydir/*")}
+
+
+def assert_refused_until_repaired(server, finding):
+    files = aof_files(server)
+    server.start(wait=False)
+    assert not server._wait_until_ready(), "started without the right journal"
+    assert server.wait_for_exit() == 1
+    assert f"the commit journal {finding}" in server.log() and "basalt-server --fix-aof" in server.log()
+    assert f"the commit journal {finding}" in tool(server, "--check-aof", status=1)
+    assert "run --fix-aof first" in tool(server, "--cut-aof", "1", status=1)
+    assert aof_files(server) == files
+    assert "Writes that only the right journal had are lost" in tool(server, "--fix-aof")
+    kept = [data for path, data in aof_files(server).items() if path.name.endswith(".journal.damaged")]
+    assert kept == [data for path, data in files.items() if path.suffix == ".journal"]
+    assert not is_listed(server)
+    assert server.start().client()("DBSIZE") > 0
 
 
 def test_a_lone_client_does_not_use_the_journal(server):
@@ -92,17 +122,89 @@ def test_a_lone_client_does_not_use_the_journal(server):
     assert blocks(server) == []
 
 
-def test_a_shutdown_empties_the_journal(server):
+@pytest.mark.parametrize("is_turned_off", [False, True])
+def test_a_closed_aof_does_not_need_the_journal(server, is_turned_off):
     value = write_until(server, lambda: blocks(server))
+    assert is_listed(server)
+    if is_turned_off:
+        assert server.client()("CONFIG", "SET", "appendonly", "no") == "OK"
+        wait_until(lambda: not is_listed(server))
     assert server.terminate() == 0
-    assert journal(server).stat().st_size == 0
+    assert not is_listed(server) and not blocks(server)
+    journal(server).unlink()
     assert set(server.start().client()("MGET", *KEYS)) == {value}
+
+
+def test_the_journal_is_listed_only_once_the_policy_is_always(new_server):
+    server = new_server(program=failpoint_program(), shards=SHARDS, args={"appendonly": "yes", "enable-debug-command": "yes"})
+    assert not is_listed(server)
+    assert server.client()("DEBUG", "FAILPOINT", "aof_fsync", "delay=10") == "OK"
+    assert server.client()("CONFIG", "SET", "appendfsync", "always") == "OK"
+    value = write_until(server, lambda: blocks(server))
+    assert is_listed(server)
+    server.kill()
+    assert set(server.start().client()("MGET", *KEYS)) == {value}
+    assert not is_listed(server)
+
+
+@pytest.mark.parametrize("harm, finding", [
+    (lambda path, earlier: path.unlink(), "is missing"),
+    (lambda path, earlier: path.write_bytes(b""), "is empty"),
+    (lambda path, earlier: path.write_bytes(path.read_bytes()[:4096]), "is truncated"),
+    (lambda path, earlier: path.write_bytes(earlier), "is empty, damaged or not the one"),
+], ids=["missing", "empty", "truncated", "earlier_run"])
+def test_a_wrong_journal_is_refused(server, harm, finding):
+    write_until(server, lambda: blocks(server))
+    server.kill()
+    earlier = journal(server).read_bytes()
+    assert server.start().client()("DEBUG", "FAILPOINT", "aof_fsync", "delay=10") == "OK"
+    crash_and_lose_journaled_frames(server)
+    harm(journal(server), earlier)
+    assert_refused_until_repaired(server, finding)
+
+
+def test_an_outdated_journal_is_refused_unless_the_files_are_a_copy(server, new_server, tmp_path):
+    outdated = journal(server).read_bytes()
+    value = write_until(server, lambda: blocks(server))
+    tail_table = journal(server).with_suffix(".tails")
+    wait_until(lambda: any(tail_table.read_bytes()[40:48]))
+    server.kill()
+    journal(server).write_bytes(outdated)
+    shutil.copytree(server.data_dir / "appendonlydir", tmp_path / "copy/appendonlydir")
+    copy = new_server(data_dir=tmp_path / "copy", args={"appendonly": "yes"})
+    assert set(copy.client()("MGET", *KEYS)) == {value}
+    assert "the commit journal is older" in copy.log()
+    assert_refused_until_repaired(server, "is older")
+
+
+@pytest.mark.parametrize("failpoint, action", [("manifest_write", "enospc"), ("manifest_rename", "exit"), ("dir_fsync", "exit")])
+def test_a_shutdown_that_cannot_replace_the_manifest_loses_nothing(server, failpoint, action):
+    value = write_until(server, lambda: blocks(server))
+    assert server.client()("DEBUG", "FAILPOINT", failpoint, action) == "OK"
+    server.client().send("SHUTDOWN", "NOSAVE")
+    server.wait_for_exit()
+    assert not blocks(server)
+    assert action == "exit" or "The commit journal cannot be removed" in server.log()
+    assert set(server.start().client()("MGET", *KEYS)) == {value}
+
+
+def test_a_start_on_a_full_disk_does_without_the_journal(server, monkeypatch):
+    value = crash_and_lose_journaled_frames(server)
+    monkeypatch.setenv("BASALT_FAILPOINT", "manifest_write enospc 0")
+    assert set(server.start().client()("MGET", *KEYS)) == {value}
+    server.kill()
+    client = server.start().client()
+    assert client("DEBUG", "FAILPOINT", "aof_fsync", "delay=10") == "OK"
+    write_until(server, lambda: "The commit journal cannot be added" in server.log())
+    assert not blocks(server)
+    assert client("DEBUG", "FAILPOINT", "manifest_write", "off") == "OK"
+    write_until(server, lambda: blocks(server))
 
 
 @pytest.mark.parametrize("shard_count", [SHARDS, 3])
 def test_a_start_completes_the_segments(server, shard_count):
     value = crash_and_lose_journaled_frames(server)
-    files = {path: path.read_bytes() for path in server.data_dir.glob("appendonlydir/*")}
+    files = aof_files(server)
     assert "drops" not in tool(server, "--check-aof")
     assert files == {path: path.read_bytes() for path in files}
     assert set(server.start(shards=shard_count).client()("MGET", *KEYS)) == {value}
@@ -116,7 +218,7 @@ def test_a_repair_keeps_the_frames_that_only_the_journal_has(server):
     with segment(server, 0).open("ab") as file:
         file.write(bytes(100000) + b"damage")
     assert "truncated" in tool(server, "--fix-aof")
-    assert not list(server.data_dir.glob("appendonlydir/*.journal")), "a start would restore what a tool has cut off"
+    assert not is_listed(server) and not blocks(server), "a start would restore what a tool has cut off"
     assert set(server.start().client()("MGET", *KEYS)) == {value}
 
 
@@ -124,7 +226,7 @@ def test_a_deleted_journal_is_replaced(server):
     value = write_until(server, lambda: blocks(server))
     journal(server).unlink()
     wait_until(lambda: "rewrite finished successfully" in server.log())
-    assert journal(server).name == "appendonly.aof.2.journal"
+    assert journal(server).name == "appendonly.aof.2.journal" and is_listed(server)
     server.kill()
     assert set(server.start().client()("MGET", *KEYS)) == {value}
 

@@ -41,6 +41,26 @@ Test(manifest, reads_back_what_it_printed) {
     manifest_deinit(&m);
 }
 
+Test(manifest, lists_only_the_journal_of_the_last_generation) {
+    struct manifest m = sample(), again;
+    struct buf text = {0};
+    char why[512];
+    m.generations[1].journal = (struct manifest_journal){0xab, 4096};
+    manifest_print(&m, "a.aof", &text);
+    cr_assert(manifest_parse(buf_bytes(&text), "a.aof", &again, why, sizeof why), "%s", why);
+    cr_expect(again.generations[1].journal.id == 0xab && again.generations[1].journal.bytes == 4096);
+    manifest_add(&again, placement_of(PLACEMENT_RANGES, 1), (const uint64_t[]){2});
+    cr_expect_eq(again.generations[1].journal.id, 0);
+    manifest_deinit(&again);
+    text.len = 0;
+    m.generations[0].journal = m.generations[1].journal;
+    manifest_print(&m, "a.aof", &text);
+    cr_expect_not(manifest_parse(buf_bytes(&text), "a.aof", &again, why, sizeof why));
+    manifest_deinit(&m);
+    manifest_deinit(&again);
+    buf_deinit(&text);
+}
+
 Test(manifest, names_may_contain_special_characters) {
     static const char name[] = " file seq 1 \n\n.aof ";
     struct manifest m = sample();
