@@ -7,7 +7,7 @@ A full sync lasts from REPLICAOF until a new replica's link is up; the primary i
 primary's main process above its RSS before the first sync, so it omits Redis's forked child. The SETs (50 connections)
 go to a second pair; their generator shares the replica's CPU. The delay from a write's reply to its arrival in the
 standard stream is the time in which a crash loses it there. Rounds alternate between the servers. For Basalt, a pair with
---shards shards each also reports the CPU time of its busiest thread over the mean of its shards, with four connections per shard and pipeline 64."""
+--shards shards each also reports the CPU time of its busiest thread over the mean of its shards, under memtier_benchmark with four connections per shard and pipeline 64."""
 
 import collections
 import contextlib
@@ -23,7 +23,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from lib import launch, load, report  # noqa: E402
+from lib import launch, load, memtier_benchmark, report  # noqa: E402
 from loading import threads  # noqa: E402
 
 GROWTH = "Primary's memory growth, %"
@@ -100,8 +100,9 @@ def measure_balance(name, program, visiting, options, results):
         replica.call("REPLICAOF", "127.0.0.1", primary.port)
         catch_up(primary, replica)
         before = threads.thread_seconds(primary), threads.thread_seconds(replica)
-        load.run(primary, requests=options.sets, connections=4 * options.shards, pipeline=64, commands=SET, cpus=[1],
-                 keys=options.set_keys, key_bytes=16, data_bytes=options.value_bytes)
+        connections = 4 * options.shards
+        memtier_benchmark.run(primary, f"-t 1 -c {connections} -n {options.sets // connections} --pipeline 64 --ratio 1:0 --distinct-client-seed "
+                                       f"-d {options.value_bytes} --key-maximum {options.set_keys}".split())
         catch_up(primary, replica)
         for role, server, idle in zip(ROLES, (primary, replica), before):
             used = {thread: seconds - idle.get(thread, 0) for thread, seconds in threads.thread_seconds(server).items()}
