@@ -66,6 +66,14 @@ struct bytes repl_stream_unapplied(const struct repl_stream *s) {
     return input_from(s, s->applied);
 }
 
+size_t repl_stream_routed_count(const struct repl_stream *s) {
+    return s->queued_count + s->pending.count;
+}
+
+size_t repl_stream_bytes_through(const struct repl_stream *s, const struct conn_request *request) {
+    return request->end - s->applied;
+}
+
 void repl_stream_insert(struct repl_stream *s, struct bytes data) {
     struct buf input = {0};
     must(s->applied == s->routed);
@@ -118,10 +126,10 @@ void repl_stream_parse(struct repl_stream *s, struct conn_window *window) {
         parse_large(s, window);
 }
 
-/* Moves the first command of `rest` to `parser`, and returns its bytes; they are empty if it is not complete. */
-static struct bytes take_command(struct resp_parser *parser, struct bytes *rest) {
+struct bytes repl_stream_take_command(struct resp_parser *parser, struct bytes *rest) {
     size_t used;
-    if (rest->len == 0 || resp_parse(parser, &limits, *rest, &used) != RESP_COMMAND || parser->argc == 0)
+    if (rest->len == 0 || rest->ptr[0] != '*' || resp_parse(parser, &limits, *rest, &used) != RESP_COMMAND ||
+        parser->argc == 0)
         return BYTES_NONE;
     struct bytes command = bytes_of(rest->ptr, used);
     *rest = bytes_of(rest->ptr + used, rest->len - used);
@@ -134,7 +142,7 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s) {
     int64_t bytes = (int64_t)repl_stream_unapplied(s).len;
     resp_parser_init(&parser);
     for (struct bytes rest = repl_stream_unread(s), command;
-         (command = take_command(&parser, &rest)).len != 0;)
+         (command = repl_stream_take_command(&parser, &rest)).len != 0;)
         if (repl_descriptor_matches(parser.argc, parser.argv) &&
             repl_descriptor_parse(parser.argc, parser.argv, SHARDS_MAX, &descriptor))
             bytes += descriptor.extent.bytes - (int64_t)command.len;
@@ -142,15 +150,19 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s) {
     return bytes;
 }
 
+void repl_stream_put_select(struct buf *out, int64_t db) {
+    char number[NUM_INT_TEXT_MAX];
+    buf_printf(out, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%" PRId64 "\r\n", num_from_int(number, db), db);
+}
+
 void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *out) {
     struct resp_parser parser;
-    char number[NUM_INT_TEXT_MAX];
-    size_t end = out->len, digits = num_from_int(number, db);
+    size_t end = out->len;
     bool is_in_multi = false;
     resp_parser_init(&parser);
-    buf_printf(out, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%d\r\n", digits, db);
+    repl_stream_put_select(out, db);
     for (struct bytes rest = repl_stream_unapplied(s), text;
-         rest.len != 0 && rest.ptr[0] == '*' && (text = take_command(&parser, &rest)).len != 0 &&
+         (text = repl_stream_take_command(&parser, &rest)).len != 0 &&
          !repl_descriptor_matches(parser.argc, parser.argv);) {
         struct bytes name = parser.argv[0];
         if (bytes_is_word(name, "ping") || bytes_is_word(name, "replconf"))
@@ -171,7 +183,7 @@ void repl_stream_translate(const struct engine *engine, struct buf *commands, si
         return;
     resp_parser_init(&parser);
     for (struct bytes rest = bytes_of(commands->ptr + start, commands->len - start);
-         take_command(&parser, &rest).len != 0;) {
+         repl_stream_take_command(&parser, &rest).len != 0;) {
         struct bytes name = repl_names_translate(engine, parser.argc, parser.argv);
         const char *after_name = parser.argv[0].ptr + parser.argv[0].len;
         buf_printf(&translated, "*%d\r\n$%zu\r\n", parser.argc, name.len);
@@ -189,7 +201,8 @@ void repl_stream_remove_db(struct buf *commands, int db) {
     struct buf kept = {0};
     int64_t selected = -1;
     resp_parser_init(&parser);
-    for (struct bytes rest = buf_bytes(commands), text; (text = take_command(&parser, &rest)).len != 0;) {
+    for (struct bytes rest = buf_bytes(commands), text;
+         (text = repl_stream_take_command(&parser, &rest)).len != 0;) {
         const struct command *command = command_find(parser.argc, parser.argv);
         if (command != NULL && command->id == COMMAND_SELECT && parser.argc == 2)
             (void)num_parse_int(parser.argv[1], &selected);
@@ -209,7 +222,7 @@ struct write_cursor {
 };
 
 static void next_write(struct write_cursor *c) {
-    while ((c->write = take_command(&c->parser, &c->rest)).len != 0) {
+    while ((c->write = repl_stream_take_command(&c->parser, &c->rest)).len != 0) {
         struct bytes name = c->parser.argv[0];
         if (bytes_is_word(name, "select"))
             c->select = c->write;
@@ -347,8 +360,11 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         s->excluded_levels |= command.excluded_levels;
         s->needs_basalt |= command.needs_basalt;
         s->has_store |= command.is_store;
-        if (command.kind == REPL_COMMAND_QUEUED)
+        if (command.kind == REPL_COMMAND_QUEUED) {
+            s->queued_count++;
             continue;
+        }
+        s->queued_count = 0;
         s->applied = s->answered;
         int64_t end = backlog->end + (int64_t)(s->applied - from);
         if (s->needs_basalt)

@@ -36,6 +36,7 @@ struct repl_stream {
     size_t applied, answered, routed; /* positions in `input`, ascending */
     /* One item per command between `answered` and `routed`. The item type is private to repl_stream.c. */
     struct DYNARRAY(struct repl_pending_command) pending;
+    size_t queued_count;      /* the commands between `applied` and `answered` */
     unsigned excluded_levels; /* of the commands between `applied` and `answered` (repl_relay.h) */
     bool needs_basalt;        /* stock replicas may lack the name or the module of one of them */
     bool has_store;           /* one with excluded levels satisfies repl_relay_is_store */
@@ -60,6 +61,12 @@ void repl_stream_insert(struct repl_stream *s, struct bytes data);
 /* A view of the input that has not been applied. */
 struct bytes repl_stream_unapplied(const struct repl_stream *s);
 
+/* The number of commands that have been routed and not applied. Not valid after a command has failed. */
+size_t repl_stream_routed_count(const struct repl_stream *s);
+
+/* The size of the input that has not been applied, up to the end of this command of the window. */
+size_t repl_stream_bytes_through(const struct repl_stream *s, const struct conn_request *request);
+
 /* Fills the window with the first unread commands, if any, without consuming them. */
 void repl_stream_parse(struct repl_stream *s, struct conn_window *window);
 
@@ -81,6 +88,12 @@ bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct
 /* The bytes by which the offset will have advanced once all complete commands of the input are applied. A descriptor
  * counts as its round. Parses the unread input. */
 int64_t repl_stream_received_bytes(const struct repl_stream *s);
+
+/* Moves the first command of `rest` to `parser`, and returns its bytes; none if it is incomplete or malformed. */
+struct bytes repl_stream_take_command(struct resp_parser *parser, struct bytes *rest);
+
+/* Appends a SELECT. */
+void repl_stream_put_select(struct buf *out, int64_t db);
 
 /* Appends the whole transactions of the input that has not been applied, up to the first descriptor, as a standard
  * stream that begins by selecting `db`. Appends nothing if they have no write. */

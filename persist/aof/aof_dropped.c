@@ -116,7 +116,7 @@ uint64_t aof_dropped_count(struct segment_reader *r, uint64_t from, uint64_t end
     resp_parser_init(&parser);
     segment_reader_seek(r, from);
     while (r->next < end && segment_reader_next(r, false, &fault) == SEGMENT_READ_FRAME)
-        for (struct bytes rest = r->payload;
+        for (struct bytes rest = r->frame.kind == SEGMENT_RECEIVED ? BYTES_NONE : r->payload;
              rest.len > 0 && aof_command_parse(&parser, rest, &used) == RESP_COMMAND;
              rest = bytes_of(rest.ptr + used, rest.len - used))
             commands += !bytes_is_word(parser.argv[0], "select");

@@ -21,6 +21,8 @@ struct aof_load_host {
     void (*on_progress)(void *ctx, uint64_t offset);
     void *ctx;
     struct aof_skipper skipper;
+    /* Called while the reader is at a SEGMENT_RECEIVED frame, or at one with the field `applied`. */
+    void (*on_replica_frame)(void *ctx);
 };
 
 /* Replays all frames before offset `end`, a frame boundary. Returns ERR_CORRUPT if an effect cannot be replayed and is

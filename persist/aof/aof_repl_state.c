@@ -14,10 +14,6 @@ static void make_path(const struct manifest_location *location, char *path_out) 
     snprintf(path_out, MANIFEST_PATH_MAX, "%s/.%s.replication", location->dir, location->name);
 }
 
-static void make_temporary_path(const struct manifest_location *location, char *path_out) {
-    snprintf(path_out, MANIFEST_PATH_MAX, "%s/.%s.replication.tmp", location->dir, location->name);
-}
-
 static enum err checksum(const struct manifest_location *location, struct bytes state, uint64_t *crc_out) {
     struct manifest manifest = {0};
     char why[256], path[MANIFEST_PATH_MAX];
@@ -56,23 +52,6 @@ enum err aof_repl_state_write(const struct manifest_location *location, struct b
     return e == ERR_OK ? io_fs_sync_dir(location->fs, location->dir) : e;
 }
 
-/* The seed differs from that of `checksum`, so a size is never taken for the number of a frame. */
-static uint64_t checksum_with_ends(const struct aof_repl_state_ends *ends, struct bytes state) {
-    return crc64_feed(crc64_feed(1, state.ptr, state.len), ends->segments,
-                      ends->count * sizeof *ends->segments);
-}
-
-enum err aof_repl_state_replace(const struct manifest_location *location,
-                                const struct aof_repl_state_ends *ends, struct buf *state) {
-    char path[MANIFEST_PATH_MAX], temporary[MANIFEST_PATH_MAX];
-    uint64_t crc = checksum_with_ends(ends, buf_bytes(state));
-    make_path(location, path);
-    make_temporary_path(location, temporary);
-    buf_put(state, &crc, sizeof crc);
-    struct atomic_file file = {.fs = location->fs, .path = path, .temporary = temporary};
-    return atomic_file_replace(&file, buf_bytes(state));
-}
-
 enum err aof_repl_state_remove(const struct manifest_location *location) {
     char path[MANIFEST_PATH_MAX];
     make_path(location, path);
@@ -82,22 +61,17 @@ enum err aof_repl_state_remove(const struct manifest_location *location) {
     return e == ERR_OK ? atomic_file_sync_parent(location->fs, path) : e;
 }
 
-static bool is_valid_state(const struct manifest_location *location, const struct aof_repl_state_ends *ends,
-                           struct bytes state) {
+static bool is_valid_state(const struct manifest_location *location, struct bytes state) {
     uint64_t stored, crc;
     memcpy(&stored, state.ptr + state.len, sizeof stored);
-    return (checksum(location, state, &crc) == ERR_OK && crc == stored) ||
-           checksum_with_ends(ends, state) == stored;
+    return checksum(location, state, &crc) == ERR_OK && crc == stored;
 }
 
-void aof_repl_state_read(const struct manifest_location *location, const struct aof_repl_state_ends *ends,
-                         struct buf *state_out) {
+void aof_repl_state_read(const struct manifest_location *location, struct buf *state_out) {
     char path[MANIFEST_PATH_MAX];
     uint64_t size = 0;
     size_t got = 0;
     int fd;
-    make_temporary_path(location, path);
-    ATTR_UNUSED enum err ignored = io_fs_unlink(location->fs, path); /* a crash may have left it */
     make_path(location, path);
     if (io_fs_open(location->fs, path, O_RDONLY, 0, &fd) != ERR_OK)
         return;
@@ -106,6 +80,6 @@ void aof_repl_state_read(const struct manifest_location *location, const struct 
                    got == size;
     io_fs_close(location->fs, fd);
     state_out->len = is_read ? got - sizeof(uint64_t) : 0;
-    if (!is_read || !is_valid_state(location, ends, buf_bytes(state_out)))
+    if (!is_read || !is_valid_state(location, buf_bytes(state_out)))
         buf_deinit(state_out);
 }

@@ -7,9 +7,11 @@
  *   #e SEQ BYTES KNOWN SUM                          effects
  *   #t SEQ BYTES KNOWN TXN PARTICIPANTS SUM         part of a transaction
  *   #b SEQ BYTES KNOWN TXN PARTICIPANTS SUM         beginning of a transaction of several frames
+ *   #r SEQ BYTES KNOWN SUM                          note about a replica's input
  *   #m SEQ BYTES KNOWN EPOCH SETTLED SUM            epoch marker
  *   #m SEQ BYTES KNOWN EPOCH SETTLED TIME SUM       epoch marker, with aof-timestamp-enabled
  *
+ * Any frame but a marker may have one more field before SUM: APPLIED, which is not 0.
  * The letter is upper case when the frame was written under appendfsync always. SUM has 16 digits.
  *
  *   I1  SUM = XXH3(line up to and including the space before SUM, seed XXH3(payload, seed segment id)).
@@ -92,8 +94,11 @@ void segment_put_header(struct buf *to, const struct segment_header *header) {
 
 void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
                       struct bytes payload) {
-    static const char letters[] = {
-        [SEGMENT_EFFECTS] = 'e', [SEGMENT_PART] = 't', [SEGMENT_MARKER] = 'm', [SEGMENT_BEGIN] = 'b'};
+    static const char letters[] = {[SEGMENT_EFFECTS] = 'e',
+                                   [SEGMENT_PART] = 't',
+                                   [SEGMENT_MARKER] = 'm',
+                                   [SEGMENT_BEGIN] = 'b',
+                                   [SEGMENT_RECEIVED] = 'r'};
     char *line = buf_room(to, SEGMENT_LINE_MAX);
     char *at = line;
     *at++ = '#';
@@ -103,7 +108,8 @@ void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_
     at = segment_write_hex(at, payload.len);
     at = segment_write_hex(at, frame->known);
     switch (frame->kind) {
-    case SEGMENT_EFFECTS: break;
+    case SEGMENT_EFFECTS:
+    case SEGMENT_RECEIVED: break;
     case SEGMENT_BEGIN:
     case SEGMENT_PART:
         at = segment_write_hex(at, frame->txn_id);
@@ -116,6 +122,8 @@ void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_
             at = segment_write_hex(at, frame->time_ms);
         break;
     }
+    if (frame->applied != 0)
+        at = segment_write_hex(at, frame->applied);
     segment_end_line(to, line, at, segment_id, payload);
 }
 
@@ -215,6 +223,7 @@ static bool segment_read_kind(struct segment_cursor *c, struct segment_frame *f)
     case 'e': f->kind = SEGMENT_EFFECTS; break;
     case 't': f->kind = SEGMENT_PART; break;
     case 'b': f->kind = SEGMENT_BEGIN; break;
+    case 'r': f->kind = SEGMENT_RECEIVED; break;
     case 'm': f->kind = SEGMENT_MARKER; break;
     default: return false;
     }
@@ -240,6 +249,8 @@ enum segment_parse_result segment_parse_frame(struct bytes data, struct segment_
     if (f.kind == SEGMENT_MARKER)
         ok = segment_read_hex(&c, &f.epoch) && segment_read_hex(&c, &f.settled) && f.payload_bytes == 0 &&
              (c.at == c.end || (segment_read_hex(&c, &f.time_ms) && f.time_ms != 0));
+    else if (ok && c.at != c.end)
+        ok = segment_read_hex(&c, &f.applied) && f.applied != 0;
     if (!ok || c.at != c.end || (f.kind == SEGMENT_BEGIN && f.payload_bytes != 0))
         return SEGMENT_BAD;
     *frame_out = f;

@@ -33,6 +33,7 @@ enum segment_kind {
     SEGMENT_PART,    /* this shard's part of a cross-shard transaction; may be empty */
     SEGMENT_MARKER,  /* an epoch marker; no payload */
     SEGMENT_BEGIN, /* the frames from here to this shard's part also belong to that transaction; no payload */
+    SEGMENT_RECEIVED, /* a note about a replica's input (cluster/replication/repl_received.h); no effects */
 };
 
 struct segment_frame {
@@ -43,9 +44,11 @@ struct segment_frame {
     uint64_t known;  /* an earlier seq that was durable or, if is_always, may have been acknowledged */
     uint64_t txn_id; /* SEGMENT_PART, SEGMENT_BEGIN */
     struct shard_set participants; /* SEGMENT_PART, SEGMENT_BEGIN */
-    uint64_t epoch;                /* SEGMENT_MARKER */
-    uint64_t settled;              /* SEGMENT_MARKER: an epoch that was durable on all shards */
-    uint64_t time_ms;              /* SEGMENT_MARKER: Unix time; 0: not recorded */
+    /* Not in SEGMENT_MARKER: the shard has run the command of its primary with this number; 0: no news. */
+    uint64_t applied;
+    uint64_t epoch;   /* SEGMENT_MARKER */
+    uint64_t settled; /* SEGMENT_MARKER: an epoch that was durable on all shards */
+    uint64_t time_ms; /* SEGMENT_MARKER: Unix time; 0: not recorded */
 };
 
 /* Appends the header line. */

@@ -41,7 +41,8 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
     if (f->is_always)
         s->acknowledged = MAX_OF(s->acknowledged, f->known);
     switch (f->kind) {
-    case SEGMENT_EFFECTS: break;
+    case SEGMENT_EFFECTS:
+    case SEGMENT_RECEIVED: break;
     case SEGMENT_BEGIN:
     case SEGMENT_PART:
         if (!shard_set_has(&f->participants, r->header.shard) ||
@@ -207,10 +208,4 @@ const struct segment_marker *segment_scan_find_marker(const struct segment_scan 
             high = middle;
     }
     return low ? &s->markers[low - 1] : NULL;
-}
-
-uint64_t segment_scan_last_write(const struct segment_scan *scan, uint64_t seq) {
-    for (size_t i = scan->marker_count; i-- > 0 && scan->markers[i].seq >= seq;)
-        seq -= scan->markers[i].seq == seq;
-    return seq;
 }

@@ -51,6 +51,3 @@ void segment_scan_deinit(struct segment_scan *scan);
 
 /* Returns the last marker whose epoch is at most `epoch`, or NULL. */
 const struct segment_marker *segment_scan_find_marker(const struct segment_scan *scan, uint64_t epoch);
-
-/* Returns the number of the last frame up to `seq` that is not a marker, or 0. */
-uint64_t segment_scan_last_write(const struct segment_scan *scan, uint64_t seq);

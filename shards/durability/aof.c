@@ -16,10 +16,13 @@
  *   I2  A frame ends at a commit_cut. Every effect up to that LSN is in this frame or an earlier one.
  *   I3  Pending effects become a frame before a request gets its own, so each payload starts with no database selected
  *       and the frames for one key are in execution order.
- *   I4  An effect that no command has produced (an eviction or expiration) makes all later reads wait for it. */
+ *   I4  An effect that no command has produced (an eviction or expiration) makes all later reads wait for it.
+ *   I5  A frame's `applied` names a command of the primary only if that command's effects, and those of all earlier
+ *       ones, are in this frame or before it. The frame with a command's effects names that command or a later one. */
 #include "shards/durability/aof.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
 #include "shards/commit/state/commit.h"
 #include "shards/durability/aof_internal.h"
@@ -101,6 +104,8 @@ static void mark_dirty(struct aof *aof) {
 
 /* Appends a complete frame, queuing it if an earlier reservation is unfilled. */
 static void append_frame(struct aof *aof, struct segment_frame *frame, struct bytes payload) {
+    if (UNLIKELY(aof->applied != aof->applied_written) && frame->kind != SEGMENT_MARKER) /* I5 */
+        frame->applied = aof->applied_written = aof->applied;
     if (link_is_empty(&aof->queue)) {
         write_frame(aof, frame, add_frame(aof), payload);
     } else {
@@ -154,37 +159,53 @@ static struct segment_frame txn_part_frame(const struct aof *aof, uint64_t txn_i
     };
 }
 
-struct aof_repl_state_end aof_end_of_writes(const struct shard *shard) {
-    const struct aof *aof = shard->aof;
-    uint64_t earlier = aof->writer.base_seq; /* the frames of earlier segments */
-    return (struct aof_repl_state_end){aof->writer.id,
-                                       aof->write_seq > earlier ? aof->write_seq - earlier : 0};
+/* ---- a replica's input ---- */
+
+uint64_t aof_append_received(struct shard *shard, struct bytes note) {
+    struct aof *aof = shard->aof;
+    struct segment_frame frame = {.kind = SEGMENT_RECEIVED, .is_always = aof->sync == AOF_SYNC_ALWAYS};
+    aof__end_frame(aof);
+    append_frame(aof, &frame, note);
+    mark_dirty(aof);
+    return aof->last_seq;
+}
+
+/* Returns the number of a command from the link to the primary, and 0 for any other request. */
+static uint64_t number_of(const struct shard *shard, const struct request *r) {
+    const struct aof_follower *follower = &shard->server->aof->follower;
+    if (!(r->flags & REQUEST_FROM_PRIMARY) || !request_may_write(r) ||
+        r->to.conn != atomic_load_explicit(&follower->conn, memory_order_relaxed))
+        return 0;
+    return atomic_load_explicit(&follower->first_number, memory_order_relaxed) + r->to.position;
 }
 
 /* ---- reservations ---- */
 
-static struct aof_reservation *reserve(struct shard *shard, const struct segment_frame *frame) {
+static struct aof_reservation *reserve(struct shard *shard, const struct request *r,
+                                       const struct segment_frame *frame) {
     aof__end_frame(shard->aof); /* I3 */
     struct aof_reservation *reservation = queue_frame(shard->aof, frame);
+    reservation->number = number_of(shard, r);
+    reservation->may_retry = r->flags & REQUEST_MAY_RETRY;
     mark_dirty(shard->aof);
     return reservation;
 }
 
-struct aof_reservation *aof_reserve_part(struct shard *shard, uint64_t txn_id,
+struct aof_reservation *aof_reserve_part(struct shard *shard, const struct request *r, uint64_t txn_id,
                                          const struct shard_set *participants) {
     if (!shard->aof)
         return NULL;
     struct segment_frame frame = txn_part_frame(shard->aof, txn_id, participants);
-    return reserve(shard, &frame);
+    return reserve(shard, r, &frame);
 }
 
 struct aof_reservation *aof_reserve(struct shard *shard, const struct request *r) {
     if (!shard->aof || !request_may_write(r))
         return NULL;
     if (request_is_txn_part(r))
-        return aof_reserve_part(shard, r->to.fanout->txn_id, &r->to.fanout->participants);
+        return aof_reserve_part(shard, r, r->to.fanout->txn_id, &r->to.fanout->participants);
     struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = aof_is_always(shard)};
-    return reserve(shard, &frame);
+    return reserve(shard, r, &frame);
 }
 
 void aof_end_frame(struct shard *shard) {
@@ -202,6 +223,10 @@ void aof_append_reserved(struct aof_reservation *reservation, struct bytes effec
 
 bool aof_fill(struct shard *shard, struct aof_reservation *reservation) {
     bool has_effects = reservation->payload.len != 0;
+    if (UNLIKELY(reservation->number != 0) && (has_effects || !reservation->may_retry)) { /* I5 */
+        reservation->frame.applied = reservation->number;
+        shard->aof->applied = MAX_OF(shard->aof->applied, reservation->number);
+    }
     reservation->is_filled = true;
     aof__drain(shard->aof);
     return has_effects;
@@ -241,6 +266,10 @@ void aof_end(struct shard *shard, const struct request *r) {
     struct aof *aof = shard->aof;
     if (aof->sync == AOF_SYNC_ALWAYS && (aof->is_own_frame || aof_has_new_effects(shard)))
         fsync_delay_count_write(&aof->fsync_delay);
+    /* I5. A reservation records its own request, and an attempt without effects may be repeated. */
+    if (UNLIKELY(r->flags & REQUEST_FROM_PRIMARY) && shard->reservation == NULL &&
+        (!(r->flags & REQUEST_MAY_RETRY) || aof_has_new_effects(shard)))
+        aof->applied = MAX_OF(aof->applied, number_of(shard, r));
     if (aof->is_own_frame)
         end_own_frame(aof, r);
     else

@@ -16,7 +16,6 @@
 #include "core/base/bytes.h"
 #include "core/base/err.h"
 #include "core/base/shard_set.h"
-#include "persist/aof/aof_repl_state.h"
 #include "persist/aof/aof_writer.h"
 #include "shards/runtime/request.h"
 
@@ -56,7 +55,7 @@ bool aof_has_new_effects(const struct shard *shard);
 struct aof_reservation *aof_reserve(struct shard *shard, const struct request *request);
 
 /* Gives a reserved frame for this shard's part of a transaction. Returns NULL without an AOF. */
-struct aof_reservation *aof_reserve_part(struct shard *shard, uint64_t txn_id,
+struct aof_reservation *aof_reserve_part(struct shard *shard, const struct request *request, uint64_t txn_id,
                                          const struct shard_set *participants);
 
 /* Turns the pending effects into a frame. */
@@ -77,6 +76,14 @@ bool aof_fill(struct shard *shard, struct aof_reservation *reservation);
  * none. Call both in one multicast and commit group. */
 void aof_append_bracket(struct shard *shard, enum segment_kind kind, uint64_t txn_id,
                         const struct shard_set *participants);
+
+/* ---- a replica's input ---- */
+
+/* Copies `note` to a SEGMENT_RECEIVED frame, and returns the frame's number. Call it between commands. */
+uint64_t aof_append_received(struct shard *shard, struct bytes note);
+
+/* False while that frame has yet to be written or, under appendfsync always, fsynced. */
+bool aof_is_stored(const struct shard *shard, uint64_t seq);
 
 /* ---- epoch markers ---- */
 
@@ -118,7 +125,6 @@ struct aof_options {
     uint64_t generation; /* the number of the segment's generation */
     uint64_t offset;     /* where the next frame goes */
     uint64_t seq;        /* of the segment's last frame */
-    uint64_t write_seq;  /* of its last frame that is not a marker */
     uint64_t epoch;      /* the last epoch that is durable in all segments */
     enum aof_sync sync;
 };
@@ -132,9 +138,6 @@ void aof_write(struct shard *shard);
 
 /* True when the shard's own thread must write or fsync soon. */
 bool aof_needs_flush(const struct shard *shard);
-
-/* Where the shard's writes so far end in the current segment. They need not have reached the file. */
-struct aof_repl_state_end aof_end_of_writes(const struct shard *shard);
 
 /* Returns the deadline of a delayed flush on the io_now_ns clock, or INT64_MAX. */
 int64_t aof_next_ns(const struct shard *shard);
@@ -166,6 +169,9 @@ void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *rotation
 /* Continues in the segment given by fd, tail, queue, id, generation and offset of `next`. Commits all frames of the old
  * segment, even if it failed; in that case they must be in a snapshot, or the AOF must be abandoned. */
 void aof_rotate_commit(struct shard *shard, const struct aof_options *next);
+
+/* After the commit: calls rotation->on_complete once more, when the frames so far are durable or have failed. */
+void aof_rotate_sync(struct shard *shard, struct aof_rotation *rotation);
 
 /* Cancels the rotation and continues in the old segment. */
 void aof_rotate_abort(struct shard *shard);

@@ -54,6 +54,11 @@ void aof__commit(struct aof *aof) {
         commit_set_limit(shard, COMMIT_AOF, lsn);
 }
 
+/* A number beyond the last frame is from an AOF that has been closed. */
+bool aof_is_stored(const struct shard *shard, uint64_t seq) {
+    return seq <= last_stored(shard->aof) || seq > shard->aof->last_seq;
+}
+
 void aof_fail_held_replies(struct shard *shard) {
     /* An AOF that is being disabled releases its replies despite an error, but not while a write hangs. */
     bool has_error = aof_holds_replies(shard) && gate_aof_fault(shard->server) != ERR_OK;

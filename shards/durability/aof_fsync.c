@@ -181,7 +181,7 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     aof->journal_queue = options->queue;
     aof->sync = options->sync;
     aof->last_seq = aof->acked = options->seq;
-    aof->write_seq = options->write_seq;
+    aof->write_seq = options->seq;
     link_init_head(&aof->queue);
     aof_writer_open(&aof->writer, &writer);
     aof->covered_ns = io_fresh_ns(shard->io);
@@ -215,7 +215,8 @@ bool aof_needs_flush(const struct shard *shard) {
     const struct aof *aof = shard->aof;
     if (!aof)
         return false;
-    if ((aof->rotation != NULL && !aof->is_rotation_reported) || aof__must_sync_journaled(aof))
+    if ((aof->rotation != NULL && !aof->is_rotation_reported) || aof->synced_rotation != NULL ||
+        aof__must_sync_journaled(aof))
         return true;
     bool has_effects = shard->engine.effects.len > 0 && link_is_empty(&aof->queue);
     return aof_writer_has_work(&aof->writer) || (has_effects && !aof->writer.is_writing);
@@ -255,6 +256,8 @@ void aof_flush(struct shard *shard) {
         publish_acked_end(aof);
     if (UNLIKELY(aof->rotation != NULL))
         aof__check_rotation(aof);
+    if (UNLIKELY(aof->synced_rotation != NULL))
+        aof__check_synced_rotation(aof);
     bool is_held_up = aof->sync != AOF_SYNC_ALWAYS && aof_writer_buffered(&aof->writer) != 0;
     if (UNLIKELY(is_held_up != atomic_load_explicit(&shard->aof_status->is_held_up, memory_order_relaxed)))
         atomic_store(&shard->aof_status->is_held_up, is_held_up);

@@ -18,8 +18,10 @@ struct aof_reservation {
     struct segment_frame frame;
     uint64_t seq; /* the frame's number */
     struct buf payload;
-    bool is_filled; /* the payload is complete */
-    size_t counted; /* bytes charged to queued_bytes */
+    bool is_filled;  /* the payload is complete */
+    bool may_retry;  /* REQUEST_MAY_RETRY */
+    uint64_t number; /* of the request, if it is from the link to the primary (aof_follower); otherwise 0 */
+    size_t counted;  /* bytes charged to queued_bytes */
 };
 
 struct aof {
@@ -48,6 +50,11 @@ struct aof {
     struct aof_reservation *rotation_boundary; /* the boundary in `queue`; never filled */
     bool is_rotation_reported;                 /* rotation->on_complete has been called */
     bool is_disabling;                         /* the AOF is being disabled: new replies do not wait for it */
+    struct aof_rotation *synced_rotation;      /* of aof_rotate_sync; NULL: none is waiting */
+    uint64_t synced_rotation_seq;              /* the frame that it waits for */
+    /* The commands of the link to the primary (aof_follower). */
+    uint64_t applied;         /* the number of the last that has run here */
+    uint64_t applied_written; /* the highest that a frame of this segment has */
     /* The commit journal (aof_commit.c). */
     struct aof_journal_queue *journal_queue; /* NULL: there is none */
     struct aof_journal_progress journal;     /* as last polled */
@@ -80,6 +87,9 @@ void aof__put_marker(struct aof *aof, uint64_t epoch, uint64_t settled);
 
 /* During a rotation: calls on_complete once the old segment is complete. On the shard's own thread. */
 void aof__check_rotation(struct aof *aof);
+
+/* With aof->synced_rotation: syncs, and then calls its on_complete. On the shard's own thread. */
+void aof__check_synced_rotation(struct aof *aof);
 
 /* Moves the filled reservations at the head of the queue to the writer. */
 void aof__drain(struct aof *aof);

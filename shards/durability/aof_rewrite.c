@@ -13,7 +13,7 @@
  *             (aof_rotate_begin). Later frames are buffered.
  *   close     Once all old segments are durable, background I/O writes a manifest that closes them and lists the new
  *             ones.
- *   rotate    The shards continue in the new segments.
+ *   rotate    The shards continue in the new segments. On a replica they fsync them, for what they repeat of its input.
  *   finish    Once the base is complete too, background I/O writes a manifest that starts with it and removes the
  *             old files.
  *
@@ -113,6 +113,7 @@ struct aof_rewrite_run {
     bool is_manifest_replaced;          /* writing the closing manifest failed, but it is in place */
     bool is_manifest_uncertain; /* either manifest may be on disk, so recovery may miss later frames */
     bool has_found_displaced;   /* the old AOF turned out to be displaced, so an initial rewrite follows */
+    bool has_notes;             /* the new segments begin with notes of a replica (aof_follower) */
     bool is_snapshot_done;
     int64_t begun_s;
     enum err fault;
@@ -309,11 +310,19 @@ static void run_on_snapshot_end(struct shard *shard, struct snapshot *snapshot) 
 /* ---- close, rotate ---- */
 
 static void part_on_rotated(struct shard *shard, struct message *message) {
-    struct aof_rewrite_run *run = CONTAINER_OF(message, struct aof_rewrite_part, message)->run;
+    const struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
+    struct aof_rewrite_run *run = part->run;
+    if (part->rotation.is_lost && !run->is_initial && run->fault == ERR_OK)
+        run->fault = ERR_IO;
     if (--run->waiting != 0)
         return;
     run->is_rotated = true;
     run_try_finish(shard, run);
+}
+
+static void part_on_synced(struct shard *shard, struct aof_rotation *rotation) {
+    shard_send(shard, 0, &CONTAINER_OF(rotation, struct aof_rewrite_part, rotation)->message);
+    outbox_notify(shard);
 }
 
 static void part_on_rotate(struct shard *shard, struct message *message) {
@@ -331,7 +340,11 @@ static void part_on_rotate(struct shard *shard, struct message *message) {
     if (part->run->is_manifest_uncertain)
         aof_fail_permanently(shard, part->run->fault);
     message->run = part_on_rotated;
-    shard_send(shard, 0, message);
+    part->rotation.on_complete = part_on_synced;
+    if (part->fd >= 0 && part->run->has_notes)
+        aof_rotate_sync(shard, &part->rotation);
+    else
+        shard_send(shard, 0, message);
 }
 
 static void run_rotate(struct shard *shard, struct aof_rewrite_run *run) {
@@ -436,6 +449,9 @@ static void run_on_snapshot_point(struct shard *shard, struct snapshot *snapshot
         return;
     part->rotation.on_complete = part_on_complete;
     aof_rotate_begin(shard, &part->rotation);
+    bool has_notes = run->server->aof->follower.on_new_segment(shard);
+    if (shard->index == 0)
+        run->has_notes = has_notes;
     aof_append_first_marker(shard, run->epoch, run->is_initial ? run->sync : aof_policy(shard));
 }
 

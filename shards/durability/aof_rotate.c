@@ -17,6 +17,7 @@ void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation) {
     must(aof->rotation == NULL);
     aof__end_frame(aof);
     aof->rotation = rotation;
+    aof->applied_written = 0;
     aof->rotation_boundary = mem_zalloc(sizeof *aof->rotation_boundary);
     aof->is_rotation_reported = false;
     link_push_back(&aof->queue, &aof->rotation_boundary->link);
@@ -84,6 +85,24 @@ void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     aof__reset_errors(shard);
     aof__commit(aof);
     end_rotation(aof);
+}
+
+void aof_rotate_sync(struct shard *shard, struct aof_rotation *rotation) {
+    shard->aof->synced_rotation = rotation;
+    shard->aof->synced_rotation_seq = shard->aof->writer.appended;
+}
+
+void aof__check_synced_rotation(struct aof *aof) {
+    struct aof_rotation *rotation = aof->synced_rotation;
+    struct aof_writer *w = &aof->writer;
+    if (w->fault == ERR_OK && w->durable < aof->synced_rotation_seq) {
+        if (w->written >= aof->synced_rotation_seq)
+            aof_writer_sync(w);
+        return;
+    }
+    aof->synced_rotation = NULL;
+    rotation->is_lost = w->durable < aof->synced_rotation_seq;
+    rotation->on_complete(aof->shard, rotation);
 }
 
 void aof_rotate_abort(struct shard *shard) {

@@ -2,7 +2,23 @@
 #pragma once
 
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
+
+struct conn;
+struct shard;
+
+/* What the AOF needs to know of a replica's link to its primary (ADR 213). The replica sets the fields. */
+struct aof_follower {
+    /* The commands of this connection have the number `first_number` plus their reply position, and frames record the
+     * numbers. NULL: there is no link. Both change only while none of those commands is in flight. */
+    _Atomic(const struct conn *) conn;
+    atomic_uint_fast64_t first_number;
+    bool has_old_notes; /* set by recovery: the segments have notes that the next one must replace */
+    /* Called on each shard when a rewrite begins a segment, to repeat the notes that still count. If it returns true
+     * on shard 0, the old segments are kept until those notes are durable. */
+    bool (*on_new_segment)(struct shard *shard);
+};
 
 /* Per shard. Any thread may read the fields. */
 struct aof_status {
@@ -35,4 +51,5 @@ struct aof_shared {
     atomic_uint_fast64_t fingerprint; /* of the segments in use (aof_dir.h) */
     atomic_uint closing_count;        /* shards that have yet to close an AOF being disabled */
     int64_t next_marker_ns;           /* earliest time of the next marker under appendfsync always */
+    struct aof_follower follower;
 };

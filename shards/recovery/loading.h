@@ -31,7 +31,7 @@ struct loading {
     uint64_t rdb_keys_expired;            /* in the last RDB file */
     atomic_uint_fast64_t skipped;         /* keys, libraries and commands that the last load has left out */
     atomic_uint_fast64_t skipped_indexes; /* search indexes left out since the server started */
-    /* The position in a replication stream that was found in dbfilename. Shard 0. */
+    /* The position in a replication stream that was found in dbfilename, or in a replica's AOF. Shard 0. */
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;

@@ -32,6 +32,7 @@
  * Explicit steps, rather than one function that blocks, let the simulator run all shards on one thread. */
 #include "shards/recovery/recovery.h"
 
+#include "cluster/replication/repl_received.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
@@ -84,6 +85,7 @@ void recovery_free(struct recovery *r) {
     must(!r->segments && !r->engines);
     recovery__rdb_close(r);
     manifest_deinit(&r->manifest);
+    repl_received_free(r->received);
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_unapplied);
@@ -247,6 +249,7 @@ static void recovery_close_generation(struct recovery *r) {
 static void recovery_prepare_generations(struct recovery *r) {
     const struct manifest_base *base = &r->manifest.base;
     char path[MANIFEST_PATH_MAX];
+    r->received = r->is_startup ? repl_received_new() : NULL;
     recovery_open_generation(r, 0);
     recovery__sum_sizes(r);
     if (base->number == 0)
@@ -410,10 +413,12 @@ static void recovery_replay(struct recovery *r, unsigned k) {
     char why[RECOVERY_WHY_MAX] = "";
     char path[MANIFEST_PATH_MAX];
     struct recovery_file file = {r, path};
-    struct aof_load_host host = {recovery_on_progress, s, recovery__skipper(&file)};
+    struct aof_load_host host = {recovery_on_progress, s, recovery__skipper(&file), recovery__on_frame};
     dcheck(placement_equal(r->engines[k]->placement, r->generation->placement)); /* I3 */
     recovery__path(r, k, path);
     enum err e = aof_load(&s->reader, s->tail.end, r->engines[k], host, &s->loaded, why, sizeof why);
+    if (e == ERR_OK && (e = recovery__read_dropped_notes(s)) != ERR_OK)
+        snprintf(why, sizeof why, "cannot be read: %s", err_explain(e));
     recovery__report(s, s->reader.size, s->reader.size);
     if (e != ERR_OK)
         recovery__fail(r, path, why);
@@ -486,7 +491,6 @@ static void recovery_open_aof(struct recovery *r, struct shard *shard) {
         .generation = r->generation->number,
         .offset = s->tail.end,
         .seq = s->tail.seq,
-        .write_seq = segment_scan_last_write(&s->scan, s->tail.seq),
         .epoch = r->settled,
         .sync = r->sync,
     };
@@ -530,6 +534,7 @@ static void recovery_finish(struct recovery *r) {
             if (server->shards[i]->engine.dbs[db])
                 keys += keyspace_count(server->shards[i]->engine.dbs[db]);
     double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / NS_PER_S;
+    recovery__take_received(r);
     /* The data no longer matches the saved replication offset. */
     if (atomic_load(&server->loading->skipped) != 0)
         recovery__finish_skipped(r);
@@ -732,12 +737,7 @@ static void recovery_barrier(struct recovery *r, struct shard *shard) {
 }
 
 static void recovery_take_repl_state(struct recovery *r) {
-    struct aof_repl_state_ends ends = {.count = r->generation->shard_count};
-    for (unsigned k = 0; k < ends.count; k++)
-        ends.segments[k] = (struct aof_repl_state_end){
-            r->generation->segments[k].id,
-            segment_scan_last_write(&r->segments[k].scan, r->segments[k].tail.seq)};
-    aof_repl_state_read(&r->location, &ends, &r->repl_state);
+    aof_repl_state_read(&r->location, &r->repl_state);
     recovery__load_checkpoint(r);
     if (aof_repl_state_remove(&r->location) != ERR_OK)
         buf_deinit(&r->repl_state);

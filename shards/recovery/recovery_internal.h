@@ -73,6 +73,7 @@ struct recovery {
     recovery_describe_stop_fn *describe_stop; /* may be NULL */
     bool is_startup;                          /* neither a reload nor a tool */
     struct buf repl_state;                    /* from aof_repl_state.h */
+    struct repl_received *received;           /* the notes of a replica; NULL unless a start loads segments */
     struct buf indexes;                       /* search index definitions for `engines` (search_persist.h) */
     bool is_single_thread;                    /* one thread runs every shard's steps in turn */
     bool is_read_only;                        /* no file may change */
@@ -215,3 +216,14 @@ void recovery__truncate(struct recovery *r, unsigned k);
 /* After the last generation's truncation: writes the checkpoint of a clean stop, if one is due. Then fills
  * loading.checkpoint, or removes a checkpoint that is no longer true. */
 void recovery__load_checkpoint(struct recovery *r);
+
+/* ---- recovery_received.c ---- */
+
+/* For aof_load_host.on_replica_frame, with the struct recovery_segment. */
+void recovery__on_frame(void *segment);
+
+/* After the segment's replay: reads the notes of a replica that lie beyond the cut. */
+enum err recovery__read_dropped_notes(struct recovery_segment *s) ATTR_MUST_USE;
+
+/* After the last replay: passes a replica's unapplied writes, if there are any, and their position to `loading`. */
+void recovery__take_received(struct recovery *r);

@@ -168,7 +168,6 @@ void cron_run(struct shard *shard) {
     cron_stalled(shard);
     aof_fail_held_replies(shard);
     replication_tick(shard);
-    replication_save_unapplied(shard);
     txn_retry_tick(shard);
     if (!is_loading)
         linked_keys_tick(shard);

@@ -200,7 +200,7 @@ static void txn_global_on_locked(struct shard *shard, struct lock_waiter *waiter
 static void txn_global_on_arrival(struct shard *shard, struct callback *arrival) {
     struct txn_global_part *part = CONTAINER_OF(arrival, struct txn_global_part, arrival);
     const struct txn_global *txn = part->txn;
-    effect_reservation_reserve_part(shard, &part->reservation, txn->id,
+    effect_reservation_reserve_part(shard, &part->reservation, &txn->request, txn->id,
                                     request_may_write(&txn->request) ? &txn->stop.shards : NULL); /* I4 */
     shard->counters.stops++;
     part->waiter.on_ready = txn_global_on_locked;

@@ -264,7 +264,7 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
 /* On the owner: reserves the transaction's place in the logs, and queues for the locks of its keys. */
 static void txn_on_request(struct shard *shard, struct callback *arrival) {
     struct lend *lend = CONTAINER_OF(arrival, struct lend, arrival);
-    effect_reservation_reserve_part(shard, &lend->reservation, lend->txn->id,
+    effect_reservation_reserve_part(shard, &lend->reservation, &lend->txn->request, lend->txn->id,
                                     lend->is_write ? &lend->txn->participants : NULL);
     lend->waiter.on_ready = txn_lend_ready;
     key_locks_enter(&shard->locks, &lend->waiter, lend->hashes, lend->key_count,

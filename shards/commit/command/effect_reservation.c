@@ -28,11 +28,12 @@ void effect_reservation_reserve(struct shard *shard, struct effect_reservation *
 }
 
 void effect_reservation_reserve_part(struct shard *shard, struct effect_reservation *reservation,
-                                     uint64_t txn_id, const struct shard_set *writers) {
+                                     const struct request *request, uint64_t txn_id,
+                                     const struct shard_set *writers) {
     struct repl_chunk *chunk = reserve_chunk(shard, writers != NULL && !INJECTED(NO_FENCE));
     uint64_t lsn = reserve_lsn(shard, writers != NULL, true);
     *reservation = (struct effect_reservation){
-        .aof = writers ? aof_reserve_part(shard, txn_id, writers) : NULL, .repl = chunk, .lsn = lsn};
+        .aof = writers ? aof_reserve_part(shard, request, txn_id, writers) : NULL, .repl = chunk, .lsn = lsn};
 }
 
 static void enter(struct shard *shard, struct effect_reservation *reservation, struct repl_chunk *chunk,

@@ -22,7 +22,8 @@ void effect_reservation_reserve(struct shard *shard, struct effect_reservation *
 /* Reserves the place of this shard's part of a transaction. `writers` are the shards that write a part to their AOF;
  * NULL if it only reads. */
 void effect_reservation_reserve_part(struct shard *shard, struct effect_reservation *reservation,
-                                     uint64_t txn_id, const struct shard_set *writers);
+                                     const struct request *request, uint64_t txn_id,
+                                     const struct shard_set *writers);
 
 /* Directs the shard's effects to `reservation` until effect_reservation_leave. Calls may nest. */
 void effect_reservation_enter(struct shard *shard, struct effect_reservation *reservation,

@@ -42,10 +42,12 @@ void replica_apply__begin(struct shard *shard) {
     replica->stream.may_skip = may_skip_failure;
     replica->stream.ctx = shard;
     replica->stream.engine = &shard->engine;
+    replica_log__begin_link(shard);
 }
 
 void replica_apply__end(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
+    replica_log__end_link(shard);
     shard->host.on_reset(replica->conn); /* discards an incomplete transaction */
     conn_free(replica->conn);
     replica->conn = NULL;
@@ -87,8 +89,8 @@ bool replica_apply__can_route(struct shard *shard) {
     const struct replica *replica = server->repl.replica;
     if (replica->conn == NULL || replica->stream.is_starved || replica->stream.is_corrupt ||
         replica->fault != REPLICA_FAULT_NONE || replica->is_saving_slots ||
-        replica_rounds__are_started(replica->rounds) || !reply_has_capacity(replica->conn) ||
-        turn_awaits_owner(shard, replica->conn))
+        (shard->aof != NULL && replica->log.is_awaited) || replica_rounds__are_started(replica->rounds) ||
+        !reply_has_capacity(replica->conn) || turn_awaits_owner(shard, replica->conn))
         return false;
     return replica->state == REPLICA_LINK_PROMOTING ||
            (replica->state == REPLICA_LINK_UP && replica->target == REPLICA_TARGET_CURRENT &&
@@ -162,8 +164,9 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
                            request);
     if (UNLIKELY(!request->is_simple) && repl_descriptor_matches(request->argc, request->argv))
         return take_descriptor(shard, request);
-    if (UNLIKELY(replica->rounds != NULL))
+    if (UNLIKELY(replica->rounds != NULL) || (shard->aof != NULL && !replica_log__admit(shard, request)))
         return false;
+    uint64_t position = conn->order.next;
     if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
         if (!take_slot_record(shard, request))
             return false;
@@ -182,6 +185,9 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     } else if (request->command->id == COMMAND_EXEC) {
         kind = REPL_COMMAND_EXEC;
     }
+    if (shard->aof != NULL && conn->order.next == position) /* I1 of replica_log.c */
+        answer(conn, BYTES_LIT(""));
+    dcheck(conn->order.next - position <= 1);
     if (shard_conn_of(conn)->is_queueing)
         kind = REPL_COMMAND_QUEUED;
     repl_stream_note_routed(&replica->stream, request,

@@ -131,6 +131,7 @@ void replica_link_init(struct shard *shard, const struct replica_events *events)
     local->events = events;
     link_init_head(&local->streams);
     resp_parser_init(&local->router.parser);
+    replica_log__init(shard);
     if (shard->index != 0)
         return;
     struct replica *replica = mem_zalloc_aligned(sizeof *replica, CACHE_LINE_BYTES);
@@ -143,6 +144,7 @@ void replica_link_init(struct shard *shard, const struct replica_events *events)
 
 void replica_link_deinit(struct shard *shard) {
     replica_route__deinit(&shard->as_replica->router);
+    replica_log__deinit(shard);
     mem_free(shard->as_replica);
     if (shard->index != 0)
         return;
@@ -317,13 +319,15 @@ static void free_streams(struct replica *replica) {
 }
 
 /* Rounds that were merged into the link's input come first, as far as they have not been applied. */
-static void copy_from_streams(const struct server *server, struct buf_span *records, struct buf *out) {
+static void copy_from_streams(const struct server *server, struct buf *out) {
     const struct replica *replica = server->repl.replica;
     int64_t offset = server->repl.history->backlog.end;
     unsigned count = replica_streams_count(replica->streams);
     if (offset < replica->merged_end)
-        buf_put(out, repl_stream_unapplied(&replica->stream).ptr, (size_t)(replica->merged_end - offset));
+        repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
+    struct buf_span records[SHARDS_MAX];
     struct bytes kept[SHARDS_MAX];
+    replica_streams__view_rest(replica->streams, records);
     for (unsigned i = 0; i < count; i++)
         kept[i] = records[i].text;
     if (!INJECTED(NO_CUT))
@@ -351,20 +355,13 @@ static void copy_from_link(const struct server *server, struct buf *out) {
     buf_deinit(&earlier);
 }
 
-void replica_link_copy_received(const struct server *server, struct buf_span *records, struct buf *out) {
-    if (server->repl.replica->has_stream_start)
-        copy_from_streams(server, records, out);
-    else
-        copy_from_link(server, out);
-}
-
 static void keep_unapplied(struct server *server) {
     struct replica *replica = server->repl.replica;
-    struct buf_span records[SHARDS_MAX];
     struct buf commands = {0};
     if (replica->has_stream_start)
-        replica_streams__view_rest(replica->streams, records);
-    replica_link_copy_received(server, records, &commands);
+        copy_from_streams(server, &commands);
+    else
+        copy_from_link(server, &commands);
     replica_unapplied_take(&replica->unapplied, &commands, server->repl.history->backlog.end);
 }
 

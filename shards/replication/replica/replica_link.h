@@ -8,8 +8,6 @@
 
 #include "core/base/bytes.h"
 
-struct buf;
-struct buf_span;
 struct repl_handshake_options;
 struct replica;
 struct replica_events;
@@ -49,10 +47,6 @@ void replica_link_flush(struct shard *shard);
 
 /* Starts applying replica->unapplied. The link must be DOWN, and is DOWN again when that has ended. */
 void replica_link_apply_unapplied(struct shard *shard);
-
-/* Appends the standard stream for all writes that the replica has received beyond its offset. No command may be
- * running. With has_stream_start, `records` has what each shard stream holds; the function may shorten these views. */
-void replica_link_copy_received(const struct server *server, struct buf_span *records, struct buf *out);
 
 /* ---- reports ---- */
 

@@ -96,7 +96,7 @@ struct replica_rounds {
     const struct conn *like;       /* the primary's connection; its ID and address are constant */
     int64_t offset, bytes;
     uint64_t number;      /* for the senders of this server's own replicas */
-    bool may_run_at_once; /* there is one shard and one stream */
+    bool may_run_at_once; /* there is one shard, one stream and no AOF */
     struct DYNARRAY(struct round) rounds;
     struct DYNARRAY(struct part) parts;
     size_t stream_bytes[SHARDS_MAX];
@@ -136,6 +136,8 @@ static bool check_parts(struct shard *shard, struct replica_task *task) {
         struct part *part = part_of(task, task->checked);
         struct buf_span records = repl_frames_records(&part->stream->frames);
         part->stream->wanted_bytes = part->end;
+        if (part->stream->last_taken.len != 0) /* the earlier rounds have ended */
+            buf_clear(&part->stream->last_taken, SHARD_BYTES_MAX);
         if (records.text.len < part->end && !part->stream->has_ended)
             return false;
         enum replica_check check =
@@ -161,11 +163,15 @@ static int compare_destinations(const void *a, const void *b) {
 }
 
 static void route_parts(struct shard *shard, struct replica_task *task) {
-    const struct replica_rounds *rounds = task->rounds;
+    struct replica_rounds *rounds = task->rounds;
     uint64_t begun = cycles_now();
+    if (rounds->may_run_at_once && shard->aof != NULL) /* I5 */
+        rounds->may_run_at_once = false;
     for (unsigned at = 0; at < task->parts.count; at++) {
         struct part *part = part_of(task, at);
         struct replica_place place = {.round = part->round, .part = task->parts.items[at]};
+        if (shard->aof != NULL)
+            replica_log__note_take(shard, part->stream, part->bytes);
         part->records = replica_streams__take(part->stream, part->bytes); /* I2 */
         part->value_bytes = buf_size(&part->records) - part->bytes;
         if (rounds->check == REPLICA_CHECK_PARALLEL)
@@ -201,6 +207,18 @@ static void on_task(struct shard *shard, struct message *message) {
     repl_wake(shard);
 }
 
+static void add_stream_bytes(const struct replica_rounds *rounds, struct repl_received_ends *ends) {
+    for (unsigned i = 0; i < ends->count; i++)
+        ends->bytes[i] += rounds->stream_bytes[i];
+}
+
+/* Shard 0 does not change log.ends while rounds run. */
+static ATTR_NOINLINE void log_rounds(struct shard *shard, const struct replica_rounds *rounds) {
+    struct repl_received_ends ends = shard->server->repl.replica->log.ends;
+    add_stream_bytes(rounds, &ends);
+    replica_log__put_round(shard, &ends);
+}
+
 /* I5. The rounds may be gone after the last batch (I4). */
 static void run_batches(struct shard *shard, const struct replica_task *task,
                         const struct replica_batch *batches, unsigned count) {
@@ -212,6 +230,8 @@ static void run_batches(struct shard *shard, const struct replica_task *task,
         commit_begin_group(shard, member);
     if (is_logged)
         aof_append_bracket(shard, SEGMENT_BEGIN, txn_id, &participants);
+    if (count != 0 && shard->aof != NULL && shard->index == shard_set_next(&participants, 0))
+        log_rounds(shard, task->rounds);
     for (unsigned i = 0; i < count; i++)
         batches[i].batch->message.run(shard, &batches[i].batch->message);
     if (is_logged)
@@ -442,6 +462,9 @@ void replica_rounds__start(struct shard *shard) {
     rounds->number = server->repl.history->started_round + 1;
     rounds->may_run_at_once = server->shard_count == 1 && replica_streams_count(replica->streams) == 1 &&
                               rounds->parts.count == rounds->rounds.count;
+    /* Recovery subtracts from the unapplied writes only what has passed through the link's input. */
+    if (shard->aof != NULL && !replica_unapplied_is_empty(&replica->unapplied))
+        rounds->check = REPLICA_CHECK_SERIAL;
     rounds->coordinator = shard_set_next(&rounds->hosts, replica->last_coordinator + 1);
     if (rounds->coordinator >= SHARDS_MAX)
         rounds->coordinator = shard_set_next(&rounds->hosts, 0);
@@ -489,6 +512,7 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
         return;
     for (unsigned i = 0; i < rounds->rounds.count; i++)
         keep_round(shard, rounds, &rounds->rounds.items[i]);
+    add_stream_bytes(rounds, &replica->log.ends);
     if (all.needs_basalt)
         history->backlog.level_end[REPL_LEVEL_BASALT] = history->backlog.end;
     if (all.has_store)
@@ -531,6 +555,7 @@ void replica_rounds__collect(struct shard *shard) {
     } else if (rounds->check == REPLICA_CHECK_SERIAL) {
         repl_stream_insert(&replica->stream, buf_bytes(&rounds->merged));
         replica->merged_end = rounds->offset + rounds->bytes;
+        add_stream_bytes(rounds, &replica->log.ends);
     } else {
         bool is_incomplete = rounds->check == REPLICA_CHECK_INCOMPLETE;
         replica_set_fault(replica,

@@ -3,6 +3,7 @@
 
 #include "cluster/replication/repl_stream.h"
 #include "net/outbound.h"
+#include "shards/replication/replica/replica_log.h"
 #include "shards/replication/replica/replica_route.h"
 #include "shards/replication/replica/replica_unapplied.h"
 #include "shards/runtime/resolver.h"
@@ -39,6 +40,7 @@ struct replica_shard {
     struct replica_router router;
     struct replica_task *task; /* this shard's share of the rounds being applied, while it has to act */
     struct replica_rounds *coordinated; /* the rounds that this shard coordinates, or NULL */
+    struct buf note, round_note; /* replica_log.c: the note being built, and the shard's last round note */
 };
 
 /* replica_state.c has the transitions of the following states, and asserts them. */
@@ -134,6 +136,7 @@ struct replica {
     bool has_stream_start;    /* whatever the streams hold follows the offset, or `merged_end` */
     int64_t merged_end;       /* of the last rounds that were merged into `stream` */
     struct replica_unapplied unapplied; /* what the last link had received beyond the offset */
+    struct replica_log log;
 
     /* The primary as a client without a socket. */
     struct conn *conn;

@@ -30,7 +30,7 @@ struct replica_streams {
     atomic_uint ready_count;
     _Atomic(struct replica_stream *) failed; /* the first that has ended */
     atomic_uint_fast64_t blocks_max;
-    atomic_bool has_filled;
+    atomic_bool has_filled, is_followed;
     struct replica_blocks snapshot;
     _Alignas(CACHE_LINE_BYTES) atomic_size_t blocks; /* that all streams have buffered */
     struct replica_stream streams[];
@@ -137,6 +137,7 @@ static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
 
 struct buf replica_streams__take(struct replica_stream *stream, size_t bytes) {
     stream->wanted_bytes = 0;
+    stream->taken_bytes += bytes;
     stream->taken_ms = io_now_ns(stream->host->io) / NS_PER_MS;
     return repl_frames_take(&stream->frames, bytes);
 }
@@ -176,9 +177,8 @@ void replica_streams_run(struct shard *shard) {
         run_stream(shard, stream);
 }
 
-void replica_streams_copy_rest(const struct shard *shard, struct buf *records) {
-    LINK_FOR_EACH_SAFE (struct replica_stream, stream, &shard->as_replica->streams, link)
-        buf_put_span(&records[stream - stream->set->streams], repl_frames_records(&stream->frames));
+bool replica_streams__is_followed(const struct replica_stream *stream) {
+    return atomic_load_explicit(&stream->set->is_followed, memory_order_relaxed);
 }
 
 static void on_open(struct shard *shard, struct message *message) {
@@ -213,6 +213,7 @@ struct replica_streams *replica_streams__open(struct shard *shard, const struct 
     for (unsigned i = 0; i < set->count; i++) {
         struct replica_stream *stream = &set->streams[i];
         stream->set = set;
+        stream->index = i;
         stream->host = shard->server->shards[i % shard->server->shard_count];
         stream->frames.id = repl_frames_id(bytes_cstr(handshake->token), i);
         stream->frames.on_block = replica_blocks__add;
@@ -268,6 +269,12 @@ struct replica_blocks *replica_streams__snapshot(struct replica_streams *set) {
     return &set->snapshot;
 }
 
+void replica_streams__follow(struct shard *shard, struct replica_streams *set) {
+    atomic_store(&set->is_followed, true);
+    for (unsigned i = 0; i < set->count && i < shard->server->shard_count; i++)
+        repl_wake_shard(shard, i);
+}
+
 void replica_streams__stop(struct shard *shard, struct replica_streams *set, bool must_drain) {
     if (set->is_stopping)
         return;
@@ -292,6 +299,7 @@ void replica_streams__free(struct replica_streams *set) {
     must(replica_streams__are_stopped(set));
     for (unsigned i = 0; i < set->count; i++) {
         repl_frames_deinit(&set->streams[i].frames);
+        buf_deinit(&set->streams[i].last_taken);
         replica_blocks__deinit_queue(&set->streams[i].snapshot);
     }
     mem_free(set);

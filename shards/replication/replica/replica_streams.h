@@ -21,6 +21,10 @@ struct replica_stream {
     struct replica_block_queue snapshot;
     size_t wanted_bytes; /* of records' text; it is not paused while it has fewer. Set by the user. */
     bool has_ended;      /* nothing more will arrive */
+    unsigned index;
+    uint64_t taken_bytes;  /* of records' text, since the stream began */
+    uint64_t logged_bytes; /* of that text, how much replica_log.h has appended to the AOF */
+    struct buf last_taken; /* with an AOF: a copy of the records that the last rounds have taken */
 
     /* Private. */
     struct message open, stop;
@@ -60,6 +64,9 @@ size_t replica_streams_buffered_bytes(const struct replica_streams *set);
 /* Where the hosts write the blocks of a snapshot. Valid as long as the set. */
 struct replica_blocks *replica_streams__snapshot(struct replica_streams *set);
 
+/* Call it when the link is up: the records on the streams then belong to the history of the replica's data. */
+void replica_streams__follow(struct shard *shard, struct replica_streams *set);
+
 /* Starts closing; only the first call counts. With `must_drain` the hosts first receive what is on its way. */
 void replica_streams__stop(struct shard *shard, struct replica_streams *set, bool must_drain);
 
@@ -82,8 +89,8 @@ struct buf replica_streams__take(struct replica_stream *stream, size_t bytes);
 /* Ends one of the shard's streams because of its contents. */
 void replica_streams__fail(struct replica_stream *stream, const char *reason);
 
-/* Copies the records that were not taken from each of the shard's streams, to the buffer with the stream's index. */
-void replica_streams_copy_rest(const struct shard *shard, struct buf *records);
+/* True once replica_streams__follow has been called. */
+bool replica_streams__is_followed(const struct replica_stream *stream);
 
 /* Connects, resumes and closes the shard's streams. On its own thread. */
 void replica_streams_run(struct shard *shard);

@@ -36,6 +36,11 @@ static inline bool replica_unapplied_is_empty(const struct replica_unapplied *un
     return unapplied->commands.len == 0;
 }
 
+/* Changes with replica_unapplied_remove_db, and is 0 when there are none. A subtraction changes it only to 0. */
+static inline size_t replica_unapplied_version(const struct replica_unapplied *unapplied) {
+    return unapplied->commands.len;
+}
+
 /* A view of the commands. */
 struct bytes replica_unapplied_view(const struct replica_unapplied *unapplied);
 

@@ -42,7 +42,6 @@
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_acceptor.h"
-#include "shards/replication/role/repl_state_file.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
@@ -64,11 +63,9 @@ void repl_role__init(struct shard *shard) {
         server_set_primary(server, replica->host, replica->port);
     }
     repl_acceptor__init(server);
-    repl_state_file__init(server);
 }
 
 void repl_role__deinit(struct server *server) {
-    repl_state_file__deinit(server);
     repl_acceptor__deinit(server);
     mem_free(server->repl.role);
 }
@@ -426,8 +423,6 @@ static void run_link(struct shard *shard, bool may_connect) {
     if (replica_link_maintain(shard, objection))
         replica_link_acknowledge(shard, repl_acceptor__ack_offset(shard));
     replica_link_settle(shard);
-    if (shard->server->repl.replica->state == REPLICA_LINK_DOWN)
-        repl_state_file__update(shard);
     if (may_connect && acceptor_may_connect(acceptor) && replica_link_connect(shard))
         begin_handshake(shard);
     replica_link_flush(shard);

@@ -54,7 +54,6 @@ struct repl_role {
     struct repl_orders orders;
     struct repl_sentinels *sentinels;
     bool is_configured_as_primary; /* the configuration file has no `replicaof` */
-    struct repl_state_file *state_file;
 };
 
 /* Create and free server->repl.role. The first also starts following the primary that the configuration names. */

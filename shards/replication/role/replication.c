@@ -22,6 +22,7 @@
 #include "shards/replication/replica/replica_apply.h"
 #include "shards/replication/replica/replica_link.h"
 #include "shards/replication/replica/replica_load.h"
+#include "shards/replication/replica/replica_log.h"
 #include "shards/replication/replica/replica_rounds.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
@@ -29,7 +30,6 @@
 #include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
-#include "shards/replication/role/repl_state_file.h"
 
 #include <inttypes.h>
 
@@ -80,11 +80,8 @@ void replication_configure(struct shard *shard) {
 
 void replication_tick(struct shard *shard) {
     repl_commit_tick(shard);
-}
-
-void replication_save_unapplied(struct shard *shard) {
     if (shard->index == 0)
-        repl_state_file__update(shard);
+        shard->server->repl.replica->log.is_position_due = true;
 }
 
 bool replication_flush(struct shard *shard, bool is_in_request) {
@@ -117,8 +114,10 @@ bool replication_has_replies(const struct shard *shard) {
 
 /* A promotion must not bring back what a client of a writable replica has flushed. */
 void replication_note_flush(struct shard *shard, int db) {
-    if (shard->index == 0)
-        replica_unapplied_remove_db(&shard->server->repl.replica->unapplied, db);
+    if (shard->index != 0)
+        return;
+    replica_unapplied_remove_db(&shard->server->repl.replica->unapplied, db);
+    repl_wake(shard); /* for replica_log_run */
 }
 
 /* ---- each event loop iteration ---- */
@@ -133,6 +132,8 @@ int64_t replication_next_ns(const struct shard *shard) {
 }
 
 void replication_apply(struct shard *shard) {
+    if (shard->aof != NULL)
+        replica_log_run(shard);
     if (UNLIKELY(shard->primary_conn != NULL))
         replica_apply_run(shard);
     replica_rounds_run(shard, true);
@@ -190,6 +191,8 @@ void replication_run(struct shard *shard) {
         health_note_replicas(shard);
         if (UNLIKELY(shard->server->repl.role->handover != REPL_HANDOVER_NONE))
             repl_handover__run(shard);
+        if (shard->aof != NULL)
+            replica_log_run(shard);
     }
     outbox_notify(shard);
 }
@@ -234,7 +237,7 @@ void replication_stop(struct shard *shard) {
                                 replica->resolver.pending == 0 && link_is_empty(&replica->sockets.all));
     repl_primary_drop_all(shard, NULL);
     SHARD_WAIT_UNTIL(shard, link_is_empty(&primary->rounds) && primary->sync_count == 0 &&
-                                primary->sender_count == 0 && !repl_state_file__is_busy(shard->server));
+                                primary->sender_count == 0);
     repl_acceptor__stop(shard);
     primary->may_save_state = history->is_active && aof_rewrite_is_aof_loadable(shard->server);
     history->is_active = false; /* no more rounds; the logs stay on for replication_save_state */

@@ -39,9 +39,6 @@ void replication_configure(struct shard *shard);
 /* At each cron tick: ends the wait of replies after min-replicas-ack-timeout. */
 void replication_tick(struct shard *shard);
 
-/* Keeps a replica's unapplied writes beside its AOF. Call it at each tick, but not inside a busy command. */
-void replication_save_unapplied(struct shard *shard);
-
 /* Does all pending work. On the shard's own thread, after the connections have been flushed. */
 void replication_run(struct shard *shard);
 

@@ -1,7 +1,7 @@
 /* replication_restart.c: carries the position in the stream across a clean restart.
  *
  * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
- * A replica's unapplied writes go with it. repl_state_file.c also saves those while the replica runs.
+ * A replica's unapplied writes go with it. After a crash, recovery finds them in the AOF (replica_log.h).
  *
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.

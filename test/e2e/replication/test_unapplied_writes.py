@@ -1,17 +1,21 @@
 """Writes that a replica has received but not applied: on the standard stream, and across a crash (ADR 213)."""
 
-import contextlib
-import os
-import socket
+import random
+import re
+import shutil
 
 import pytest
 from test_replica_names import SWAP, renames
-from test_shard_streams import KEYS, connect, counts_of, follow, node, proxied, syncs  # noqa: F401
+from test_shard_streams import KEYS, assert_same, connect, counts_of, follow, node, proxied, syncs  # noqa: F401
 
+from support import cluster, stall
+from support.failpoints import failpoint_program
+from support.placement import client_on, keys_of
 from support.replication import info, start_replica
+from support.resp import Error
 from support.server import REDIS
 from support.stream_proxy import LINK
-from support.wait import wait_until
+from support.wait import wait_for_info, wait_until
 
 
 def hold_back(primary, replica):
@@ -74,74 +78,206 @@ def test_the_unapplied_writes_of_a_stock_primary_keep_their_meaning_under_exchan
     assert replica.pipeline("REPLICAOF NO ONE", "CLIENT UNPAUSE", "LRANGE list 0 -1") == ["OK", "OK", [b"1", b"2"]]
 
 
-def saved_state(replica):
-    with contextlib.suppress(FileNotFoundError):
-        return (replica.server.data_dir / "appendonlydir/.appendonly.aof.replication").read_bytes()
-    return b""
+# ---- a crash of a replica with an AOF; a Redis 8.8 replica would have written each write to its AOF when it arrived ----
+
+AS_PRIMARY = {"replicaof": ["no", "one"]}
+OWN_KEYS = [keys_of(shard, 3)[0] for shard in range(3)]  # one for each shard of the replica
 
 
-def hold_unapplied(proxied, node, streams="yes"):
-    """Returns a replica with an AOF. Each key of KEYS is 1 there, and 2 in the unapplied writes that it has saved."""
-    primary, proxy, _ = proxied
-    replica = follow(node(3, appendonly="yes", appendfsync="always", repl_shard_streams=streams), primary, proxy.port, 0 if streams == "no" else None)
+def wait_for_rewrite(replica):
     wait_until(lambda: info(replica, "aof_rewrite_in_progress") == info(replica, "aof_rewrite_scheduled") == "0")
+
+
+def aof_replica(node, primary, streams, port=None, shards=3, **args):
+    replica = node(shards, appendonly="yes", repl_shard_streams=streams, **stall.ARGS, **args)
+    follow(replica, primary, port, 0 if streams == "no" else None)
+    wait_for_rewrite(replica)
+    return replica
+
+
+def segments(server, name=""):
+    return b"".join(path.read_bytes() for path in server.data_dir.glob(f"appendonlydir/*{name}.seg"))
+
+
+def hold_unapplied(proxied, node, streams="yes", **args):
+    """Returns a replica on which each key of KEYS is 1, and 2 in the writes that it has received. No tick need have passed."""
+    primary, proxy, _ = proxied
+    replica = aof_replica(node, primary, streams, proxy.port, **args)
     assert primary.pipeline(*(("INCR", key) for key in KEYS), "WAIT 1 0") == [1] * 5
-    wait_until(lambda: saved_state(replica) == b"")
     if streams == "yes":
         proxy.edits[LINK] = lambda data: b""
     else:
         assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
-    assert [primary("INCRBY", key, 1) for key in KEYS] == [2] * 4
-    wait_until(lambda: saved_state(replica).count(b"INCRBY") == 4)
+    value = b"x" * 20000  # a large value
+    assert primary.pipeline(*(("INCRBY", key, 1) for key in KEYS), ("APPEND", "large", value)) == [2] * 4 + [len(value)]
+    wait_until(lambda: segments(replica.server).count(b"INCRBY") == 4 and value in segments(replica.server))
     return replica
 
 
-@pytest.mark.parametrize("streams, role", [("yes", "primary"), ("yes", "replica"), ("no", "primary")])
-def test_the_unapplied_writes_survive_a_crash_with_the_aof(proxied, node, streams, role):
-    """A Redis 8.8 replica would have written them to its AOF when they arrived."""
+def assert_has_all(survivor):
+    assert counts_of(survivor, KEYS) == [2] * 4 and survivor("STRLEN", "large") == 20000
+
+
+@pytest.mark.parametrize("streams, fsync, shards", [("yes", "everysec", 3), ("yes", "always", 2), ("no", "no", 1)])
+def test_a_crash_keeps_the_writes_that_have_just_arrived(proxied, node, streams, fsync, shards):
+    replica = hold_unapplied(proxied, node, streams, appendfsync=fsync, hz=1)
+    replica.server.kill()
+    survivor = connect(replica.server.start(shards=shards, args=AS_PRIMARY))
+    assert_has_all(survivor)
+    survivor.server.kill()
+    assert_has_all(connect(survivor.server.start()))
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+def test_the_unapplied_writes_outlast_rewrites_and_further_crashes(proxied, node, streams):
     replica = hold_unapplied(proxied, node, streams)
-    proxied[0].server.kill()
-    replica.server.kill()
-    if role == "replica":  # it saves them again, also for other segments
-        replica = connect(replica.server.start(shards=2, args={"replicaof": ["127.0.0.1", 1]}))
-        assert counts_of(replica, KEYS) == [1] * 4
-        wait_until(lambda: saved_state(replica))
+    for shards in (2, 2, 4):
+        replica("BGREWRITEAOF")
+        wait_for_rewrite(replica)
+        assert info(replica, "aof_last_bgrewrite_status") == "ok"
         replica.server.kill()
-    replica = connect(replica.server.start(args={"replicaof": ["no", "one"]}))
-    assert counts_of(replica, KEYS) == [2] * 4
-
-
-def test_saved_writes_that_have_been_applied_since_are_not_applied_again(proxied, node):
-    primary, proxy, _ = proxied
-    replica = hold_unapplied(proxied, node)
-    state = saved_state(replica)
-    proxy.edits.clear()
-    proxy.cut(LINK)
-    wait_until(lambda: counts_of(replica, KEYS) == [2] * 4 and saved_state(replica) == b"")
+        replica = connect(replica.server.start(shards=shards, args={"replicaof": ["127.0.0.1", 1]}))
+        assert counts_of(replica, KEYS) == [1] * 4
     replica.server.kill()
-    (replica.server.data_dir / "appendonlydir/.appendonly.aof.replication").write_bytes(state)
-    assert counts_of(connect(replica.server.start()), KEYS) == [2] * 4 and syncs(primary) == (1, 1)
+    assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
-def test_the_saved_writes_are_not_written_again_for_each_attempt_to_connect(proxied, node):
-    replica = hold_unapplied(proxied, node)
-    path = replica.server.data_dir / "appendonlydir/.appendonly.aof.replication"
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.settimeout(60)
-        assert replica("REPLICAOF", *listener.getsockname()) == "OK"
-
-        def is_file_kept():
-            with path.open() as before:
-                for _ in range(2):
-                    listener.accept()[0].close()
-                return path.stat().st_ino == os.fstat(before.fileno()).st_ino
-
-        wait_until(is_file_kept)  # the end of the link causes one more save
+@pytest.mark.parametrize("streams", ["yes", "no"])
+def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, streams):
+    primary = proxied[0]
+    replica = hold_unapplied(proxied, node, streams)
+    replica("BGREWRITEAOF")  # records the offset, as the next tick would
+    wait_for_rewrite(replica)
+    replica.server.kill()
+    replica = connect(replica.server.start(args={"replicaof": ["127.0.0.1", primary.server.port]}))
+    assert_same(primary, replica)
+    assert syncs(primary) == (1, 1)
+    replica.server.kill()
+    assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
-def test_a_start_removes_the_file_of_an_interrupted_save(node):
-    server = node(1, appendonly="yes").server
-    server.kill()
-    leftover = server.data_dir / "appendonlydir/.appendonly.aof.replication.tmp"
-    leftover.write_bytes(b"x")
-    assert connect(server.start())("DBSIZE") == 0 and not leftover.exists()
+def test_a_crash_does_not_bring_back_flushed_writes(proxied, node):
+    replica = hold_unapplied(proxied, node, replica_read_only="no")
+    proxied[0].server.kill()
+    wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
+    assert replica("FLUSHALL") == "OK" and replica("DBSIZE") == 0
+    replica.server.kill()
+    assert connect(replica.server.start(args=AS_PRIMARY))("DBSIZE") == 0
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+def test_what_arrives_while_the_disk_is_full_is_written_later(node, streams):
+    primary = node()
+    replica = aof_replica(node, primary, streams, program=failpoint_program())
+    if isinstance(replica("DEBUG", "FAILPOINT"), Error):
+        pytest.skip(f"{replica.server.program} was built without failpoints")
+    assert replica.pipeline("CLIENT PAUSE 600000 WRITE", "DEBUG FAILPOINT aof_write enospc") == ["OK", "OK"]
+    assert [primary("INCR", key) for key in KEYS] == [1] * 4
+    wait_for_info(replica, "persistence", "aof_last_write_status", "err")
+    assert replica("CLIENT", "KILL", "TYPE", "master") == 1
+    wait_until(lambda: syncs(primary) == (1, 1))
+    assert primary("SET", "last", "the end") == "OK"
+    wait_until_received(replica, primary)
+    assert replica("DEBUG", "FAILPOINT", "aof_write", "off") == "OK"
+    wait_for_info(replica, "persistence", "aof_last_write_status", "ok")
+    wait_until(lambda: b"the end" in segments(replica.server))
+    replica.server.kill()
+    assert counts_of(connect(replica.server.start(args=AS_PRIMARY)), KEYS) == [1] * 4
+
+
+def test_the_unapplied_writes_are_not_applied_to_segments_that_lack_earlier_ones(node, tmp_path):
+    primary = node()
+    replica = aof_replica(node, primary, "no")
+    segment = next(replica.server.data_dir.glob("appendonlydir/*.1-of-3.seg"))
+    shutil.copy(segment, tmp_path / "early")
+    assert primary.pipeline(("RPUSH", OWN_KEYS[1], "lost"), "WAITAOF 0 1 0") == [1, [0, 1]]
+    assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK" and primary("RPUSH", OWN_KEYS[1], "the end") == 2
+    assert primary("WAIT", 1, 1) == 0
+    wait_until(lambda: re.search(rb"the end.*#m", segments(replica.server, "0-of-3"), re.DOTALL))
+    replica.server.kill()
+    shutil.copy(tmp_path / "early", segment)
+    survivor = connect(replica.server.start(args=AS_PRIMARY))
+    assert survivor("LLEN", OWN_KEYS[1]) == 0
+
+
+def test_a_cluster_replica_takes_over_with_the_writes_that_it_had_before_a_crash(new_server):
+    primary, replica = cluster.create_cluster(new_server, 1, 1, shards=4, args={"appendonly": "yes"})
+    assert primary("SET", KEYS[0], 1) == "OK" and primary("WAIT", 1, 0) == 1
+    wait_for_rewrite(replica.client)
+    assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
+    assert [primary("INCR", KEYS[0]), primary("SET", KEYS[0] + "!", "the end")] == [2, "OK"]
+    wait_until(lambda: b"INCR" in segments(replica.server) and b"the end" in segments(replica.server))
+    replica.server.kill()
+    primary.server.kill()
+    survivor = connect(replica.server.start())
+    assert survivor("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
+    wait_until(lambda: survivor("GET", KEYS[0]) == b"2" and survivor("DBSIZE") == 2)
+
+
+def write_mixed(primary, rng, count):
+    """Writes whose result shows a lost, repeated or reordered one. The first change each shard of the replica alone."""
+    commands = [("RPUSH", key, "first") for key in OWN_KEYS]
+    for i in range(count):
+        a, b = rng.sample(OWN_KEYS, 2)
+        commands += rng.choice([
+            [("RPUSH", a, i)], [("RPUSH", a, i)], [("DEL", f"absent{i}")], [("SELECT", rng.randrange(2))],
+            [("RPUSH", a, i), ("LMOVE", a, b, "LEFT", "RIGHT")], [("MSET", f"a{i % 7}", i, f"b{i % 5}", i), ("INCR", f"a{i % 7}")],
+            [("MULTI",), ("RPUSH", a, i), ("RPUSH", b, i), ("EXEC",)]])
+    primary.pipeline(*commands, ("SELECT", 0), ("SET", "last", "the end"))
+    return primary("DEBUG", "DIGEST")
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+def test_a_crash_while_catching_up_keeps_each_write_once(node, seed, streams):
+    """One shard of the replica is behind, and the others have applied what they could."""
+    primary = node(1)
+    replica = aof_replica(node, primary, streams)
+    with stall.stalled(replica.server, 2):
+        assert primary.pipeline(*(("RPUSH", key, "early") for key in OWN_KEYS)) == [1] * 3
+        wait_until(lambda: b"early" in segments(replica.server, "1-of-3"))
+        digest = write_mixed(primary, random.Random(seed), 300)
+        wait_until(lambda: b"the end" in segments(replica.server))
+        replica.server.process.kill()
+    replica.server.kill()
+    assert connect(replica.server.start(shards=2, args=AS_PRIMARY))("DEBUG", "DIGEST") == digest
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+def test_a_crash_during_a_promotion_keeps_each_write_once(node, seed, streams):
+    primary = node()
+    replica = aof_replica(node, primary, streams)
+    admin = client_on(replica.server, 0)
+    assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
+    digest = write_mixed(primary, random.Random(seed), 300)
+    wait_until(lambda: b"the end" in segments(replica.server))
+    assert replica("REPLICAOF", "127.0.0.1", 1) == "OK"
+    wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
+    assert replica("CLIENT", "UNPAUSE") == "OK"
+    before = segments(replica.server, "1-of-3").count(b"first")
+    with stall.stalled(replica.server, 2):
+        admin.send("REPLICAOF", "NO", "ONE")
+        wait_until(lambda: segments(replica.server, "1-of-3").count(b"first") > before)
+        replica.server.process.kill()
+    replica.server.kill()
+    assert connect(replica.server.start(args=AS_PRIMARY))("DEBUG", "DIGEST") == digest
+
+
+@pytest.mark.parametrize("streams, fsync", [("yes", "everysec"), ("no", "always")])
+def test_a_crash_at_any_moment_of_catching_up_keeps_each_write_once(node, seed, streams, fsync):
+    rng, primary = random.Random(seed), node()
+    replica = aof_replica(node, primary, streams, shards=rng.choice([1, 3]), appendfsync=fsync)
+    assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
+    digests = [write_mixed(primary, rng, 300) for _ in range(10)]
+    wait_until_received(replica, primary)
+    wait_until(lambda: segments(replica.server).count(b"the end") == 10 and segments(replica.server).count(b"first") == 30)
+    if rng.random() < 0.5:  # the writes come again, after a partial resync
+        assert replica("CLIENT", "KILL", "TYPE", "master") == 1
+        wait_until(lambda: syncs(primary) == (1, 1))
+        wait_for_info(replica, "replication", "master_link_status", "up")
+    start, end = int(info(replica, "slave_repl_offset")), int(info(primary, "master_repl_offset"))
+    replica.pipeline("BGREWRITEAOF" if rng.random() < 0.5 else "PING", "CLIENT UNPAUSE")
+    target = rng.randrange(start, end)
+    while int(info(replica, "slave_repl_offset")) < target:
+        pass
+    replica.server.kill()
+    assert connect(replica.server.start(args=AS_PRIMARY))("DEBUG", "DIGEST") == digests[-1]

@@ -93,7 +93,7 @@ Test(aof, frames_wait_for_an_earlier_reserved_slot) {
     fixture_iterate(&fixture);
     struct shard_set alone = {{1}};
     struct effect_reservation reservation;
-    effect_reservation_reserve_part(shard, &reservation, 256, &alone);
+    effect_reservation_reserve_part(shard, &reservation, &(struct request){0}, 256, &alone);
     uint64_t behind = lsn_of(&fixture, "SET", "k", "behind");
     fixture_iterate(&fixture);
     cr_assert_eq(lsn_of(&fixture, "GET", "k", NULL), behind,

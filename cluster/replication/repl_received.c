@@ -1,0 +1,403 @@
+/* repl_received.c: writes the notes about a replica's input, and finds the unapplied writes in them after a crash.
+ *
+ * The problem is to tell exactly which of the received writes the recovered data has. Rounds are easy: each is in the
+ * AOF whole or not at all, together with a round note. But the commands of the link run on many shards at once, and a
+ * crash leaves another prefix of them in each segment. Example, where `a` belongs to shard 0 and `b` to shard 1:
+ *
+ *   link note    7: INCR a   8: INCR b   9: INCR a   10: INCR b   11: INCR a
+ *   segment 0    has run 9
+ *   segment 1    has run none
+ *
+ * The unapplied writes are 8, 10 and 11. The data matches no offset, because it has 9 and lacks 8.
+ *
+ *   I1  A shard runs the link's commands in order, and recovery keeps all parts of a cross-shard write or none. So a
+ *       command is in the data if and only if the owner of one of its keys has run it or a later one.
+ *   I2  Earlier unapplied writes, and the records of shard streams, come back as commands of the link. The replica
+ *       stores those before it runs them. If it could not, they are not used, so that no write is applied twice.
+ *   I3  Each field of the reader is written for the frames of one segment only. */
+#include "cluster/replication/repl_received.h"
+
+#include "cluster/replication/repl_cut.h"
+#include "cluster/replication/repl_merge.h"
+#include "cluster/replication/repl_stream.h"
+#include "core/base/buf_ref_range.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/base/num.h"
+#include "core/command/command.h"
+
+enum note_kind { NOTE_LINK = 1, NOTE_RECORDS, NOTE_ROUND };
+
+/* ---- writing ---- */
+
+static void put_word(struct buf *to, uint64_t word) {
+    buf_put(to, &word, sizeof word);
+}
+
+static void put_ends(struct buf *to, const struct repl_received_ends *ends) {
+    put_word(to, ends->id);
+    put_word(to, ends->count);
+    buf_put(to, ends->bytes, ends->count * sizeof *ends->bytes);
+}
+
+void repl_received_put_link(struct buf *to, const struct repl_received_link *link,
+                            const struct repl_received_ends *ends, struct bytes unapplied,
+                            struct bytes input) {
+    put_word(to, NOTE_LINK);
+    buf_put(to, link, sizeof *link);
+    put_ends(to, ends);
+    put_word(to, unapplied.len);
+    buf_put_bytes(to, unapplied);
+    buf_put_bytes(to, input);
+}
+
+void repl_received_put_records(struct buf *to, const struct repl_received_records *head,
+                               struct buf_span records) {
+    const char *from = records.text.ptr;
+    put_word(to, NOTE_RECORDS);
+    buf_put(to, head, sizeof *head);
+    for (struct buf_ref_range r = buf_ref_range_of(records); r.first != r.end; r.first++) {
+        const char *at = records.source->ptr + r.first->at;
+        put_word(to, (uint64_t)(at - from));
+        buf_put(to, from, (size_t)(at - from));
+        put_word(to, r.first->data.len);
+        buf_put_bytes(to, r.first->data);
+        from = at;
+    }
+    size_t rest_bytes = records.text.len - (size_t)(from - records.text.ptr);
+    put_word(to, rest_bytes);
+    buf_put(to, from, rest_bytes);
+}
+
+void repl_received_put_round(struct buf *to, const struct repl_received_ends *ends) {
+    put_word(to, NOTE_ROUND);
+    put_ends(to, ends);
+}
+
+/* ---- collecting the notes ---- */
+
+/* What the notes hold of one shard stream. Positions are those of repl_received_ends. */
+struct noted_stream {
+    uint64_t id;
+    uint64_t start, applied_bytes;
+    struct buf records; /* from `start` on */
+};
+
+struct noted_segment {
+    _Alignas(CACHE_LINE_BYTES) uint64_t applied; /* the highest number that its shard has run */
+    bool is_malformed;
+    struct repl_received_ends round; /* of its last round note */
+};
+
+struct repl_received {
+    /* From the last link note. */
+    struct repl_received_link link;
+    struct repl_received_ends ends;
+    struct placement placement;
+
+    struct buf earlier; /* the unapplied writes that `input` may bring again */
+    struct buf input;   /* the link's commands from `input_start` on */
+    int64_t input_start;
+    struct noted_stream streams[SHARDS_MAX];
+    struct noted_segment segments[SHARDS_MAX];
+};
+
+struct repl_received *repl_received_new(void) {
+    return mem_zalloc_aligned(sizeof(struct repl_received), CACHE_LINE_BYTES);
+}
+
+void repl_received_free(struct repl_received *received) {
+    if (received == NULL)
+        return;
+    for (unsigned i = 0; i < SHARDS_MAX; i++)
+        buf_deinit(&received->streams[i].records);
+    buf_deinit(&received->earlier);
+    buf_deinit(&received->input);
+    mem_free(received);
+}
+
+static bool take_fixed(struct bytes *note, void *to, size_t bytes) {
+    if (note->len < bytes)
+        return false;
+    memcpy(to, note->ptr, bytes);
+    *note = bytes_of(note->ptr + bytes, note->len - bytes);
+    return true;
+}
+
+/* Takes a length, and that many bytes. */
+static bool take_sized(struct bytes *note, struct bytes *data_out) {
+    uint64_t bytes = 0;
+    *data_out = BYTES_NONE;
+    if (!take_fixed(note, &bytes, sizeof bytes) || bytes > note->len)
+        return false;
+    *data_out = bytes_of(note->ptr, bytes);
+    *note = bytes_of(note->ptr + bytes, note->len - bytes);
+    return true;
+}
+
+static bool take_ends(struct bytes *note, struct repl_received_ends *ends) {
+    return take_fixed(note, &ends->id, sizeof ends->id) &&
+           take_fixed(note, &ends->count, sizeof ends->count) && ends->count <= SHARDS_MAX &&
+           take_fixed(note, ends->bytes, ends->count * sizeof *ends->bytes);
+}
+
+static bool add_link(struct repl_received *r, const struct repl_received_frame *frame, struct bytes note) {
+    struct repl_received_link link;
+    struct repl_received_ends ends;
+    struct bytes earlier;
+    if (frame->shard != 0 || !take_fixed(&note, &link, sizeof link) || !take_ends(&note, &ends) ||
+        !take_sized(&note, &earlier) || link.offset < 0 || link.input_offset < link.offset ||
+        link.input_offset > INT64_MAX / 2)
+        return false;
+    bool replaces = link.flags & REPL_RECEIVED_REPLACES;
+    bool continues = !replaces && link.input_offset == r->input_start + (int64_t)r->input.len;
+    if (!frame->is_kept) { /* with shard streams, the commands may be records that count as unapplied still */
+        if (continues && ends.count == 0 && link.number - r->link.number < REPL_RECEIVED_NUMBER_GAP / 2)
+            buf_put_bytes(&r->input, note);
+        return true;
+    }
+    if (!continues) {
+        r->input.len = r->earlier.len = 0; /* I2 */
+        r->input_start = link.input_offset;
+        buf_put_bytes(&r->earlier, earlier);
+    }
+    if (link.offset < r->input_start)
+        return false;
+    buf_put_bytes(&r->input, note);
+    size_t confirmed = (size_t)(link.offset - r->input_start);
+    if (r->earlier.len == 0 && confirmed > r->input.len / 2) { /* more often would take quadratic time */
+        buf_consume(&r->input, confirmed);
+        r->input_start = link.offset;
+    }
+    r->link = link;
+    r->ends = ends;
+    r->placement = *frame->placement;
+    return true;
+}
+
+/* The note alternates between text and large values, and ends with text. */
+static bool take_records(struct bytes note, struct buf *records) {
+    struct bytes text, value = BYTES_NONE;
+    while (take_sized(&note, &text) && text.len != 0) {
+        if (value.len != 0) {
+            struct blob *blob = blob_new_copy(value);
+            buf_put_ref(records, blob, bytes_of(blob->data, value.len));
+            blob_release(blob);
+        }
+        buf_put_bytes(records, text);
+        if (note.len == 0)
+            return true;
+        if (!take_sized(&note, &value) || value.len == 0)
+            break;
+    }
+    return false;
+}
+
+static bool add_records(struct repl_received *r, const struct repl_received_frame *frame, struct bytes note) {
+    struct repl_received_records head;
+    if (!take_fixed(&note, &head, sizeof head) || head.index >= SHARDS_MAX ||
+        head.index % frame->placement->shard_count != frame->shard || /* I3 */
+        head.applied_bytes > head.position || head.position > INT64_MAX)
+        return false;
+    struct noted_stream *stream = &r->streams[head.index];
+    bool continues = head.id == stream->id && head.position == stream->start + stream->records.len;
+    if (!frame->is_kept)
+        return !continues || take_records(note, &stream->records);
+    if (!continues) {
+        buf_deinit(&stream->records);
+        *stream = (struct noted_stream){.id = head.id, .start = head.position};
+    }
+    stream->applied_bytes = MAX_OF(head.applied_bytes, stream->start);
+    if (stream->applied_bytes - stream->start > stream->records.len / 2) {
+        buf_ref_consume(&stream->records, stream->applied_bytes - stream->start);
+        stream->start = stream->applied_bytes;
+    }
+    return take_records(note, &stream->records);
+}
+
+void repl_received_add(struct repl_received *received, const struct repl_received_frame *frame) {
+    struct noted_segment *segment = &received->segments[frame->shard];
+    struct bytes note = frame->note;
+    uint64_t kind = 0;
+    if (frame->is_kept)
+        segment->applied = MAX_OF(segment->applied, frame->applied);
+    if (note.len == 0)
+        return;
+    (void)take_fixed(&note, &kind, sizeof kind);
+    bool is_valid = kind == NOTE_LINK ? add_link(received, frame, note)
+                    : kind == NOTE_RECORDS
+                        ? add_records(received, frame, note)
+                        : kind == NOTE_ROUND && (!frame->is_kept || take_ends(&note, &segment->round));
+    segment->is_malformed |= !is_valid;
+}
+
+/* ---- the link's commands ---- */
+
+/* A position in the link's commands. */
+struct noted_cursor {
+    struct resp_parser parser;
+    struct bytes rest;
+    uint64_t number; /* of the next command */
+    int64_t db;
+};
+
+/* One command, or a MULTI and all up to its EXEC. */
+struct noted_request {
+    struct bytes text;
+    int64_t db; /* in which it begins */
+    bool has_effects;
+    bool is_global;          /* it has a write without keys */
+    struct shard_set owners; /* of the keys of its writes */
+};
+
+static void add_owners(const struct resp_parser *call, const struct placement *placement,
+                       struct noted_request *request) {
+    const struct command *command = command_find(call->argc, call->argv);
+    struct command_keys keys;
+    request->has_effects = true;
+    if (command == NULL || !(command->flags & CMD_WRITE))
+        return;
+    command_keys_init(&keys);
+    bool has_keys = command_arity_ok(command, call->argc) &&
+                    command_keys_find(command, call->argc, call->argv, &keys) && keys.count != 0;
+    request->is_global |= !has_keys;
+    for (int i = 0; has_keys && i < keys.count; i++)
+        shard_set_add(&request->owners, placement_owner(placement, call->argv[keys.index[i]]));
+    command_keys_deinit(&keys);
+}
+
+/* Returns false if no whole request is left. */
+static bool next_request(struct noted_cursor *c, const struct placement *placement,
+                         struct noted_request *request_out) {
+    const char *first = c->rest.ptr;
+    bool is_in_multi = false;
+    *request_out = (struct noted_request){.db = c->db};
+    do {
+        if (repl_stream_take_command(&c->parser, &c->rest).len == 0)
+            return false;
+        struct bytes name = c->parser.argv[0];
+        c->number++;
+        if (bytes_is_word(name, "select") && c->parser.argc == 2)
+            (void)num_parse_int(c->parser.argv[1], &c->db);
+        else if (bytes_is_word(name, "multi") || bytes_is_word(name, "exec"))
+            is_in_multi = bytes_is_word(name, "multi");
+        else if (!bytes_is_word(name, "ping") && !bytes_is_word(name, "replconf"))
+            add_owners(&c->parser, placement, request_out);
+    } while (is_in_multi);
+    request_out->text = bytes_of(first, (size_t)(c->rest.ptr - first));
+    return true;
+}
+
+/* I1. `number` is that of the request's last command, and `highest` the highest that any shard has run. */
+static bool is_in_data(const struct repl_received *r, const struct noted_request *request, uint64_t number,
+                       uint64_t highest) {
+    if (request->is_global || shard_set_is_empty(&request->owners))
+        return highest >= number;
+    SHARD_SET_FOR_EACH (owner, &request->owners) {
+        if (r->segments[owner].applied >= number)
+            return true;
+    }
+    return false;
+}
+
+/* Appends the link's writes that the data lacks, and shortens r->input to whole requests, which begin at `confirmed`.
+ * Returns the number after that of the last command. */
+static uint64_t copy_unapplied(struct repl_received *r, size_t confirmed, uint64_t highest, struct buf *out) {
+    struct noted_cursor c = {.number = r->link.number, .db = r->link.db};
+    struct noted_request request;
+    int64_t selected = -1;
+    if (confirmed < r->input.len)
+        c.rest = bytes_of(r->input.ptr + confirmed, r->input.len - confirmed);
+    r->input.len = confirmed;
+    resp_parser_init(&c.parser);
+    while (next_request(&c, &r->placement, &request)) {
+        r->input.len += request.text.len;
+        if (!request.has_effects || is_in_data(r, &request, c.number - 1, highest))
+            continue;
+        if (request.db != selected)
+            repl_stream_put_select(out, request.db);
+        buf_put_bytes(out, request.text);
+        selected = c.db;
+    }
+    resp_parser_deinit(&c.parser);
+    return c.number;
+}
+
+/* Gives r->input the names of Basalt. Returns the size of the commands before the confirmed offset. */
+static size_t translate_input(struct repl_received *r, const struct engine *engine) {
+    size_t confirmed = (size_t)(r->link.offset - r->input_start);
+    struct buf rest = {0};
+    if (!(r->link.flags & REPL_RECEIVED_IS_STOCK) || r->input.len == 0)
+        return confirmed;
+    buf_put(&rest, r->input.ptr + confirmed, r->input.len - confirmed);
+    r->input.len = confirmed;
+    repl_stream_translate(engine, &r->input, 0);
+    confirmed = r->input.len;
+    buf_put_bytes(&r->input, buf_bytes(&rest));
+    repl_stream_translate(engine, &r->input, confirmed);
+    buf_deinit(&rest);
+    return confirmed;
+}
+
+/* ---- the shard streams ---- */
+
+/* Advances r->ends past the rounds that were applied after the last link note. Returns true if there are any. */
+static bool pass_rounds(struct repl_received *r) {
+    bool has_rounds = false;
+    for (const struct noted_segment *s = r->segments; s < r->segments + SHARDS_MAX; s++) {
+        for (unsigned i = 0; s->round.id == r->ends.id && i < MIN_OF(s->round.count, r->ends.count); i++) {
+            has_rounds |= s->round.bytes[i] > r->ends.bytes[i];
+            r->ends.bytes[i] = MAX_OF(s->round.bytes[i], r->ends.bytes[i]);
+        }
+    }
+    return has_rounds;
+}
+
+static void copy_streams(const struct repl_received *r, struct buf *out) {
+    struct buf_span records[SHARDS_MAX];
+    struct bytes kept[SHARDS_MAX];
+    unsigned count = (unsigned)r->ends.count;
+    for (unsigned i = 0; i < count; i++) {
+        const struct noted_stream *stream = &r->streams[i];
+        uint64_t at = MAX_OF(r->ends.bytes[i], stream->applied_bytes) - stream->start;
+        bool has_records = stream->id == r->ends.id + i && at < stream->records.len;
+        records[i] = has_records ? buf_span_from(&stream->records, at) : buf_span_plain(BYTES_LIT(""));
+        kept[i] = records[i].text;
+    }
+    repl_cut(kept, count);
+    for (unsigned i = 0; i < count; i++)
+        records[i].text = kept[i];
+    (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
+}
+
+void repl_received_finish(struct repl_received *r, const struct engine *engine,
+                          struct repl_received_result *result_out) {
+    uint64_t highest = 0;
+    bool is_malformed = false;
+    for (const struct noted_segment *s = r->segments; s < r->segments + SHARDS_MAX; s++) {
+        highest = MAX_OF(s->applied, highest);
+        is_malformed |= s->is_malformed;
+    }
+    *result_out = (struct repl_received_result){
+        .next_number = MAX_OF(highest, r->link.number + r->input.len) + REPL_RECEIVED_NUMBER_GAP,
+        .has_notes = r->link.number != 0 || is_malformed,
+        .is_malformed = is_malformed};
+    if (is_malformed || r->link.number == 0 ||
+        highest >= r->link.number + r->input.len + REPL_RECEIVED_NUMBER_GAP / 2) /* a later link has run */
+        return;
+    struct buf *out = &result_out->unapplied;
+    bool has_rounds = pass_rounds(r);
+    bool has_all_commands = highest < copy_unapplied(r, translate_input(r, engine), highest, out); /* I2 */
+    size_t start = 0;
+    if (has_all_commands && (r->link.flags & REPL_RECEIVED_STREAM_START)) {
+        copy_streams(r, out);
+    } else if (has_all_commands && !has_rounds && r->earlier.len != 0) {
+        repl_stream_subtract(&r->earlier, &start, buf_bytes(&r->input));
+        if (r->earlier.len != 0)
+            buf_put(out, r->earlier.ptr + start, r->earlier.len - start);
+    }
+    result_out->offset = r->link.offset;
+    result_out->db = r->link.db;
+    if (highest < r->link.number && !has_rounds)
+        memcpy(result_out->id, r->link.id, sizeof r->link.id);
+}

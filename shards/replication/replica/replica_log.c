@@ -1,0 +1,329 @@
+/* replica_log.c: appends the notes about a replica's input to the segments of the shards that have received it.
+ *
+ * A Redis replica applies each write when it arrives, so its AOF has all of them. This replica applies writes a round
+ * later at best, and may hold them back for long. So each shard appends its input in the iteration that receives it.
+ * The notes are ordinary frames: they are written, fsynced and cut with the rest of the AOF, and a rewrite drops the
+ * old ones. A note never changes. Recovery works out what has been applied since (repl_received.c).
+ *
+ *   I1  The link's commands take one reply position each, which gives them their numbers (aof_state.h).
+ *   I2  If the notes have a write in another form already, its command is in the file before it is routed. Otherwise
+ *       another shard could store the command's effects first, and recovery could not tell that they are the same
+ *       write. That concerns the unapplied writes of earlier links, and rounds that were merged into the link's input.
+ *   I3  A new segment begins with all that the shard has received and that may be unapplied. */
+#include "shards/replication/replica/replica_log.h"
+
+#include "cluster/replication/repl_descriptor.h"
+#include "core/base/min_max.h"
+#include "core/base/num.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/aof_state.h"
+#include "shards/gate/gate.h"
+#include "shards/replication/history/repl_history.h"
+#include "shards/replication/history/repl_wake.h"
+#include "shards/replication/replica/replica_state.h"
+#include "shards/replication/replica/replica_streams.h"
+
+enum { NOTE_KEEP_BYTES = 256 << 10 };
+
+/* Appends the note in shard->as_replica->note. Returns the number of its frame. */
+static uint64_t append_note(struct shard *shard) {
+    struct buf *note = &shard->as_replica->note;
+    uint64_t seq = aof_append_received(shard, buf_bytes(note));
+    buf_clear(note, NOTE_KEEP_BYTES);
+    return seq;
+}
+
+/* ---- shard streams ---- */
+
+static void append_records(struct shard *shard, const struct replica_stream *stream, uint64_t position,
+                           struct buf_span records) {
+    struct repl_received_records head = {.index = stream->index,
+                                         .id = stream->frames.id,
+                                         .position = position,
+                                         .applied_bytes = stream->taken_bytes - stream->last_taken.len};
+    if (records.text.len == 0)
+        return;
+    repl_received_put_records(&shard->as_replica->note, &head, records);
+    (void)append_note(shard);
+}
+
+static void log_stream(struct shard *shard, struct replica_stream *stream) {
+    struct buf_span records = repl_frames_records(&stream->frames);
+    uint64_t position = MAX_OF(stream->logged_bytes, stream->taken_bytes);
+    size_t logged = (size_t)(position - stream->taken_bytes);
+    if (logged == records.text.len || !replica_streams__is_followed(stream))
+        return;
+    records.text = bytes_of(records.text.ptr + logged, records.text.len - logged);
+    append_records(shard, stream, position, records);
+    stream->logged_bytes = position + records.text.len;
+}
+
+/* I3: a new segment may begin before the records are applied. */
+void replica_log__note_take(struct shard *shard, struct replica_stream *stream, size_t bytes) {
+    log_stream(shard, stream);
+    struct buf_span records = repl_frames_records(&stream->frames);
+    records.text.len = bytes;
+    buf_put_span(&stream->last_taken, records);
+}
+
+void replica_log__put_round(struct shard *shard, const struct repl_received_ends *ends) {
+    struct buf *note = &shard->as_replica->round_note;
+    note->len = 0;
+    repl_received_put_round(note, ends);
+    (void)aof_append_received(shard, buf_bytes(note));
+}
+
+/* ---- the link ---- */
+
+void replica_log__begin_link(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    atomic_store(&shard->server->aof->follower.conn, replica->conn);
+    if (replica->streams == NULL)
+        return;
+    replica->log.ends =
+        (struct repl_received_ends){.id = replica_streams__get(replica->streams, 0)->frames.id,
+                                    .count = replica_streams_count(replica->streams)};
+    replica_streams__follow(shard, replica->streams);
+}
+
+void replica_log__end_link(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    struct aof_follower *follower = &shard->server->aof->follower;
+    atomic_store(&follower->conn, NULL);
+    atomic_fetch_add(&follower->first_number, replica->conn->order.next +
+                                                  repl_stream_unapplied(&replica->stream).len +
+                                                  2 * REPL_RECEIVED_NUMBER_GAP);
+    replica->log.ends.id = replica->log.ends.count = 0;
+}
+
+/* I2 */
+static bool must_store_first(const struct server *server) {
+    const struct replica *replica = server->repl.replica;
+    return !replica_unapplied_is_empty(&replica->unapplied) || replica->state == REPLICA_LINK_PROMOTING ||
+           server->repl.history->backlog.end < replica->merged_end;
+}
+
+/* A promotion must not depend on a disk that has failed. */
+static bool can_store(const struct shard *shard) {
+    return aof_holds_replies(shard) && !aof_is_failing(shard);
+}
+
+bool replica_log__admit(struct shard *shard, const struct conn_request *request) {
+    const struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    int64_t end =
+        server->repl.history->backlog.end + (int64_t)repl_stream_bytes_through(&replica->stream, request);
+    replica->log.is_awaited = must_store_first(server) && end > replica->log.stored_end && can_store(shard);
+    return !replica->log.is_awaited;
+}
+
+static struct replica_log_version find_version(const struct server *server) {
+    const struct repl_history *history = server->repl.history;
+    const struct replica *replica = server->repl.replica;
+    struct replica_log_version version = {.first_number = atomic_load(&server->aof->follower.first_number),
+                                          .has_stream_start = replica->has_stream_start,
+                                          .unapplied_size = replica_unapplied_version(&replica->unapplied)};
+    if ((replica->conn == NULL && version.unapplied_size == 0) ||
+        (!history->is_active && !history->is_stopped))
+        return (struct replica_log_version){0};
+    version.first_number += replica->conn != NULL;
+    memcpy(version.id, history->id, sizeof version.id);
+    return version;
+}
+
+/* Sets log->db. The connection's own database is ahead while commands are in flight. */
+static void update_db(struct server *server) {
+    struct replica *replica = server->repl.replica;
+    struct replica_log *log = &replica->log;
+    const struct repl_backlog *backlog = &server->repl.history->backlog;
+    size_t passed = 0;
+    for (; passed < log->selects.count && log->selects.items[passed].end <= backlog->end; passed++)
+        log->db = log->selects.items[passed].db;
+    if (passed != 0)
+        DYNARRAY_DROP_FRONT(&log->selects, passed);
+    if (repl_stream_routed_count(&replica->stream) == 0)
+        log->db = replica->conn != NULL ? replica->conn->db : backlog->db;
+}
+
+/* Returns the whole commands of the link's input from offset `start` on, up to the first descriptor. Returns none if
+ * they are only pings and the like, so that the AOF of an idle replica does not grow. */
+static struct bytes find_input(struct server *server, int64_t start) {
+    struct replica *replica = server->repl.replica;
+    struct bytes all = repl_stream_unapplied(&replica->stream);
+    size_t first = (size_t)(start - server->repl.history->backlog.end), end = first;
+    /* The input does not follow the offset while rounds run, or after one was lost. */
+    if (replica->conn == NULL || replica->rounds != NULL || replica->fault != REPLICA_FAULT_NONE ||
+        first >= all.len)
+        return BYTES_NONE;
+    struct resp_parser parser;
+    struct bytes rest = bytes_of(all.ptr + first, all.len - first);
+    bool is_needed = must_store_first(server);
+    resp_parser_init(&parser);
+    while (repl_stream_take_command(&parser, &rest).len != 0) {
+        struct bytes name = parser.argv[0];
+        struct replica_log_select select = {.end = start + (int64_t)(all.len - rest.len - first)};
+        if (repl_descriptor_matches(parser.argc, parser.argv))
+            break;
+        if (parser.argc == 2 && bytes_is_word(name, "select") && num_parse_int(parser.argv[1], &select.db))
+            DYNARRAY_PUSH(&replica->log.selects, select);
+        is_needed = is_needed || (!bytes_is_word(name, "ping") && !bytes_is_word(name, "replconf"));
+        end = all.len - rest.len;
+    }
+    resp_parser_deinit(&parser);
+    return is_needed ? bytes_of(all.ptr + first, end - first) : BYTES_NONE;
+}
+
+static uint64_t sum_of_ends(const struct repl_received_ends *ends) {
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < ends->count; i++)
+        sum += ends->bytes[i];
+    return sum;
+}
+
+static void append_link(struct shard *shard, bool replaces, int64_t input_offset, struct bytes input) {
+    struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    struct replica_log *log = &replica->log;
+    bool has_state = log->version.first_number != 0;
+    bool is_stock =
+        replica->conn != NULL && !replica->handshake.is_basalt && replica->state != REPLICA_LINK_PROMOTING;
+    struct repl_received_link link = {
+        .flags = (replaces ? REPL_RECEIVED_REPLACES : 0) | (is_stock ? REPL_RECEIVED_IS_STOCK : 0) |
+                 (replica->has_stream_start ? REPL_RECEIVED_STREAM_START : 0),
+        .offset = server->repl.history->backlog.end,
+        .db = log->db,
+        .number = has_state ? atomic_load(&server->aof->follower.first_number) : 0,
+        .input_offset = input_offset,
+    };
+    if (has_state && replica->conn != NULL) /* I1 */
+        link.number += replica->conn->order.next - repl_stream_routed_count(&replica->stream);
+    /* While the AOF fails, the offset advances over writes that it lacks. */
+    if (!aof_is_failing(shard) && !atomic_load(&server->unpropagated.has_writes))
+        memcpy(link.id, log->version.id, sizeof link.id);
+    repl_received_put_link(&shard->as_replica->note, &link, &log->ends,
+                           replaces && has_state ? replica_unapplied_view(&replica->unapplied) : BYTES_NONE,
+                           input);
+    log->last_seq = append_note(shard);
+    log->offset = link.offset;
+    log->round_bytes = sum_of_ends(&log->ends);
+    log->input_end = input_offset + (int64_t)input.len;
+    repl_wake(shard); /* this iteration may have written the AOF already */
+}
+
+/* Replaces the earlier link notes. Routing waits for this one, so that no later write is taken for one of theirs. */
+static void replace_link(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica_log *log = &server->repl.replica->log;
+    int64_t offset = server->repl.history->backlog.end;
+    log->version = find_version(server);
+    update_db(server);
+    log->selects.count = 0;
+    append_link(shard, true, offset,
+                log->version.first_number != 0 ? find_input(server, offset) : BYTES_NONE);
+    log->stored_end = -1;
+    log->awaited_seq = log->last_seq;
+    log->awaited_end = log->input_end;
+    log->is_awaited = true;
+    server->aof->follower.has_old_notes = false;
+}
+
+/* At a tick, a note without commands follows any progress. If nothing is applied after it, a restart can continue with
+ * a partial resync. */
+static void continue_link(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica_log *log = &server->repl.replica->log;
+    int64_t offset = server->repl.history->backlog.end, start = MAX_OF(log->input_end, offset);
+    update_db(server);
+    struct bytes input = find_input(server, start);
+    bool is_position_due = log->is_position_due && ((log->offset < log->input_end && log->offset != offset) ||
+                                                    log->round_bytes != sum_of_ends(&log->ends));
+    log->is_position_due = false;
+    if (input.len != 0 || is_position_due)
+        append_link(shard, false, start, input);
+}
+
+static void update_stored(struct shard *shard) {
+    struct replica_log *log = &shard->server->repl.replica->log;
+    if (log->awaited_seq != 0 && can_store(shard) && !aof_is_stored(shard, log->awaited_seq))
+        return;
+    if (log->awaited_seq != 0)
+        log->stored_end = log->awaited_end;
+    if (log->is_awaited)
+        repl_wake(shard);
+    log->is_awaited = false;
+    log->awaited_seq = log->stored_end != log->input_end ? log->last_seq : 0;
+    log->awaited_end = log->input_end;
+}
+
+/* True while the replica waits for its AOF. Notes would only gather in memory then, again for each new link. */
+static bool is_stopped_by_aof(struct shard *shard) {
+    const struct replica *replica = shard->server->repl.replica;
+    return aof_is_failing(shard) && replica->state != REPLICA_LINK_PROMOTING &&
+           repl_stream_routed_count(&replica->stream) == 0 &&
+           gate_check(shard, GATE_FOR_PRIMARY, CMD_WRITE, NULL) != GATE_RUN;
+}
+
+static void log_link(struct shard *shard) {
+    const struct server *server = shard->server;
+    struct replica *replica = server->repl.replica;
+    struct replica_log *log = &replica->log;
+    bool has_old_notes = server->aof->follower.has_old_notes;
+    if (replica->conn == NULL && replica_unapplied_is_empty(&replica->unapplied) &&
+        log->version.first_number == 0 && !has_old_notes)
+        return;
+    struct replica_log_version version = find_version(server);
+    bool must_replace = has_old_notes || memcmp(&version, &log->version, sizeof version) != 0;
+    if (must_replace && version.first_number != 0 && is_stopped_by_aof(shard)) {
+        log->is_awaited = true;
+        return;
+    }
+    if (must_replace)
+        replace_link(shard);
+    else if (version.first_number != 0)
+        continue_link(shard);
+    update_stored(shard);
+}
+
+/* ---- every shard ---- */
+
+void replica_log_run(struct shard *shard) {
+    LINK_FOR_EACH (struct replica_stream, stream, &shard->as_replica->streams, link) {
+        if (!aof_is_failing(shard)) /* or the records are logged when they are taken */
+            log_stream(shard, stream);
+    }
+    if (shard->index == 0)
+        log_link(shard);
+}
+
+/* I3 */
+static bool on_new_segment(struct shard *shard) {
+    struct replica_shard *local = shard->as_replica;
+    if (local->round_note.len != 0)
+        (void)aof_append_received(shard, buf_bytes(&local->round_note));
+    LINK_FOR_EACH (struct replica_stream, stream, &local->streams, link) {
+        uint64_t position = stream->taken_bytes - stream->last_taken.len;
+        append_records(shard, stream, position, buf_span_all(&stream->last_taken));
+        stream->logged_bytes = 0;
+        log_stream(shard, stream);
+    }
+    if (shard->index != 0)
+        return false;
+    const struct replica_log *log = &shard->server->repl.replica->log;
+    if (log->version.first_number != 0 || find_version(shard->server).first_number != 0)
+        replace_link(shard);
+    return log->version.first_number != 0;
+}
+
+void replica_log__init(struct shard *shard) {
+    if (shard->index != 0)
+        return;
+    shard->server->aof->follower.on_new_segment = on_new_segment;
+    atomic_store(&shard->server->aof->follower.first_number, REPL_RECEIVED_NUMBER_GAP);
+}
+
+void replica_log__deinit(struct shard *shard) {
+    buf_deinit(&shard->as_replica->note);
+    buf_deinit(&shard->as_replica->round_note);
+    if (shard->index == 0)
+        DYNARRAY_DEINIT(&shard->server->repl.replica->log.selects);
+}

@@ -1,0 +1,82 @@
+/* repl_received_test.c: the unapplied writes that a reader finds in the notes of a replica's AOF. */
+#include "cluster/replication/repl_received.h"
+
+#include <criterion/criterion.h>
+
+/* With two shards, `b` belongs to shard 0 and `a` to shard 1. */
+#define INCR(key)  "*2\r\n$4\r\nINCR\r\n$1\r\n" key "\r\n"
+#define SELECT(db) "*2\r\n$6\r\nSELECT\r\n$1\r\n" db "\r\n"
+#define MULTI      "*1\r\n$5\r\nMULTI\r\n"
+#define EXEC       "*1\r\n$4\r\nEXEC\r\n"
+
+enum { FIRST_NUMBER = 100 };
+
+static void put_link(struct buf *note, const char *earlier, const char *input) {
+    struct repl_received_link link = {
+        .flags = REPL_RECEIVED_REPLACES, .id = "id", .offset = 7, .number = FIRST_NUMBER, .input_offset = 7};
+    repl_received_put_link(note, &link, &(struct repl_received_ends){0}, bytes_cstr(earlier),
+                           bytes_cstr(input));
+}
+
+static struct repl_received_result read_note(struct bytes note, uint64_t applied_0, uint64_t applied_1) {
+    struct placement placement = placement_of(PLACEMENT_RANGES, 2);
+    struct repl_received *received = repl_received_new();
+    struct repl_received_result result;
+    repl_received_add(received, &(struct repl_received_frame){&placement, 0, applied_0, note, true});
+    repl_received_add(received, &(struct repl_received_frame){&placement, 1, applied_1, BYTES_NONE, true});
+    repl_received_finish(received, NULL, &result);
+    repl_received_free(received);
+    return result;
+}
+
+Test(repl_received, each_write_is_unapplied_unless_its_owner_has_run_it) {
+    static const struct {
+        const char *earlier, *input;
+        uint64_t applied[2];
+        const char *unapplied, *id;
+    } cases[] = {
+        {"", INCR("b") INCR("a"), {0, 99}, SELECT("0") INCR("b") INCR("a"), "id"},
+        {"",
+         INCR("b") INCR("a") SELECT("1") INCR("b") INCR("a"),
+         {103, 0},
+         SELECT("0") INCR("a") SELECT("1") INCR("a"),
+         ""},
+        {"", MULTI INCR("a") INCR("b") EXEC INCR("b") MULTI INCR("a"), {0, 103}, SELECT("0") INCR("b"), ""},
+        /* The link has brought the first of the earlier writes again. */
+        {SELECT("0") INCR("a") INCR("b"), INCR("a"), {0, 100}, SELECT("0") INCR("b"), ""},
+        /* A command that no note has may be any of the earlier writes. */
+        {SELECT("0") INCR("a") INCR("b"), INCR("a"), {101, 100}, "", ""},
+        {"", INCR("a"), {FIRST_NUMBER + REPL_RECEIVED_NUMBER_GAP, 0}, "", ""},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct buf note = {0};
+        put_link(&note, cases[i].earlier, cases[i].input);
+        struct repl_received_result result =
+            read_note(buf_bytes(&note), cases[i].applied[0], cases[i].applied[1]);
+        cr_assert(bytes_equal(buf_bytes(&result.unapplied), bytes_cstr(cases[i].unapplied)), "case %zu", i);
+        cr_assert_str_eq(result.id, cases[i].id, "case %zu", i);
+        buf_deinit(&result.unapplied);
+        buf_deinit(&note);
+    }
+}
+
+Test(repl_received, a_changed_note_is_read_within_its_bounds) {
+    struct buf notes[3] = {{0}};
+    put_link(&notes[0], SELECT("0") INCR("a"), "");
+    repl_received_put_records(&notes[1], &(struct repl_received_records){0},
+                              buf_span_plain(BYTES_LIT("records")));
+    repl_received_put_round(&notes[2], &(struct repl_received_ends){.count = 2});
+    for (struct buf *note = notes; note < notes + COUNT_OF(notes); note++) {
+        cr_assert(!read_note(buf_bytes(&notes[1]), 0, 0).is_malformed);
+        for (size_t at = 1; at < note->len; at++) {
+            struct repl_received_result result = read_note(bytes_of(note->ptr, at), 0, 0);
+            cr_assert(result.is_malformed && result.unapplied.len == 0);
+            note->ptr[at] ^= 0x7f;
+            result = read_note(buf_bytes(note), 0, 0);
+            buf_deinit(&result.unapplied);
+            note->ptr[at] ^= 0x7f;
+        }
+    }
+    for (size_t i = 0; i < COUNT_OF(notes); i++)
+        buf_deinit(&notes[i]);
+}
