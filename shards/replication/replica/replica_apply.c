@@ -31,12 +31,6 @@ static bool may_skip_failure(void *ctx, const char *failure) {
     return may_skip;
 }
 
-/* The unapplied writes have their original names. */
-static enum repl_names_peer writer_of(const struct replica *replica) {
-    return replica->state == REPLICA_LINK_PROMOTING ? REPL_NAMES_PEER_OTHER
-                                                    : repl_handshake_writer(&replica->handshake);
-}
-
 void replica_apply__begin(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
@@ -49,10 +43,12 @@ void replica_apply__begin(struct shard *shard) {
     replica->stream.ctx = shard;
     replica->stream.engine = &shard->engine;
     atomic_store(&server->repl.history->name_conflicts, 0);
+    replica_log__begin_link(shard);
 }
 
 void replica_apply__end(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
+    replica_log__end_link(shard);
     shard->host.on_reset(replica->conn); /* discards an incomplete transaction */
     conn_free(replica->conn);
     replica->conn = NULL;
@@ -85,7 +81,8 @@ void replica_apply__collect(struct shard *shard) {
     link_remove(&conn->output_link);
     backlog->db = conn->db; /* read only while idle */
     replica->conn_host.now_ms = shard->host.now_ms;
-    replica_unapplied__subtract(&replica->unapplied, backlog, &shard->engine, writer_of(replica));
+    replica_unapplied__subtract(&replica->unapplied, backlog, &shard->engine,
+                                replica_policy__writer(replica));
 }
 
 bool replica_apply__can_route(struct shard *shard) {
@@ -93,8 +90,8 @@ bool replica_apply__can_route(struct shard *shard) {
     const struct replica *replica = server->repl.replica;
     if (replica->conn == NULL || replica->stream.is_starved || replica->stream.is_corrupt ||
         replica->fault != REPLICA_FAULT_NONE || replica->is_saving_slots ||
-        replica_rounds__are_started(replica->rounds) || !reply_has_capacity(replica->conn) ||
-        turn_awaits_owner(shard, replica->conn))
+        (shard->aof != NULL && replica->log.is_awaited) || replica_rounds__are_started(replica->rounds) ||
+        !reply_has_capacity(replica->conn) || turn_awaits_owner(shard, replica->conn))
         return false;
     return replica->state == REPLICA_LINK_PROMOTING ||
            (replica->state == REPLICA_LINK_UP && replica->target == REPLICA_TARGET_CURRENT &&
@@ -163,11 +160,12 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     struct conn *conn = replica->conn;
     enum repl_command_kind kind = REPL_COMMAND_PLAIN;
     if (UNLIKELY(shard->engine.names != NULL || request->command == NULL))
-        (void)replica_policy__resolve(shard, writer_of(replica), request);
+        (void)replica_policy__resolve(shard, replica_policy__writer(replica), request);
     if (UNLIKELY(!request->is_simple) && repl_descriptor_matches(request->argc, request->argv))
         return take_descriptor(shard, request);
-    if (UNLIKELY(replica->rounds != NULL))
+    if (UNLIKELY(replica->rounds != NULL) || (shard->aof != NULL && !replica_log__admit(shard, request)))
         return false;
+    uint64_t position = conn->order.next;
     if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
         if (!take_slot_record(shard, request))
             return false;
@@ -186,6 +184,9 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     } else if (request->command->id == COMMAND_EXEC) {
         kind = REPL_COMMAND_EXEC;
     }
+    if (shard->aof != NULL && conn->order.next == position) /* I1 of replica_log.c */
+        answer(conn, BYTES_LIT(""));
+    dcheck(conn->order.next - position <= 1);
     if (shard_conn_of(conn)->is_queueing)
         kind = REPL_COMMAND_QUEUED;
     repl_stream_note_routed(&replica->stream, request,

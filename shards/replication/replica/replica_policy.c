@@ -4,6 +4,7 @@
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
 #include "shards/replication/history/repl_history.h"
+#include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/server.h"
 
 /* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block
@@ -38,4 +39,9 @@ bool replica_policy__may_skip(struct shard *shard, const char *failure) {
     logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, failure,
                       "Skipping a command from the primary");
     return true;
+}
+
+enum repl_names_peer replica_policy__writer(const struct replica *replica) {
+    bool is_link = replica->conn != NULL && replica->state != REPLICA_LINK_PROMOTING;
+    return is_link ? repl_handshake_writer(&replica->handshake) : REPL_NAMES_PEER_OTHER;
 }

@@ -3,6 +3,7 @@
 
 #include "cluster/replication/repl_names.h"
 
+struct replica;
 struct shard;
 
 /* True if a primary may send this command, which may be NULL. */
@@ -17,3 +18,6 @@ bool replica_policy__can_evict(const struct config *config);
 
 /* Logs the failure of a command and returns true if the replica continues after it. */
 bool replica_policy__may_skip(struct shard *shard, const char *failure);
+
+/* Returns whose command names the link's input has. Unapplied writes have their original names. */
+enum repl_names_peer replica_policy__writer(const struct replica *replica);
