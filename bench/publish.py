@@ -3,12 +3,13 @@
 
     bench/publish.py --redis PATH --valkey PATH --suite FOLDER
 
-It takes about 90 minutes on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS on PATH,
+It takes about two hours on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS and memcached on PATH,
 python3-matplotlib and python3-yaml. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
 A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
 import argparse
 import json
+import os
 import pathlib
 import shlex
 import subprocess
@@ -25,8 +26,10 @@ MODELLED = "'^(8 connections(, 250 ns|, no pipeline)?|Zipf|MGET of 10|64 connect
 
 # name of the data file: the command that writes it, relative to bench/
 RUNS = {
-    "memtier": f"compare/memtier.py {ALL} --rounds 7",
-    "defaults": f"compare/defaults.py {ALL} --rounds 9",
+    "memtier": "compare/memtier.py --server {redis} --server {valkey} --server memcached --server basalt --write --rounds 5",
+    "many_shards": "compare/many_shards.py --server {redis} --server {one_shard} --server basalt --write",
+    "defaults": "compare/defaults.py --server {redis} --server {valkey} --server {threaded} --server memcached --server basalt --write",
+    "disks_shards": f"compare/disks.py {REDIS_ONLY} --shards 1 16 64 --disk local --disk 4000 --rounds 3 --seconds 1",
     "latency": f"compare/latency.py {ALL}",
     "noisy_neighbour": f"compare/noisy_neighbour.py {REDIS_ONLY}",
     "suite": f"suite/suite.py {{suite}} {ALL} --seconds 0.3 --state {{state}}",
@@ -38,7 +41,7 @@ RUNS = {
     **{f"{family}_cpu": f"compare/data_types.py {family} {REDIS_ONLY} {ROWS.get(family, '')}" for family in MODULE_FAMILIES},
     **{f"search_{part}": f"compare/search.py --only {part} {REDIS_ONLY}" for part in ("text", "knn")},
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
-    "replication": f"replication/replication.py {ALL} --shards 0",
+    "replication": f"replication/replication.py {ALL}",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",
     **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},
     "operator_rounds": "replication/operator_rounds.py --write",
@@ -51,7 +54,7 @@ def measured_commit(name):
 
 
 def build():
-    for preset, targets in {"release": ["basalt-server", "basalt-load"], "model": ["basalt-model"]}.items():
+    for preset, targets in {"release": ["basalt-server", "basalt-load", "basalt-slow-disk"], "model": ["basalt-model"]}.items():
         subprocess.run(["cmake", "--preset", preset], cwd=host.ROOT, check=True, stdout=subprocess.DEVNULL)
         subprocess.run(["cmake", "--build", f"build/{preset}", "--target", *targets], cwd=host.ROOT, check=True)
 
@@ -66,7 +69,10 @@ def main():
     commit = host.describe()["commit"]
     if not commit.isalnum():
         parser.error("commit your changes first: the results name the commit that they belong to")
+    threads = len(os.sched_getaffinity(0))
     words = {"redis": f"Redis 8.8={shlex.quote(options.redis.path)}", "valkey": f"Valkey 9.1={shlex.quote(options.valkey.path)}",
+             "threaded": f"Valkey 9.1, {threads} I/O threads={shlex.quote(options.valkey.path)} --io-threads {threads}",
+             "one_shard": f"one shard={shlex.quote(launch.KNOWN['basalt'])} --shards 1",
              "suite": options.suite, "state": host.ROOT / "build" / f"suite-{commit}.jsonl"}  # fmt: skip
     pending = [name for name in options.only or RUNS if measured_commit(name) != commit]
     build()

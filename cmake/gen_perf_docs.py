@@ -22,6 +22,7 @@ PAGES = ("README.md", "docs/PERF.md")
 BLOCK = re.compile(r"(<!-- (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 SERVERS = {"redis": "Redis 8.8", "valkey": "Valkey 9.1", "basalt": "Basalt"}
 RATIO = "Ratio"
+ONE_SHARD, MANY_SHARDS = "basalt, 1 shard", "basalt, 16 shards"
 
 
 def data(name):
@@ -75,8 +76,18 @@ def by_row(name, labels):
 
 
 def memtier_medians(field):
-    return {title: {server_of(name): statistics.median(results[name][field] for results in rounds) for name in rounds[0]}
-            for title, rounds in data("memtier")["rounds"].items() if field in rounds[0]["basalt"]}  # fmt: skip
+    return {title: {name: statistics.median(results[name][field] for results in rounds) for name in rounds[0]}
+            for title, rounds in data("memtier")["rounds"].items() if field in rounds[0][ONE_SHARD]}  # fmt: skip
+
+
+def memtier_table(peers):
+    """Compares both shard counts with the best of `peers`."""
+    memory = {f"{title}, B per key": figures for title, figures in memtier_medians("bytes_per_key").items()}
+    own = ONE_SHARD, MANY_SHARDS
+    rows = [[title, *(report.number(figures[name]) for name in (*peers, *own)),
+             *(ratio_cell(figures[name] / min(figures[peer] for peer in peers)) for name in own)]
+            for title, figures in (memtier_medians("server_cpu_us") | memory).items()]  # fmt: skip
+    return report.table(["CPU per operation, µs", *peers, "Basalt, 1 shard", "16 shards", "Ratio, 1 shard", "16 shards"], rows)
 
 
 def scenario_rows(name, label):
@@ -85,20 +96,44 @@ def scenario_rows(name, label):
 
 
 def block_memtier():
-    memory = {f"{title}, B per key": figures for title, figures in memtier_medians("bytes_per_key").items()}
-    return comparison("CPU per operation, µs", memtier_medians("server_cpu_us") | memory)
+    return memtier_table([SERVERS["redis"], SERVERS["valkey"]])
+
+
+def block_memcached():
+    return memtier_table(["memcached"])
+
+
+def block_many_shards():
+    table = data("many_shards")
+    columns = [SERVERS["redis"], "one shard", "basalt", "basalt / one shard", f"basalt / {SERVERS['redis']}"]
+    rows = [dict(zip(table["header"], row)) for row in table["rows"]]
+    lines = [[row[table["header"][0]], *map(row.get, columns[:-1]), ratio_cell(value_of(row[columns[-1]]))] for row in rows]
+    return report.table(["CPU per command, µs", columns[0], "Basalt, 1 shard", "16 shards", "16 shards / 1 shard", "16 shards / Redis"], lines)
+
+
+def block_always():
+    rows = [[disk, server.replace("basalt", "Basalt"), shards if server == "basalt" else "", rate, relative if server == "basalt" else ""]
+            for disk, server, shards, rate, relative, *_ in data("disks_shards")["rows"] if server_of(server)]  # fmt: skip
+    return report.table(["Disk", "Server", "Shards", "SET/s", "Relative to one shard"], rows)
+
+
+def block_balance():
+    table = data("replication")
+    column = table["header"].index("basalt")
+    rows = [[row[0].replace("Busiest thread on the ", "").capitalize(), row[column]] for row in table["rows"] if row[0].startswith("Busiest")]
+    return report.table(["Server", "Busiest thread / mean of the shards"], rows)
 
 
 def block_memtier_options():
     arguments = data("memtier")["arguments"]
-    rows = [f"| {title} | {shares['Basalt']:.0%} | `{arguments[title].replace(' --key-minimum 1', '')}` |"
+    rows = [f"| {title} | {shares[ONE_SHARD]:.0%} | `{arguments[title].replace(' --key-minimum 1', '')}` |"
             for title, shares in memtier_medians("kernel_share").items()]  # fmt: skip
     return "\n".join(["| Workload | Kernel | Options |", "|---|---:|---|", *rows])
 
 
 def block_suite_mean():
     _, count, mean, _ = data("suite")["rows"][0]
-    return (f"Over {count} workloads of [Redis's own benchmark suite](docs/PERF.md#rediss-benchmark-suite), again with one shard, "
+    return (f"Over {count} workloads of [Redis's own benchmark suite](docs/PERF.md#rediss-benchmark-suite), with one shard, "
             f"the geometric mean of that ratio is {float(mean):.2f}.")
 
 
@@ -111,7 +146,11 @@ def block_suite():
 
 
 def block_defaults():
-    return comparison("Workload", by_row("defaults", {"k op/s": "thousand op/s", "p99, ms": "p99, ms"}))
+    lines = []
+    for title, server, rate, _, p99, cpu, *ratios in data("defaults")["rows"]:
+        cells = [ratio_cell(value_of(ratio), is_rate) if ratio else "" for ratio, is_rate in zip(ratios, (True, False, False))]
+        lines.append([title, server.replace("basalt", "Basalt"), rate, p99, cpu, *cells])
+    return report.table(["Workload", "Server", "Thousand op/s", "p99, ms", "CPU, µs", "Basalt / this: op/s", "p99", "CPU"], lines)
 
 
 def block_latency():

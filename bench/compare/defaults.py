@@ -5,7 +5,7 @@
     bench/compare/defaults.py --server 'Valkey, 2 I/O threads=PATH --io-threads 2' --server memcached --server basalt
 
 Every process may use all CPUs, and Basalt has one shard for each. memtier_benchmark has its default of 4 threads with 50 connections each.
-Rounds are interleaved. The last server's figure is divided by each other's in every round; a ratio is the least favourable of the medians."""
+Rounds are interleaved. The last server's figure is divided by each other's in every round; a ratio is the median of those."""
 
 import contextlib
 import os
@@ -34,14 +34,12 @@ def run(server, title, seconds):
 
 
 def rows_of(title, names, rounds):
-    rows = [[title, name, *(report.number(statistics.median(run[figure] for run in runs)) for figure in runs[0])]
-            for name, runs in zip(names, zip(*rounds))]  # fmt: skip
+    def ratio(figure, other):
+        return f"{statistics.median(runs[-1][figure] / runs[other][figure] for runs in rounds):.2f}" if other < len(names) - 1 else ""
 
-    def ratio(figure):
-        medians = [statistics.median(runs[-1][figure] / runs[peer][figure] for runs in rounds) for peer in range(len(names) - 1)]
-        return f"{(min if figure == 'rate' else max)(medians):.2f}"
-
-    return [*rows, [title, f"{names[-1]} / best other", *map(ratio, rounds[0][0])]]
+    return [[title, name, *(report.number(statistics.median(run[figure] for run in runs)) for figure in runs[0]),
+             *(ratio(figure, index) for figure in ("rate", "p99", "cpu"))]
+            for index, (name, runs) in enumerate(zip(names, zip(*rounds)))]  # fmt: skip
 
 
 def main():
@@ -62,7 +60,8 @@ def main():
                 memtier_benchmark.run(server, FILL)
             rounds = [[run(server, title, options.seconds) for server in servers] for _ in range(options.rounds)]
         rows += rows_of(title, list(programs), rounds)
-    report.publish_table("defaults", ["workload", "server", "k op/s", "p50, ms", "p99, ms", "server CPU, µs"], rows, programs, options)
+    header = ["workload", "server", "k op/s", "p50, ms", "p99, ms", "server CPU, µs", "last / this: op/s", "p99", "CPU"]
+    report.publish_table("defaults", header, rows, programs, options)
 
 
 if __name__ == "__main__":
