@@ -42,6 +42,18 @@ bool repl_history_is_known(const struct repl_history *history, const char *id, i
 
 static const char slot_record_prefix[] = "slot-record=";
 
+void repl_history_clear_conflicts(struct repl_history *history) {
+    atomic_store(&history->name_conflicts, 0);
+    history->earlier_name_conflicts = 0;
+}
+
+void repl_history_age_conflicts(struct repl_history *history, int64_t now_ms, int64_t period_ms) {
+    if (now_ms - history->conflict_period_ms < period_ms)
+        return;
+    history->conflict_period_ms = now_ms;
+    history->earlier_name_conflicts = atomic_exchange(&history->name_conflicts, 0);
+}
+
 void repl_history_keep_slot_record(struct repl_history *history, struct bytes text) {
     history->slot_record.len = 0;
     buf_put_bytes(&history->slot_record, text);

@@ -53,8 +53,11 @@ struct repl_history {
     uint64_t started_round, merged_round;
     uint64_t first_round; /* the one that turned the logs on */
 
-    /* Of the commands since the last change of the role or the link (repl_names.h). Any shard adds to it. */
+    /* Of the commands in the current period and in the one before (repl_names.h). Any shard adds to the first. A
+     * change of the role or the link clears both. */
     atomic_uint name_conflicts;
+    unsigned earlier_name_conflicts;
+    int64_t conflict_period_ms; /* when the current period began */
 
     struct repl_counters counters;
 };
@@ -78,6 +81,11 @@ static inline void repl_history_note_conflicts(struct repl_history *history, uns
     if (conflicts & ~atomic_load_explicit(&history->name_conflicts, memory_order_relaxed))
         atomic_fetch_or(&history->name_conflicts, conflicts);
 }
+
+void repl_history_clear_conflicts(struct repl_history *history);
+
+/* Begins a new period if the current one has lasted `period_ms`. So a conflict is kept for one to two periods. */
+void repl_history_age_conflicts(struct repl_history *history, int64_t now_ms, int64_t period_ms);
 
 /* Copies the text to history->slot_record. */
 void repl_history_keep_slot_record(struct repl_history *history, struct bytes text);

@@ -42,7 +42,7 @@ void replica_apply__begin(struct shard *shard) {
     replica->stream.may_skip = may_skip_failure;
     replica->stream.ctx = shard;
     replica->stream.engine = &shard->engine;
-    atomic_store(&server->repl.history->name_conflicts, 0);
+    repl_history_clear_conflicts(server->repl.history);
     replica_log__begin_link(shard);
 }
 

@@ -255,7 +255,7 @@ static void promote(struct shard *shard) {
         replica_load_resume_persistence(shard);
     }
     history->is_following = history->backlog.has_db = false;
-    atomic_store(&history->name_conflicts, 0);
+    repl_history_clear_conflicts(history);
     primary->last_replica_ms = repl_now_ms(shard);
     repl_round_start_then(shard, on_logs_on);
     history->first_round = history->started_round;
@@ -366,7 +366,9 @@ static const char *find_refusal(const struct server *server, const struct repl_s
     enum repl_names_peer kind = peer->level != REPL_LEVEL_BASALT ? REPL_NAMES_PEER_STOCK
                                 : peer->has_same_names           ? REPL_NAMES_PEER_SAME
                                                                  : REPL_NAMES_PEER_OTHER;
-    unsigned conflicts = session->replica.is_tool ? 0 : atomic_load(&server->repl.history->name_conflicts);
+    const struct repl_history *history = server->repl.history;
+    unsigned conflicts =
+        session->replica.is_tool ? 0 : atomic_load(&history->name_conflicts) | history->earlier_name_conflicts;
     return repl_names_find_refusal(&server->shards[0]->engine, conflicts, kind);
 }
 

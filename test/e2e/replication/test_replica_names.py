@@ -170,6 +170,17 @@ def test_a_stock_replica_is_refused_after_a_renamed_write_until_the_setting_is_m
     assert RawReplica(server).reply.startswith("+FULLRESYNC")
 
 
+def test_one_write_does_not_lock_a_stock_replica_out_for_good(new_server):
+    """The client runs no disabled command, so Redis would replicate this. No repl-command-names helps."""
+    names = renames("SET")
+    server = new_server(args=ARGS | names | {"repl-command-names": "renamed"})
+    client, raw = server.client(), RawReplica(server)
+    client.do("MSET a 1")
+    assert raw.file.read() == b"" and "set repl-command-names" in RawReplica(server).reply
+    client.do("CONFIG SET repl-timeout 1")
+    wait_until(lambda: RawReplica(server).reply.startswith("+FULLRESYNC"))
+
+
 def test_a_chained_stock_replica_is_dropped_before_a_renamed_command(new_server):
     server, middle = (new_server(args=ARGS | renames("SADD add")) for _ in range(2))
     client, relay = server.client(), middle.client()
