@@ -40,7 +40,8 @@ static bool put_auth(const struct repl_handshake_options *options, struct buf *o
 
 void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,
                          struct buf *out) {
-    *h = (struct repl_handshake){.total_bytes = -1, .streams = options->streams};
+    *h = (struct repl_handshake){
+        .total_bytes = -1, .streams = options->streams, .basalt_writer = options->old_writer};
     h->has_auth = put_auth(options, &h->options);
     char port[NUM_INT_TEXT_MAX];
     snprintf(port, sizeof port, "%d", options->announced_port);
@@ -199,7 +200,10 @@ static enum repl_event on_streams_used(struct repl_handshake *h, struct bytes li
 /* A primary may refuse any option. It would also refuse a PSYNC that is pipelined after them. */
 static enum repl_event on_option(struct repl_handshake *h, struct bytes line, struct buf *out) {
     h->is_basalt |= bytes_is_word(line, "+OK basalt");
-    h->has_same_names |= bytes_is_word(line, "+OK names");
+    if (bytes_is_word(line, "+OK names"))
+        h->basalt_writer = REPL_NAMES_PEER_SAME;
+    if (bytes_is_word(line, "+OK other-names"))
+        h->basalt_writer = REPL_NAMES_PEER_OTHER;
     if (take_prefix(&line, "-NOAUTH "))
         return fail(h, "the primary needs a password; set masterauth", line);
     if (take_prefix(&line, "+OK shard-streams ") && !take_offer(h, line))

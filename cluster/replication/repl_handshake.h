@@ -59,11 +59,12 @@ struct repl_handshake_options {
     int announced_port;
     const char *id; /* of the history to continue, up to `offset`; NULL: ask for a full sync */
     int64_t offset;
-    bool is_uncompressed;          /* ask for an RDB file without LZF */
-    enum repl_streams_use streams; /* to ask for */
-    bool is_failover;              /* ask the peer to become the primary */
-    uint32_t names_digest;         /* from repl_names_digest */
-    const char *acceptor;          /* this node's record, for REPLCONF ACCEPTOR */
+    bool is_uncompressed;            /* ask for an RDB file without LZF */
+    enum repl_streams_use streams;   /* to ask for */
+    bool is_failover;                /* ask the peer to become the primary */
+    uint32_t names_digest;           /* from repl_names_digest */
+    enum repl_names_peer old_writer; /* from repl_names_old_writer */
+    const char *acceptor;            /* this node's record, for REPLCONF ACCEPTOR */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
     const char *(*check)(void *ctx, struct bytes reply);
     void *ctx;
@@ -78,12 +79,12 @@ struct repl_handshake {
     enum repl_streams_use streams; /* as in the options, unless the link has no streams */
     bool has_blocks;               /* the primary has said that they carry the blocks of the file */
     int64_t block_offset,
-        block_bytes;       /* the range that they fill and the payload skips; set at the end of HEADER */
-    bool is_basalt;        /* the primary has acknowledged `capa basalt` */
-    bool has_same_names;   /* the primary has acknowledged the digest of the new names */
-    unsigned stream_count; /* that the primary offers; at most SHARDS_MAX */
-    char token[REPL_TOKEN_SIZE]; /* names this link on the connections of its streams */
-    struct bytes payload;        /* a view of the input */
+        block_bytes; /* the range that they fill and the payload skips; set at the end of HEADER */
+    bool is_basalt;  /* the primary has acknowledged `capa basalt` */
+    enum repl_names_peer basalt_writer; /* by its answer to the digest of the new names */
+    unsigned stream_count;              /* that the primary offers; at most SHARDS_MAX */
+    char token[REPL_TOKEN_SIZE];        /* names this link on the connections of its streams */
+    struct bytes payload;               /* a view of the input */
     char error[REPL_ERROR_SIZE];
 
     /* Private. */
@@ -97,9 +98,7 @@ struct repl_handshake {
 
 /* How to read the primary's stream. */
 static inline enum repl_names_peer repl_handshake_writer(const struct repl_handshake *h) {
-    return !h->is_basalt       ? REPL_NAMES_PEER_STOCK
-           : h->has_same_names ? REPL_NAMES_PEER_SAME
-                               : REPL_NAMES_PEER_OTHER;
+    return h->is_basalt ? h->basalt_writer : REPL_NAMES_PEER_STOCK;
 }
 
 /* Appends the first request to `out`. */

@@ -2,7 +2,8 @@
  *
  *   I1  Basalt writes no original name for another command. It relays one from a stock primary to no Basalt replica.
  *   I2  A replica applies a new name of a Basalt primary only if their digests are equal. So each new name in its own
- *       backlog means what its own lines say, also over a chain and after a promotion. */
+ *       backlog means what its own lines say, also over a chain and after a promotion. Basalt 0.1.0 has no
+ *       digest, so as a primary it is trusted to have the same lines, like a stock one. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"
@@ -15,14 +16,17 @@ static struct bytes original_name(const struct command *command) {
     return bytes_of(command->fullname, strcspn(command->fullname, "|"));
 }
 
+static bool is_in_stream(const struct command *command) {
+    return (command->flags & CMD_WRITE) || command_has(command, TRAIT_FROM_PRIMARY);
+}
+
 /* The sum does not depend on the order of the lines, nor on that of the command table. */
 uint32_t repl_names_digest(const struct engine *engine) {
     uint64_t sum = 0;
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT && engine->names != NULL; id++) {
         const struct command *command = command_get((enum command_id)id);
         struct bytes name = command_names_current(engine->names, command);
-        if (!((command->flags & CMD_WRITE) || command_has(command, TRAIT_FROM_PRIMARY)) || name.len == 0 ||
-            bytes_equal_nocase(name, original_name(command)))
+        if (!is_in_stream(command) || name.len == 0 || bytes_equal_nocase(name, original_name(command)))
             continue;
         uint64_t hash = keyhash_hash(bytes_cstr(command->fullname), 0);
         for (size_t i = 0; i < name.len; i++)
@@ -84,6 +88,20 @@ unsigned repl_names_find_conflicts(const struct engine *engine, const struct con
     return conflicts;
 }
 
+/* True if a replica of Basalt 0.1.0 with this configuration would take an original name for another command. */
+static bool misleads_old_replica(const struct engine *engine) {
+    if (repl_names_old_writer(engine) != REPL_NAMES_PEER_STOCK)
+        return false;
+    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
+        const struct command *command = command_get((enum command_id)id);
+        struct bytes name = original_name(command);
+        if (is_in_stream(command) && repl_names_find(engine, REPL_NAMES_PEER_STOCK, 1, &name) !=
+                                         repl_names_find(engine, REPL_NAMES_PEER_OTHER, 1, &name))
+            return true;
+    }
+    return false;
+}
+
 const char *repl_names_find_refusal(const struct engine *engine, unsigned conflicts,
                                     enum repl_names_peer replica) {
     static const char *const refusals[REPL_NAMES_PEER_COUNT] = {
@@ -96,7 +114,18 @@ const char *repl_names_find_refusal(const struct engine *engine, unsigned confli
         [REPL_NAMES_PEER_STOCK] = "NOMASTERLINK Can't SYNC: the replica may not know a renamed or disabled "
                                   "command of the stream; set repl-command-names on its primary",
     };
+    if (replica == REPL_NAMES_PEER_OTHER && misleads_old_replica(engine))
+        return "NOMASTERLINK Can't SYNC: rename-command gives one command the name of another, and the "
+               "replica "
+               "has other lines or is Basalt 0.1.0; set repl-command-names to unknown on both";
     return conflicts & conflict_bit(engine, replica) ? refusals[replica] : NULL;
+}
+
+enum repl_names_peer repl_names_old_writer(const struct engine *engine) {
+    if (repl_names_digest(engine) == 0)
+        return REPL_NAMES_PEER_OTHER;
+    bool is_renamed = config_replication(engine->config)->repl_command_names == REPL_NAMES_RENAMED;
+    return is_renamed ? REPL_NAMES_PEER_STOCK : REPL_NAMES_PEER_SAME;
 }
 
 const struct command *repl_names_find(const struct engine *engine, enum repl_names_peer writer, int argc,

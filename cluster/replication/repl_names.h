@@ -49,6 +49,10 @@ const char *repl_names_find_refusal(const struct engine *engine, unsigned confli
 
 /* ---- reading; engine->names may be NULL ---- */
 
+/* How to read a primary of Basalt 0.1.0, which does not answer the digest. It must have this server's lines. With
+ * `renamed`, which it then has too, it writes the names of its clients as Redis does, also exchanged ones. */
+enum repl_names_peer repl_names_old_writer(const struct engine *engine);
+
 /* Looks up a command of a stream. */
 const struct command *repl_names_find(const struct engine *engine, enum repl_names_peer writer, int argc,
                                       const struct bytes *argv);

@@ -244,6 +244,7 @@ void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_opt
     options->id = history->is_active ? history->id : NULL;
     options->offset = history->backlog.end;
     options->names_digest = repl_names_digest(&shard->engine);
+    options->old_writer = repl_names_old_writer(&shard->engine);
     options->is_uncompressed = config_replication(config)->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
                                config_flushes_before_sync(config);
     repl_handshake_init(&replica->handshake, options, &out);

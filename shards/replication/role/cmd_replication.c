@@ -51,6 +51,8 @@ static void answer_capability(struct exec *x, struct repl_peer *peer) {
     } else if (bytes_is_word(x->argv[2], names)) {
         peer->has_same_names = true;
         RESP_SIMPLE_LIT(x->out, "OK names");
+    } else if (x->argv[2].len > strlen("names-") && memcmp(x->argv[2].ptr, "names-", strlen("names-")) == 0) {
+        RESP_SIMPLE_LIT(x->out, "OK other-names");
     } else {
         resp_ok(x->out);
     }

@@ -355,11 +355,9 @@ static const char *find_refusal(const struct server *server, const struct repl_s
         return "NOMASTERLINK Can't SYNC while failing over";
     if (session->is_failover && replica->host[0] == '\0')
         return "ERR PSYNC FAILOVER can't be sent to a master.";
-    if (session->is_failover)
-        return strcasecmp(session->wanted_id, server->repl.history->id)
-                   ? "ERR PSYNC FAILOVER replid must match my replid."
-                   : NULL;
-    if (replica->host[0] != '\0' &&
+    if (session->is_failover && strcasecmp(session->wanted_id, server->repl.history->id) != 0)
+        return "ERR PSYNC FAILOVER replid must match my replid.";
+    if (!session->is_failover && replica->host[0] != '\0' &&
         (!atomic_load(&server->is_link_up) || (!session->replica.is_tool && repl_role__is_stale(server))))
         return "NOMASTERLINK Can't SYNC while not connected with my master";
     const struct repl_peer *peer = &session->replica.peer;
@@ -367,8 +365,9 @@ static const char *find_refusal(const struct server *server, const struct repl_s
                                 : peer->has_same_names           ? REPL_NAMES_PEER_SAME
                                                                  : REPL_NAMES_PEER_OTHER;
     const struct repl_history *history = server->repl.history;
-    unsigned conflicts =
-        session->replica.is_tool ? 0 : atomic_load(&history->name_conflicts) | history->earlier_name_conflicts;
+    unsigned conflicts = session->replica.is_tool || session->is_failover
+                             ? 0
+                             : atomic_load(&history->name_conflicts) | history->earlier_name_conflicts;
     return repl_names_find_refusal(&server->shards[0]->engine, conflicts, kind);
 }
 

@@ -82,7 +82,8 @@ void replication_tick(struct shard *shard) {
     repl_commit_tick(shard);
     if (shard->index == 0 && shard->engine.names != NULL)
         repl_history_age_conflicts(shard->server->repl.history, repl_now_ms(shard),
-                                   (int64_t)config_replication(shard->engine.config)->repl_timeout * MS_PER_S);
+                                   (int64_t)config_replication(shard->engine.config)->repl_timeout *
+                                       MS_PER_S);
     if (shard->index == 0)
         shard->server->repl.replica->log.is_position_due = true;
 }

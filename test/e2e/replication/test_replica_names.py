@@ -2,6 +2,7 @@
 that it does not have, and acknowledges it."""
 
 import random
+import socket
 
 import pytest
 
@@ -140,6 +141,31 @@ def test_a_chained_replica_that_cannot_read_a_name_is_refused_until_a_promotion(
     relay.do("REPLICAOF NO ONE")
     wait_until(lambda: chained.do("LLEN l") == 3)
     assert chained.do("LRANGE l 0 -1") == [b"1", b"2", b"3"]
+
+
+@pytest.mark.parametrize("lines, push", [(NEW, "back"), (SWAP, "LPUSH")])
+def test_a_primary_of_version_0_1_0_is_read_by_the_lines_of_its_replica(new_server, lines, push):
+    """It answers the digest with a plain OK, and under `renamed` writes the names of its clients."""
+    server = new_server(args=ARGS | renames(*lines) | {"repl-command-names": "renamed"})
+    replica, rdb = server.client(), RawReplica(server).rdb
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        replica("REPLICAOF", *listener.getsockname())
+        with listener.accept()[0] as link, link.makefile("rb") as requests:
+            while (words := [requests.readline() and requests.readline().strip() for _ in range(int(requests.readline()[1:]))])[0] != b"PSYNC":
+                link.sendall(b"+PONG\r\n" if words == [b"PING"] else b"+OK basalt\r\n" if words[-1] == b"basalt" else b"+OK\r\n")
+            link.sendall(b"+FULLRESYNC %s 0\r\n$%d\r\n%s" % (b"a" * 40, len(rdb), rdb))
+            link.sendall(b"*4\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in (push, "l", "1", "2")).encode())
+            wait_until(lambda: replica.do("LLEN l") == 2)
+            assert replica.do("LRANGE l 0 -1") == [b"1", b"2"]
+
+
+def test_a_replica_of_version_0_1_0_is_refused_if_it_would_misread_exchanged_names(new_server):
+    """It sends no digest, and under `renamed` reads the names as its clients use them."""
+    server = new_server(args=ARGS | renames(*SWAP) | {"repl-command-names": "renamed"})
+    announces = ("listening-port", 7000, "capa", "psync2", "capa", "basalt")
+    assert "set repl-command-names to unknown" in RawReplica(server, announces=announces).reply
+    server.client().do("CONFIG SET repl-command-names unknown")
+    assert RawReplica(server, announces=announces).reply.startswith("+FULLRESYNC")
 
 
 def test_a_flush_under_a_secret_name_reaches_a_chained_replica_without_that_name(new_server):
