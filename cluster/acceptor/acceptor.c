@@ -211,9 +211,10 @@ bool acceptor_can_lead(const struct acceptor *w, uint64_t term) {
 }
 
 /* The files of a primary that was leading may be a snapshot, after which it has acknowledged more writes of that term.
- * The promise rules that out (I1). */
+ * The promise rules that out (I1). But if the state file is of the promised term, the AOF alone may be old. */
 bool acceptor_is_electable(const struct acceptor *w) {
-    return is_primary(w) && w->self.term == 0 && w->prior.term != 0 && w->prior.term < w->crash.promised;
+    return is_primary(w) && w->self.term == 0 && w->prior.term != 0 && w->prior.term < w->crash.promised &&
+           w->crash.version == 0;
 }
 
 void acceptor__begin_term(struct acceptor *w, uint64_t term) {

@@ -86,3 +86,30 @@ Test(acceptor_primary, two_running_replicas_at_one_address_both_come_to_count) {
     (void)serve(&w, callers, 3);
     cr_assert(acceptor_counts(&w, &callers[1].follower) && acceptor_counts(&w, &callers[2].follower));
 }
+
+/* The state file has this term and a promise of term 9, and the checkpoint is of term 5. */
+static bool starts_electable(uint64_t saved_term) {
+    struct acceptor w;
+    struct acceptor_facts facts = {.now_ms = 1, .needed = 1, .is_supervised = true};
+    struct acceptor_record checkpoint = {.group = 1,
+                                         .id = 2,
+                                         .promised = 5,
+                                         .term = 5,
+                                         .version = 1,
+                                         .needed = 1,
+                                         .count = 3,
+                                         .settled = 3,
+                                         .members = {2, 4, 6}};
+    struct acceptor_file file = {.record = checkpoint};
+    file.record.promised = 9;
+    file.record.term = saved_term;
+    acceptor_init(&w, 1, &file, false, &facts);
+    cr_assert(acceptor_recover(&w, &checkpoint));
+    acceptor_update(&w, &facts);
+    return acceptor_is_electable(&w);
+}
+
+Test(acceptor_primary, it_is_not_electable_with_an_aof_from_before_a_term_that_it_has_begun) {
+    cr_assert(starts_electable(5));
+    cr_assert_not(starts_electable(9));
+}
