@@ -68,7 +68,7 @@ AREAS = {
     "replication": "unit/*/replication sim/replica sim/group stress/replication model/ e2e/replication/test_[!s] "
                    "e2e/replication/test_shard_streams e2e/replication/test_stream_size e2e/replication/test_sync_per_shard",
     "sentinel": "unit/cluster/acceptor sim/sentinel model/ e2e/replication/test_sentinel e2e/replication/test_sync_election",
-    "cluster": "sim/cluster compat/scripts/cluster e2e/cluster",
+    "cluster": "unit/cluster/gossip sim/cluster compat/scripts/cluster e2e/cluster",
 
     "random": "compat/test_random. compat/test_bulk compat/test_pipeline",
     "histories": "history/",
