@@ -225,6 +225,18 @@ static void cluster_meet_all(struct node *node) {
     }
 }
 
+/* As with Redis, the others forget a MEET if the node goes down before they have called it back, although it may know
+ * them by then. So the operator checks that the primary lists it. */
+static bool join_cluster(struct group *group, struct node *node) {
+    bool is_done;
+    cluster_meet_all(node);
+    POLL(is_done, 2,
+         node_replicate(node, group_size(group) > 2 ? group_find_primary(group) : group->primary));
+    if (is_done)
+        POLL(is_done, 2, reply_has(ask(group->primary->machine, "CLUSTER NODES"), node->id));
+    return is_done;
+}
+
 void group_add(struct group *group, struct node *node) {
     struct buf lines = {0};
     bool is_done;
@@ -236,11 +248,8 @@ void group_add(struct group *group, struct node *node) {
         BUF_PUT_LIT(&lines, "cluster-allow-replica-migration no\n");
     node_deploy(node, &lines);
     is_done = deployment_has(TRAIT_SENTINEL);
-    for (unsigned i = 0; i < JOINS_MAX && !is_done; i++) {
-        cluster_meet_all(node);
-        POLL(is_done, 2,
-             node_replicate(node, group_size(group) > 2 ? group_find_primary(group) : group->primary));
-    }
+    for (unsigned i = 0; i < JOINS_MAX && !is_done; i++)
+        is_done = join_cluster(group, node);
 }
 
 static struct group *group_init(unsigned index) {
