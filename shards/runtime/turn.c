@@ -286,7 +286,7 @@ void turn_note_request(struct shard *shard, struct batch *batch, const struct re
 ATTR_LINK_INLINE bool turn_is_cheap_part(const struct shard *shard, const struct command *command,
                                          unsigned key_count, unsigned owner) {
     return command_has(command, TRAIT_CONSTANT_COST) && key_count <= CHEAP_PART_KEYS &&
-           !is_full(shard, owner);
+           shard->engine.ops.on_event == NULL && !is_full(shard, owner);
 }
 
 void turn_note_txn(struct shard *shard, const struct request *request, unsigned owner) {

@@ -138,7 +138,8 @@ bool turn_awaits_owner(const struct shard *shard, const struct conn *conn);
 void turn_note_request(struct shard *shard, struct batch *batch, const struct request *request);
 
 /* True if the part of a split command that has `key_count` keys of `owner` needs no estimate, and may count like a GET.
- * That is so for a few keys of constant cost, unless the owner is full: only an estimate then ends the turn (I2). */
+ * That is so for a few keys of constant cost, unless the owner is full: only an estimate then ends the turn (I2).
+ * With keyspace notifications, no cost is constant, because each event is matched against all patterns. */
 bool turn_is_cheap_part(const struct shard *shard, const struct command *command, unsigned key_count,
                         unsigned owner);
 

@@ -106,9 +106,13 @@ def test_streams_of_cross_shard_transactions_take_turns(new_server):
     assert longest_run(positions(server, clients, slow_command("command", *tags) + encode("INCR", tags[0] + "n"))) <= 10
 
 
-def test_a_stream_of_split_commands_stops_at_a_full_owner(new_server):
-    """The parts are not estimated at first. The full owner is not that of the first key, which stands for a window of commands."""
-    server = new_server(shards=2, args=ARGS | stall.ARGS)
+@pytest.mark.parametrize("events, routed_max", [("", 2 * TURN_US * 4), ("K$", 1)], ids=["plain", "notifications"])
+def test_a_stream_of_split_commands_stops_at_a_full_owner(new_server, events, routed_max):
+    """The full owner is not that of the first key, which stands for a window of commands.
+
+    A small part counts as a quarter of a microsecond. With keyspace notifications, its cost depends on the subscribers'
+    patterns, so the first one counts as a whole turn."""
+    server = new_server(shards=2, args=ARGS | stall.ARGS | {"notify-keyspace-events": events})
     (local,), (remote,) = keys_of(0, 2), keys_of(1, 2)
     streamer, observer = client_on(server, 0), client_on(server, 0)
     streamer.pipeline(*[("SET", remote, 0)] * 100)  # until it has seen short replies, a connection keeps few in flight
@@ -117,7 +121,7 @@ def test_a_stream_of_split_commands_stops_at_a_full_owner(new_server):
         wait_until(lambda: observer("GET", local) is not None)
         for _ in range(500):  # each takes an event loop iteration, in which the stream could advance
             routed = int(observer("GET", local))
-    assert routed <= 2 * TURN_US * 4  # a part counts as a quarter of a microsecond
+    assert routed <= routed_max
     assert [streamer.reply() for _ in range(500)] == ["OK"] * 500
 
 
