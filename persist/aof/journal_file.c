@@ -47,8 +47,15 @@ void journal_file_put_record(struct buf *records, unsigned shard, uint64_t offse
     buf_put_bytes(records, frames);
 }
 
+/* The KNOWN field of a block, of fixed width. Clients do not know it, so values that imitate blocks cannot use up a
+ * reader's budget and thus hide the real ones. */
+static uint64_t journal_block_tag(uint64_t id) {
+    return id | UINT64_C(1) << 63;
+}
+
 void journal_file_put_block(struct buf *to, uint64_t id, uint64_t number, struct bytes records) {
-    struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = true, .seq = number};
+    struct segment_frame frame = {
+        .kind = SEGMENT_EFFECTS, .is_always = true, .seq = number, .known = journal_block_tag(id)};
     segment_put_frame(to, id, &frame, records);
 }
 
@@ -83,6 +90,7 @@ static uint64_t journal_parse_blocks(struct bytes file, const struct manifest_ge
         size_t line_bytes;
         at++;
         if (segment_parse_frame(rest, &block, &line_bytes) != SEGMENT_LINE || block.seq <= last ||
+            block.known != journal_block_tag(g->journal.id) ||
             block.payload_bytes > MIN_OF(rest.len - line_bytes, budget))
             continue;
         struct bytes records = bytes_of(rest.ptr + line_bytes, (size_t)block.payload_bytes);

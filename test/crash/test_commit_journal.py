@@ -43,13 +43,13 @@ def blocks(server):
     return found
 
 
-def write_until(server, is_done):
+def write_until(server, is_done, keys=KEYS):
     """Increments all keys concurrently, again and again. Returns their value."""
-    pacer, clients = server.client(), [server.client() for _ in KEYS]
+    pacer, clients = server.client(), [server.client() for _ in keys]
     values = []
 
     def write():
-        for client, key in zip(clients, KEYS):
+        for client, key in zip(clients, keys):
             client.send("INCR", key)
             pacer("ECHO", "lets the writes arrive one by one")
         values[:] = {client.reply() for client in clients}
@@ -175,6 +175,22 @@ def test_an_outdated_journal_is_refused_unless_the_files_are_a_copy(server, new_
     assert set(copy.client()("MGET", *KEYS)) == {value}
     assert "the commit journal is older" in copy.log()
     assert_refused_until_repaired(server, "is older")
+
+
+def test_data_that_imitates_blocks_does_not_hide_later_blocks(server):
+    """When the file is reused, a crash can tear the write over its first block, and readers then search that block's keys and values."""
+    sizes = [size for bits in range(22, -1, -1) for size in [1 << bits] * (32 if bits == 22 else 1)]
+    imitations = "".join(f"#E ffffff {size:x} 0 {0:016x}\r\n" for size in sizes)
+    write_until(server, lambda: imitations.encode() in journal(server).read_bytes(), [key + imitations for key in KEYS])
+    count = len(blocks(server))
+    value = write_until(server, lambda: len(blocks(server)) > count)
+    tail_table = journal(server).with_suffix(".tails")
+    wait_until(lambda: struct.unpack_from("<Q", tail_table.read_bytes(), 40)[0] > count)
+    server.kill()
+    data = bytearray(journal(server).read_bytes())
+    data[data.index(imitations.encode()) - 1] ^= 1
+    journal(server).write_bytes(data)
+    assert set(server.start().client()("MGET", *KEYS)) == {value}
 
 
 @pytest.mark.parametrize("failpoint, action", [("manifest_write", "enospc"), ("manifest_rename", "exit"), ("dir_fsync", "exit")])
