@@ -101,7 +101,7 @@ static enum err dir_hash_segment(const struct manifest_location *location, const
                                                                                               : ERR_CORRUPT;
 }
 
-/* Adds the identity of the commit journal, if there is one, to *hash. */
+/* Verifies the commit journal, if there is one, and adds its identity to *hash. */
 static enum err dir_hash_journal(const struct manifest_location *location,
                                  const struct manifest_generation *g, uint64_t *hash) {
     char path[MANIFEST_PATH_MAX];
@@ -111,6 +111,8 @@ static enum err dir_hash_journal(const struct manifest_location *location,
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
     e = aof_dir_add_to_fingerprint(hash, 0, fd);
+    if (e == ERR_OK)
+        e = journal_file_check(location->fs, fd, g);
     io_fs_close(location->fs, fd);
     return e;
 }

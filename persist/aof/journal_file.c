@@ -124,6 +124,18 @@ static enum err journal_read_state(struct io_fs *fs, int fd, uint64_t id, enum j
     return e;
 }
 
+enum err journal_file_check(struct io_fs *fs, int fd, const struct manifest_generation *g) {
+    enum journal_state state;
+    uint64_t bytes = 0;
+    if (g->journal.id == 0)
+        return ERR_OK;
+    enum err e = journal_read_state(fs, fd, g->journal.id, &state);
+    if (e != ERR_OK || state == JOURNAL_DONE)
+        return e;
+    e = io_fs_size(fs, fd, &bytes);
+    return e == ERR_OK && (state == JOURNAL_FOREIGN || bytes < g->journal.bytes) ? ERR_CORRUPT : e;
+}
+
 /* ---- reading ---- */
 
 /* Reads the blocks of an active journal. *finding_out is set with ERR_CORRUPT and ERR_STALE. */

@@ -31,6 +31,10 @@ void journal_file_put_record(struct buf *records, unsigned shard, uint64_t offse
 /* Appends a block. Blocks are numbered consecutively from 1, also when writing restarts after the header. */
 void journal_file_put_block(struct buf *to, uint64_t id, uint64_t number, struct bytes records);
 
+/* Returns ERR_CORRUPT if `g` lists a journal, and the open file `fd` lacks its header or is truncated. Reads no blocks,
+ * so it may run beside the writer. */
+enum err journal_file_check(struct io_fs *fs, int fd, const struct manifest_generation *g) ATTR_MUST_USE;
+
 /* Gives one patch per segment of `g`, also on failure. They are empty if `g` lists no journal. Reading skips invalid
  * blocks. Returns
  *   ERR_CORRUPT  if the file is missing, truncated, foreign or outdated, so that acknowledged writes may be lost;

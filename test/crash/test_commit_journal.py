@@ -1,5 +1,6 @@
 """The commit journal of `appendfsync always` (ADR 226): shared fsyncs, recovery from the journal, refusals without it, and the tools."""
 
+import os
 import re
 import shutil
 import struct
@@ -238,9 +239,12 @@ def test_a_repair_keeps_the_frames_that_only_the_journal_has(server):
     assert set(server.start().client()("MGET", *KEYS)) == {value}
 
 
-def test_a_deleted_journal_is_replaced(server):
+@pytest.mark.parametrize("harm", [
+    os.unlink, lambda path: os.truncate(path, 4096), lambda path: path.write_bytes(bytes(path.stat().st_size)),
+], ids=["deleted", "truncated", "zeroed"])
+def test_a_journal_that_is_lost_while_the_server_runs_is_replaced(server, harm):
     value = write_until(server, lambda: blocks(server))
-    journal(server).unlink()
+    harm(journal(server))
     wait_until(lambda: "rewrite finished successfully" in server.log())
     assert journal(server).name == "appendonly.aof.2.journal" and is_listed(server)
     server.kill()
