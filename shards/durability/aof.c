@@ -61,6 +61,7 @@ static void write_frame(struct aof *aof, struct segment_frame *frame, uint64_t s
     frame->known = acked >= aof->always_seq ? acked : 0;
     uint64_t given = aof_writer_append(&aof->writer, frame, payload);
     must(given == seq);
+    aof->applied_in_writer = MAX_OF(frame->applied, aof->applied_in_writer);
     if (frame->kind == SEGMENT_MARKER)
         atomic_store_explicit(&aof->shard->aof_status->appended_epoch, frame->epoch, memory_order_release);
 }

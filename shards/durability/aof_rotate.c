@@ -4,15 +4,20 @@
  * it reaches the head of the queue, the writer has all frames of the old segment. Once they are durable the requester
  * is notified, updates the manifest, and commits or aborts the rotation.
  *   I1  LSNs (in pending replies and commit groups) continue across a rotation. Only the seq numbers in the file
- *       restart at 1 (aof_writer.h). */
+ *       restart at 1 (aof_writer.h).
+ *   I2  On a replica, the first frame of a new segment names the last command of the primary that the old one has. The
+ *       base has that command's effects, but the notes may still list it as unconfirmed (ADR 213). */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_internal.h"
+#include "shards/durability/aof_state.h"
 #include "shards/gate/gate.h"
 #include "shards/runtime/key_locks.h"
+#include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 
-void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation) {
+static void begin_rotation(struct shard *shard, struct aof_rotation *rotation) {
     struct aof *aof = shard->aof;
     must(aof->rotation == NULL);
     aof__end_frame(aof);
@@ -23,9 +28,15 @@ void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation) {
     link_push_back(&aof->queue, &aof->rotation_boundary->link);
 }
 
+void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation) {
+    begin_rotation(shard, rotation);
+    if (shard->aof->applied != 0 || atomic_load(&shard->server->aof->follower.conn) != NULL)
+        (void)aof_append_received(shard, BYTES_NONE); /* I2 */
+}
+
 /* All shards do this at the same point of the serial order, so none waits for another to commit a later frame. */
 void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *rotation) {
-    aof_rotate_begin(shard, rotation);
+    begin_rotation(shard, rotation);
     if (shard->aof->sync == AOF_SYNC_ALWAYS)
         shard->aof->always_end_seq = shard->aof->last_seq;
     shard->aof->sync = AOF_SYNC_NO;
@@ -72,6 +83,16 @@ static void end_rotation(struct aof *aof) {
     aof__drain(aof);
 }
 
+/* I2. A command that had reserved its frame before the boundary may have run after it. */
+static void carry_applied(struct aof *aof) {
+    struct link *next = aof->rotation_boundary->link.next;
+    if (next == &aof->queue)
+        return;
+    struct segment_frame *first = &CONTAINER_OF(next, struct aof_reservation, link)->frame;
+    if (first->kind == SEGMENT_RECEIVED)
+        first->applied = MAX_OF(aof->applied_in_writer, first->applied);
+}
+
 void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     struct aof *aof = shard->aof;
     must(aof->is_rotation_reported);
@@ -84,6 +105,7 @@ void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     aof->generation = next->generation;
     aof__reset_errors(shard);
     aof__commit(aof);
+    carry_applied(aof);
     end_rotation(aof);
 }
 

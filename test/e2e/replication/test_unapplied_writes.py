@@ -142,6 +142,24 @@ def test_the_unapplied_writes_outlast_rewrites_and_further_crashes(proxied, node
     assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
+@pytest.mark.parametrize("push", [("RPUSH", OWN_KEYS[2], "once"), ("LMOVE", OWN_KEYS[1], OWN_KEYS[2], "LEFT", "LEFT")], ids=["local", "lent"])
+def test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once(node, push):
+    """The base has the write, and the new segment's first note has it as unconfirmed. The next note comes with the tick."""
+    primary = node(1)
+    replica = aof_replica(node, primary, "no", hz=1)
+    admin = client_on(replica.server, 0)
+    assert primary.pipeline(("RPUSH", OWN_KEYS[1], 1, 2), "WAIT 1 0") == [2, 1]
+    old = list(replica.server.data_dir.glob("appendonlydir/*.seg"))
+    with stall.stalled(replica.server, 2):
+        primary(*push)
+        wait_until(lambda: OWN_KEYS[2].encode() in segments(replica.server, "0-of-3"))
+        admin("BGREWRITEAOF")
+        wait_until(lambda: any(replica.server.data_dir.glob("appendonlydir/*.base.rdb.tmp")))
+    wait_until(lambda: not any(path.exists() for path in old))
+    replica.server.kill()
+    assert connect(replica.server.start(args=AS_PRIMARY))("LLEN", OWN_KEYS[2]) == 1
+
+
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, streams):
     primary = proxied[0]
