@@ -23,6 +23,7 @@ struct repl_pending_command {
     enum repl_command_kind kind;
     unsigned excluded_levels;
     bool needs_basalt, is_store;
+    int db; /* that it selects; -1: it is no SELECT */
 };
 
 /* The primary has accepted these commands, so the limits for clients do not apply. */
@@ -30,7 +31,7 @@ static const struct resp_limits limits = {
     .bulk_max_bytes = UINT32_MAX, .args_max = INT32_MAX, .inline_max_bytes = 64 << 10, .authenticated = true};
 
 void repl_stream_init(struct repl_stream *s) {
-    *s = (struct repl_stream){0};
+    *s = (struct repl_stream){.selected_db = -1};
     resp_parser_init(&s->parser);
 }
 
@@ -277,7 +278,8 @@ bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct
 
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind) {
-    struct repl_pending_command command = {request->end - s->routed, kind, 0, false, false};
+    struct repl_pending_command command = {.bytes = request->end - s->routed, .kind = kind, .db = -1};
+    int64_t db;
     if (s->engine != NULL && UNLIKELY(s->engine->names != NULL)) {
         command.needs_basalt = !repl_names_can_relay(s->engine, request);
         if (repl_names_is_ambiguous(s->engine, request)) {
@@ -292,6 +294,9 @@ void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *r
         command.needs_basalt |= level == REPL_LEVEL_BASALT;
         command.excluded_levels |=
             repl_relay_excluded_levels(request->command, request->argc, request->argv) | ((1u << level) - 1);
+        if (request->command->id == COMMAND_SELECT && num_parse_int(request->argv[1], &db) && db >= 0 &&
+            db <= INT32_MAX)
+            command.db = (int)db;
     }
     command.is_store = command.excluded_levels != 0 && repl_relay_is_store(request->command);
     DYNARRAY_PUSH(&s->pending, command);
@@ -360,12 +365,17 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         s->excluded_levels |= command.excluded_levels;
         s->needs_basalt |= command.needs_basalt;
         s->has_store |= command.is_store;
+        if (command.db >= 0)
+            s->selected_db = command.db;
         if (command.kind == REPL_COMMAND_QUEUED) {
             s->queued_count++;
             continue;
         }
         s->queued_count = 0;
         s->applied = s->answered;
+        if (s->selected_db >= 0)
+            backlog->db = s->selected_db;
+        s->selected_db = -1;
         int64_t end = backlog->end + (int64_t)(s->applied - from);
         if (s->needs_basalt)
             backlog->level_end[REPL_LEVEL_BASALT] = end;

@@ -41,6 +41,7 @@ struct repl_stream {
     unsigned excluded_levels; /* of the commands between `applied` and `answered` (repl_relay.h) */
     bool needs_basalt;        /* stock replicas may lack the name or the module of one of them */
     bool has_store;           /* one with excluded levels satisfies repl_relay_is_store */
+    int selected_db;          /* by the last SELECT among them; -1: there is none */
     struct resp_parser parser;
 };
 
@@ -78,7 +79,8 @@ void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *r
 /* Consumes that command without awaiting a reply, and returns its size. No routed command may be pending. */
 size_t repl_stream_drop(struct repl_stream *s, const struct conn_request *request);
 
-/* Takes the next complete RESP2 replies, and appends what they confirm to the backlog. */
+/* Takes the next complete RESP2 replies, and appends what they confirm to the backlog. backlog->db follows the
+ * SELECTs in that. */
 void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct repl_backlog *backlog);
 
 /* Parses `data`, which must be exactly one command, into views of it. `fast_args` has room for

@@ -79,7 +79,8 @@ void replica_apply__collect(struct shard *shard) {
     repl_stream_confirm(&replica->stream, buf_bytes(&conn->out), backlog);
     buf_clear(&conn->out, REPLIES_KEEP_BYTES);
     link_remove(&conn->output_link);
-    backlog->db = conn->db; /* read only while idle */
+    if (repl_stream_routed_count(&replica->stream) == 0) /* a skipped transaction has selected nothing */
+        backlog->db = conn->db;
     replica->conn_host.now_ms = shard->host.now_ms;
     replica_unapplied__subtract(&replica->unapplied, backlog, &shard->engine,
                                 replica_policy__writer(replica));

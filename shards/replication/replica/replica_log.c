@@ -14,7 +14,6 @@
 
 #include "cluster/replication/repl_descriptor.h"
 #include "core/base/min_max.h"
-#include "core/base/num.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_state.h"
 #include "shards/gate/gate.h"
@@ -133,20 +132,6 @@ static struct replica_log_version find_version(const struct server *server) {
     return version;
 }
 
-/* Sets log->db. The connection's own database is ahead while commands are in flight. */
-static void update_db(struct server *server) {
-    struct replica *replica = server->repl.replica;
-    struct replica_log *log = &replica->log;
-    const struct repl_backlog *backlog = &server->repl.history->backlog;
-    size_t passed = 0;
-    for (; passed < log->selects.count && log->selects.items[passed].end <= backlog->end; passed++)
-        log->db = log->selects.items[passed].db;
-    if (passed != 0)
-        DYNARRAY_DROP_FRONT(&log->selects, passed);
-    if (repl_stream_routed_count(&replica->stream) == 0)
-        log->db = replica->conn != NULL ? replica->conn->db : backlog->db;
-}
-
 /* Returns the whole commands of the link's input from offset `start` on, up to the first descriptor. Returns none if
  * they are only pings and the like, so that the AOF of an idle replica does not grow. */
 static struct bytes find_input(struct server *server, int64_t start) {
@@ -163,11 +148,8 @@ static struct bytes find_input(struct server *server, int64_t start) {
     resp_parser_init(&parser);
     while (repl_stream_take_command(&parser, &rest).len != 0) {
         struct bytes name = parser.argv[0];
-        struct replica_log_select select = {.end = start + (int64_t)(all.len - rest.len - first)};
         if (repl_descriptor_matches(parser.argc, parser.argv))
             break;
-        if (parser.argc == 2 && bytes_is_word(name, "select") && num_parse_int(parser.argv[1], &select.db))
-            DYNARRAY_PUSH(&replica->log.selects, select);
         is_needed = is_needed || (!bytes_is_word(name, "ping") && !bytes_is_word(name, "replconf"));
         end = all.len - rest.len;
     }
@@ -193,7 +175,7 @@ static void append_link(struct shard *shard, bool replaces, int64_t input_offset
         .writer = replica_policy__writer(replica),
         .names_digest = log->names_digest,
         .offset = server->repl.history->backlog.end,
-        .db = log->db,
+        .db = server->repl.history->backlog.db,
         .number = has_state ? atomic_load(&server->aof->follower.first_number) : 0,
         .input_offset = input_offset,
     };
@@ -218,8 +200,6 @@ static void replace_link(struct shard *shard) {
     struct replica_log *log = &server->repl.replica->log;
     int64_t offset = server->repl.history->backlog.end;
     log->version = find_version(server);
-    update_db(server);
-    log->selects.count = 0;
     append_link(shard, true, offset,
                 log->version.first_number != 0 ? find_input(server, offset) : BYTES_NONE);
     log->stored_end = -1;
@@ -235,7 +215,6 @@ static void continue_link(struct shard *shard) {
     struct server *server = shard->server;
     struct replica_log *log = &server->repl.replica->log;
     int64_t offset = server->repl.history->backlog.end, start = MAX_OF(log->input_end, offset);
-    update_db(server);
     struct bytes input = find_input(server, start);
     bool is_position_due = log->is_position_due && ((log->offset < log->input_end && log->offset != offset) ||
                                                     log->round_bytes != sum_of_ends(&log->ends));
@@ -326,6 +305,4 @@ void replica_log__init(struct shard *shard) {
 void replica_log__deinit(struct shard *shard) {
     buf_deinit(&shard->as_replica->note);
     buf_deinit(&shard->as_replica->round_note);
-    if (shard->index == 0)
-        DYNARRAY_DEINIT(&shard->server->repl.replica->log.selects);
 }

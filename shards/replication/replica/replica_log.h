@@ -5,7 +5,6 @@
 #pragma once
 
 #include "cluster/replication/repl_received.h"
-#include "core/base/dynarray.h"
 
 struct conn_request;
 struct replica_stream;
@@ -17,11 +16,6 @@ struct replica_log_version {
     uint64_t first_number; /* changes with each link */
     uint64_t has_stream_start;
     uint64_t unapplied_size; /* replica_unapplied_version */
-};
-
-struct replica_log_select {
-    int64_t end; /* the offset after the SELECT */
-    int64_t db;
 };
 
 /* replica->log: the link notes. Fields are private, unless noted. Initially all zero. */
@@ -39,8 +33,6 @@ struct replica_log {
     uint64_t last_seq;                  /* the frame of the last note */
     uint64_t awaited_seq;               /* `stored_end` becomes `awaited_end` with this frame; 0: none */
     int64_t awaited_end;
-    int64_t db;                                         /* selected at the replica's offset */
-    struct DYNARRAY(struct replica_log_select) selects; /* after that offset, ascending */
 };
 
 /* On every shard, with or without an AOF. */

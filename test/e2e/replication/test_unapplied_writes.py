@@ -1,5 +1,6 @@
 """Writes that a replica has received but not applied: on the standard stream, and across a crash (ADR 213)."""
 
+import contextlib
 import random
 import re
 import shutil
@@ -10,6 +11,7 @@ from test_shard_streams import KEYS, assert_same, connect, counts_of, follow, no
 
 from support import cluster, stall
 from support.failpoints import failpoint_program
+from support.fake_primary import FakePrimary
 from support.placement import client_on, keys_of
 from support.replication import info, start_replica
 from support.resp import Error
@@ -172,6 +174,26 @@ def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, st
     assert syncs(primary) == (1, 1)
     replica.server.kill()
     assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
+
+
+def test_an_aof_that_begins_while_commands_are_unconfirmed_knows_their_database(node):
+    """An AOF also begins after each full sync, when a busy primary keeps commands in flight."""
+    replica = node(3)
+    with contextlib.closing(FakePrimary()) as primary:
+        assert replica("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+        primary.accept()
+        primary.send_rdb()
+        primary.apply("SELECT 1", "SET a 1")
+        primary.send("MULTI", "INCR a", "SELECT 2")
+        wait_until(lambda: int(info(replica, "slave_read_repl_offset")) == primary.offset)
+        assert replica("CONFIG", "SET", "appendonly", "yes") == "OK"
+        wait_for_rewrite(replica)
+        assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
+        primary.send("INCR a", "EXEC")
+        wait_until(lambda: b"EXEC" in segments(replica.server))
+        replica.server.kill()
+    survivor = connect(replica.server.start(args=AS_PRIMARY | {"appendonly": "yes"}))
+    assert survivor.pipeline("GET a", "SELECT 1", "GET a", "SELECT 2", "GET a")[::2] == [None, b"2", b"1"]
 
 
 def test_a_crash_does_not_bring_back_flushed_writes(proxied, node):
