@@ -353,7 +353,8 @@ static bool pass_rounds(struct repl_received *r) {
     return has_rounds;
 }
 
-static void copy_streams(const struct repl_received *r, struct buf *out) {
+static void copy_streams(const struct repl_received *r, const struct engine *engine, struct buf *out) {
+    size_t first = out->len;
     struct buf_span records[SHARDS_MAX];
     struct bytes kept[SHARDS_MAX];
     unsigned count = (unsigned)r->ends.count;
@@ -368,6 +369,7 @@ static void copy_streams(const struct repl_received *r, struct buf *out) {
     for (unsigned i = 0; i < count; i++)
         records[i].text = kept[i];
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
+    repl_stream_translate(engine, r->link.writer, out, first);
 }
 
 void repl_received_finish(struct repl_received *r, const struct engine *engine,
@@ -390,7 +392,7 @@ void repl_received_finish(struct repl_received *r, const struct engine *engine,
     bool has_all_commands = highest < copy_unapplied(r, translate_input(r, engine), highest, out); /* I2 */
     size_t start = 0;
     if (has_all_commands && (r->link.flags & REPL_RECEIVED_STREAM_START)) {
-        copy_streams(r, out);
+        copy_streams(r, engine, out);
     } else if (has_all_commands && !has_rounds && r->earlier.len != 0) {
         repl_stream_subtract(&r->earlier, &start, buf_bytes(&r->input));
         if (r->earlier.len != 0)

@@ -6,7 +6,7 @@ import re
 import shutil
 
 import pytest
-from test_replica_names import SWAP, renames
+from test_replica_names import CROSSED, NEW, SWAP, renames
 from test_shard_streams import KEYS, assert_same, connect, counts_of, follow, node, proxied, syncs  # noqa: F401
 
 from support import cluster, stall
@@ -194,6 +194,20 @@ def test_an_aof_that_begins_while_commands_are_unconfirmed_knows_their_database(
         replica.server.kill()
     survivor = connect(replica.server.start(args=AS_PRIMARY | {"appendonly": "yes"}))
     assert survivor.pipeline("GET a", "SELECT 1", "GET a", "SELECT 2", "GET a")[::2] == [None, b"2", b"1"]
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+@pytest.mark.parametrize("lines, is_kept", [(NEW, True), (CROSSED, False)], ids=["same", "crossed"])
+def test_after_a_crash_new_names_are_read_only_with_the_same_lines(node, streams, lines, is_kept):
+    names = renames(*NEW) | {"repl-command-names": "renamed"}
+    primary = node(1, **names)
+    replica = aof_replica(node, primary, streams, **names)
+    assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK" and primary("back", "list", "first", "the end") == 2
+    wait_until(lambda: b"the end" in segments(replica.server))
+    replica.server.kill()
+    survivor = connect(replica.server.start(args=AS_PRIMARY | renames(*lines)))
+    assert survivor("LRANGE", "list", 0, -1) == ([b"first", b"the end"] if is_kept else [])
+    assert ("the rename-command lines have changed" in survivor.server.log()) != is_kept
 
 
 def test_a_crash_does_not_bring_back_flushed_writes(proxied, node):
