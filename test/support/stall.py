@@ -39,6 +39,16 @@ def thread_stalled(server, name):
                 os.waitpid(thread, WAIT_ALL)
 
 
+def wait_until_idle(server):
+    """Returns once each thread is asleep or stalled."""
+    tasks = Path(f"/proc/{server.process.pid}/task")
+
+    def is_idle():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread has ended
+            return all((task / "stat").read_text().split()[2] in "St" for task in tasks.iterdir())
+    wait_until(is_idle)
+
+
 def settle(*clients):
     """Returns once the shards of these idle clients have read all earlier input and processed their inboxes."""
     for client in clients * 3:

@@ -157,6 +157,7 @@ def test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once(node, p
         wait_until(lambda: OWN_KEYS[2].encode() in segments(replica.server, "0-of-3"))
         admin("BGREWRITEAOF")
         wait_until(lambda: any(replica.server.data_dir.glob("appendonlydir/*.base.rdb.tmp")))
+        stall.wait_until_idle(replica.server)  # the other shards have passed the snapshot point
     wait_until(lambda: not any(path.exists() for path in old))
     replica.server.kill()
     assert connect(replica.server.start(args=AS_PRIMARY))("LLEN", OWN_KEYS[2]) == 1
