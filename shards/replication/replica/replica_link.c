@@ -474,7 +474,7 @@ static void begin_stream(struct shard *shard, const char *how) {
     replica->error[0] = '\0';
     replica->stream.is_ack_due = true;
     replica->fsynced_offset = replica->acked_offset = -1;
-    replica->fsyncing_epoch = 0;
+    replica->oldest_fsync = replica->newest_fsync = (struct replica_fsync){0};
     replica_apply__begin(shard);
     server->save->awaits_unapplied = true;
     atomic_store(&server->is_link_up, true);
@@ -533,26 +533,26 @@ static void read_handshake(struct shard *shard) {
 
 /* ---- an open link ---- */
 
-/* Returns true if fsynced_offset has advanced. */
+/* Returns true if fsynced_offset has advanced. The oldest request is kept until it is durable, so that frequent ones
+ * cannot postpone it. The newest is tracked beside it, so that it need not wait for a further fsync. */
 static bool track_fsync(struct server *server, bool may_request) {
     struct replica *replica = server->repl.replica;
+    struct replica_fsync *oldest = &replica->oldest_fsync, *newest = &replica->newest_fsync;
     if (!config_aof(server->config)->appendonly || !aof_rewrite_is_aof_loadable(server)) {
-        replica->fsyncing_epoch = 0;
+        *oldest = *newest = (struct replica_fsync){0};
         return false;
     }
-    int64_t before = replica->fsynced_offset;
+    int64_t before = replica->fsynced_offset, offset = server->repl.history->backlog.end;
     if (before < replica->loaded_offset)
         replica->fsynced_offset = replica->loaded_offset;
-    bool is_durable = replica->fsyncing_epoch != 0 && aof_epoch_is_durable(server, replica->fsyncing_epoch);
-    if (is_durable) {
-        replica->fsynced_offset = replica->fsyncing_offset;
-        replica->fsyncing_epoch = 0;
+    while (oldest->epoch != 0 && aof_epoch_is_durable(server, oldest->epoch)) {
+        replica->fsynced_offset = oldest->offset;
+        *oldest = *newest;
+        *newest = (struct replica_fsync){0};
     }
-    if (may_request && replica->fsyncing_epoch == 0 &&
-        replica->fsynced_offset < server->repl.history->backlog.end) {
-        replica->fsyncing_offset = server->repl.history->backlog.end;
-        replica->fsyncing_epoch = aof_epoch_request(server);
-    }
+    if (may_request && replica->fsynced_offset < offset && (oldest->epoch == 0 || oldest->offset < offset) &&
+        (newest->epoch == 0 || newest->offset < offset))
+        *(oldest->epoch == 0 ? oldest : newest) = (struct replica_fsync){offset, aof_epoch_request(server)};
     return replica->fsynced_offset != before;
 }
 

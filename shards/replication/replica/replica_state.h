@@ -43,6 +43,12 @@ struct replica_shard {
     struct buf note, round_note; /* replica_log.c: the note being built, and the shard's last round note */
 };
 
+/* An offset that is to be reported as fsynced. */
+struct replica_fsync {
+    int64_t offset;
+    uint64_t epoch; /* the AOF marker that covers it; 0: unused */
+};
+
 /* replica_state.c has the transitions of the following states, and asserts them. */
 
 enum replica_link_state {
@@ -121,9 +127,9 @@ struct replica {
     int64_t down_since_ms;     /* 0: it has never been up */
     int64_t state_since_ms;    /* of state SYNC or UP */
     int64_t sync_ms;           /* duration of the last full sync, or attempt at one */
-    int64_t acked_offset, fsynced_offset, fsyncing_offset;
+    int64_t acked_offset, fsynced_offset;
     int64_t loaded_offset;     /* of this link's full sync, which the AOF rewrite after it fsyncs; -1: none */
-    uint64_t fsyncing_epoch;   /* the AOF marker that covers fsyncing_offset; 0: none */
+    struct replica_fsync oldest_fsync, newest_fsync; /* the second is unused while the first is */
     struct replica_load *load; /* the full sync in progress, or NULL */
     size_t buffered_peak_bytes; /* of replica_link_buffered_bytes */
     uint64_t old_data_bytes;    /* used memory when the full sync began */

@@ -35,8 +35,8 @@ def write_to_all(primary, replicas):
 
 
 def wait_for_aofs(primary, replicas):
-    """A replica writes its AOF anew after a full sync. It may confirm a write only with its second fsync after that write."""
-    wait_until(lambda: primary.client().pipeline("SET b 1", f"WAITAOF 0 {replicas} 8000")[1][1] == replicas)
+    """A replica writes its AOF anew after a full sync."""
+    wait_until(lambda: primary.client().pipeline("SET b 1", f"WAITAOF 0 {replicas} 2000")[1][1] == replicas)
 
 
 def crash(*nodes):

@@ -422,6 +422,21 @@ def test_the_rewrite_after_a_full_sync_counts_for_waitaof_under_appendfsync_no(n
     assert replica.server.start().client().do("GET a") == b"1"
 
 
+def test_one_fsync_confirms_a_write_that_has_followed_an_unconfirmed_one(node, fake):
+    replica = node(shards=1, appendonly="yes", appendfsync="no")
+    replica("REPLICAOF", "127.0.0.1", fake.port)
+    fake.accept()
+    fake.send_rdb()
+    loaded = ["FACK", str(fake.offset)]
+    wait_until(lambda: fake.read()[3:] == loaded)
+    fake.apply("SET a 1")
+    fake.apply("SET b 1")
+    assert replica("CONFIG", "SET", "appendfsync", "always") == "OK"
+    while (fsynced := fake.read()[3:]) == loaded:
+        pass
+    assert fsynced == ["FACK", str(fake.offset)]
+
+
 @pytest.mark.parametrize("mode", ["on-empty-db", "flushdb"])
 @pytest.mark.parametrize("before, after", [("no", "yes"), ("yes", "no")])
 def test_appendonly_can_change_while_a_full_sync_loads(node, fake, mode, before, after):
