@@ -132,29 +132,37 @@ static struct replica_log_version find_version(const struct server *server) {
     return version;
 }
 
+static void restart_scan(struct replica_log *log, int64_t offset) {
+    resp_parser_deinit(&log->parser);
+    log->scanned_end = offset;
+}
+
 /* Returns the whole commands of the link's input from offset `start` on, up to the first descriptor. Returns none if
- * they are only pings and the like, so that the AOF of an idle replica does not grow. */
+ * they are only pings and the like, so that the AOF of an idle replica does not grow. The parser continues where the last
+ * call has left it, or a command with many arguments would take quadratic time to arrive. */
 static struct bytes find_input(struct server *server, int64_t start) {
     struct replica *replica = server->repl.replica;
+    struct replica_log *log = &replica->log;
     struct bytes all = repl_stream_unapplied(&replica->stream);
-    size_t first = (size_t)(start - server->repl.history->backlog.end), end = first;
+    int64_t offset = server->repl.history->backlog.end;
     /* The input does not follow the offset while rounds run, or after one was lost. */
-    if (replica->conn == NULL || replica->rounds != NULL || replica->fault != REPLICA_FAULT_NONE ||
-        first >= all.len)
+    bool follows = replica->conn != NULL && replica->rounds == NULL && replica->fault == REPLICA_FAULT_NONE;
+    if (!follows || log->scanned_end < MAX_OF(start, replica->merged_end))
+        restart_scan(log, start);
+    size_t scanned = (size_t)(log->scanned_end - offset);
+    if (!follows || (size_t)(start - offset) >= all.len)
         return BYTES_NONE;
-    struct resp_parser parser;
-    struct bytes rest = bytes_of(all.ptr + first, all.len - first);
+    struct bytes rest = bytes_of(all.ptr + scanned, all.len - scanned), command;
     bool is_needed = must_store_first(server);
-    resp_parser_init(&parser);
-    while (repl_stream_take_command(&parser, &rest).len != 0) {
-        struct bytes name = parser.argv[0];
-        if (repl_descriptor_matches(parser.argc, parser.argv))
-            break;
+    while ((command = repl_stream_take_command(&log->parser, &rest)).len != 0 &&
+           !repl_descriptor_matches(log->parser.argc, log->parser.argv)) {
+        struct bytes name = log->parser.argv[0];
         is_needed = is_needed || (!bytes_is_word(name, "ping") && !bytes_is_word(name, "replconf"));
-        end = all.len - rest.len;
+        log->scanned_end += (int64_t)command.len;
     }
-    resp_parser_deinit(&parser);
-    return is_needed ? bytes_of(all.ptr + first, end - first) : BYTES_NONE;
+    if (resp_parser_memory(&log->parser) > NOTE_KEEP_BYTES)
+        resp_parser_trim(&log->parser);
+    return is_needed ? bytes_of(all.ptr + (start - offset), (size_t)(log->scanned_end - start)) : BYTES_NONE;
 }
 
 static uint64_t sum_of_ends(const struct repl_received_ends *ends) {
@@ -200,6 +208,7 @@ static void replace_link(struct shard *shard) {
     struct replica_log *log = &server->repl.replica->log;
     int64_t offset = server->repl.history->backlog.end;
     log->version = find_version(server);
+    restart_scan(log, offset);
     append_link(shard, true, offset,
                 log->version.first_number != 0 ? find_input(server, offset) : BYTES_NONE);
     log->stored_end = -1;
@@ -305,4 +314,6 @@ void replica_log__init(struct shard *shard) {
 void replica_log__deinit(struct shard *shard) {
     buf_deinit(&shard->as_replica->note);
     buf_deinit(&shard->as_replica->round_note);
+    if (shard->index == 0)
+        resp_parser_deinit(&shard->server->repl.replica->log.parser);
 }

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "cluster/replication/repl_received.h"
+#include "core/resp/resp_parse.h"
 
 struct conn_request;
 struct replica_stream;
@@ -33,6 +34,8 @@ struct replica_log {
     uint64_t last_seq;                  /* the frame of the last note */
     uint64_t awaited_seq;               /* `stored_end` becomes `awaited_end` with this frame; 0: none */
     int64_t awaited_end;
+    int64_t scanned_end; /* the offset up to which the input is known to have whole commands */
+    struct resp_parser parser; /* inside the command after that */
 };
 
 /* On every shard, with or without an AOF. */
