@@ -20,9 +20,9 @@ import pytest
 
 from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
 from support.mounts import Disk
-from support.placement import client_on, owner
+from support.placement import client_on, keys_of, owner
 from support.resp import Status
-from support.wait import let_time_pass, wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 
 class FsyncProbe(threading.Thread):
@@ -167,3 +167,26 @@ def test_a_power_cut_during_a_long_script_loses_at_most_two_seconds(disk, new_di
     known = int(server.start().client()("GET", "k2") or -1)
     lost = answered[known + 1:]
     assert not lost or lost[-1] - lost[0] < EVERYSEC_LOSS_SECONDS + 2 * probe.seconds()
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+def test_the_unapplied_writes_of_a_replica_survive_a_power_cut_under_always(disk, new_server, new_disk_server, streams):
+    """A shard begins to write only when its last write is fsynced, so the second value in a segment proves the first."""
+    keys = [keys_of(shard, 2)[0] for shard in range(2)]
+    primary = new_server(shards=2, args={"repl-diskless-sync-delay": 0})
+    server = new_disk_server("always", shards=3, **{"repl-shard-streams": streams})
+    writer, replica = primary.client(), server.client()
+    assert replica("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    assert writer.pipeline(*(("RPUSH", key, "applied") for key in keys), "WAITAOF 0 1 0") == [1, 1, [0, 1]]
+    assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
+    for value in (b"received", b"the end"):
+        writer.pipeline(*(("RPUSH", key, value) for key in keys))
+        wait_until(lambda: sum(path.read_bytes().count(value) for path in disk.data_dir.glob("appendonlydir/*.seg")) == 2)
+    disk.cut(server.process)
+    server.wait_for_exit()
+    disk.unmount()
+    disk.mount()
+    survivor = server.start().client()
+    for key in keys:
+        assert survivor("LRANGE", key, 0, -1) in ([b"applied", b"received"], [b"applied", b"received", b"the end"])
