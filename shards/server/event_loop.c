@@ -287,6 +287,7 @@ static void event_loop_run_background(struct shard *shard) {
 /* Step 6: writes the effects, and then sends the replies (I2). */
 static void event_loop_flush(struct shard *shard) {
     if (shard->aof) {
+        replication_log_flush(shard);
         aof_flush(shard);
         aof_toggle_try_close(shard);
     }

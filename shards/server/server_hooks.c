@@ -58,8 +58,10 @@ static void server_on_view_changed(struct shard *shard) {
 static bool server_end_visit(struct shard *shard) {
     search_indexing_run(shard);
     eviction_publish_change(shard);
-    if (shard->aof)
+    if (shard->aof) {
+        replication_log_flush(shard);
         aof_write(shard);
+    }
     task_end_visit(&shard->tasks);
     bool has_unsent = replication_flush(shard, false);
     replication_report_log(shard);

@@ -258,6 +258,7 @@ static void log_link(struct shard *shard) {
     struct replica *replica = server->repl.replica;
     struct replica_log *log = &replica->log;
     bool has_old_notes = server->aof->follower.has_old_notes;
+    log->has_flush = false;
     if (replica->conn == NULL && replica_unapplied_is_empty(&replica->unapplied) &&
         log->version.first_number == 0 && !has_old_notes)
         return;

@@ -24,6 +24,7 @@ struct replica_log {
     struct repl_received_ends ends; /* of the rounds so far; replica_rounds.c advances it */
     bool is_awaited;                /* no command may be routed until a note is stored; anyone may read it */
     bool is_position_due;           /* set at each tick */
+    bool has_flush; /* set when a flush has changed the unapplied writes */
 
     uint32_t names_digest;              /* repl_names_digest of this server; set when a link begins */
     struct replica_log_version version; /* of the last note */

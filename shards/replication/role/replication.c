@@ -116,8 +116,14 @@ bool replication_has_replies(const struct shard *shard) {
 void replication_note_flush(struct shard *shard, int db) {
     if (shard->index != 0)
         return;
-    replica_unapplied_remove_db(&shard->server->repl.replica->unapplied, db);
-    repl_wake(shard); /* for replica_log_run */
+    struct replica *replica = shard->server->repl.replica;
+    replica->log.has_flush |= !replica_unapplied_is_empty(&replica->unapplied);
+    replica_unapplied_remove_db(&replica->unapplied, db);
+}
+
+void replication_log_flush(struct shard *shard) {
+    if (shard->index == 0 && UNLIKELY(shard->server->repl.replica->log.has_flush))
+        replica_log_run(shard);
 }
 
 /* ---- each event loop iteration ---- */

@@ -3,6 +3,7 @@
 import contextlib
 import random
 import re
+import select
 import shutil
 
 import pytest
@@ -218,6 +219,26 @@ def test_a_crash_does_not_bring_back_flushed_writes(proxied, node):
     assert replica("FLUSHALL") == "OK" and replica("DBSIZE") == 0
     replica.server.kill()
     assert connect(replica.server.start(args=AS_PRIMARY))("DBSIZE") == 0
+
+
+def test_a_flush_is_not_acknowledged_before_the_note_that_drops_the_flushed_writes(node):
+    """Another thread runs the flush for shard 0, whose own thread never runs again."""
+    primary = node(1)
+    replica = follow(node(3, appendonly="yes", replica_read_only="no", repl_shard_streams="no", hz=1), primary, streams=0)
+    wait_for_rewrite(replica)
+    hold_back(primary, replica)
+    wait_until_received(replica, primary)
+    assert replica.pipeline("REPLICAOF 127.0.0.1 1", "CLIENT UNPAUSE") == ["OK", "OK"]
+    assert int(info(replica, "repl_unapplied_bytes")) > 0
+    client, other = client_on(replica.server, 1), client_on(replica.server, 1)
+    stall.wait_until_idle(replica.server)
+    with stall.stalled(replica.server, 0):
+        client.send("FLUSHALL")
+        stall.settle(other)
+        is_acknowledged = select.select([client.sock], [], [], 0)[0] != []  # not if the shard could not be visited
+        replica.server.process.kill()
+    replica.server.kill()
+    assert connect(replica.server.start(args=AS_PRIMARY)).pipeline("SELECT 1", "DBSIZE") == ["OK", 0] or not is_acknowledged
 
 
 @pytest.mark.parametrize("streams", ["yes", "no"])
