@@ -53,8 +53,8 @@ struct aof {
     struct aof_rotation *synced_rotation;      /* of aof_rotate_sync; NULL: none is waiting */
     uint64_t synced_rotation_seq;              /* the frame that it waits for */
     /* The commands of the link to the primary (aof_follower). */
-    uint64_t applied;         /* the number of the last that has run here */
-    uint64_t applied_written; /* the highest that a frame of this segment has */
+    uint64_t applied;           /* the number of the last that has run here */
+    uint64_t applied_written;   /* the highest that a frame of this segment has */
     uint64_t applied_in_writer; /* the highest in any frame that has left `queue` */
     /* The commit journal (aof_commit.c). */
     struct aof_journal_queue *journal_queue; /* NULL: there is none */

@@ -138,8 +138,8 @@ static void restart_scan(struct replica_log *log, int64_t offset) {
 }
 
 /* Returns the whole commands of the link's input from offset `start` on, up to the first descriptor. Returns none if
- * they are only pings and the like, so that the AOF of an idle replica does not grow. The parser continues where the last
- * call has left it, or a command with many arguments would take quadratic time to arrive. */
+ * they are only pings and the like, so that the AOF of an idle replica does not grow. The parser continues where the
+ * last call has left it, or a command with many arguments would take quadratic time to arrive. */
 static struct bytes find_input(struct server *server, int64_t start) {
     struct replica *replica = server->repl.replica;
     struct replica_log *log = &replica->log;

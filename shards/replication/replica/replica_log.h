@@ -24,7 +24,7 @@ struct replica_log {
     struct repl_received_ends ends; /* of the rounds so far; replica_rounds.c advances it */
     bool is_awaited;                /* no command may be routed until a note is stored; anyone may read it */
     bool is_position_due;           /* set at each tick */
-    bool has_flush; /* set when a flush has changed the unapplied writes */
+    bool has_flush;                 /* set when a flush has changed the unapplied writes */
 
     uint32_t names_digest;              /* repl_names_digest of this server; set when a link begins */
     struct replica_log_version version; /* of the last note */
@@ -35,7 +35,7 @@ struct replica_log {
     uint64_t last_seq;                  /* the frame of the last note */
     uint64_t awaited_seq;               /* `stored_end` becomes `awaited_end` with this frame; 0: none */
     int64_t awaited_end;
-    int64_t scanned_end; /* the offset up to which the input is known to have whole commands */
+    int64_t scanned_end;       /* the offset up to which the input is known to have whole commands */
     struct resp_parser parser; /* inside the command after that */
 };
 

@@ -128,11 +128,11 @@ struct replica {
     int64_t state_since_ms;    /* of state SYNC or UP */
     int64_t sync_ms;           /* duration of the last full sync, or attempt at one */
     int64_t acked_offset, fsynced_offset;
-    int64_t loaded_offset;     /* of this link's full sync, which the AOF rewrite after it fsyncs; -1: none */
+    int64_t loaded_offset; /* of this link's full sync, which the AOF rewrite after it fsyncs; -1: none */
     struct replica_fsync oldest_fsync, newest_fsync; /* the second is unused while the first is */
-    struct replica_load *load; /* the full sync in progress, or NULL */
-    size_t buffered_peak_bytes; /* of replica_link_buffered_bytes */
-    uint64_t old_data_bytes;    /* used memory when the full sync began */
+    struct replica_load *load;                       /* the full sync in progress, or NULL */
+    size_t buffered_peak_bytes;                      /* of replica_link_buffered_bytes */
+    uint64_t old_data_bytes;                         /* used memory when the full sync began */
 
     /* Shard streams (ADR 149). */
     struct replica_streams *streams; /* of this link, or NULL */
