@@ -1,6 +1,8 @@
 /* repl_received_test.c: the unapplied writes that a reader finds in the notes of a replica's AOF. */
 #include "cluster/replication/repl_received.h"
 
+#include "core/exec/exec.h"
+
 #include <criterion/criterion.h>
 
 /* With two shards, `b` belongs to shard 0 and `a` to shard 1. */
@@ -24,7 +26,7 @@ static struct repl_received_result read_note(struct bytes note, uint64_t applied
     struct repl_received_result result;
     repl_received_add(received, &(struct repl_received_frame){&placement, 0, applied_0, note, true});
     repl_received_add(received, &(struct repl_received_frame){&placement, 1, applied_1, BYTES_NONE, true});
-    repl_received_finish(received, NULL, &result);
+    repl_received_finish(received, &(struct engine){0}, &result);
     repl_received_free(received);
     return result;
 }
