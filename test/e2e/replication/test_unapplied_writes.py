@@ -1,15 +1,18 @@
 """Writes that a replica has received but not applied: on the standard stream, and across a crash (ADR 213)."""
 
+import contextlib
 import random
 import re
+import select
 import shutil
 
 import pytest
-from test_replica_names import SWAP, renames
+from test_replica_names import CROSSED, NEW, SWAP, renames
 from test_shard_streams import KEYS, assert_same, connect, counts_of, follow, node, proxied, syncs  # noqa: F401
 
 from support import cluster, stall
 from support.failpoints import failpoint_program
+from support.fake_primary import FakePrimary
 from support.placement import client_on, keys_of
 from support.replication import info, start_replica
 from support.resp import Error
@@ -142,6 +145,25 @@ def test_the_unapplied_writes_outlast_rewrites_and_further_crashes(proxied, node
     assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
+@pytest.mark.parametrize("push", [("RPUSH", OWN_KEYS[2], "once"), ("LMOVE", OWN_KEYS[1], OWN_KEYS[2], "LEFT", "LEFT")], ids=["local", "lent"])
+def test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once(node, push):
+    """The base has the write, and the new segment's first note has it as unconfirmed. The next note comes with the tick."""
+    primary = node(1)
+    replica = aof_replica(node, primary, "no", hz=1)
+    admin = client_on(replica.server, 0)
+    assert primary.pipeline(("RPUSH", OWN_KEYS[1], 1, 2), "WAIT 1 0") == [2, 1]
+    old = list(replica.server.data_dir.glob("appendonlydir/*.seg"))
+    with stall.stalled(replica.server, 2):
+        primary(*push)
+        wait_until(lambda: OWN_KEYS[2].encode() in segments(replica.server, "0-of-3"))
+        admin("BGREWRITEAOF")
+        wait_until(lambda: any(replica.server.data_dir.glob("appendonlydir/*.base.rdb.tmp")))
+        stall.wait_until_idle(replica.server)  # the other shards have passed the snapshot point
+    wait_until(lambda: not any(path.exists() for path in old))
+    replica.server.kill()
+    assert connect(replica.server.start(args=AS_PRIMARY))("LLEN", OWN_KEYS[2]) == 1
+
+
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, streams):
     primary = proxied[0]
@@ -156,6 +178,40 @@ def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, st
     assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
+def test_an_aof_that_begins_while_commands_are_unconfirmed_knows_their_database(node):
+    """An AOF also begins after each full sync, when a busy primary keeps commands in flight."""
+    replica = node(3)
+    with contextlib.closing(FakePrimary()) as primary:
+        assert replica("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+        primary.accept()
+        primary.send_rdb()
+        primary.apply("SELECT 1", "SET a 1")
+        primary.send("MULTI", "INCR a", "SELECT 2")
+        wait_until(lambda: int(info(replica, "slave_read_repl_offset")) == primary.offset)
+        assert replica("CONFIG", "SET", "appendonly", "yes") == "OK"
+        wait_for_rewrite(replica)
+        assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
+        primary.send("INCR a", "EXEC")
+        wait_until(lambda: b"EXEC" in segments(replica.server))
+        replica.server.kill()
+    survivor = connect(replica.server.start(args=AS_PRIMARY | {"appendonly": "yes"}))
+    assert survivor.pipeline("GET a", "SELECT 1", "GET a", "SELECT 2", "GET a")[::2] == [None, b"2", b"1"]
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+@pytest.mark.parametrize("lines, is_kept", [(NEW, True), (CROSSED, False)], ids=["same", "crossed"])
+def test_after_a_crash_new_names_are_read_only_with_the_same_lines(node, streams, lines, is_kept):
+    names = renames(*NEW) | {"repl-command-names": "renamed"}
+    primary = node(1, **names)
+    replica = aof_replica(node, primary, streams, **names)
+    assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK" and primary("back", "list", "first", "the end") == 2
+    wait_until(lambda: b"the end" in segments(replica.server))
+    replica.server.kill()
+    survivor = connect(replica.server.start(args=AS_PRIMARY | renames(*lines)))
+    assert survivor("LRANGE", "list", 0, -1) == ([b"first", b"the end"] if is_kept else [])
+    assert ("the rename-command lines have changed" in survivor.server.log()) != is_kept
+
+
 def test_a_crash_does_not_bring_back_flushed_writes(proxied, node):
     replica = hold_unapplied(proxied, node, replica_read_only="no")
     proxied[0].server.kill()
@@ -163,6 +219,26 @@ def test_a_crash_does_not_bring_back_flushed_writes(proxied, node):
     assert replica("FLUSHALL") == "OK" and replica("DBSIZE") == 0
     replica.server.kill()
     assert connect(replica.server.start(args=AS_PRIMARY))("DBSIZE") == 0
+
+
+def test_a_flush_is_not_acknowledged_before_the_note_that_drops_the_flushed_writes(node):
+    """Another thread runs the flush for shard 0, whose own thread never runs again."""
+    primary = node(1)
+    replica = follow(node(3, appendonly="yes", replica_read_only="no", repl_shard_streams="no", hz=1), primary, streams=0)
+    wait_for_rewrite(replica)
+    hold_back(primary, replica)
+    wait_until_received(replica, primary)
+    assert replica.pipeline("REPLICAOF 127.0.0.1 1", "CLIENT UNPAUSE") == ["OK", "OK"]
+    assert int(info(replica, "repl_unapplied_bytes")) > 0
+    client, other = client_on(replica.server, 1), client_on(replica.server, 1)
+    stall.wait_until_idle(replica.server)
+    with stall.stalled(replica.server, 0):
+        client.send("FLUSHALL")
+        stall.settle(other)
+        is_acknowledged = select.select([client.sock], [], [], 0)[0] != []  # not if the shard could not be visited
+        replica.server.process.kill()
+    replica.server.kill()
+    assert connect(replica.server.start(args=AS_PRIMARY)).pipeline("SELECT 1", "DBSIZE") == ["OK", 0] or not is_acknowledged
 
 
 @pytest.mark.parametrize("streams", ["yes", "no"])
