@@ -215,20 +215,21 @@ static bool add_records(struct repl_received *r, const struct repl_received_fram
     return take_records(note, &stream->records);
 }
 
-void repl_received_add(struct repl_received *received, const struct repl_received_frame *frame) {
+bool repl_received_add(struct repl_received *received, const struct repl_received_frame *frame) {
     struct noted_segment *segment = &received->segments[frame->shard];
     struct bytes note = frame->note;
     uint64_t kind = 0;
     if (frame->is_kept)
         segment->applied = MAX_OF(segment->applied, frame->applied);
     if (note.len == 0)
-        return;
+        return false;
     (void)take_fixed(&note, &kind, sizeof kind);
     bool is_valid = kind == NOTE_LINK ? add_link(received, frame, note)
                     : kind == NOTE_RECORDS
                         ? add_records(received, frame, note)
                         : kind == NOTE_ROUND && (!frame->is_kept || take_ends(&note, &segment->round));
     segment->is_malformed |= !is_valid;
+    return is_valid && kind == NOTE_LINK && frame->is_kept;
 }
 
 /* ---- the link's commands ---- */

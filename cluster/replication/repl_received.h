@@ -83,8 +83,9 @@ struct repl_received_frame {
 };
 
 /* Call it for the frames of each segment in order, and for one generation after the other. The segments of one
- * generation may be read by different threads. It keeps little more than what is still unapplied. */
-void repl_received_add(struct repl_received *received, const struct repl_received_frame *frame);
+ * generation may be read by different threads. It keeps little more than what is still unapplied. Returns true
+ * for a valid link note that is kept. */
+bool repl_received_add(struct repl_received *received, const struct repl_received_frame *frame);
 
 struct repl_received_result {
     uint64_t next_number; /* a later link may begin with this number */

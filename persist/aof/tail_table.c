@@ -132,9 +132,9 @@ enum err tail_table_read_journal(const struct manifest_location *location,
 
 /* Changes fields durably, without an open entry. `fields` is little-endian. */
 static enum err store_offline(const struct manifest_location *location, const struct manifest_generation *g,
-                              size_t offset, struct bytes fields) {
+                              int flags, size_t offset, struct bytes fields) {
     int fd;
-    enum err e = open_table(location, g, O_RDWR | O_NOFOLLOW, &fd);
+    enum err e = open_table(location, g, O_RDWR | O_NOFOLLOW | flags, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
     e = io_fs_write(location->fs, fd, fields, offset);
@@ -147,20 +147,45 @@ static enum err store_offline(const struct manifest_location *location, const st
 enum err tail_table_allow_truncation(const struct manifest_location *location,
                                      const struct manifest_generation *g, unsigned shard, uint64_t seq) {
     seq = htole64(seq);
-    return store_offline(location, g,
+    return store_offline(location, g, 0,
                          shard * sizeof(struct tail_record) + offsetof(struct tail_record, finished),
                          bytes_of(&seq, sizeof seq));
 }
 
 enum err tail_table_mark_copy(const struct manifest_location *location, const struct manifest_generation *g) {
     uint64_t identity = UINT64_MAX;
-    return store_offline(location, g, offsetof(struct tail_record, identity),
+    return store_offline(location, g, 0, offsetof(struct tail_record, identity),
                          bytes_of(&identity, sizeof identity));
 }
 
 enum err tail_table_store_journal(const struct manifest_location *location,
                                   const struct manifest_generation *g, uint64_t number) {
     uint64_t fields[] = {htole64(g->journal.id), htole64(number)};
-    return store_offline(location, g, offsetof(struct tail_record, journal_id),
+    return store_offline(location, g, 0, offsetof(struct tail_record, journal_id),
                          bytes_of(fields, sizeof fields));
+}
+
+/* The two fields follow the entries, so opening a segment leaves them alone. */
+enum err tail_table_store_notes_start(const struct manifest_location *location,
+                                      const struct manifest_generation *g, uint64_t seq) {
+    uint64_t fields[] = {htole64(g->segments[0].id), htole64(seq)};
+    enum err e = store_offline(location, g, O_CREAT, g->shard_count * sizeof(struct tail_record),
+                               bytes_of(fields, sizeof fields));
+    return e == ERR_OK ? io_fs_sync_dir(location->fs, location->dir) : e;
+}
+
+enum err tail_table_read_notes_start(const struct manifest_location *location,
+                                     const struct manifest_generation *g, uint64_t *seq_out) {
+    uint64_t fields[2] = {0};
+    size_t got;
+    int fd;
+    *seq_out = 0;
+    enum err e = open_table(location, g, O_RDONLY, &fd);
+    if (e != ERR_OK)
+        return e == ERR_NOTFOUND ? ERR_OK : e;
+    e = io_fs_read(location->fs, fd, fields, sizeof fields, g->shard_count * sizeof(struct tail_record), &got);
+    if (le64toh(fields[0]) == g->segments[0].id)
+        *seq_out = le64toh(fields[1]);
+    io_fs_close(location->fs, fd);
+    return e;
 }

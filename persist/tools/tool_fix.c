@@ -324,6 +324,25 @@ static bool fix_keep_tails(const struct fix *fix) {
     return e == ERR_OK;
 }
 
+/* A replica notes each write before it applies it, so the next start would find dropped writes in the notes that are
+ * kept (ADR 213). After a process crash they still match the data, and a repair drops only what a start would. */
+static bool fix_drop_notes(const struct fix *fix) {
+    const struct manifest_generation *g = fix_generation(fix);
+    char path[MANIFEST_PATH_MAX];
+    struct stat segment;
+    if (!fix->request->is_cut && fix->at + 1 == fix->manifest.count &&
+        aof_cut_cause(fix->scans, g->shard_count) == AOF_CUT_CRASH)
+        return true;
+    tail_table_path(fix->location, g, path);
+    bool is_new = access(path, F_OK) != 0;
+    enum err e = tail_table_store_notes_start(fix->location, g, fix->tails[0].seq + 1);
+    if (e != ERR_OK)
+        printf("The tail table could not be written: %s\n", err_explain(e));
+    else if (is_new && fstat(fix->readers[0].fd, &segment) == 0) /* the tool may run as root */
+        (void)!lchown(path, segment.st_uid, segment.st_gid);
+    return e == ERR_OK;
+}
+
 /* Gives the segments their final names, as a start would, if a crash has left them under their temporary ones. */
 static bool fix_publish_segments(const struct fix *fix) {
     enum err e = ERR_OK;
@@ -360,7 +379,7 @@ static bool fix_end_journal(const struct fix *fix) {
 static bool fix_write(struct fix *fix) {
     char path[MANIFEST_PATH_MAX];
     struct manifest_generation *g = fix_generation(fix);
-    if (!fix_publish_segments(fix) || !fix_end_journal(fix))
+    if (!fix_drop_notes(fix) || !fix_publish_segments(fix) || !fix_end_journal(fix))
         return false;
     for (size_t i = fix->at + 1; i < fix->manifest.count; i++)
         for (unsigned k = 0; k < fix->manifest.generations[i].shard_count; k++) {
@@ -449,8 +468,11 @@ static bool end_at(struct fix *fix, uint64_t epoch) {
     uint64_t common = aof_cut_epoch(fix->scans, count, epoch);
     if (common == 0)
         return false;
-    for (unsigned k = 0; k < count; k++)
-        fix->tails[k].end = segment_scan_find_marker(&fix->scans[k], common)->end;
+    for (unsigned k = 0; k < count; k++) {
+        const struct segment_marker *marker = segment_scan_find_marker(&fix->scans[k], common);
+        fix->tails[k].end = marker->end;
+        fix->tails[k].seq = marker->seq;
+    }
     return fix_write(fix);
 }
 

@@ -289,16 +289,16 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
     };
     struct recovery_segment *s = &r->segments[k];
     char path[MANIFEST_PATH_MAX], where[MANIFEST_PATH_MAX + 32] = "the file is left unchanged";
-    if (r->generation->segments[k].is_closed)
-        return;
-    enum err e = k == 0 && r->cause == AOF_CUT_COPY && !r->is_read_only
-                     ? tail_table_mark_copy(&r->location, r->generation)
-                     : ERR_OK;
+    enum err e = k == 0 ? recovery__check_notes(r) : ERR_OK;
+    if (e == ERR_OK && k == 0 && r->cause == AOF_CUT_COPY && !r->is_read_only)
+        e = tail_table_mark_copy(&r->location, r->generation);
     if (e != ERR_OK) {
         tail_table_path(&r->location, r->generation, path);
         recovery__fail(r, path, err_explain(e));
         return;
     }
+    if (r->generation->segments[k].is_closed)
+        return;
     recovery__path(r, k, path);
     if (!recovery_write_restored(r, k, path) || s->tail.end == s->scan.size ||
         (!r->is_read_only && !recovery_save_dropped(r, k, path, where, sizeof where)))

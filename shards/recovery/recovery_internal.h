@@ -32,7 +32,11 @@ struct recovery_segment {
     struct aof_load_stats loaded;
     int64_t next_report_ns;  /* earliest time of the next progress log line */
     uint64_t reported_bytes; /* already added to loading.loaded_bytes */
+    uint64_t link_note_seq;  /* the last kept frame that is a replica's link note; 0: none */
 };
+
+/* The last link note of a replica in the generations so far. */
+enum recovery_notes { RECOVERY_NOTES_NONE, RECOVERY_NOTES_CURRENT, RECOVERY_NOTES_STALE };
 
 /* recovery_next in recovery.c has the order of the steps. */
 enum recovery_step {
@@ -111,6 +115,7 @@ struct recovery {
     bool is_short;            /* the open generation's cut lacks writes that were durable */
     uint64_t settled;         /* the last epoch common to all segments of the open generation */
     uint64_t txn_count;       /* the highest transaction number; new ones continue above it */
+    enum recovery_notes notes;
     uint64_t effects;
     uint64_t bytes;
     int64_t begun_ns;
@@ -232,6 +237,10 @@ void recovery__on_frame(void *segment);
 
 /* After the segment's replay: reads the notes of a replica that lie beyond the cut. */
 enum err recovery__read_dropped_notes(struct recovery_segment *s) ATTR_MUST_USE;
+
+/* Between a generation's replay and its truncation: updates r->notes, and records in the tail table if they are stale.
+ * Thread 0. */
+enum err recovery__check_notes(struct recovery *r) ATTR_MUST_USE;
 
 /* After the last replay: passes a replica's unapplied writes, if there are any, and their position to `loading`. */
 void recovery__take_received(struct recovery *r);

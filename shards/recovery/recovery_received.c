@@ -1,11 +1,12 @@
 /* recovery_received.c: finds the writes that a replica had received and not applied in the AOF (ADR 213). */
 #include "cluster/replication/repl_received.h"
+#include "persist/aof/tail_table.h"
 #include "shards/durability/aof_state.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
 #include "shards/runtime/server.h"
 
-static void recovery_add_received(const struct recovery_segment *s, bool is_kept) {
+static void recovery_add_received(struct recovery_segment *s, bool is_kept) {
     const struct segment_frame *frame = &s->reader.frame;
     struct repl_received_frame found = {
         .placement = &s->recovery->generation->placement,
@@ -14,8 +15,8 @@ static void recovery_add_received(const struct recovery_segment *s, bool is_kept
         .note = frame->kind == SEGMENT_RECEIVED ? s->reader.payload : BYTES_NONE,
         .is_kept = is_kept,
     };
-    if (s->recovery->received != NULL)
-        repl_received_add(s->recovery->received, &found);
+    if (s->recovery->received != NULL && repl_received_add(s->recovery->received, &found))
+        s->link_note_seq = frame->seq;
 }
 
 void recovery__on_frame(void *segment) {
@@ -32,6 +33,22 @@ enum err recovery__read_dropped_notes(struct recovery_segment *s) {
     return fault;
 }
 
+/* Short or copied segments look like any others once they are truncated and opened. The note that replaces the stale
+ * ones is durable only later, so the tail table remembers them meanwhile. */
+enum err recovery__check_notes(struct recovery *r) {
+    const struct recovery_segment *s = &r->segments[0];
+    uint64_t start = 0, next = s->tail.seq + 1;
+    if (s->link_note_seq != 0)
+        r->notes = RECOVERY_NOTES_CURRENT;
+    if (r->notes == RECOVERY_NOTES_NONE)
+        return ERR_OK;
+    enum err e = tail_table_read_notes_start(&r->location, r->generation, &start);
+    if (e != ERR_OK || (s->link_note_seq >= start && !r->is_short && r->cause != AOF_CUT_COPY))
+        return e;
+    r->notes = RECOVERY_NOTES_STALE;
+    return start == next || r->is_read_only ? ERR_OK : tail_table_store_notes_start(&r->location, r->generation, next);
+}
+
 /* Returns why the unapplied writes may not follow the loaded data, or NULL. */
 static const char *recovery_find_objection(const struct recovery *r,
                                            const struct repl_received_result *found) {
@@ -45,7 +62,7 @@ static const char *recovery_find_objection(const struct recovery *r,
         return "they begin in a database that this server does not have";
     if (atomic_load(&r->server->loading->skipped) != 0)
         return "some of the AOF was skipped";
-    return r->is_short || r->cause == AOF_CUT_COPY ? "the segments may lack earlier writes" : NULL;
+    return r->notes == RECOVERY_NOTES_STALE ? "the segments were cut or may lack earlier writes" : NULL;
 }
 
 void recovery__take_received(struct recovery *r) {

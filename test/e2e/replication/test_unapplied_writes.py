@@ -1,10 +1,12 @@
 """Writes that a replica has received but not applied: on the standard stream, and across a crash (ADR 213)."""
 
 import contextlib
+import itertools
 import random
 import re
 import select
 import shutil
+import time
 
 import pytest
 from test_replica_names import CROSSED, NEW, SWAP, renames
@@ -16,7 +18,7 @@ from support.fake_primary import FakePrimary
 from support.placement import client_on, keys_of
 from support.replication import info, start_replica
 from support.resp import Error
-from support.server import REDIS
+from support.server import REDIS, tool
 from support.stream_proxy import LINK
 from support.wait import wait_for_info, wait_until
 
@@ -261,9 +263,10 @@ def test_what_arrives_while_the_disk_is_full_is_written_later(node, streams):
     assert counts_of(connect(replica.server.start(args=AS_PRIMARY)), KEYS) == [1] * 4
 
 
-def test_the_unapplied_writes_are_not_applied_to_segments_that_lack_earlier_ones(node, tmp_path):
+def test_the_unapplied_writes_are_not_applied_to_segments_that_lack_earlier_ones(node, tmp_path, monkeypatch):
+    """The start that finds that out may itself crash at any write."""
     primary = node()
-    replica = aof_replica(node, primary, "no")
+    replica = aof_replica(node, primary, "no", program=failpoint_program())
     segment = next(replica.server.data_dir.glob("appendonlydir/*.1-of-3.seg"))
     shutil.copy(segment, tmp_path / "early")
     assert primary.pipeline(("RPUSH", OWN_KEYS[1], "lost"), "WAITAOF 0 1 0") == [1, [0, 1]]
@@ -272,8 +275,67 @@ def test_the_unapplied_writes_are_not_applied_to_segments_that_lack_earlier_ones
     wait_until(lambda: re.search(rb"the end.*#m", segments(replica.server, "0-of-3"), re.DOTALL))
     replica.server.kill()
     shutil.copy(tmp_path / "early", segment)
-    survivor = connect(replica.server.start(args=AS_PRIMARY))
-    assert survivor("LLEN", OWN_KEYS[1]) == 0
+    server = replica.server
+    shutil.move(segment.parent, tmp_path / "short")
+    for skip in itertools.count():
+        shutil.copytree(tmp_path / "short", segment.parent)
+        monkeypatch.setenv("BASALT_FAILPOINT", f"aof_write exit 1 {skip}")
+        has_survived = server.start(wait=False, args=AS_PRIMARY)._wait_until_ready()
+        monkeypatch.delenv("BASALT_FAILPOINT")
+        server.kill()
+        assert server.start().client()("LLEN", OWN_KEYS[1]) == 0
+        server.kill()
+        shutil.rmtree(segment.parent)
+        if has_survived:
+            break
+
+
+LOOKALIKE = b"\r\n#m ff 0 fe 9 9 0000000000000000\r\n#r 100 0 ff 0000000000000000\r\n"
+
+
+@pytest.mark.parametrize("streams", ["yes", "no"])
+def test_a_repair_does_not_bring_back_the_write_that_it_drops(node, streams):
+    """The guide's way to undo a FLUSHALL. The note that has it comes before the line that is deleted."""
+    primary = node(1)
+    replica = aof_replica(node, primary, streams, shards=1)
+    assert primary.pipeline(("SET", "a", LOOKALIKE), "WAIT 1 0", "FLUSHALL", "WAIT 1 0") == ["OK", 1] * 2
+    assert replica.server.terminate() == 0
+    segment, = replica.server.data_dir.glob("appendonlydir/*.seg")
+    segment.write_bytes(b"".join(segment.read_bytes().rsplit(b"FLUSHALL\r\n", 1)))
+    tool("--fix-aof", segment.parent)
+    assert replica.server.start(args=AS_PRIMARY).client()("GET", "a") == LOOKALIKE
+
+
+def test_a_cut_does_not_bring_back_the_writes_that_it_drops(node):
+    primary = node(1)
+    replica = aof_replica(node, primary, "no", aof_timestamp_enabled="yes")
+    assert primary.pipeline(("SET", "a", LOOKALIKE), "WAIT 1 0") == ["OK", 1]
+    assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK" and primary("SET", "a", "the end") == "OK"
+    wait_until(lambda: re.search(rb"the end.*#m", segments(replica.server, "0-of-3"), re.DOTALL))
+    stall.settle(*(client_on(replica.server, shard) for shard in range(3)))
+    second = int(time.time())
+    wait_until(lambda: time.time() > second + 1.05)
+    assert replica("CLIENT", "UNPAUSE") == "OK" and primary("WAIT", 1, 0) == 1
+    assert replica.server.terminate() == 0
+    tool("--cut-aof", second, replica.server.data_dir / "appendonlydir")
+    assert replica.server.start(args=AS_PRIMARY).client()("GET", "a") == LOOKALIKE
+
+
+def test_after_a_crash_the_tools_leave_the_unapplied_writes_to_the_next_start(proxied, node, tmp_path):
+    server = hold_unapplied(proxied, node).server
+    assert proxied[0]("SET", "lookalike", LOOKALIKE) == "OK"
+    wait_until(lambda: LOOKALIKE in segments(server))
+    server.kill()
+    with open(next(server.data_dir.glob("appendonlydir/*.0-of-3.seg")), "ab") as segment:
+        segment.write(b"#r 9")
+    assert "dropped 4 of" in tool("--fix-aof", server.data_dir / "appendonlydir")
+    for kind in ("rdb", "aof"):
+        tool(f"--export-{kind}", tmp_path / kind, "--dir", server.data_dir, "--appendonly", "yes")
+    for path in (tmp_path / "rdb", *(tmp_path / "aof").glob("*.rdb")):
+        assert "4 keys" in tool("--check-rdb", path)
+    survivor = connect(server.start(args=AS_PRIMARY))
+    assert_has_all(survivor)
+    assert survivor("GET", "lookalike") == LOOKALIKE
 
 
 def test_a_cluster_replica_takes_over_with_the_writes_that_it_had_before_a_crash(new_server):
