@@ -70,6 +70,10 @@ size_t repl_stream_routed_count(const struct repl_stream *s) {
     return s->queued_count + s->pending.count;
 }
 
+bool repl_stream_is_answered(const struct repl_stream *s) {
+    return s->answered == s->routed;
+}
+
 size_t repl_stream_bytes_through(const struct repl_stream *s, const struct conn_request *request) {
     return request->end - s->applied;
 }

@@ -66,6 +66,9 @@ struct bytes repl_stream_unapplied(const struct repl_stream *s);
 /* The number of commands that have been routed and not applied. Not valid after a command has failed. */
 size_t repl_stream_routed_count(const struct repl_stream *s);
 
+/* True if each routed command has been confirmed, or is only queued in a transaction. False after a failure. */
+bool repl_stream_is_answered(const struct repl_stream *s);
+
 /* The size of the input that has not been applied, up to the end of this command of the window. */
 size_t repl_stream_bytes_through(const struct repl_stream *s, const struct conn_request *request);
 

@@ -9,7 +9,9 @@
  *   I2  If the notes have a write in another form already, its command is in the file before it is routed. Otherwise
  *       another shard could store the command's effects first, and recovery could not tell that they are the same
  *       write. That concerns the unapplied writes of earlier links, and rounds that were merged into the link's input.
- *   I3  A new segment begins with all that the shard has received and that may be unapplied. */
+ *   I3  A new segment begins with all that the shard has received and that may be unapplied.
+ *   I4  What has run before the AOF was opened has no APPLIED and no round note, so recovery would run it again. A new
+ *       AOF therefore gets its first link note only when nothing is in flight. Routing waits meanwhile. */
 #include "shards/replication/replica/replica_log.h"
 
 #include "cluster/replication/repl_descriptor.h"
@@ -177,6 +179,7 @@ static void append_link(struct shard *shard, bool replaces, int64_t input_offset
     struct replica *replica = server->repl.replica;
     struct replica_log *log = &replica->log;
     bool has_state = log->version.first_number != 0;
+    must(!log->is_aof_new); /* I4 */
     struct repl_received_link link = {
         .flags = (replaces ? REPL_RECEIVED_REPLACES : 0) |
                  (replica->has_stream_start ? REPL_RECEIVED_STREAM_START : 0),
@@ -253,12 +256,25 @@ static bool is_stopped_by_aof(struct shard *shard) {
            gate_check(shard, GATE_FOR_PRIMARY, CMD_WRITE, NULL) != GATE_RUN;
 }
 
+/* I4. Returns true while no link note may be written. */
+static bool awaits_confirmation(struct replica *replica) {
+    struct replica_log *log = &replica->log;
+    if (LIKELY(!log->is_aof_new))
+        return false;
+    log->version = (struct replica_log_version){0};
+    log->is_aof_new = replica->conn != NULL && (replica->rounds != NULL || !repl_stream_is_answered(&replica->stream));
+    log->is_awaited |= log->is_aof_new;
+    return log->is_aof_new;
+}
+
 static void log_link(struct shard *shard) {
     const struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
     struct replica_log *log = &replica->log;
     bool has_old_notes = server->aof->follower.has_old_notes;
     log->has_flush = false;
+    if (awaits_confirmation(replica))
+        return;
     if (replica->conn == NULL && replica_unapplied_is_empty(&replica->unapplied) &&
         log->version.first_number == 0 && !has_old_notes)
         return;
@@ -299,7 +315,10 @@ static bool on_new_segment(struct shard *shard) {
     }
     if (shard->index != 0)
         return false;
-    const struct replica_log *log = &shard->server->repl.replica->log;
+    struct replica_log *log = &shard->server->repl.replica->log;
+    log->is_aof_new |= aof_is_detached(shard);
+    if (awaits_confirmation(shard->server->repl.replica))
+        return false;
     if (log->version.first_number != 0 || find_version(shard->server).first_number != 0)
         replace_link(shard);
     return log->version.first_number != 0;
