@@ -221,6 +221,15 @@ static void replace_link(struct shard *shard) {
     server->aof->follower.has_old_notes = false;
 }
 
+/* Tells the hosts which records a new segment need not repeat. */
+static void publish_applied(const struct server *server) {
+    const struct replica *replica = server->repl.replica;
+    if (server->repl.history->backlog.end < replica->merged_end)
+        return;
+    for (unsigned i = 0; i < replica->log.ends.count; i++)
+        atomic_store(&replica_streams__get(replica->streams, i)->applied_bytes, replica->log.ends.bytes[i]);
+}
+
 /* At a tick, a note without commands follows any progress. If nothing is applied after it, a restart can continue with
  * a partial resync. */
 static void continue_link(struct shard *shard) {
@@ -230,6 +239,8 @@ static void continue_link(struct shard *shard) {
     struct bytes input = find_input(server, start);
     bool is_position_due = log->is_position_due && ((log->offset < log->input_end && log->offset != offset) ||
                                                     log->round_bytes != sum_of_ends(&log->ends));
+    if (log->is_position_due)
+        publish_applied(server);
     log->is_position_due = false;
     if (input.len != 0 || is_position_due)
         append_link(shard, false, start, input);
@@ -295,6 +306,8 @@ static void log_link(struct shard *shard) {
 
 void replica_log_run(struct shard *shard) {
     LINK_FOR_EACH (struct replica_stream, stream, &shard->as_replica->streams, link) {
+        if (stream->last_taken.len != 0 && atomic_load(&stream->applied_bytes) == stream->taken_bytes)
+            buf_deinit(&stream->last_taken);
         if (!aof_is_failing(shard)) /* or the records are logged when they are taken */
             log_stream(shard, stream);
     }

@@ -147,6 +147,18 @@ def test_the_unapplied_writes_outlast_rewrites_and_further_crashes(proxied, node
     assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
+def test_a_rewrite_does_not_repeat_the_last_round_of_an_idle_stream(node):
+    primary, value = node(), b"x" * 20000
+    replica = aof_replica(node, primary, "yes")
+    assert primary.pipeline(("SET", KEYS[1], value), "WAIT 1 0") == ["OK", 1]
+
+    def is_dropped():
+        replica("BGREWRITEAOF")
+        wait_for_rewrite(replica)
+        return value not in segments(replica.server)
+    wait_until(is_dropped)
+
+
 @pytest.mark.parametrize("push", [("RPUSH", OWN_KEYS[2], "once"), ("LMOVE", OWN_KEYS[1], OWN_KEYS[2], "LEFT", "LEFT")], ids=["local", "lent"])
 def test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once(node, push):
     """The base has the write, and the new segment's first note has it as unconfirmed. The next note comes with the tick."""
