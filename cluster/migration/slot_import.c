@@ -113,7 +113,11 @@ static bool advance_handshake(struct slot_import *import, int64_t now_ms) {
     line.len = (size_t)(end - line.ptr);
     repl_stream_skip(&channel->input, line.len + 1);
     import->is_from_basalt |= starts_with(line, "+OK basalt");
-    if (starts_with(line, step->reply)) {
+    if (step->put == put_node_id && starts_with(line, step->reply) && import->needs_basalt &&
+        !import->is_from_basalt) {
+        import->is_permanent = true;
+        slot_task_fail(import->task, SLOT_TASK_NAMES_ERROR);
+    } else if (starts_with(line, step->reply)) {
         import->send_at_ms = now_ms;
         if (++import->step == COUNT_OF(steps))
             import->task->state = SLOT_TASK_ACCUMULATE_BUFFER;

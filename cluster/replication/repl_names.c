@@ -88,11 +88,8 @@ unsigned repl_names_find_conflicts(const struct engine *engine, const struct con
     return conflicts;
 }
 
-/* True if a replica of Basalt 0.1.0 with this configuration would take an original name for another command. */
-static bool misleads_old_replica(const struct engine *engine) {
-    if (repl_names_old_writer(engine) != REPL_NAMES_PEER_STOCK)
-        return false;
-    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
+bool repl_names_are_exchanged(const struct engine *engine) {
+    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT && engine->names != NULL; id++) {
         const struct command *command = command_get((enum command_id)id);
         struct bytes name = original_name(command);
         if (is_in_stream(command) && repl_names_find(engine, REPL_NAMES_PEER_STOCK, 1, &name) !=
@@ -100,6 +97,11 @@ static bool misleads_old_replica(const struct engine *engine) {
             return true;
     }
     return false;
+}
+
+/* True if a replica of Basalt 0.1.0 with this configuration would take an original name for another command. */
+static bool misleads_old_replica(const struct engine *engine) {
+    return repl_names_old_writer(engine) == REPL_NAMES_PEER_STOCK && repl_names_are_exchanged(engine);
 }
 
 const char *repl_names_find_refusal(const struct engine *engine, unsigned conflicts,

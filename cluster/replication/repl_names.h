@@ -21,6 +21,9 @@ enum repl_names_peer {
 /* Identifies the new names of the commands that a stream can have; 0: there are none. engine->names may be NULL. */
 uint32_t repl_names_digest(const struct engine *engine);
 
+/* True if another command has the original name of one that a stream can have. engine->names may be NULL. */
+bool repl_names_are_exchanged(const struct engine *engine);
+
 /* ---- writing and relaying ---- */
 
 /* Returns the name under which to send `command`. `original` is its name in the table, in any case. */

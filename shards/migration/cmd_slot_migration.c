@@ -1,4 +1,5 @@
 /* cmd_slot_migration.c: CLUSTER MIGRATION for operators, and CLUSTER SYNCSLOTS from other nodes. On shard 0. */
+#include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/migration/slot_internal.h"
@@ -154,6 +155,9 @@ static void on_sync(struct exec *x, struct slot_tasks *tasks) {
     if (!slot_task_parse_id(x->argv[3], task.id) || peer == NULL ||
         !slot_task_parse_id(bytes_cstr(peer->node_id), task.dest)) {
         resp_errorf(x->out, "ERR Invalid task id, or no SYNCSLOTS CONF NODE-ID");
+    } else if (peer->is_basalt && !peer->can_renounce && repl_names_are_exchanged(x->engine)) {
+        /* Basalt 0.1.0 may read an original name by its own lines. For Redis, the exporter checks each command. */
+        resp_errorf(x->out, "ERR " SLOT_TASK_NAMES_ERROR);
     } else if (owner != CLUSTER_VIEW_MYSELF) {
         resp_errorf(x->out, "ERR This node is not the owner of the slots");
     } else if (!slot_tasks__knows_dest(x->host, &task)) {

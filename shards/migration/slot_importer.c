@@ -212,6 +212,7 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     char secret[SLOT_IMPORT_SECRET_CHARS + 1];
     shard->server->hooks->get_cluster_secret(shard->server, secret);
     slot_import_init(&importer->import, task, secret, migration__now_ms(shard));
+    importer->import.needs_basalt = repl_names_are_exchanged(&shard->engine);
     importer->source = *source;
     bool is_tls = config_tls(shard->server->config)->tls_replication;
     importer->source_port = is_tls ? source->tls_port : source->port;

@@ -40,6 +40,7 @@ class Gate:
     def __init__(self, node, marker):
         self.node, self.reached, self.opened = node, threading.Event(), threading.Event()
         self.marker, self.held_from = marker.replace("|", "").encode(), max(0, marker.find("|"))
+        self.edit = bytes  # gets the data that is held or follows, and returns what to forward
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
@@ -62,7 +63,7 @@ class Gate:
                     data = data[passed:]
                     self.reached.set()
                     self.opened.wait()
-                sink.sendall(data)
+                sink.sendall(self.edit(data))
                 tail = (tail + data)[-len(self.marker):]
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)

@@ -77,12 +77,23 @@ def test_writes_under_a_new_name_are_migrated(new_server, start_until):
     assert dest("GET", KEYS[0]) == b"2"
 
 
-@pytest.mark.parametrize("peer", [None, *REDIS_8[:1]])
-def test_a_migration_keeps_the_meaning_of_exchanged_names(new_server, start_until, peer):
-    """Redis sends the names that its clients use, and Basalt the original ones."""
-    names = "INCR tmp --rename-command DECR INCR --rename-command tmp DECR".split()
-    source, dest = create_cluster(new_server, [peer, None], args={"rename-command": names})
-    assert dest("CONFIG", "SET", "repl-command-names", "unknown" if peer else "renamed") == "OK"
+EXCHANGED = {"rename-command": "INCR tmp --rename-command DECR INCR --rename-command tmp DECR".split()}
+
+
+@pytest.mark.parametrize("marker, old", [("+OK| basalt", b"       "), ("renounce", b"whatever")], ids=["source", "destination"])
+def test_a_migration_with_version_0_1_0_is_refused_under_exchanged_names(new_server, start_until, marker, old):
+    """The gate removes what that version does not say. As a source it then looks like Redis."""
+    source, dest = create_cluster(new_server, 2, args=EXCHANGED)
+    gate = start_until(source, dest, marker)
+    gate.edit = lambda data: data.replace(marker.split("|")[-1].encode(), old)
+    gate.opened.set()
+    wait_until(lambda: "the name of another; use Basalt later than 0.1.0 on both nodes, or MIGRATE" in status(dest)["last_error"])
+    assert source("GET", KEYS[0]) == b"1" and stored_keys(dest) == 0
+
+
+def test_a_migration_keeps_the_meaning_of_exchanged_names(new_server, start_until):
+    source, dest = create_cluster(new_server, 2, args=EXCHANGED)
+    assert dest("CONFIG", "SET", "repl-command-names", "renamed") == "OK"
     gate = start_until(source, dest, "SNAPSHOT-EOF")
     assert source("DECR", KEYS[0]) == 2
     gate.opened.set()
