@@ -23,20 +23,22 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-void recovery__name_repair(const struct recovery *r, const char *path) {
+static void recovery_log_repair(const struct recovery *r, const char *advice, const char *path) {
     static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-";
     char absolute[PATH_MAX];
     if (realpath(path, absolute))
         path = absolute;
     const char *quote = path[strspn(path, plain)] ? "'" : "";
-    logger_log(
-        &r->server->logger, LOGLEVEL_WARNING,
+    logger_log(&r->server->logger, LOGLEVEL_WARNING, "%sRepair the AOF with: basalt-server --fix-aof %s%s%s", advice, quote, path, quote);
+}
+
+void recovery__name_repair(const struct recovery *r, const char *path) {
+    recovery_log_repair(
+        r,
         "Copy the data directory before you repair the AOF. The repair drops all writes after the "
         "damage, and can drop earlier ones. A replica that was in sync has more of the data, and a snapshot "
-        "may have more or less: see 'Recovering from a damaged AOF' in PERSISTENCE.md. "
-        "Repair the AOF with: "
-        "basalt-server --fix-aof %s%s%s",
-        quote, path, quote);
+        "may have more or less: see 'Recovering from a damaged AOF' in PERSISTENCE.md. ",
+        path);
 }
 
 /* Fails because of something in segment k that --fix-aof removes. */
@@ -62,7 +64,7 @@ void recovery__read_journal(struct recovery *r) {
     if (e == ERR_STALE)
         logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s: %s", path, why);
     else if (e != ERR_OK && recovery__fail(r, path, why) && e == ERR_CORRUPT)
-        recovery__name_repair(r, r->location.dir);
+        recovery_log_repair(r, "See 'A missing or wrong commit journal' in PERSISTENCE.md. ", r->location.dir);
 }
 
 /* A full disk must not prevent a restart. If the manifest cannot be replaced, the ended journal stays listed. */

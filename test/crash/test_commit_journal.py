@@ -106,6 +106,7 @@ def assert_refused_until_repaired(server, finding):
     assert not server._wait_until_ready(), "started without the right journal"
     assert server.wait_for_exit() == 1
     assert f"the commit journal {finding}" in server.log() and "basalt-server --fix-aof" in server.log()
+    assert "drops all writes" not in server.log()
     assert f"the commit journal {finding}" in tool(server, "--check-aof", status=1)
     assert "run --fix-aof first" in tool(server, "--cut-aof", "1", status=1)
     assert aof_files(server) == files
