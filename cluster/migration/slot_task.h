@@ -12,7 +12,9 @@ enum { SLOT_TASK_ID_CHARS = 40, SLOT_TASK_ERROR_SIZE = 256 };
     "Redis nodes, or --cluster reshard with any node"
 
 /* Why a migration with a peer that may misread or misname commands is refused (ADR 145). */
-#define SLOT_TASK_NAMES_ERROR "rename-command gives one command the name of another; use Basalt later than 0.1.0 on both nodes, or MIGRATE"
+#define SLOT_TASK_NAMES_ERROR                                                                                \
+    "rename-command gives one command the name of another; use Basalt later than 0.1.0 on both nodes, or "   \
+    "MIGRATE"
 
 enum slot_task_state {
     /* On the destination. */

@@ -183,7 +183,8 @@ enum err tail_table_read_notes_start(const struct manifest_location *location,
     enum err e = open_table(location, g, O_RDONLY, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
-    e = io_fs_read(location->fs, fd, fields, sizeof fields, g->shard_count * sizeof(struct tail_record), &got);
+    e = io_fs_read(location->fs, fd, fields, sizeof fields, g->shard_count * sizeof(struct tail_record),
+                   &got);
     if (le64toh(fields[0]) == g->segments[0].id)
         *seq_out = le64toh(fields[1]);
     io_fs_close(location->fs, fd);

@@ -29,7 +29,8 @@ static void recovery_log_repair(const struct recovery *r, const char *advice, co
     if (realpath(path, absolute))
         path = absolute;
     const char *quote = path[strspn(path, plain)] ? "'" : "";
-    logger_log(&r->server->logger, LOGLEVEL_WARNING, "%sRepair the AOF with: basalt-server --fix-aof %s%s%s", advice, quote, path, quote);
+    logger_log(&r->server->logger, LOGLEVEL_WARNING, "%sRepair the AOF with: basalt-server --fix-aof %s%s%s",
+               advice, quote, path, quote);
 }
 
 void recovery__name_repair(const struct recovery *r, const char *path) {
@@ -64,7 +65,8 @@ void recovery__read_journal(struct recovery *r) {
     if (e == ERR_STALE)
         logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s: %s", path, why);
     else if (e != ERR_OK && recovery__fail(r, path, why) && e == ERR_CORRUPT)
-        recovery_log_repair(r, "See 'A missing or wrong commit journal' in PERSISTENCE.md. ", r->location.dir);
+        recovery_log_repair(r, "See 'A missing or wrong commit journal' in PERSISTENCE.md. ",
+                            r->location.dir);
 }
 
 /* A full disk must not prevent a restart. If the manifest cannot be replaced, the ended journal stays listed. */

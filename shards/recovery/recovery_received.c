@@ -46,7 +46,8 @@ enum err recovery__check_notes(struct recovery *r) {
     if (e != ERR_OK || (s->link_note_seq >= start && !r->is_short && r->cause != AOF_CUT_COPY))
         return e;
     r->notes = RECOVERY_NOTES_STALE;
-    return start == next || r->is_read_only ? ERR_OK : tail_table_store_notes_start(&r->location, r->generation, next);
+    return start == next || r->is_read_only ? ERR_OK
+                                            : tail_table_store_notes_start(&r->location, r->generation, next);
 }
 
 /* Returns why the unapplied writes may not follow the loaded data, or NULL. */

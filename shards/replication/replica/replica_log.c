@@ -273,7 +273,8 @@ static bool awaits_confirmation(struct replica *replica) {
     if (LIKELY(!log->is_aof_new))
         return false;
     log->version = (struct replica_log_version){0};
-    log->is_aof_new = replica->conn != NULL && (replica->rounds != NULL || !repl_stream_is_answered(&replica->stream));
+    log->is_aof_new =
+        replica->conn != NULL && (replica->rounds != NULL || !repl_stream_is_answered(&replica->stream));
     log->is_awaited |= log->is_aof_new;
     return log->is_aof_new;
 }

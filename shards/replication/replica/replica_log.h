@@ -26,8 +26,8 @@ struct replica_log {
     bool is_position_due;           /* set at each tick */
     bool has_flush;                 /* set when a flush has changed the unapplied writes */
 
-    bool is_aof_new;                    /* commands or rounds from before the AOF was opened may be unconfirmed */
-    uint32_t names_digest;              /* repl_names_digest of this server; set when a link begins */
+    bool is_aof_new;       /* commands or rounds from before the AOF was opened may be unconfirmed */
+    uint32_t names_digest; /* repl_names_digest of this server; set when a link begins */
     struct replica_log_version version; /* of the last note */
     int64_t offset;                     /* of the last note */
     uint64_t round_bytes;               /* the sum of its `ends` */

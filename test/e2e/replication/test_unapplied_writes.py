@@ -196,14 +196,14 @@ def test_a_round_that_ran_before_the_aof_began_is_not_applied_again(proxied, nod
     """The round's host is stalled, so the round is unconfirmed at the snapshot point. Other threads pass that for the host."""
     primary, proxy, _ = proxied
     replica = follow(node(3, hz=1), primary, proxy.port)
-    key = next(key for key in keys_of(1, 4, 100) if owner(key, 3) == 2)  # on the stream of shard 1
-    admin, reader = client_on(replica.server, 0), client_on(replica.server, 2)
+    key = next(key for key in keys_of(2, 4, 100) if owner(key, 3) == 1)  # shard 2 hosts its stream
+    admin, reader = client_on(replica.server, 0), client_on(replica.server, 1)
     with contextlib.ExitStack() as host:
-        with stall.stalled(replica.server, 2):
+        with stall.stalled(replica.server, 1):
             assert primary("INCR", key) == 1
             wait_until_received(admin, primary)
             stall.wait_until_idle(replica.server)
-            host.enter_context(stall.stalled(replica.server, 1))
+            host.enter_context(stall.stalled(replica.server, 2))
         wait_until(lambda: reader("GET", key) == b"1")
         assert admin("CONFIG", "SET", "appendonly", "yes") == "OK"
         wait_until(lambda: any(replica.server.data_dir.glob("appendonlydir/*.base.rdb*")))
