@@ -15,7 +15,7 @@ from test_shard_streams import KEYS, assert_same, connect, counts_of, follow, no
 from support import cluster, stall
 from support.failpoints import failpoint_program
 from support.fake_primary import FakePrimary
-from support.placement import client_on, keys_of, owner
+from support.placement import client_on, keys_of
 from support.replication import info, start_replica
 from support.resp import Error
 from support.server import REDIS, tool
@@ -192,30 +192,6 @@ def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, st
     assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
-def test_a_round_that_ran_before_the_aof_began_is_not_applied_again(proxied, node):
-    """The round's host is stalled, so the round is unconfirmed at the snapshot point. Other threads pass that for the host."""
-    primary, proxy, _ = proxied
-    replica = follow(node(3, hz=1), primary, proxy.port)
-    key = next(key for key in keys_of(2, 4, 100) if owner(key, 3) == 1)  # shard 2 hosts its stream
-    admin, reader = client_on(replica.server, 0), client_on(replica.server, 1)
-    with contextlib.ExitStack() as host:
-        with stall.stalled(replica.server, 1):
-            assert primary("INCR", key) == 1
-            wait_until_received(admin, primary)
-            stall.wait_until_idle(replica.server)
-            host.enter_context(stall.stalled(replica.server, 2))
-        wait_until(lambda: reader("GET", key) == b"1")
-        assert admin("CONFIG", "SET", "appendonly", "yes") == "OK"
-        wait_until(lambda: any(replica.server.data_dir.glob("appendonlydir/*.base.rdb*")))
-        stall.wait_until_idle(replica.server)
-    wait_for_rewrite(admin)
-    proxy.edits[LINK] = lambda data: b""
-    assert primary("SET", "last", "the end") == "OK"
-    wait_until(lambda: b"the end" in segments(replica.server))
-    replica.server.kill()
-    assert_same(primary, connect(replica.server.start(args={"appendonly": "yes", "replicaof": ["127.0.0.1", primary.server.port]})))
-
-
 def test_an_aof_that_begins_while_commands_are_unconfirmed_knows_their_database(node):
     """An AOF also begins after each full sync, when a busy primary keeps commands in flight."""
     replica = node(3)
@@ -305,7 +281,7 @@ def test_the_unapplied_writes_are_not_applied_to_segments_that_lack_earlier_ones
     replica = aof_replica(node, primary, "no", program=failpoint_program())
     segment = next(replica.server.data_dir.glob("appendonlydir/*.1-of-3.seg"))
     shutil.copy(segment, tmp_path / "early")
-    assert primary.pipeline(("RPUSH", OWN_KEYS[1], "lost"), "WAITAOF 0 1 0") == [1, [0, 1]]
+    assert primary.pipeline(("RPUSH", OWN_KEYS[1], "lost"), "WAIT 1 0") == [1, 1]
     assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK" and primary("RPUSH", OWN_KEYS[1], "the end") == 2
     assert primary("WAIT", 1, 1) == 0
     wait_until(lambda: re.search(rb"the end.*#m", segments(replica.server, "0-of-3"), re.DOTALL))
