@@ -23,20 +23,23 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-void recovery__name_repair(const struct recovery *r, const char *path) {
+static void recovery_log_repair(const struct recovery *r, const char *advice, const char *path) {
     static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-";
     char absolute[PATH_MAX];
     if (realpath(path, absolute))
         path = absolute;
     const char *quote = path[strspn(path, plain)] ? "'" : "";
-    logger_log(
-        &r->server->logger, LOGLEVEL_WARNING,
+    logger_log(&r->server->logger, LOGLEVEL_WARNING, "%sRepair the AOF with: basalt-server --fix-aof %s%s%s",
+               advice, quote, path, quote);
+}
+
+void recovery__name_repair(const struct recovery *r, const char *path) {
+    recovery_log_repair(
+        r,
         "Copy the data directory before you repair the AOF. The repair drops all writes after the "
         "damage, and can drop earlier ones. A replica that was in sync has more of the data, and a snapshot "
-        "may have more or less: see 'Recovering from a damaged AOF' in PERSISTENCE.md. "
-        "Repair the AOF with: "
-        "basalt-server --fix-aof %s%s%s",
-        quote, path, quote);
+        "may have more or less: see 'Recovering from a damaged AOF' in PERSISTENCE.md. ",
+        path);
 }
 
 /* Fails because of something in segment k that --fix-aof removes. */
@@ -62,7 +65,8 @@ void recovery__read_journal(struct recovery *r) {
     if (e == ERR_STALE)
         logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s: %s", path, why);
     else if (e != ERR_OK && recovery__fail(r, path, why) && e == ERR_CORRUPT)
-        recovery__name_repair(r, r->location.dir);
+        recovery_log_repair(r, "See 'A missing or wrong commit journal' in PERSISTENCE.md. ",
+                            r->location.dir);
 }
 
 /* A full disk must not prevent a restart. If the manifest cannot be replaced, the ended journal stays listed. */
@@ -289,16 +293,16 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
     };
     struct recovery_segment *s = &r->segments[k];
     char path[MANIFEST_PATH_MAX], where[MANIFEST_PATH_MAX + 32] = "the file is left unchanged";
-    if (r->generation->segments[k].is_closed)
-        return;
-    enum err e = k == 0 && r->cause == AOF_CUT_COPY && !r->is_read_only
-                     ? tail_table_mark_copy(&r->location, r->generation)
-                     : ERR_OK;
+    enum err e = k == 0 ? recovery__check_notes(r) : ERR_OK;
+    if (e == ERR_OK && k == 0 && r->cause == AOF_CUT_COPY && !r->is_read_only)
+        e = tail_table_mark_copy(&r->location, r->generation);
     if (e != ERR_OK) {
         tail_table_path(&r->location, r->generation, path);
         recovery__fail(r, path, err_explain(e));
         return;
     }
+    if (r->generation->segments[k].is_closed)
+        return;
     recovery__path(r, k, path);
     if (!recovery_write_restored(r, k, path) || s->tail.end == s->scan.size ||
         (!r->is_read_only && !recovery_save_dropped(r, k, path, where, sizeof where)))
