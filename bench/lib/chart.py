@@ -41,7 +41,7 @@ def relative_bars(name, title, values, units):
     axes.margins(x=0.14, y=0.02)
     axes.set_xlabel(f"Relative to {servers[0]} (lower is better)")
     axes.spines[["top", "right"]].set_visible(False)
-    axes.legend(loc="lower left", bbox_to_anchor=(0, 1), ncol=len(servers), frameon=False)
+    axes.legend(loc="lower right", bbox_to_anchor=(1, 1), ncol=len(servers), frameon=False)
     figure.suptitle(title, fontweight="bold")
     save(figure, name)
 

@@ -25,8 +25,8 @@ struct replica_stream {
     uint64_t taken_bytes;  /* of records' text, since the stream began */
     uint64_t logged_bytes; /* of that text, how much replica_log.h has appended to the AOF */
     struct buf last_taken; /* with an AOF: a copy of the records that the last rounds have taken */
-    atomic_uint_fast64_t
-        applied_bytes; /* how much of the text was applied at the last tick; set by shard 0 */
+    /* How much of the text was applied at the last tick. Shard 0 sets it. */
+    atomic_uint_fast64_t applied_bytes;
 
     /* Private. */
     struct message open, stop;
