@@ -87,7 +87,7 @@ def memtier_table(peers):
     rows = [[title, *(report.number(figures[name]) for name in (*peers, *own)),
              *(ratio_cell(figures[name] / min(figures[peer] for peer in peers)) for name in own)]
             for title, figures in (memtier_medians("server_cpu_us") | memory).items()]  # fmt: skip
-    return report.table(["CPU per operation, µs", *peers, "Basalt, 1 shard", "16 shards", "Ratio, 1 shard", "16 shards"], rows)
+    return report.table(["CPU per operation, µs", *peers, "Basalt, 1 shard", "Basalt, 16 shards", "Ratio, 1 shard", "Ratio, 16 shards"], rows)
 
 
 def scenario_rows(name, label):
@@ -112,9 +112,11 @@ def block_many_shards():
 
 
 def block_always():
-    rows = [[disk, server.replace("basalt", "Basalt"), shards if server == "basalt" else "", rate, relative if server == "basalt" else ""]
-            for disk, server, shards, rate, relative, *_ in data("disks_shards")["rows"] if server_of(server)]  # fmt: skip
-    return report.table(["Disk", "Server", "Shards", "SET/s", "Relative to one shard"], rows)
+    rows = data("disks_shards")["rows"]
+    redis = {disk: value_of(rate) for disk, server, _, rate, *_ in rows if server == SERVERS["redis"]}
+    lines = [[disk, shards, report.number(redis[disk]), rate, relative, ratio_cell(value_of(rate) / redis[disk], True)]
+             for disk, server, shards, rate, relative, *_ in rows if server == "basalt"]  # fmt: skip
+    return report.table(["SET/s, by disk", "Shards", SERVERS["redis"], "Basalt", "Basalt / one shard", "Basalt / Redis"], lines)
 
 
 def block_balance():
