@@ -210,6 +210,10 @@ void acceptor_proof_explain(const struct acceptor_proof *proof, struct buf *text
         BUF_PUT_LIT(text, "the candidate is not Basalt or lacks min-replicas-to-ack");
         return;
     }
+    if (c->id == ACCEPTOR_STARTING) {
+        BUF_PUT_LIT(text, "the candidate is still loading its data");
+        return;
+    }
     if (c->term == 0) {
         BUF_PUT_LIT(text, "the candidate has not caught up with a primary since it started or lost its data");
         return;

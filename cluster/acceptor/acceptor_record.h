@@ -14,6 +14,7 @@ enum {
     ACCEPTOR_MEMBERS_MAX = 16,    /* of a membership; further replicas are not counted */
     ACCEPTOR_STEPS_MAX = 1 << 16, /* elections that a node can plausibly have missed */
     ACCEPTOR_ANONYMOUS = 1, /* the bit in the ID of a member that keeps no record, such as a stock replica */
+    ACCEPTOR_STARTING = 2,  /* the ID of a node that has not read its state file yet; no member has it */
 };
 
 /* Where a member listens. All zeros: unknown. A forecast may name a node by a `host` without a port. */
@@ -47,6 +48,12 @@ struct acceptor_record {
     uint64_t members[ACCEPTOR_MEMBERS_MAX];
     struct acceptor_address addresses[ACCEPTOR_MEMBERS_MAX];
 };
+
+/* The record of a node that is still loading its data, with `needed` as its min-replicas-to-ack. It says only that a
+ * failover needs a proof. With 0, there is no record. */
+static inline struct acceptor_record acceptor_record_of_starting(unsigned needed) {
+    return (struct acceptor_record){.id = needed != 0 ? ACCEPTOR_STARTING : 0, .needed = needed};
+}
 
 /* The text is "id-promised-term-version-offset-needed-settled[-member...],group[,address...]", with decimal numbers. In
  * a state file of 0.1.0 it ends before the first comma. Failure writes all zeros. */

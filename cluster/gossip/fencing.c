@@ -50,6 +50,8 @@ static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
 bool gossip_fencing_is_needed(const struct gossip *g) {
     if (g->manual.is_forced)
         return false;
+    if (g->settings.needs_acks && g->myself->acceptor.id == 0) /* the host has not reported the record yet */
+        return true;
     for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
         if (node->acceptor.needed != 0 && (node == g->myself->primary || !(node->flags & NODE_FAILING)))
             return true;

@@ -102,6 +102,8 @@ def crash(r, *nodes):
         for node in random.sample(running, len(running)):
             if node.is_enabled:
                 node.start()
+            if len(running) > 1 and random.random() < 0.3:
+                let_time_pass(random.uniform(0, 2 * TIMEOUT_MS / 1000), "machines return at different times")
 
 
 @contextlib.contextmanager

@@ -33,12 +33,12 @@ class Node(Server):
     def command(self):
         return [self.program, str(self.file), *self.flags] + ([] if is_redis(self.program) else ["--io-backend", self.backend])
 
-    def start(self):
+    def start(self, wait=True):
         wait_until(lambda: can_listen_on(self.port))
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(self.command(), cwd=self.data_dir, stdin=subprocess.DEVNULL, stdout=log,
                                             stderr=subprocess.STDOUT, env=self.environment())
-        if not self._wait_until_ready():
+        if wait and not self._wait_until_ready():
             raise ServerDied(f"did not start, status {self.wait_for_exit()}:\n{self.log()}")
         return self
 

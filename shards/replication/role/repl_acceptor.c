@@ -5,7 +5,9 @@
  *   I2  the file follows CONFIG SET dir and dbfilename. One that stayed behind would let a start with the old settings
  *       vouch with an old checkpoint, or forget a promise.
  *   I3  a start without a valid checkpoint saves a new *incarnation* before it acknowledges. A checkpoint of another
- *       incarnation is void. The node's last checkpoint may still exist, in an AOF that this start does not see. */
+ *       incarnation is void. The node's last checkpoint may still exist, in an AOF that this start does not see.
+ *   I4  a node with min-replicas-to-ack publishes a record from its first reply on, although its acceptor starts only
+ *       once the data is loaded. Electors take a group without records for one whose failover needs no proof. */
 #include "shards/replication/role/repl_acceptor.h"
 
 #include "core/base/keyhash.h"
@@ -572,7 +574,11 @@ int64_t repl_acceptor__ack_offset(struct shard *shard) {
 /* ---- electors ---- */
 
 struct acceptor_record repl_acceptor_record(struct shard *shard) {
-    return acceptor_publish(update_acceptor(shard));
+    const struct acceptor *w = update_acceptor(shard);
+    if (!repl_acceptor__is_started(shard->server)) /* I4 */
+        return acceptor_record_of_starting(
+            (unsigned)config_replication(shard->engine.config)->min_replicas_to_ack);
+    return acceptor_publish(w);
 }
 
 bool repl_acceptor_is_electable(const struct server *server) {

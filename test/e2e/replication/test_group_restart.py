@@ -109,6 +109,29 @@ def test_the_replica_with_the_writes_replaces_a_primary_that_does_not_return(sit
     assert increment(current) == 3
 
 
+def test_no_replica_is_chosen_without_a_proof_while_it_loads_its_data(site):
+    """After a power cut, a sentinel can learn only from the nodes that they have min-replicas-to-ack."""
+    old, behind, current, sentinel = deploy(site, ALWAYS, ALWAYS, ALWAYS)
+    assert increment(old) == 1 and old("MSET", *range(20000)) == "OK"
+    wait_for_aofs(old, 2)
+    rewrites = behind.info()["aof_rewrites"]
+    wait_until(lambda: not isinstance(behind("BGREWRITEAOF"), Error))
+    wait_until(lambda: (info := behind.info())["aof_rewrites"] != rewrites and info["aof_rewrite_in_progress"] == "0")
+    behind.kill()
+    assert increment(old) == 2
+    crash(old, current, sentinel)
+    behind.flags = ["--key-load-delay", "20000"]
+    behind.start(wait=False)
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+    wait_until(lambda: any(replica["runid"] for replica in sentinel.members("REPLICAS")))
+    site.detect_quickly()
+    wait_until(lambda: any(words in sentinel.log_since_start() for words in ("+selected-slave", "the candidate is still loading")))
+    assert "+selected-slave" not in sentinel.log_since_start()
+    assert behind("CONFIG", "SET", "key-load-delay", 0) == "OK"
+    site.wait_for_primary(current.start())
+    assert increment(current) == 3
+
+
 def test_a_forced_failover_prefers_a_crashed_replica_to_one_that_is_behind_its_checkpoint(site):
     old, behind, current, sentinel = deploy(site, [], [], ALWAYS)
     assert write_to_all(old, 2) == 1 and behind("CONFIG", "SET", "masterauth", "wrong") == "OK"
