@@ -79,6 +79,8 @@ bool acceptor_forecast_decide(struct acceptor_forecast *f, struct buf *why) {
             replicas[i].can_vouch = false;
             replicas[i].veto = "cannot save its state file";
         }
+        if (replicas[i].record.id == ACCEPTOR_STARTING && replicas[i].veto == NULL)
+            replicas[i].veto = "is still loading its data";
         if (f->is_writing && replicas[i].is_linked)
             replicas[i].record.offset = replicas[i].veto != NULL ? INT64_MAX : INT64_MAX - 1;
     }

@@ -17,8 +17,9 @@ static struct acceptor_address shown_address(const struct sentinel_node *node) {
 
 /* `is_attempt`: see sentinel_forecast_attempt. */
 static bool has_candidate(const struct sentinel_group *group, bool is_attempt, struct buf *why) {
-    const struct sentinel_node *primary = group->primary;
-    bool is_writing = !is_attempt && !primary->sdown_at && !sentinel_group_is_handing_over(group);
+    const struct sentinel_node *primary = sentinel_group_current_primary(group);
+    bool is_paused = primary == group->primary && sentinel_group_is_handing_over(group);
+    bool is_writing = !is_attempt && !primary->sdown_at && !is_paused;
     struct acceptor_forecast forecast = {.needs_proof = sentinel_fencing_is_needed(group),
                                          .is_writing = is_writing,
                                          .term = is_attempt ? group->failover.term : 0,
@@ -40,7 +41,7 @@ static bool has_candidate(const struct sentinel_group *group, bool is_attempt, s
             .has_save_error = node->report.has_save_error && !is_attempt, /* it may have promised already */
             .good_replicas_needed = (unsigned)node->report.good_replicas_needed,
         };
-        if (node != primary || replica.can_vouch)
+        if (node != primary || (replica.can_vouch && !node->report.is_primary))
             DYNARRAY_PUSH(&forecast.replicas, replica);
     }
     return acceptor_forecast_decide(&forecast, why);

@@ -149,6 +149,7 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->received_at = s->now;
     report->is_link_up = bytes_is_word(fields.link_status, "up");
     report->is_superseded = bytes_is_word(fields.health, "superseded");
+    report->lacks_replicas = bytes_is_word(fields.health, "too-few-replicas");
     report->link_down_ms = 0;
     report->has_unresolved_replica = false;
     report->is_stopping = bytes_is_word(fields.health, "shutting-down");

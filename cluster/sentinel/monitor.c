@@ -18,13 +18,19 @@
 
 enum { FAST_INFO_MS = 1000, POLL_MIN_MS = 4, POLL_AGE_DIVISOR = 4, SILENT_HELLO_PERIODS = 3 };
 
+/* Under min-replicas-to-ack, a primary that has crashed will not serve once it has loaded its data. A failover loses
+ * nothing there, so it does not wait for the load. */
+static bool may_load(const struct sentinel_node *node) {
+    return node->role != SENTINEL_PRIMARY || node->report.acceptor.id != ACCEPTOR_STARTING;
+}
+
 static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
     struct sentinel_link *link = node->link;
     bool is_pong = sentinel_parse_prefix(&reply, "+PONG");
     link->ping_reply_at = link->sentinel->now;
     if (is_pong)
         node->rebooted_at = 0;
-    if (is_pong || sentinel_parse_prefix(&reply, "-LOADING") ||
+    if (is_pong || (sentinel_parse_prefix(&reply, "-LOADING") && may_load(node)) ||
         sentinel_parse_prefix(&reply, "-MASTERDOWN")) {
         link->ping_ok_at = link->ping_reply_at;
         link->unanswered_at = 0;

@@ -155,9 +155,11 @@ void sentinel_replica_repair(struct sentinel_node *node) {
     /* The primary itself, known under a second address, must not be made its own replica. */
     if (node->id[0] && strcmp(node->id, group->primary->id) == 0)
         return;
-    /* A replica of another node may be waiting for its turn in a peer's failover (parallel-syncs). */
-    int64_t wait_ms =
-        node->report.is_primary ? REPAIR_HELLO_PERIODS * s->timing.hello_ms : group->failover_timeout_ms;
+    /* A replica of another node may be waiting for its turn in a peer's failover (parallel-syncs). That
+     * matters less than writes, which under min-replicas-to-ack may be refused until this replica follows. */
+    bool is_awaited = group->primary->report.lacks_replicas && group->primary->report.acceptor.needed != 0;
+    int64_t wait_ms = node->report.is_primary || is_awaited ? REPAIR_HELLO_PERIODS * s->timing.hello_ms
+                                                            : group->failover_timeout_ms;
     if (s->now - node->report.upstream_at <= wait_ms || s->now - node->up_at <= wait_ms ||
         s->now - node->reconf_at < s->timing.info_ms)
         return;

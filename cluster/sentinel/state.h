@@ -101,6 +101,7 @@ struct sentinel_report {
     int64_t good_replicas_needed; /* min-replicas-to-write, which Redis and Valkey do not report */
     bool is_announced;
     bool is_superseded;          /* a primary serves no data, and waits to be replaced */
+    bool lacks_replicas;         /* a primary refuses writes until more replicas follow it */
     bool has_unresolved_replica; /* a primary lists a replica whose hostname is not resolved yet */
     struct acceptor_record acceptor;
 };

@@ -538,14 +538,20 @@ void repl_acceptor__describe(const struct server *server, struct buf *text) {
 
 /* ---- a replica's link ---- */
 
+static bool is_error(struct bytes reply, const char *code) {
+    return reply.len >= strlen(code) && memcmp(reply.ptr, code, strlen(code)) == 0;
+}
+
 static const char *check_answer(void *ctx, struct bytes reply) {
     const size_t prefix = strlen("+primary ");
     struct acceptor_record answer = {0};
+    if (is_error(reply, "-LOADING"))
+        return "it is still loading its data";
     if (reply.len > prefix && reply.ptr[0] == '+')
         (void)acceptor_record_parse(bytes_of(reply.ptr + prefix, reply.len - prefix), &answer);
     const char *refusal =
         acceptor_accept(update_acceptor(ctx), &answer, answer.id == 0 || reply.ptr[1] == 'p');
-    bool is_denied = reply.len >= strlen("-NOPERM") && memcmp(reply.ptr, "-NOPERM", strlen("-NOPERM")) == 0;
+    bool is_denied = is_error(reply, "-NOPERM");
     return refusal != NULL && is_denied ? "NOPERM: masteruser needs +psync +replconf +ping there" : refusal;
 }
 

@@ -6,6 +6,7 @@
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/gate/gate.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -61,6 +62,8 @@ static void run_acceptor(struct shard *shard, struct acceptor *w, const struct o
                          struct outcome *outcome) {
     if (!repl_acceptor__is_started(shard->server)) {
         outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
+        if (gate_is_loading(shard->server))
+            outcome->error = "LOADING This node has no record until it has loaded its data";
         return;
     }
     announce_address(shard, w, order);

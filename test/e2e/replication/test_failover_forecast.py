@@ -71,6 +71,18 @@ def test_all_nodes_name_the_replica_in_the_way_until_it_is_back(site):
     agreed(nodes[1:], silent)
 
 
+def test_the_leader_of_a_failover_judges_the_new_primary_while_a_replica_cannot_follow_it(site):
+    old, new, bad = (site.add_data(SYNC, "shards 1", f"replica-priority {priority}", program=None) for priority in (1, 1, 2))
+    sentinel = site.add_sentinel("sentinel failover-timeout m 600000", quorum=1)
+    wait_until(lambda: all(node.info().get("member_replicas") == "2" for node in site.data))
+    agreed([sentinel], "possible")
+    assert bad("CONFIG", "SET", "masterauth", "wrong") == "OK" and bad("CLIENT", "KILL", "TYPE", "master") == 1
+    wait_until(lambda: old("SET", "a", 1) == "OK")
+    old.kill()
+    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m") and "+slave-reconf-inprog" in sentinel.log_since_start())
+    wait_until(lambda: answer(sentinel).startswith(f"127.0.0.1:{bad.port} may lack acknowledged writes") and answer(new) == answer(sentinel))
+
+
 def test_a_stock_replica_is_named_and_is_sent_no_forecast(site):
     nodes = [site.add_data(SYNC, "shards 1", program=None) for _ in range(2)]
     stock = site.add_data(program=PEER)

@@ -8,7 +8,7 @@ import signal
 import subprocess
 
 import pytest
-from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, site, state, term_of, wait_for_membership  # noqa: F401
+from test_sync_election import STATE_FILE, SYNC_LINES, ask, deploy, force_failover, increment, site, state, term_of, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
 from support.failpoints import failpoint_program
@@ -125,11 +125,37 @@ def test_no_replica_is_chosen_without_a_proof_while_it_loads_its_data(site):
     assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
     wait_until(lambda: any(replica["runid"] for replica in sentinel.members("REPLICAS")))
     site.detect_quickly()
-    wait_until(lambda: any(words in sentinel.log_since_start() for words in ("+selected-slave", "the candidate is still loading")))
+    wait_until(lambda: any(words in sentinel.log_since_start() for words in ("+selected-slave", "is still loading")))
     assert "+selected-slave" not in sentinel.log_since_start()
     assert behind("CONFIG", "SET", "key-load-delay", 0) == "OK"
     site.wait_for_primary(current.start())
     assert increment(current) == 3
+
+
+def test_a_crashed_primary_is_replaced_while_it_loads_its_data(site):
+    """With a password, a replica gets past PING, and must not advise ACCEPT-DATA or LEAVE for a primary that only loads."""
+    lines = [*SYNC_LINES, "shards 1", "requirepass secret", "masterauth secret"]
+    old, *replicas = (site.add_data(*lines, login=["secret"], program=None) for _ in range(3))
+    site.add_sentinel("sentinel auth-pass m secret", quorum=1)
+    site.wait_for_discovery()
+    wait_for_membership(old, *replicas)
+    assert increment(old) == 1 and old("MSET", *range(20000)) == "OK" and old("SAVE") == "OK"
+    old.kill()
+    old.flags = ["--key-load-delay", "50000"]
+    old.start(wait=False)
+    wait_until(lambda: "is still loading" in state(replicas[0]).get("master_link_error", ""))
+    assert increment(await_failover(site, replicas)) == 2 and ask(old, "PING").code == "LOADING"
+
+
+def test_a_replica_that_returns_after_a_forced_failover_does_not_wait_for_the_failover_timeout(site):
+    old, new, absent, sentinel = deploy(site, [], [], [])
+    assert write_to_all(old, 2) == 1 and sentinel("SENTINEL", "SET", "m", "failover-timeout", 600000) == "OK"
+    crash(old, absent)
+    site.detect_quickly()
+    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m", "FORCE") and state(new)["role"] == "master")
+    site.wait_for_primary(new)
+    absent.start()
+    assert increment(new) == 2
 
 
 def test_a_forced_failover_prefers_a_crashed_replica_to_one_that_is_behind_its_checkpoint(site):
