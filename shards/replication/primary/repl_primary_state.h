@@ -1,6 +1,6 @@
 /* repl_primary_state.h: the state of the primary's side of replication. A replica that has replicas uses it too.
  *
- * No structure here is accessed by two shards: each belongs to the holder of one baton, or travels in a message. */
+ * Each structure here belongs to the holder of one baton, or travels in a message. Only `reported_round` is shared. */
 #pragma once
 
 #include "cluster/replication/repl_log.h"
@@ -17,7 +17,7 @@ struct repl_primary_shard {
     uint64_t sealed_round;      /* the last marker seen */
     uint64_t taken_round;       /* the last one whose log batch has gone to shard 0 */
     uint64_t written_round;     /* no command that ran here has effects in a later round */
-    bool is_reported;           /* shard 0 knows that the log has records */
+    bool is_reported;           /* some shard has asked for the round of the newest records */
     bool is_full;               /* the log is so long that writes are paused */
     struct link links;          /* struct repl_link, after SYNC or PSYNC */
     bool is_subscribed;         /* to acknowledgements, for WAIT */
@@ -104,6 +104,9 @@ struct repl_primary {
     bool is_pacing;               /* writes wait for a replica's senders */
     struct repl_goals *goals;     /* repl_commit.c */
     int64_t getack_end;           /* offset after the last GETACK */
+
+    /* The last round that a shard has asked shard 0 for. Each shard accesses it at most once per round. */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reported_round;
 };
 
 /* Iterates over the sessions; the body may drop the current one. */

@@ -14,17 +14,21 @@
  *   shard 1   |           MSET b 2 (part)   DEL b    |
  *          marker 4                               marker 5
  *
- * Both shards return their batches to shard 0. If a replica reads the standard stream, shard 0 *merges* round 5 into
+ * Both shards leave their batches for shard 0. If a replica reads the standard stream, shard 0 *merges* round 5 into
  * the backlog: SET a 1, both parts of the MSET as one transaction, and DEL b. Otherwise it *holds* the batches as they
  * are, and only computes how many bytes the merge can take. Either way the offset advances by the round's size. A
  * replica with shard streams has the records already (repl_sender.h), and gets only the round's descriptor.
  *
- * A request that waits for a key has reserved its place in the log. Its shard returns the batch only after that request
+ * A request that waits for a key has reserved its place in the log. Its shard leaves the batch only after that request
  * has run, while later commands go on into the next batch.
+ *
+ * Each message may cost shard 0 a wake-up, so it gets two per round, whatever the shard count. The first shard that has
+ * records asks for the round, and the last one that leaves its batch says that the round is complete.
  *
  *   I1  Markers are broadcast in the order of their numbers, each at one point of the global order.
  *   I2  Rounds are merged in that order, although a later one may be complete first.
- *   I3  Between the broadcast and its return a part belongs to its shard. The fields before `pending` are constant.
+ *   I3  A part belongs to its shard from the broadcast until that shard decrements `pending`. The round may then be
+ *       freed at any time, unless that was the last decrement. The fields before `pending` are constant.
  *   I4  The logs are turned on and off only at a marker, so all participants of a multicast log it, or none. */
 #include "shards/replication/primary/repl_round.h"
 
@@ -70,8 +74,9 @@ struct repl_round {
     enum repl_level oldest_reader; /* this and the next are for struct repl_log */
     bool has_only_basalt_replicas;
     struct DYNARRAY(struct repl_senders *) new_senders; /* the senders that start after the marker */
-    unsigned pending;
-    void (*on_merged)(struct shard *shard); /* may be NULL */
+    atomic_uint pending;                                /* shards that have not left their batch */
+    bool is_complete;                                   /* shard 0 has been told that `pending` is 0 */
+    void (*on_merged)(struct shard *shard);             /* may be NULL */
     struct round_part parts[];
 };
 
@@ -144,11 +149,11 @@ static void merge_round(struct shard *shard, struct repl_round *round) {
     repl_wake(shard);
 }
 
-static void on_batch(struct shard *shard, struct message *message) {
+static void on_round_complete(struct shard *shard, struct message *message) {
     struct link *rounds = &shard->server->repl.primary->rounds;
-    CONTAINER_OF(message, struct round_part, message)->round->pending--;
+    CONTAINER_OF(message, struct round_part, message)->round->is_complete = true;
     for (struct repl_round *oldest; (oldest = LINK_FIRST(struct repl_round, rounds, link)) != NULL;) {
-        if (oldest->pending != 0) /* I2 */
+        if (!oldest->is_complete) /* I2 */
             return;
         link_remove(&oldest->link);
         merge_round(shard, oldest);
@@ -214,8 +219,10 @@ static bool take_oldest(struct shard *shard, bool is_in_request) {
         !repl_sender__send(shard); /* a long command may follow, and replicas would wait for it */
     local->taken_round++;
     part->batch = batch;
-    part->message.run = on_batch;
-    shard_send(shard, 0, &part->message);
+    if (atomic_fetch_sub_explicit(&part->round->pending, 1, memory_order_acq_rel) == 1) { /* I3 */
+        part->message.run = on_round_complete;
+        shard_send(shard, 0, &part->message);
+    }
     return true;
 }
 
@@ -287,6 +294,15 @@ static void on_log_report(struct shard *shard, struct message *message) {
     mem_free(report);
 }
 
+/* Returns true if no shard has asked for this round or a later one. The caller must then send the report. */
+static bool claim_report(struct repl_primary *primary, uint64_t round) {
+    uint_fast64_t reported = atomic_load(&primary->reported_round);
+    while (reported < round)
+        if (atomic_compare_exchange_weak(&primary->reported_round, &reported, round))
+            return true;
+    return false;
+}
+
 void repl_round_report_log(struct shard *shard) {
     struct repl_primary_shard *local = shard->as_primary;
     bool has_new_lsns = repl_commit__check(shard);
@@ -301,6 +317,8 @@ void repl_round_report_log(struct shard *shard) {
     if (local->is_reported)
         return;
     local->is_reported = true;
+    if (!claim_report(shard->server->repl.primary, local->sealed_round + 1))
+        return;
     struct log_report *report = mem_alloc_uncounted(sizeof *report);
     *report = (struct log_report){.message.run = on_log_report, .round = local->sealed_round + 1};
     shard_send(shard, 0, &report->message);
@@ -323,7 +341,7 @@ struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct 
         &history->backlog, primary->has_export ? export_level : REPL_LEVEL_REDIS_7);
     round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
     round->oldest_reader = MIN_OF(level, export_level);
-    round->pending = server->shard_count;
+    atomic_init(&round->pending, server->shard_count);
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)
         round->parts[i] =
