@@ -287,8 +287,7 @@ void repl_primary_run(struct shard *shard, const struct repl_primary_facts *fact
     trim_backlog(shard->server, config, facts->kept_offset);
     count_good_replicas(shard, now_ms);
     repl_sync__start(shard, facts->is_applying);
-    if (repl_round_next_ns(shard) <= io_now_ns(shard->io))
-        repl_round_start(shard);
+    repl_round_start_due(shard);
 }
 
 /* ---- draining ---- */

@@ -88,6 +88,7 @@ struct repl_primary {
     uint64_t urgent_round; /* a client waits for it */
     uint64_t drain_round;  /* holds the last writes before the pause; 0: not draining */
     int64_t next_round_ns;
+    unsigned last_part_count; /* shards that had records in the last merged round */
 
     struct repl_sync *sync;                  /* whose snapshot is running, or NULL */
     unsigned sync_count;                     /* including those that are being sent or closed */

@@ -24,6 +24,8 @@
  *
  * Each message may cost shard 0 a wake-up, so it gets two per round, whatever the shard count. The first shard that has
  * records asks for the round, and the last one that leaves its batch says that the round is complete.
+ * While many shards are writing, the other shards also take turns at waking the sleeping ones for the marker.
+ * That delays a round by one message, so it is not done if a client or the standard stream waits for the round.
  *
  *   I1  Markers are broadcast in the order of their numbers, each at one point of the global order.
  *   I2  Rounds are merged in that order, although a later one may be complete first.
@@ -60,11 +62,16 @@ static const struct interval {
 /* Writes wait when a shard's log exceeds its share. This bounds a round, during whose merge shard 0 serves nobody. */
 enum { LOG_PROCESS_BYTES = 64 << 20, LOG_BYTES_MIN = 2 << 20 };
 
+/* After a round with records of this many shards, shard 0 leaves the wake-ups for the next marker to another shard. */
+enum { MANY_PARTS = 4 };
+
 struct round_part {
     struct message message;
     struct repl_round *round;
     struct shard *shard;
     struct repl_log_batch *batch;
+    atomic_bool
+        is_sealed; /* the shard has seen the marker, and need not be woken for it; any shard may read this */
 };
 
 struct repl_round {
@@ -114,6 +121,7 @@ static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_log
         }
         repl_log_free_batch(batches[i]);
     }
+    shard->server->repl.primary->last_part_count = descriptor.count;
     if (descriptor.count == 0)
         return;
     struct repl_round_records round = {parts, descriptor.count, sum.levels};
@@ -254,6 +262,7 @@ void repl_round_seal(struct shard *shard, struct repl_round *round) {
     struct repl_primary_shard *local = shard->as_primary;
     must(round->number == local->sealed_round + 1); /* I1 */
     local->sealed_round = round->number;
+    atomic_store_explicit(&round->parts[shard->index].is_sealed, true, memory_order_relaxed);
     if (local->is_full)
         gate_open(shard->server, GATE_STREAM_PAUSED);
     local->is_full = local->is_reported = false;
@@ -274,6 +283,15 @@ void repl_round_seal(struct shard *shard, struct repl_round *round) {
 
 static void on_marker(struct shard *shard, struct message *message) {
     repl_round_seal(shard, CONTAINER_OF(message, struct round_part, message)->round);
+}
+
+/* The marker of the shard that wakes the others in place of shard 0. */
+static void on_waking_marker(struct shard *shard, struct message *message) {
+    struct repl_round *round = CONTAINER_OF(message, struct round_part, message)->round;
+    for (unsigned i = 1; i < shard->server->shard_count; i++)
+        if (!atomic_load_explicit(&round->parts[i].is_sealed, memory_order_relaxed))
+            shard_set_add(&shard->outbox.to_notify, i);
+    repl_round_seal(shard, round);
 }
 
 struct log_report {
@@ -368,12 +386,44 @@ void repl_round_start(struct shard *shard) {
     repl_round_start_then(shard, NULL);
 }
 
-void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
-    struct repl_round *round = repl_round_new(shard, on_merged);
+static void broadcast_markers(struct shard *shard, struct repl_round *round) {
     struct message *markers[SHARDS_MAX];
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         markers[i] = &round->parts[i].message;
     delivery_broadcast(shard, markers);
+}
+
+void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+    broadcast_markers(shard, repl_round_new(shard, on_merged));
+}
+
+/* Starts a round, but notifies only one other shard, which notifies the rest. If that shard is busy, sleeping shards see
+ * their markers late, but the round could not be complete without it anyway. */
+static void start_with_waker(struct shard *shard) {
+    struct repl_round *round = repl_round_new(shard, NULL);
+    unsigned waker = 1 + (unsigned)(round->number % (shard->server->shard_count - 1));
+    round->parts[waker].message.run = on_waking_marker;
+    shard_send_collected(shard); /* the destinations of all other messages stay in `to_notify` */
+    struct shard_set to_notify = shard->outbox.to_notify;
+    shard_set_add(&to_notify, waker);
+    broadcast_markers(shard, round);
+    shard->outbox.to_notify = to_notify;
+}
+
+static bool is_next_round_urgent(const struct server *server) {
+    const struct repl_primary *primary = server->repl.primary;
+    return MAX_OF(primary->urgent_round, primary->drain_round) > server->repl.history->started_round;
+}
+
+void repl_round_start_due(struct shard *shard) {
+    const struct server *server = shard->server;
+    if (repl_round_next_ns(shard) > io_now_ns(shard->io))
+        return;
+    bool is_loaded = server->repl.primary->last_part_count >= MANY_PARTS;
+    if (is_loaded && !is_next_round_urgent(server) && !needs_merge(server))
+        start_with_waker(shard);
+    else
+        repl_round_start(shard);
 }
 
 void repl_round_collect(struct shard *shard) {
@@ -389,8 +439,7 @@ int64_t repl_round_next_ns(const struct shard *shard) {
     const struct repl_primary *primary = shard->server->repl.primary;
     if (shard->index != 0 || !history->is_active || !link_is_empty(&primary->rounds))
         return INT64_MAX;
-    bool is_urgent =
-        primary->urgent_round > history->started_round || primary->drain_round > history->started_round;
+    bool is_urgent = is_next_round_urgent(shard->server);
     if (!is_urgent && primary->wanted_round <= history->started_round)
         return INT64_MAX;
     int64_t at_ns = is_urgent ? 0 : primary->next_round_ns;

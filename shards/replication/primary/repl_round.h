@@ -27,6 +27,9 @@ void repl_round__add_senders(struct shard *shard, struct repl_round *round, stru
 /* When the next round is due, by io_now_ns; or INT64_MAX. */
 int64_t repl_round_next_ns(const struct shard *shard);
 
+/* Starts a round if one is due. */
+void repl_round_start_due(struct shard *shard);
+
 /* Merges what is left in the logs, after all threads have ended. Returns false if that is not possible. */
 bool repl_round_merge_rest(struct server *server);
 
