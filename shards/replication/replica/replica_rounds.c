@@ -18,6 +18,9 @@
  * Several consecutive rounds take these steps together. If one has a command without keys, such as FLUSHALL, they are
  * merged after ROUTE instead, and replica_apply.c runs the result as one pipeline.
  *
+ * Only shard 0 can read the link and extend the backlog. All other work that grows with the number of hosts is the
+ * coordinator's, so that the hosts share it.
+ *
  *   I1  The rounds belong to shard 0, then to the coordinator, and then to shard 0 again. During a step each host owns
  *       its task and its parts, and may read what was set before the step.
  *   I2  No record is taken from a stream until all have been checked, and then all are applied.
@@ -49,13 +52,11 @@
  * the commands. A single round is never divided. */
 enum { APPLY_SLICES = 4, SHARD_BYTES_MAX = 256 << 10, ROUNDS_MAX = 256 };
 
-enum rounds_step {
-    ROUNDS_STEP_NEW,
-    ROUNDS_STEP_CHECK,
-    ROUNDS_STEP_ROUTE,
-    ROUNDS_STEP_APPLY,
-    ROUNDS_STEP_DONE
-};
+/* Shard 0 reads the link and keeps the backlog, so it takes no turn at coordinating this many hosts. With fewer, a turn
+ * is cheap, and saves the two messages between shard 0 and the coordinator. */
+enum { MANY_HOSTS = 8 };
+
+enum rounds_step { ROUNDS_STEP_CHECK, ROUNDS_STEP_ROUTE, ROUNDS_STEP_APPLY, ROUNDS_STEP_DONE };
 
 struct round {
     struct repl_extent extent;
@@ -104,11 +105,19 @@ struct replica_rounds {
     struct shard_set destinations; /* of all batches */
     uint64_t txn_id;
     unsigned coordinator;
+    bool has_tasks; /* the coordinator has given the hosts their tasks */
     unsigned pending;
     enum replica_check check;
-    struct buf merged; /* with REPLICA_CHECK_SERIAL */
-    struct replica_task tasks[];
+    struct buf merged;                /* with REPLICA_CHECK_SERIAL */
+    struct replica_outcome outcome;   /* of all hosts */
+    uint64_t busy_ticks;              /* of the slowest host */
+    struct replica_task *other_tasks; /* of the shards from 1 on; the coordinator allocates and frees them */
+    struct replica_task first_task;   /* of shard 0 */
 };
+
+static struct replica_task *task_of(struct replica_rounds *rounds, unsigned shard) {
+    return shard == 0 ? &rounds->first_task : &rounds->other_tasks[shard - 1];
+}
 
 static struct part *part_of(const struct replica_task *task, size_t at) {
     return &task->rounds->parts.items[task->parts.items[at]];
@@ -242,11 +251,11 @@ static void run_batches(struct shard *shard, const struct replica_task *task,
 
 static void on_apply(struct shard *shard, struct message *message) {
     struct replica_task *task = CONTAINER_OF(message, struct replica_task, message);
-    const struct replica_rounds *rounds = task->rounds;
+    struct replica_rounds *rounds = task->rounds;
     struct replica_batch_array list = {0};
     SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        if (shard_set_has(&rounds->tasks[host].destinations, shard->index))
-            add_batches(&list, &rounds->tasks[host], shard->index);
+        if (shard_set_has(&task_of(rounds, host)->destinations, shard->index))
+            add_batches(&list, task_of(rounds, host), shard->index);
     }
     for (unsigned at = 0; at < task->parts.count; at++)
         shard->as_replica->events->on_records(shard, rounds->number,
@@ -284,15 +293,39 @@ static bool run_task(struct shard *shard, struct replica_task *task, bool may_ro
 
 /* ---- the coordinator ---- */
 
-static void begin_step(struct shard *shard, struct replica_rounds *rounds, enum rounds_step step) {
-    rounds->step = step;
+static void give_task(struct shard *shard, struct replica_rounds *rounds, unsigned host) {
+    struct replica_task *task = task_of(rounds, host);
+    task->rounds = rounds;
+    task->message.run = on_task;
+    if (host == shard->index)
+        shard->as_replica->task = task;
+    else
+        shard_send(shard, host, &task->message);
+}
+
+/* Shard 0 has taken its own task already. */
+static void begin_checking(struct shard *shard, struct replica_rounds *rounds) {
+    unsigned other_count = shard->server->shard_count - 1;
+    rounds->has_tasks = true;
+    if (other_count == 0)
+        return;
+    rounds->other_tasks = mem_zalloc_aligned(other_count * sizeof *rounds->other_tasks, CACHE_LINE_BYTES);
+    for (unsigned i = 0; i < rounds->parts.count; i++) {
+        unsigned host = rounds->parts.items[i].host;
+        if (host != 0)
+            DYNARRAY_PUSH(&task_of(rounds, host)->parts, i);
+    }
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        if (host != 0)
+            give_task(shard, rounds, host);
+    }
+}
+
+static void begin_routing(struct shard *shard, struct replica_rounds *rounds) {
+    rounds->step = ROUNDS_STEP_ROUTE;
     rounds->pending = shard_set_count(&rounds->hosts);
     SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        rounds->tasks[host].message.run = on_task;
-        if (host == shard->index)
-            shard->as_replica->task = &rounds->tasks[host];
-        else
-            shard_send(shard, host, &rounds->tasks[host].message);
+        give_task(shard, rounds, host);
     }
 }
 
@@ -304,7 +337,7 @@ static void prepare_txn(struct shard *shard, struct replica_rounds *rounds) {
     struct commit_group *group = commit_group_new(&rounds->destinations);
     unsigned rank = 0;
     SHARD_SET_FOR_EACH (to, &rounds->destinations) {
-        rounds->tasks[to].commit_member = commit_group_member(group, rank++);
+        task_of(rounds, to)->commit_member = commit_group_member(group, rank++);
     }
 }
 
@@ -315,13 +348,13 @@ static void begin_applying(struct shard *shard, struct replica_rounds *rounds) {
     rounds->step = ROUNDS_STEP_APPLY;
     rounds->pending = shard_set_count(&rounds->hosts);
     SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        shard_set_add_all(&rounds->destinations, &rounds->tasks[host].destinations);
+        shard_set_add_all(&rounds->destinations, &task_of(rounds, host)->destinations);
     }
     shard_set_add_all(&all, &rounds->destinations);
     prepare_txn(shard, rounds);
     SHARD_SET_FOR_EACH (to, &all) {
-        rounds->tasks[to].rounds = rounds;
-        messages[to] = &rounds->tasks[to].message;
+        task_of(rounds, to)->rounds = rounds;
+        messages[to] = &task_of(rounds, to)->message;
         messages[to]->run = on_apply;
     }
     if (rounds->may_run_at_once) {
@@ -351,7 +384,7 @@ static bool check_round(const struct replica_rounds *rounds, struct round *round
 
 static void combine_checks(struct replica_rounds *rounds, int db_count) {
     SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        rounds->check = MAX_OF(rounds->tasks[host].check, rounds->check);
+        rounds->check = MAX_OF(task_of(rounds, host)->check, rounds->check);
     }
     for (unsigned i = 0; i < rounds->rounds.count; i++)
         if (rounds->check <= REPLICA_CHECK_SERIAL && !check_round(rounds, &rounds->rounds.items[i], db_count))
@@ -369,6 +402,23 @@ static void merge_rounds(struct replica_rounds *rounds) {
     }
 }
 
+/* Sums up the hosts' results for shard 0, and frees the tasks. */
+static void end_tasks(struct replica_rounds *rounds) {
+    struct replica_outcome *all = &rounds->outcome;
+    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
+        struct replica_task *task = task_of(rounds, host);
+        all->skipped += task->outcome.skipped;
+        all->needs_basalt |= task->outcome.needs_basalt;
+        all->has_store |= task->outcome.has_store;
+        if (task->outcome.error[0] != '\0')
+            memcpy(all->error, task->outcome.error, sizeof all->error);
+        rounds->busy_ticks = MAX_OF(task->busy_ticks, rounds->busy_ticks);
+        DYNARRAY_DEINIT(&task->parts);
+        DYNARRAY_DEINIT(&task->batches);
+    }
+    mem_free(rounds->other_tasks);
+}
+
 static void on_returned(struct shard *shard, struct message *message) {
     CONTAINER_OF(message, struct replica_rounds, message)->has_returned = true;
     repl_wake(shard);
@@ -377,9 +427,8 @@ static void on_returned(struct shard *shard, struct message *message) {
 static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
     if (rounds->step == ROUNDS_STEP_CHECK)
         combine_checks(rounds, shard->engine.db_count);
-    if (rounds->step == ROUNDS_STEP_NEW ||
-        (rounds->step == ROUNDS_STEP_CHECK && rounds->check <= REPLICA_CHECK_SERIAL)) {
-        begin_step(shard, rounds, rounds->step + 1);
+    if (rounds->step == ROUNDS_STEP_CHECK && rounds->check <= REPLICA_CHECK_SERIAL) {
+        begin_routing(shard, rounds);
         return;
     }
     if (rounds->step == ROUNDS_STEP_ROUTE && rounds->check == REPLICA_CHECK_PARALLEL) {
@@ -388,6 +437,7 @@ static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
     }
     if (rounds->step == ROUNDS_STEP_ROUTE)
         merge_rounds(rounds);
+    end_tasks(rounds);
     rounds->step = ROUNDS_STEP_DONE;
     shard->as_replica->coordinated = NULL;
     rounds->message.run = on_returned;
@@ -399,6 +449,8 @@ static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
 
 void replica_rounds_run(struct shard *shard, bool may_route) {
     const struct replica_shard *local = shard->as_replica;
+    if (local->coordinated != NULL && !local->coordinated->has_tasks)
+        begin_checking(shard, local->coordinated);
     for (;;) {
         if (local->coordinated != NULL && local->coordinated->pending == 0)
             coordinate(shard, local->coordinated);
@@ -414,8 +466,7 @@ bool replica_rounds__add(struct shard *shard, const struct repl_descriptor *desc
     unsigned shard_count = shard->server->shard_count;
     struct replica_rounds *rounds = replica->rounds;
     if (rounds == NULL)
-        rounds = replica->rounds =
-            mem_zalloc_aligned(sizeof *rounds + shard_count * sizeof rounds->tasks[0], CACHE_LINE_BYTES);
+        rounds = replica->rounds = mem_zalloc_aligned(sizeof *rounds, CACHE_LINE_BYTES);
     unsigned number = (unsigned)rounds->rounds.count, first = (unsigned)rounds->parts.count;
     if (number == ROUNDS_MAX || rounds->bytes >= (int64_t)shard_count * SHARD_BYTES_MAX ||
         (number != 0 && rounds->bytes + descriptor->extent.bytes > replica->rounds_bytes_max))
@@ -430,8 +481,8 @@ bool replica_rounds__add(struct shard *shard, const struct repl_descriptor *desc
                             .bytes = from->bytes,
                             .end = rounds->stream_bytes[from->stream] += from->bytes};
         DYNARRAY_PUSH(&rounds->parts, part);
-        DYNARRAY_PUSH(&rounds->tasks[part.host].parts, first + i);
-        rounds->tasks[part.host].rounds = rounds;
+        if (part.host == 0)
+            DYNARRAY_PUSH(&rounds->first_task.parts, first + i);
         shard_set_add(&rounds->hosts, part.host);
     }
     return true;
@@ -450,6 +501,11 @@ int64_t replica_rounds_bytes(const struct replica_rounds *rounds) {
     return rounds != NULL ? rounds->bytes : 0;
 }
 
+static unsigned next_coordinator(const struct shard_set *hosts, unsigned last) {
+    unsigned next = shard_set_next(hosts, last + 1);
+    return next < SHARDS_MAX ? next : shard_set_next(hosts, shard_set_count(hosts) >= MANY_HOSTS ? 1 : 0);
+}
+
 void replica_rounds__start(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
@@ -465,15 +521,19 @@ void replica_rounds__start(struct shard *shard) {
     /* Recovery subtracts from the unapplied writes only what has passed through the link's input. */
     if (shard->aof != NULL && !replica_unapplied_is_empty(&replica->unapplied))
         rounds->check = REPLICA_CHECK_SERIAL;
-    rounds->coordinator = shard_set_next(&rounds->hosts, replica->last_coordinator + 1);
-    if (rounds->coordinator >= SHARDS_MAX)
-        rounds->coordinator = shard_set_next(&rounds->hosts, 0);
+    rounds->coordinator = next_coordinator(&rounds->hosts, replica->last_coordinator);
     replica->last_coordinator = rounds->coordinator;
     rounds->message.run = on_started;
-    if (rounds->coordinator == 0)
+    rounds->step = ROUNDS_STEP_CHECK;
+    rounds->pending = shard_set_count(&rounds->hosts);
+    if (shard_set_has(&rounds->hosts, 0)) /* saves shard 0 a wake-up by the coordinator */
+        give_task(shard, rounds, 0);
+    if (rounds->coordinator == 0) {
         shard->as_replica->coordinated = rounds;
-    else
-        shard_send(shard, rounds->coordinator, &rounds->message);
+        return;
+    }
+    shard_send(shard, rounds->coordinator, &rounds->message);
+    outbox_notify(shard); /* the other hosts must not wait while shard 0 checks its records */
 }
 
 /* Moves a round to the backlog. A replica of this server gets each part from the shard that was its host. */
@@ -499,32 +559,23 @@ static void keep_round(struct shard *shard, const struct replica_rounds *rounds,
 static void keep_applied(struct shard *shard, const struct replica_rounds *rounds) {
     struct replica *replica = shard->server->repl.replica;
     struct repl_history *history = shard->server->repl.history;
-    struct replica_outcome all = {0};
-    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        const struct replica_outcome *outcome = &rounds->tasks[host].outcome;
-        history->counters.apply_errors += outcome->skipped;
-        all.needs_basalt |= outcome->needs_basalt;
-        all.has_store |= outcome->has_store;
-        if (outcome->error[0] != '\0')
-            memcpy(replica->stream.error, outcome->error, sizeof outcome->error);
-    }
+    const struct replica_outcome *outcome = &rounds->outcome;
+    history->counters.apply_errors += outcome->skipped;
+    if (outcome->error[0] != '\0')
+        memcpy(replica->stream.error, outcome->error, sizeof outcome->error);
     if (replica->stream.error[0] != '\0')
         return;
     for (unsigned i = 0; i < rounds->rounds.count; i++)
         keep_round(shard, rounds, &rounds->rounds.items[i]);
     add_stream_bytes(rounds, &replica->log.ends);
-    if (all.needs_basalt)
+    if (outcome->needs_basalt)
         history->backlog.level_end[REPL_LEVEL_BASALT] = history->backlog.end;
-    if (all.has_store)
+    if (outcome->has_store)
         history->backlog.store_end = history->backlog.end;
     replica->conn->db = history->backlog.db;
 }
 
 static void free_rounds(struct replica_rounds *rounds) {
-    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        DYNARRAY_DEINIT(&rounds->tasks[host].parts);
-        DYNARRAY_DEINIT(&rounds->tasks[host].batches);
-    }
     for (unsigned i = 0; i < rounds->parts.count; i++)
         buf_deinit(&rounds->parts.items[i].records);
     DYNARRAY_DEINIT(&rounds->parts);
@@ -535,12 +586,8 @@ static void free_rounds(struct replica_rounds *rounds) {
 
 /* Sizes the next rounds by the time that these have taken. */
 static void note_duration(struct shard *shard, const struct replica_rounds *rounds) {
-    uint64_t ticks = 0;
-    SHARD_SET_FOR_EACH (host, &rounds->hosts) {
-        ticks = MAX_OF(rounds->tasks[host].busy_ticks, ticks);
-    }
     shard->server->repl.replica->rounds_bytes_max =
-        APPLY_SLICES * turn_fit_into_slice(shard, rounds->bytes, ticks);
+        APPLY_SLICES * turn_fit_into_slice(shard, rounds->bytes, rounds->busy_ticks);
 }
 
 void replica_rounds__collect(struct shard *shard) {
