@@ -312,6 +312,8 @@ class Client:
             more = self.sock.recv(1 << 16)
         except (TimeoutError, socket.timeout):
             return True
+        finally:
+            self.sock.settimeout(self.timeout)  # for callers that read the socket directly
         self.buffer += more
         return False
 
