@@ -397,8 +397,8 @@ void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *
     broadcast_markers(shard, repl_round_new(shard, on_merged));
 }
 
-/* Starts a round, but notifies only one other shard, which notifies the rest. If that shard is busy, sleeping shards see
- * their markers late, but the round could not be complete without it anyway. */
+/* Starts a round, but notifies only one other shard, which notifies the rest. If that shard is busy, sleeping shards
+ * see their markers late, but the round could not be complete without it anyway. */
 static void start_with_waker(struct shard *shard) {
     struct repl_round *round = repl_round_new(shard, NULL);
     unsigned waker = 1 + (unsigned)(round->number % (shard->server->shard_count - 1));
