@@ -14,17 +14,23 @@
  *   shard 1   |           MSET b 2 (part)   DEL b    |
  *          marker 4                               marker 5
  *
- * Both shards return their batches to shard 0. If a replica reads the standard stream, shard 0 *merges* round 5 into
+ * Both shards leave their batches for shard 0. If a replica reads the standard stream, shard 0 *merges* round 5 into
  * the backlog: SET a 1, both parts of the MSET as one transaction, and DEL b. Otherwise it *holds* the batches as they
  * are, and only computes how many bytes the merge can take. Either way the offset advances by the round's size. A
  * replica with shard streams has the records already (repl_sender.h), and gets only the round's descriptor.
  *
- * A request that waits for a key has reserved its place in the log. Its shard returns the batch only after that request
+ * A request that waits for a key has reserved its place in the log. Its shard leaves the batch only after that request
  * has run, while later commands go on into the next batch.
+ *
+ * Each message may cost shard 0 a wake-up, so it gets two per round, whatever the shard count. The first shard that has
+ * records asks for the round, and the last one that leaves its batch says that the round is complete.
+ * While many shards are writing, the other shards also take turns at waking the sleeping ones for the marker.
+ * That delays a round by one message, so it is not done if a client or the standard stream waits for the round.
  *
  *   I1  Markers are broadcast in the order of their numbers, each at one point of the global order.
  *   I2  Rounds are merged in that order, although a later one may be complete first.
- *   I3  Between the broadcast and its return a part belongs to its shard. The fields before `pending` are constant.
+ *   I3  A part belongs to its shard from the broadcast until that shard decrements `pending`. The round may then be
+ *       freed at any time, unless that was the last decrement. The fields before `pending` are constant.
  *   I4  The logs are turned on and off only at a marker, so all participants of a multicast log it, or none. */
 #include "shards/replication/primary/repl_round.h"
 
@@ -56,11 +62,16 @@ static const struct interval {
 /* Writes wait when a shard's log exceeds its share. This bounds a round, during whose merge shard 0 serves nobody. */
 enum { LOG_PROCESS_BYTES = 64 << 20, LOG_BYTES_MIN = 2 << 20 };
 
+/* After a round with records of this many shards, shard 0 leaves the wake-ups for the next marker to another shard. */
+enum { MANY_PARTS = 4 };
+
 struct round_part {
     struct message message;
     struct repl_round *round;
     struct shard *shard;
     struct repl_log_batch *batch;
+    atomic_bool
+        is_sealed; /* the shard has seen the marker, and need not be woken for it; any shard may read this */
 };
 
 struct repl_round {
@@ -70,8 +81,9 @@ struct repl_round {
     enum repl_level oldest_reader; /* this and the next are for struct repl_log */
     bool has_only_basalt_replicas;
     struct DYNARRAY(struct repl_senders *) new_senders; /* the senders that start after the marker */
-    unsigned pending;
-    void (*on_merged)(struct shard *shard); /* may be NULL */
+    atomic_uint pending;                                /* shards that have not left their batch */
+    bool is_complete;                                   /* shard 0 has been told that `pending` is 0 */
+    void (*on_merged)(struct shard *shard);             /* may be NULL */
     struct round_part parts[];
 };
 
@@ -109,6 +121,7 @@ static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_log
         }
         repl_log_free_batch(batches[i]);
     }
+    shard->server->repl.primary->last_part_count = descriptor.count;
     if (descriptor.count == 0)
         return;
     struct repl_round_records round = {parts, descriptor.count, sum.levels};
@@ -144,11 +157,11 @@ static void merge_round(struct shard *shard, struct repl_round *round) {
     repl_wake(shard);
 }
 
-static void on_batch(struct shard *shard, struct message *message) {
+static void on_round_complete(struct shard *shard, struct message *message) {
     struct link *rounds = &shard->server->repl.primary->rounds;
-    CONTAINER_OF(message, struct round_part, message)->round->pending--;
+    CONTAINER_OF(message, struct round_part, message)->round->is_complete = true;
     for (struct repl_round *oldest; (oldest = LINK_FIRST(struct repl_round, rounds, link)) != NULL;) {
-        if (oldest->pending != 0) /* I2 */
+        if (!oldest->is_complete) /* I2 */
             return;
         link_remove(&oldest->link);
         merge_round(shard, oldest);
@@ -214,8 +227,10 @@ static bool take_oldest(struct shard *shard, bool is_in_request) {
         !repl_sender__send(shard); /* a long command may follow, and replicas would wait for it */
     local->taken_round++;
     part->batch = batch;
-    part->message.run = on_batch;
-    shard_send(shard, 0, &part->message);
+    if (atomic_fetch_sub_explicit(&part->round->pending, 1, memory_order_acq_rel) == 1) { /* I3 */
+        part->message.run = on_round_complete;
+        shard_send(shard, 0, &part->message);
+    }
     return true;
 }
 
@@ -247,6 +262,7 @@ void repl_round_seal(struct shard *shard, struct repl_round *round) {
     struct repl_primary_shard *local = shard->as_primary;
     must(round->number == local->sealed_round + 1); /* I1 */
     local->sealed_round = round->number;
+    atomic_store_explicit(&round->parts[shard->index].is_sealed, true, memory_order_relaxed);
     if (local->is_full)
         gate_open(shard->server, GATE_STREAM_PAUSED);
     local->is_full = local->is_reported = false;
@@ -269,6 +285,15 @@ static void on_marker(struct shard *shard, struct message *message) {
     repl_round_seal(shard, CONTAINER_OF(message, struct round_part, message)->round);
 }
 
+/* The marker of the shard that wakes the others in place of shard 0. */
+static void on_waking_marker(struct shard *shard, struct message *message) {
+    struct repl_round *round = CONTAINER_OF(message, struct round_part, message)->round;
+    for (unsigned i = 1; i < shard->server->shard_count; i++)
+        if (!atomic_load_explicit(&round->parts[i].is_sealed, memory_order_relaxed))
+            shard_set_add(&shard->outbox.to_notify, i);
+    repl_round_seal(shard, round);
+}
+
 struct log_report {
     struct message message;
     uint64_t round;
@@ -287,6 +312,15 @@ static void on_log_report(struct shard *shard, struct message *message) {
     mem_free(report);
 }
 
+/* Returns true if no shard has asked for this round or a later one. The caller must then send the report. */
+static bool claim_report(struct repl_primary *primary, uint64_t round) {
+    uint_fast64_t reported = atomic_load(&primary->reported_round);
+    while (reported < round)
+        if (atomic_compare_exchange_weak(&primary->reported_round, &reported, round))
+            return true;
+    return false;
+}
+
 void repl_round_report_log(struct shard *shard) {
     struct repl_primary_shard *local = shard->as_primary;
     bool has_new_lsns = repl_commit__check(shard);
@@ -301,6 +335,8 @@ void repl_round_report_log(struct shard *shard) {
     if (local->is_reported)
         return;
     local->is_reported = true;
+    if (!claim_report(shard->server->repl.primary, local->sealed_round + 1))
+        return;
     struct log_report *report = mem_alloc_uncounted(sizeof *report);
     *report = (struct log_report){.message.run = on_log_report, .round = local->sealed_round + 1};
     shard_send(shard, 0, &report->message);
@@ -323,7 +359,7 @@ struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct 
         &history->backlog, primary->has_export ? export_level : REPL_LEVEL_REDIS_7);
     round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
     round->oldest_reader = MIN_OF(level, export_level);
-    round->pending = server->shard_count;
+    atomic_init(&round->pending, server->shard_count);
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)
         round->parts[i] =
@@ -350,12 +386,44 @@ void repl_round_start(struct shard *shard) {
     repl_round_start_then(shard, NULL);
 }
 
-void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
-    struct repl_round *round = repl_round_new(shard, on_merged);
+static void broadcast_markers(struct shard *shard, struct repl_round *round) {
     struct message *markers[SHARDS_MAX];
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         markers[i] = &round->parts[i].message;
     delivery_broadcast(shard, markers);
+}
+
+void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+    broadcast_markers(shard, repl_round_new(shard, on_merged));
+}
+
+/* Starts a round, but notifies only one other shard, which notifies the rest. If that shard is busy, sleeping shards
+ * see their markers late, but the round could not be complete without it anyway. */
+static void start_with_waker(struct shard *shard) {
+    struct repl_round *round = repl_round_new(shard, NULL);
+    unsigned waker = 1 + (unsigned)(round->number % (shard->server->shard_count - 1));
+    round->parts[waker].message.run = on_waking_marker;
+    shard_send_collected(shard); /* the destinations of all other messages stay in `to_notify` */
+    struct shard_set to_notify = shard->outbox.to_notify;
+    shard_set_add(&to_notify, waker);
+    broadcast_markers(shard, round);
+    shard->outbox.to_notify = to_notify;
+}
+
+static bool is_next_round_urgent(const struct server *server) {
+    const struct repl_primary *primary = server->repl.primary;
+    return MAX_OF(primary->urgent_round, primary->drain_round) > server->repl.history->started_round;
+}
+
+void repl_round_start_due(struct shard *shard) {
+    const struct server *server = shard->server;
+    if (repl_round_next_ns(shard) > io_now_ns(shard->io))
+        return;
+    bool is_loaded = server->repl.primary->last_part_count >= MANY_PARTS;
+    if (is_loaded && !is_next_round_urgent(server) && !needs_merge(server))
+        start_with_waker(shard);
+    else
+        repl_round_start(shard);
 }
 
 void repl_round_collect(struct shard *shard) {
@@ -371,8 +439,7 @@ int64_t repl_round_next_ns(const struct shard *shard) {
     const struct repl_primary *primary = shard->server->repl.primary;
     if (shard->index != 0 || !history->is_active || !link_is_empty(&primary->rounds))
         return INT64_MAX;
-    bool is_urgent =
-        primary->urgent_round > history->started_round || primary->drain_round > history->started_round;
+    bool is_urgent = is_next_round_urgent(shard->server);
     if (!is_urgent && primary->wanted_round <= history->started_round)
         return INT64_MAX;
     int64_t at_ns = is_urgent ? 0 : primary->next_round_ns;
