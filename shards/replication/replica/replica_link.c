@@ -33,7 +33,6 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_apply.h"
 #include "shards/replication/replica/replica_load.h"
-#include "shards/replication/replica/replica_rounds.h"
 #include "shards/replication/replica/replica_route.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
@@ -649,14 +648,6 @@ static void limit_streams(struct shard *shard) {
     note_buffered(replica);
 }
 
-/* A descriptor is of no use until the running rounds have ended, so it need not wake shard 0. Only a link that carries
- * no writes is left unread, and only briefly, so that the primary does not seem silent. */
-static void update_link_low_water(struct replica *replica, int64_t now_ms) {
-    bool may_wait = replica->has_stream_start && replica_rounds__run_on_many(replica->rounds) &&
-                    now_ms - replica->last_input_ms < REPLICA_LOW_WATER_MS;
-    outbound_set_low_water(replica->socket, may_wait ? REPLICA_LOW_WATER_BYTES : 1);
-}
-
 bool replica_link_maintain(struct shard *shard, const char *objection) {
     struct replica *replica = shard->server->repl.replica;
     if (replica->socket == NULL)
@@ -674,7 +665,6 @@ bool replica_link_maintain(struct shard *shard, const char *objection) {
         outbound_set_paused(replica->socket, false);
     if (replica->streams != NULL)
         limit_streams(shard);
-    update_link_low_water(replica, now_ms);
     bool is_ack_due = prepare_ack(shard, now_ms);
     if (replica_apply__can_route(shard))
         repl_wake(shard);

@@ -497,10 +497,6 @@ bool replica_rounds__are_started(const struct replica_rounds *rounds) {
     return rounds != NULL && rounds->is_started;
 }
 
-bool replica_rounds__run_on_many(const struct replica_rounds *rounds) {
-    return replica_rounds__are_started(rounds) && shard_set_count(&rounds->hosts) >= MANY_HOSTS;
-}
-
 int64_t replica_rounds_bytes(const struct replica_rounds *rounds) {
     return rounds != NULL ? rounds->bytes : 0;
 }

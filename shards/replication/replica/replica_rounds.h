@@ -24,9 +24,6 @@ void replica_rounds__start(struct shard *shard);
 
 bool replica_rounds__are_started(const struct replica_rounds *rounds);
 
-/* True if the rounds have been started, and involve so many shards that more may arrive meanwhile. Accepts NULL. */
-bool replica_rounds__run_on_many(const struct replica_rounds *rounds);
-
 /* By how much they will advance the offset. Accepts NULL. */
 int64_t replica_rounds_bytes(const struct replica_rounds *rounds);
 

@@ -16,6 +16,8 @@
 
 enum {
     BLOCK_BYTES = 64 << 10, /* the shared count is in whole blocks, and a stream with less is never paused */
+    LOW_WATER_BYTES = 32 << 10,
+    LOW_WATER_MS = 20,
 };
 
 struct replica_streams {
@@ -127,10 +129,10 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
 
 /* While rounds keep coming, records are of no use before their descriptor, so each frame need not wake the shard. */
 static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
-    bool may_wait = stream->taken_ms != 0 && now_ms - stream->taken_ms < REPLICA_LOW_WATER_MS &&
+    bool may_wait = stream->taken_ms != 0 && now_ms - stream->taken_ms < LOW_WATER_MS &&
                     stream->stop_ms == 0 &&
                     repl_frames_records(&stream->frames).text.len >= stream->wanted_bytes;
-    outbound_set_low_water(stream->socket, may_wait ? REPLICA_LOW_WATER_BYTES : 1);
+    outbound_set_low_water(stream->socket, may_wait ? LOW_WATER_BYTES : 1);
 }
 
 struct buf replica_streams__take(struct replica_stream *stream, size_t bytes) {

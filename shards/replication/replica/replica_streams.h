@@ -12,9 +12,6 @@
 
 #include <stdatomic.h>
 
-/* Input that cannot be used yet may wait in the kernel up to this size, and for about this long. */
-enum { REPLICA_LOW_WATER_BYTES = 32 << 10, REPLICA_LOW_WATER_MS = 20 };
-
 struct replica_streams;
 struct shard;
 
