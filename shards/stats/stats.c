@@ -62,7 +62,7 @@ static unsigned stats_count_error(struct stats *stats, struct bytes code) {
         code = BYTES_LIT("ERR");
     char name[RESP_ERROR_CODE_MAX];
     for (size_t at = 0; at < code.len; at++) /* as in Redis, these would break the syntax of INFO */
-        name[at] = code.ptr[at] == ':' || code.ptr[at] == '#' ? '_' : code.ptr[at];
+        name[at] = strchr(":#\r\n", code.ptr[at]) != NULL ? '_' : code.ptr[at];
     unsigned i = error_codes_find_or_add(stats->errors, &stats->error_count, bytes_of(name, code.len));
     stats->errors[i].count++;
     return i;

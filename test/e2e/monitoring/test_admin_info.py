@@ -342,6 +342,14 @@ def test_a_command_that_fails_on_every_shard_is_one_error(server, lines):
     assert (found["Stats"]["total_error_replies"], found["Errorstats"]) == ("1", {"errorstat_ERR": "count=1"})
 
 
+def test_the_error_of_a_script_adds_no_line(client):
+    """A sentinel would take such a line for the node's role or record."""
+    client("CONFIG", "RESETSTAT")
+    for script in "return {err=ARGV[1]}", "return redis.error_reply(ARGV[1])", "error({err=ARGV[1]})":
+        client("EVAL", script, 0, "X\r\nacceptor y")
+    assert all(line.startswith(b"errorstat_") for line in client("INFO", "errorstats").splitlines()[1:])
+
+
 def test_only_the_keyspace_section_says_keys(client):
     """As in Redis 8.8.0 and Valkey 9.1.0. Applications search the whole text for it."""
     assert b"keys=" not in client("INFO")
