@@ -208,6 +208,12 @@ static void choose(struct sentinel_group *group, struct sentinel_node *replica) 
     enter(group, FAILOVER_PROMOTE);
 }
 
+/* True if an automatic failover has lost its reason, for example by REPLGROUP ACCEPT-DATA. */
+static bool is_primary_back(const struct sentinel_group *group) {
+    return !group->failover.is_forced && !group->failover.is_planned && !group->primary->sdown_at &&
+           !sentinel_group_is_handing_over(group);
+}
+
 /* Fencing stops a primary that may still work, so it begins only if it is likely to give a proof. */
 static void select_replica(struct sentinel_group *group) {
     int64_t wait_ms = group->sentinel->timing.ping_ms;
@@ -215,7 +221,11 @@ static void select_replica(struct sentinel_group *group) {
         return;
     bool needs_proof = !group->failover.may_lose_writes && sentinel_fencing_is_needed(group);
     struct sentinel_node *best = sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL);
-    if (best && needs_proof) {
+    if (needs_proof && is_primary_back(group)) {
+        sentinel_event_warning(group->primary, "-failover-abort-master-is-back");
+        give_up(group);
+        group->refused_at = group->sentinel->now; /* so that another failure need not wait */
+    } else if (best && needs_proof) {
         group->failover.term = sentinel_fencing_next_term(best);
         enter(group, FAILOVER_FENCE);
     } else if (best) {

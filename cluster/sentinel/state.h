@@ -201,7 +201,7 @@ struct sentinel_group {
     int64_t odown_at;          /* 0: not ODOWN */
     int64_t candidacy_at;      /* odown_at plus sentinel_election_delay_ms */
     int64_t attempt_at;        /* the last failover that we started or voted for, plus jitter */
-    int64_t refused_at; /* when that attempt, if it was this sentinel's, found no replica with a proof */
+    int64_t refused_at; /* when that attempt, if it was this sentinel's, ended while it looked for a proof */
     struct sentinel_failover failover;
     int64_t forecast_at; /* when the data nodes were last sent the forecast (forecast.h) */
     bool lacks_proof;    /* that forecast was a refusal under min-replicas-to-ack */

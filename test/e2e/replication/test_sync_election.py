@@ -444,6 +444,22 @@ def test_accepting_the_primarys_data_releases_a_group_that_has_no_proof(site):
     assert increment(nodes[0]) == 1
 
 
+def test_an_attempt_that_waits_for_a_proof_ends_when_the_primarys_data_is_accepted(site):
+    primary, replica, sentinel = deploy(site, [], [])
+    assert increment(primary) == 1
+    for node in replica, primary:
+        node.kill()
+    primary.start()
+    assert sentinel("SENTINEL", "DEBUG", "ping-period", 30000) == "OK"  # the attempt waits twice as long
+    site.detect_quickly()
+    wait_until(lambda: "+failover-state-select-slave" in sentinel.log_since_start())
+    assert primary("REPLGROUP", "ACCEPT-DATA") == "OK"
+    wait_until(lambda: "-sdown master" in sentinel.log_since_start())
+    replica.start()
+    wait_until(lambda: "failover_in_progress" not in sentinel.master()["flags"])
+    assert "+failover-state-fence-slaves" not in sentinel.log_since_start()
+
+
 def test_promises_from_before_a_run_without_the_setting_are_forgotten(site):
     *nodes, _ = deploy(site, [], [])
     for node in nodes:
