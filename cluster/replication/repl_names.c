@@ -114,7 +114,8 @@ const char *repl_names_find_refusal(const struct engine *engine, unsigned confli
             "NOMASTERLINK Can't SYNC: rename-command gives one command the name of another; "
             "follow this server's primary directly",
         [REPL_NAMES_PEER_STOCK] = "NOMASTERLINK Can't SYNC: the replica may not know a renamed or disabled "
-                                  "command of the stream; set repl-command-names on its primary",
+                                  "command of the stream; set repl-command-names on its primary; if both "
+                                  "disable the command, give it a secret name instead",
     };
     if (replica == REPL_NAMES_PEER_OTHER && misleads_old_replica(engine))
         return "NOMASTERLINK Can't SYNC: rename-command gives one command the name of another, and the "

@@ -202,7 +202,7 @@ def test_one_write_does_not_lock_a_stock_replica_out_for_good(new_server):
     server = new_server(args=ARGS | names | {"repl-command-names": "renamed"})
     client, raw = server.client(), RawReplica(server)
     client.do("MSET a 1")
-    assert raw.file.read() == b"" and "set repl-command-names" in RawReplica(server).reply
+    assert raw.file.read() == b"" and "give it a secret name" in RawReplica(server).reply
     client.do("CONFIG SET repl-timeout 1")
     wait_until(lambda: RawReplica(server).reply.startswith("+FULLRESYNC"))
 
