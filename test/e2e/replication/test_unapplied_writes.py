@@ -192,6 +192,25 @@ def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, st
     assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
+def test_a_new_aof_gets_no_link_note_while_a_round_is_in_flight(proxied, node):
+    """The round might have run before the AOF began, and recovery would run it again. A link note has the replication ID."""
+    primary, proxy, _ = proxied
+    replica = follow(node(3), primary, proxy.port)
+    assert primary.pipeline(("INCR", KEYS[1]), "WAIT 1 0") == [1, 1]
+    history, held = info(primary, "master_replid").encode(), []
+    proxy.edits[1] = lambda data: held.append(data) or b""
+    assert primary("INCR", KEYS[1]) == 2
+    wait_until_received(replica, primary)
+    assert replica("CONFIG", "SET", "appendonly", "yes") == "OK"
+    wait_for_rewrite(replica)
+    assert history not in segments(replica.server)
+    proxy.edits[1] = lambda data: b"".join(held.pop(0) for _ in held[:]) + data
+    assert primary("INCR", KEYS[1]) == 3
+    wait_until(lambda: history in segments(replica.server) and replica("GET", KEYS[1]) == b"3")
+    replica.server.kill()
+    assert connect(replica.server.start(args=AS_PRIMARY | {"appendonly": "yes"}))("GET", KEYS[1]) == b"3"
+
+
 def test_an_aof_that_begins_while_commands_are_unconfirmed_knows_their_database(node):
     """An AOF also begins after each full sync, when a busy primary keeps commands in flight."""
     replica = node(3)
