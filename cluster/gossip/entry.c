@@ -172,11 +172,23 @@ void gossip_flush(struct gossip *g) {
     gossip_link_flush_all(g);
 }
 
+/* True if a restart can no longer bring back the record from the shard that this node has left. A node publishes a
+ * promise only once its state file has the ID that has made it. */
+static bool is_past_move(const struct gossip *g, const struct acceptor_record *record) {
+    if (record->id == 0 || !g->role.is_replica)
+        return record->id != ACCEPTOR_STARTING;
+    return record->term != 0 && record->promised != 0;
+}
+
 void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     update_role(g);
     if (progress->role_serial != g->role.serial)
         return;
     g->myself->acceptor = progress->acceptor;
+    if (g->has_moved && is_past_move(g, &progress->acceptor)) {
+        g->has_moved = false;
+        g->version++;
+    }
     g->myself->is_electable = progress->is_electable;
     g->has_save_error = progress->has_save_error;
     g->is_link_up = progress->link_idle_ms >= 0;

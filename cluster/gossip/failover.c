@@ -335,8 +335,9 @@ static bool is_spare(const struct gossip *g, unsigned our_count) {
 void gossip_failover_migrate(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
     unsigned count = primary && !(primary->flags & NODE_FAILING) ? count_working_replicas(primary) : 0;
-    bool may_leave = g->settings.allows_migration && g->myself->acceptor.needed == 0 && g->is_up &&
-                     count >= 2 && count > g->settings.migration_barrier;
+    bool may_leave = g->settings.allows_migration && !g->settings.needs_acks &&
+                     g->myself->acceptor.needed == 0 && g->is_up && count >= 2 &&
+                     count > g->settings.migration_barrier;
     struct gossip_node *target = NULL;
     GOSSIP_EACH_NODE(node, g) {
         if (!may_leave || node->slot_count == 0 ||

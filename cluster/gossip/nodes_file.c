@@ -1,10 +1,11 @@
 /* nodes_file.c: reads and writes nodes.conf. It has one line per node, then the epochs, as in Redis:
  *
  *   ID IP:PORT@BUS[,HOSTNAME[,KEY=VALUE...]] FLAGS PRIMARY|- PING PONG EPOCH connected|disconnected [SLOTS...]
- *   vars currentEpoch N lastVoteEpoch N [slotMoves TEXT]
+ *   vars currentEpoch N lastVoteEpoch N [hasMoved 1] [slotMoves TEXT]
  *
  * SLOTS are `5`, `0-5460`, `[5->-ID]` (migrating) or `[5-<-ID]` (importing). A line may refer to a later one, so the
- * first pass only creates the nodes, and the second relates them. Redis and Valkey skip slotMoves (moves_record.c).
+ * first pass only creates the nodes, and the second relates them. Redis and Valkey skip hasMoved (state.h) and
+ * slotMoves (moves_record.c).
  *
  * If the vars line is missing or may be truncated, the node assumes that it has voted in the highest epoch that the
  * file shows. Otherwise it could vote twice in that epoch. */
@@ -84,6 +85,8 @@ void gossip_export(const struct gossip *g, struct buf *text) {
     }
     buf_printf(text, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64, g->current_epoch,
                g->last_vote_epoch);
+    if (g->has_moved)
+        BUF_PUT_LIT(text, " hasMoved 1");
     struct buf moves = {0};
     gossip_moves_put_saved(g, &moves);
     if (moves.len != 0)
@@ -177,6 +180,8 @@ static const char *load_epochs(struct loader *l, struct bytes line) {
             has_current = num_parse_uint(value, &l->gossip->current_epoch);
         else if (bytes_is_word(name, "lastVoteEpoch"))
             has_vote = num_parse_uint(value, &l->gossip->last_vote_epoch);
+        else if (bytes_is_word(name, "hasMoved"))
+            l->gossip->has_moved = true;
         else if (bytes_is_word(name, "slotMoves"))
             l->moves = value;
     }
@@ -291,6 +296,7 @@ bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out) {
         buf_printf(error_out, "%s", l.has_myself ? "the end is missing" : "no node has the flag myself");
         return false;
     }
+    g->role.orders.group += g->has_moved; /* the acceptor must leave the old shard again */
     g->is_restarting = g->node_count > 1;
     if (!load_lines(&l, text, load_relations, error_out))
         return false;

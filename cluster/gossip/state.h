@@ -205,6 +205,9 @@ struct gossip {
     int64_t replicated_ms; /* when a replica's data was last known to be current */
     bool has_save_error;   /* see gossip_progress */
     bool is_link_up;       /* the replication link, as last reported */
+    /* This replica has left a shard and has no term in its new one yet. Its files may have the old shard's record,
+     * which must prove nothing here, so nodes.conf keeps this flag. */
+    bool has_moved;
     struct gossip_role role;
     struct gossip_election election;
     struct gossip_manual_failover manual;

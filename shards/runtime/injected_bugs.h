@@ -73,6 +73,7 @@ enum injected {
     INJECTED_LANE_DURING_TAKE,    /* 64: the stack counts as drained before the lanes have been read */
     INJECTED_JOURNAL_EARLY_REUSE, /* 65: the commit journal is overwritten before the segments are fsynced */
     INJECTED_JOURNAL_IGNORED,     /* 66: recovery does not complete the segments from the commit journal */
+    INJECTED_NO_LOADING_RECORD,   /* 67: a loading node does not say that a failover needs a proof */
 };
 
 /* Defined only by the simulators, the server of the preset `injected`, and the benchmark that models many cores. */

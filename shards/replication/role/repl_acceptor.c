@@ -311,6 +311,7 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
         repl_checkpoint__new(server, host->incarnation, acceptor_recover(&host->state, &host->recovered));
     if (is_intact && !host->has_copied_files)
         (void)acceptor_recover(&host->state, is_promoted ? &saved.record : &stop.prior);
+    acceptor_obey(&host->state, &(struct acceptor_orders){0}, &host->orders); /* those given while loading */
     host->is_started = true;
 }
 
@@ -581,7 +582,7 @@ int64_t repl_acceptor__ack_offset(struct shard *shard) {
 
 struct acceptor_record repl_acceptor_record(struct shard *shard) {
     const struct acceptor *w = update_acceptor(shard);
-    if (!repl_acceptor__is_started(shard->server)) /* I4 */
+    if (!repl_acceptor__is_started(shard->server) && !INJECTED(NO_LOADING_RECORD)) /* I4 */
         return acceptor_record_of_starting(
             (unsigned)config_replication(shard->engine.config)->min_replicas_to_ack);
     return acceptor_publish(w);

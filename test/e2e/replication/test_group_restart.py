@@ -158,6 +158,18 @@ def test_a_replica_that_returns_after_a_forced_failover_does_not_wait_for_the_fa
     assert increment(new) == 2
 
 
+def test_a_replica_does_not_take_a_loading_primary_for_one_without_the_setting(new_server):
+    """The empty replica would tell the electors that it needs no proof. With a password, its PING does not get -LOADING."""
+    primary = new_server(shards=1)
+    assert primary.client().pipeline(("MSET", *range(20000)), "SAVE") == ["OK", "OK"]
+    primary.kill()
+    primary.start(wait=False, args={"min-replicas-to-ack": 1, "requirepass": "secret", "key-load-delay": 20000})
+    replica = new_server(shards=1, args={"min-replicas-to-ack": 1, "masterauth": "secret", "replicaof": ["127.0.0.1", primary.port]}).client()
+    wait_until(lambda: "loading" in state(replica).get("master_link_error", ""))
+    primary.kill()
+    assert state(replica)["acceptor"].split("-")[5] == "1"
+
+
 def test_a_forced_failover_prefers_a_crashed_replica_to_one_that_is_behind_its_checkpoint(site):
     old, behind, current, sentinel = deploy(site, [], [], ALWAYS)
     assert write_to_all(old, 2) == 1 and behind("CONFIG", "SET", "masterauth", "wrong") == "OK"
@@ -179,6 +191,27 @@ def test_a_cluster_returns_by_itself_after_all_nodes_have_crashed(new_server, mo
         node.server.args["cluster-node-timeout"] = 1000
         node.start()
     wait_until(lambda: any(node("GET", "a") == b"1" for node in nodes), seconds=90)
+
+
+def test_a_replica_that_has_moved_to_another_shard_proves_nothing_there_after_a_crash(new_server, monkeypatch):
+    """It was an only replica, so the record in its checkpoint would be a whole proof."""
+    args = {"min-replicas-to-ack": 1, "appendonly": "yes", "appendfsync": "always"}
+    home, target, voter, moved, own = create_cluster(new_server, 3, 2, args=args)
+    for primary, replica, key in (home, moved, "b"), (target, own, "c"):
+        wait_for_membership(primary, replica)
+        wait_until(lambda: primary("SET", key, 1) == "OK")
+    assert own("CONFIG", "SET", "cluster-replica-no-failover", "yes") == "OK"  # or it might win the race
+    crash(target.server)
+    assert moved("CLUSTER", "REPLICATE", target.id) == "OK"
+    crash(moved.server)
+    monkeypatch.setattr("support.server.free_port", lambda: moved.port)
+    moved.start()
+    for node in home, voter, moved, own:
+        assert node("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
+    wait_until(lambda: moved.is_primary() or "Not replacing the failed primary" in moved.server.log())
+    assert not moved.is_primary() and term_of(moved) == 0
+    assert own("CONFIG", "SET", "cluster-replica-no-failover", "no") == "OK"
+    wait_until(lambda: "hasMoved" not in (moved.server.data_dir / "nodes.conf").read_text())
 
 
 def save_as_primary(winner, old):

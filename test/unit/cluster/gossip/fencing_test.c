@@ -1,4 +1,4 @@
-/* fencing_test.c: when the record of an electable primary counts in a proof. */
+/* fencing_test.c: when a proof is needed, and when the record of an electable primary counts in it. */
 #include "cluster/gossip/fencing.h"
 
 #include <criterion/criterion.h>
@@ -45,4 +45,16 @@ Test(fencing, it_does_neither_once_a_replica_shows_a_later_term) {
 
 Test(fencing, a_later_term_of_another_group_is_ignored) {
     expect_proofs(9, 2, true);
+}
+
+/* A replica has no record after its start and after a move to another shard, until the server reports one. */
+Test(fencing, a_replica_with_the_setting_needs_a_proof_before_any_record_is_known) {
+    struct gossip_node primary = {.flags = NODE_FAIL}, me = {.flags = NODE_REPLICA, .primary = &primary};
+    struct gossip g = {.myself = &me};
+    link_init_head(&primary.replicas);
+    link_push_back(&primary.replicas, &me.sibling);
+    cr_assert(gossip_fencing_is_done(&g));
+    g.settings.needs_acks = true;
+    cr_assert_not(gossip_fencing_is_done(&g));
+    cr_assert_not(gossip_fencing_can_succeed(&g, NULL));
 }
