@@ -220,7 +220,7 @@ set(first_seeds
     injected_29=118 injected_40=35 injected_42=638 injected_43=66 injected_44=12 injected_48=49 injected_50=261 injected_51=87
     injected_52=6 injected_56=6 injected_60=14 injected_61=124 injected_63=38 injected_64=2153 injected_65=8 injected_66=80 cluster_injected_4=128
     cluster_injected_7=178 cluster_injected_8=556 cluster_injected_9=49 sentinel_injected_4=55 sentinel_injected_7=32
-    sentinel_injected_8=194 sentinel_injected_9=112 sentinel_injected_10=1359 sentinel_injected_11=158)
+    sentinel_injected_8=194 sentinel_injected_9=112 sentinel_injected_10=1437 sentinel_injected_11=158 injected_67=8)
 
 # injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
 function(injected_test name label program bug seeds)
@@ -235,13 +235,13 @@ endfunction()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55 60 61 64) # these take seconds to find
-    foreach(bug RANGE 1 66)
+    foreach(bug RANGE 1 67)
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52 OR bug EQUAL 65 OR bug EQUAL 66)
             set(program crash_sim)
         elseif(bug GREATER 40 AND bug LESS 51)
             set(program replica_sim)
-        elseif(bug GREATER 56 AND bug LESS 63)
+        elseif((bug GREATER 56 AND bug LESS 63) OR bug EQUAL 67)
             set(program group_sim)
         endif()
         if(bug EQUAL 10 OR bug EQUAL 11) # only the history checker knows the order in which clients blocked
@@ -259,6 +259,7 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set_tests_properties(sim/injected_59 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=crash;SIM_PERSISTENCE=none")
     set_tests_properties(sim/injected_60 sim/injected_61 PROPERTIES ENVIRONMENT
                          "SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=hung-disk,failover;SIM_PERSISTENCE=none")
+    set_tests_properties(sim/injected_67 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel;SIM_STEPS=nothing;SIM_FAULTS=power-cut-of-all;SIM_PERSISTENCE=always")
     set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
 endif()
 

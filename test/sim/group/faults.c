@@ -7,6 +7,8 @@
 
 #include <limits.h>
 
+enum { LOAD_MS_MAX = 6000, BOOT_MS_MAX = 5000 };
+
 /* With appendfsync always, no node loses data. All crashes in a group then count as one fault. */
 static void note_crash(struct node *victim) {
     if (!deployment_has(TRAIT_FSYNC_ALWAYS))
@@ -15,11 +17,28 @@ static void note_crash(struct node *victim) {
         victim->group->has_had_crash = true;
 }
 
+/* Half of the starts load for a while, often for longer than it takes to detect a failure. */
+static void choose_load_time(const struct node *node) {
+    if (deployment_has(TRAIT_FILES) && node->group != NULL && random_one_in(2))
+        node->machine->loaded_at_ms = simulation_now_ms() + random_below(LOAD_MS_MAX);
+}
+
+static void await_load(const struct node *node) {
+    while (simulation_now_ms() < node->machine->loaded_at_ms)
+        thread_sleep_ms(POLL_MS);
+}
+
+static void start_and_load(struct node *node) {
+    choose_load_time(node);
+    node_start(node);
+    await_load(node);
+}
+
 static void crash(struct node *victim, int64_t ms) {
     note_crash(victim);
     machine_kill(victim->machine);
     thread_sleep_ms(random_one_in(2) ? ms : ms / 100);
-    node_start(victim);
+    start_and_load(victim);
 }
 
 static void cut_power(struct node *victim, int64_t ms) {
@@ -27,7 +46,16 @@ static void cut_power(struct node *victim, int64_t ms) {
     machine_set_power(victim->machine, false);
     thread_sleep_ms(ms);
     machine_set_power(victim->machine, true);
-    node_start(victim);
+    start_and_load(victim);
+}
+
+static void *boot(void *ctx) {
+    struct node *node = ctx;
+    thread_sleep_ms(node->group != NULL && random_one_in(2) ? random_below(BOOT_MS_MAX)
+                                                            : random_scale(1, 300));
+    machine_set_power(node->machine, true);
+    start_and_load(node);
+    return NULL;
 }
 
 static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
@@ -36,11 +64,12 @@ static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
         machine_set_power(node->machine, false);
     }
     thread_sleep_ms(ms);
-    for (unsigned i = 0; i < deployment.node_count; i++) {
-        machine_set_power(deployment.nodes[i].machine, true);
-        node_start(&deployment.nodes[i]);
-        thread_sleep_ms(random_scale(1, 300));
-    }
+    const struct thread *boots[MACHINES_MAX];
+    unsigned count = deployment.node_count;
+    for (unsigned i = 0; i < count; i++)
+        boots[i] = thread_start(boot, &deployment.nodes[i]);
+    for (unsigned i = 0; i < count; i++)
+        thread_join(boots[i]);
 }
 
 static void restart(struct node *victim, int64_t ms) {
@@ -48,7 +77,9 @@ static void restart(struct node *victim, int64_t ms) {
         return;
     node_stop(victim);
     thread_sleep_ms(random_one_in(2) ? ms : ms / 100);
+    choose_load_time(victim);
     node_release(victim);
+    await_load(victim);
 }
 
 static void pause_process(struct node *victim, int64_t ms) {

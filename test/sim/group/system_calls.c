@@ -5,6 +5,8 @@
 #include "core/os/workdir.h"
 #include "net/listener.h"
 #include "net/outbound.h"
+#include "shards/recovery/loading.h"
+#include "shards/recovery/recovery.h"
 #include "shards/runtime/yield.h"
 #include "test/sim/group/wrap.h"
 
@@ -18,7 +20,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-enum { SAVE_NS_MIN = 50 * NS_PER_US, SAVE_NS_MAX = 2 * NS_PER_MS };
+enum { SAVE_NS_MIN = 50 * NS_PER_US, SAVE_NS_MAX = 2 * NS_PER_MS, LOADING_SLICE_MS = 5 };
 
 /* A wrapper has the parameters of the real function, whether it needs them or not. */
 #pragma GCC diagnostic push
@@ -48,6 +50,13 @@ WRAP(ssize_t, getrandom, (void *to, size_t len, unsigned flags), (to, len, flags
     for (size_t i = 0; i < len; i++)
         ((unsigned char *)to)[i] = (unsigned char)rng_next(&simulation.rng);
     return (ssize_t)len;
+}
+
+/* Threads use no CPU time, so only this wait lets other nodes see a process that is loading. */
+WRAP(bool, recovery_run, (struct recovery *recovery, struct shard *shard), (recovery, shard)) {
+    while (simulation_now_ms() < calling_machine()->loaded_at_ms && loading_process_events(shard, false))
+        thread_sleep_ms(LOADING_SLICE_MS);
+    return __real_recovery_run(recovery, shard);
 }
 
 /* ---- clocks ---- */

@@ -4,6 +4,7 @@
  *   I2  Once a write is acknowledged in a term, no write that begins later is acknowledged in an earlier one.
  *   I3  Each epoch that a sentinel publishes names a node that has won a term, and no term serves two epochs.
  *   I4  A cluster replica becomes a primary only together with a new term, which it has promised.
+ *   I5  No sentinel sends SLAVEOF NO ONE. A loading node refuses that command, so I3 would rarely notice it.
  *
  * A term may last only milliseconds, so INFO could miss it. This file therefore wraps the server's functions. */
 #include "test/sim/group/terms.h"
@@ -78,11 +79,13 @@ void terms_check_acknowledgement(int port, int64_t begun_ms) {
         own->acknowledged_ms = simulation_now_ms();
 }
 
-/* I3. A hello ends with the primary's port and its epoch. */
+/* I3 and I5. A hello ends with the primary's port and its epoch. */
 void terms_on_send(unsigned from_host, struct bytes data) {
-    static const char channel[] = "__sentinel__:hello\r\n$";
+    static const char channel[] = "__sentinel__:hello\r\n$", no_one[] = "$2\r\nNO\r\n$3\r\nONE\r\n";
     if (from_host == 0 || !deployment.nodes[from_host - 1].machine->is_sentinel)
         return;
+    if (!terms.is_force_allowed && memmem(data.ptr, data.len, no_one, strlen(no_one)) != NULL)
+        deployment_fail("%u promotes a replica without a proof", MACHINE_FIRST_PORT + from_host);
     const char *hello = memmem(data.ptr, data.len, channel, strlen(channel));
     char text[160];
     unsigned port, epoch;
