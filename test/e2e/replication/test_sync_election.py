@@ -705,6 +705,7 @@ def test_a_replica_in_another_group_is_not_promoted_and_returns(site):
         assert other_sentinel.terminate() == resident.terminate() == 0 and other("REPLGROUP", "ACCEPT-DATA") == "OK"
         primary, visitor, sentinel = deploy(site, [], [])
         assert increment(primary) == 1 and sentinel("SENTINEL", "SET", "m", "failover-timeout", 600000) == "OK"
+        assert sentinel("SENTINEL", "DEBUG", "publish-period", 600000) == "OK"  # or it soon points the visitor back
         term = term_of(primary)
         assert visitor("REPLICAOF", "127.0.0.1", other.port) == "OK"
         wait_until(lambda: other("SET", "a", 100) == "OK")
