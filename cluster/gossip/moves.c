@@ -119,6 +119,12 @@ void gossip_moves_begin_defense(struct gossip *g) {
     g->moves.defend_until_ms = g->now_ms + MAX_OF(DEFENSE_TIMEOUTS * g->settings.timeout_ms, DEFENSE_MS_MIN);
 }
 
+bool gossip_moves_has_only_claimed_slots(const struct gossip *g) {
+    struct slot_set others = *gossip_node_slots(gossip_primary_of(g->myself));
+    remove_slots(&others, &g->moves.claimed);
+    return g->settings.needs_acks && !has_any_slot(&others);
+}
+
 static void take_claimed_slots(struct gossip *g) {
     struct gossip_moves *m = &g->moves;
     must(!g->settings.needs_acks || m->confirmed == m->revision);  /* I1 */

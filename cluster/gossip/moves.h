@@ -39,6 +39,11 @@ static inline bool gossip_moves_need_primary(const struct gossip *g) {
     return gossip_primary_of(g->myself)->slot_count != 0 || g->settings.needs_acks || gossip_moves_exist(g);
 }
 
+/* True under min-replicas-to-ack if all slots of this shard's primary are claimed ones. A successor may not have heard
+ * that they were taken. It then needs replicas to confirm the claim again, so these slots must not keep the other nodes
+ * from following it. */
+bool gossip_moves_has_only_claimed_slots(const struct gossip *g);
+
 /* Once per tick. */
 void gossip_moves_tick(struct gossip *g);
 

@@ -109,16 +109,17 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
             slot_set_add(keeps_keys(g, slot, owner) ? &g->moves.kept : &g->lost, slot);
         gossip_slot_assign(g, slot, owner);
     }
-    if (ours->slot_count != 0 || owner == ours)
-        return;
     bool is_sibling = gossip_node_shares_shard(ours, owner);
+    bool is_elected = is_sibling && claim->epoch > ours->config_epoch;
+    if (owner == ours || (ours->slot_count != 0 && !(is_elected && gossip_moves_has_only_claimed_slots(g))))
+        return;
     struct gossip_node *successor = count_before != 0 && !is_sibling ? find_our_successor(g, ours) : NULL;
     if (successor && successor != g->myself)
         gossip_ownership_follow(g, successor, "it has replaced the primary of this shard");
     else if (count_before != 0 && (is_sibling || (!may_have_keys && (g->settings.allows_migration ||
                                                                      owner->slot_count == count_before))))
         gossip_ownership_follow(g, owner, "it has taken over the last slot of this shard");
-    else if (is_sibling && claim->epoch > ours->config_epoch && gossip_moves_need_primary(g))
+    else if (is_elected && gossip_moves_need_primary(g))
         gossip_ownership_follow(g, owner, "it has been elected in this shard, which has no slots");
 }
 

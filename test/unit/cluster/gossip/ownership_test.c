@@ -1,0 +1,51 @@
+/* ownership_test.c: whom a node follows after an election in its shard. */
+#include "cluster/gossip/ownership.h"
+
+#include "cluster/gossip/node.h"
+
+#include <criterion/criterion.h>
+
+#define OLD_PRIMARY "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
+#define WINNER      "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"
+#define SIBLING     "cccccccccccccccccccccccccccccccccccccccc"
+
+static void discard_log(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level,
+                        ATTR_UNUSED const char *text) {
+}
+
+/* The old primary has `slots`, of which it has just imported slot 7. The winner claims the first `known_count` slots. */
+static bool follows_winner(bool is_old_primary, const char *slots, unsigned known_count) {
+    static const struct gossip_env env = {.log = discard_log};
+    struct gossip *g = gossip_new(&(struct gossip_options){.env = &env, .secret = WINNER, .now_ms = 1});
+    struct buf file = {0}, error = {0};
+    buf_printf(&file, OLD_PRIMARY " 127.0.0.1:1@11 %smaster - 0 0 5 connected %s\n",
+               is_old_primary ? "myself," : "", slots);
+    buf_printf(&file, WINNER " 127.0.0.1:2@12 slave " OLD_PRIMARY " 0 0 0 connected\n");
+    buf_printf(&file, SIBLING " 127.0.0.1:3@13 %sslave " OLD_PRIMARY " 0 0 0 connected\n",
+               is_old_primary ? "" : "myself,");
+    buf_printf(&file, "vars currentEpoch 5 lastVoteEpoch 0 slotMoves claimed::7-7;\n");
+    g->settings.needs_acks = true;
+    cr_assert(gossip_load(g, buf_bytes(&file), &error));
+
+    struct gossip_node *winner = gossip_node_find(g, BYTES_LIT(WINNER));
+    struct bus_claim claim = {.epoch = 6};
+    for (unsigned slot = 0; slot < known_count; slot++)
+        slot_set_add(&claim.slots, slot);
+    gossip_ownership_on_update(g, winner, &claim);
+    bool follows = g->myself->primary == winner;
+    buf_deinit(&file);
+    gossip_free(g);
+    return follows;
+}
+
+Test(ownership, a_shard_follows_a_winner_that_has_not_heard_of_its_last_import) {
+    for (int is_old_primary = 0; is_old_primary <= 1; is_old_primary++) {
+        cr_assert(follows_winner(is_old_primary, "7", 0));
+        cr_assert(follows_winner(is_old_primary, "0-7", 7));
+    }
+}
+
+Test(ownership, a_primary_that_keeps_other_slots_keeps_its_role_and_its_replica) {
+    cr_assert_not(follows_winner(true, "0-7", 6));
+    cr_assert_not(follows_winner(false, "0-7", 6));
+}
