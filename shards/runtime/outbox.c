@@ -181,7 +181,9 @@ void outbox_push(struct shard *shard) {
 ATTR_NOINLINE static void outbox_wake_first(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
     struct shard_set to_wake = outbox->to_wake;
-    outbox->to_wake = (struct shard_set){{0}};
+    /* A batch that has not been pushed yet still needs its wake-up. */
+    for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
+        outbox->to_wake.words[w] &= outbox->filled.words[w];
     for (unsigned to = shard_set_next(&to_wake, 0); to < SHARDS_MAX; to = shard_set_next(&to_wake, to + 1)) {
         if (to != shard->index && shard_set_has(&outbox->notifying, to))
             visit_wake(shard, shard->server->shards[to]);
