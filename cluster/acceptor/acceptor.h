@@ -178,6 +178,8 @@ struct acceptor_orders {
     uint64_t group; /* changes when the node seems to have joined another primary's group */
     uint64_t fence; /* the term to promise */
     uint64_t lead;  /* the term that it has won; it applies before the role changes */
+    /* 1 while a restart would drop the term. A bool would add padding, and orders are compared as bytes. */
+    uint64_t has_moved;
 };
 
 /* Carries out what differs from `done`. */

@@ -244,7 +244,9 @@ uint64_t gossip_version(const struct gossip *g) {
 }
 
 struct gossip_role gossip_role(const struct gossip *g) {
-    return g->role;
+    struct gossip_role role = g->role;
+    role.orders.has_moved = g->has_moved;
+    return role;
 }
 
 void gossip_take_lost_slots(struct gossip *g, struct slot_set *slots_out) {

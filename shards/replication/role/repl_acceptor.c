@@ -149,6 +149,9 @@ int64_t repl_acceptor__count_limit(const struct server *server) {
 /* The offset that a replica may acknowledge as of the last update; -1: none. */
 static int64_t find_ack_offset(const struct server *server) {
     const struct repl_acceptor *host = server->repl.role->acceptor;
+    /* Until nodes.conf says that the move is over, a restart drops the term, and the node could vouch for no write. */
+    if (host->orders.has_moved && acceptor_view(&host->state)->term != 0)
+        return -1;
     int64_t limit =
         !host->is_started || acceptor_may_ack(&host->state) ? repl_acceptor__count_limit(server) : -1;
     return MIN_OF(limit, server->repl.history->backlog.end);

@@ -16,7 +16,7 @@ from support.mounts import mounted
 from support.resp import Closed, Error
 from support.sentinel import FAST
 from support.server import ServerDied, free_port
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 ALWAYS = ["appendonly yes", "appendfsync always"]
 KEYS = [f"key{i}" for i in range(8)]
@@ -212,6 +212,18 @@ def test_a_replica_that_has_moved_to_another_shard_proves_nothing_there_after_a_
     assert not moved.is_primary() and term_of(moved) == 0
     assert own("CONFIG", "SET", "cluster-replica-no-failover", "no") == "OK"
     wait_until(lambda: "hasMoved" not in (moved.server.data_dir / "nodes.conf").read_text())
+
+
+def test_a_moved_replica_acknowledges_no_write_while_a_crash_would_drop_its_term(new_server):
+    """After a power cut, it could not vouch for that write, and the shard would stay down."""
+    home, target, _, moved, own = create_cluster(new_server, 3, 2, args={"min-replicas-to-ack": 1})
+    for primary, replica, key in (home, moved, "b"), (target, own, "c"):
+        wait_for_membership(primary, replica)
+        wait_until(lambda: primary("SET", key, 1) == "OK")
+    let_time_pass(0.3, "the cluster bus learns of the promise")
+    assert moved("CLUSTER", "REPLICATE", target.id) == "OK"
+    assert target("WAIT", 2, 0) == 2
+    assert "hasMoved" not in (moved.server.data_dir / "nodes.conf").read_text()
 
 
 def save_as_primary(winner, old):
