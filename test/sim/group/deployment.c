@@ -68,8 +68,10 @@ void node_stop(struct node *node) {
     simulation_log("%d gets SIGTERM", node->machine->port);
     node->is_held = true;
     node->is_amnesic |= !deployment_has(TRAIT_FILES);
+    unsigned end_count = node->machine->end_count; /* another thread may start the node again at once */
     machine_terminate(node->machine);
-    while (node->machine->is_running && simulation_now_ns() < until_ns) {
+    while (node->machine->is_running && node->machine->end_count == end_count &&
+           simulation_now_ns() < until_ns) {
         thread_wait_for_event(node->machine, simulation_now_ns() + NS_PER_S);
         if (node->has_had_bad_disk)
             machine_terminate(node->machine);

@@ -83,12 +83,20 @@ static bool cut_at_time(struct backup *backup) {
     return !backup->origin->has_had_wrong_clock && run_tool(backup);
 }
 
+/* Returns the last occurrence, or NULL. An earlier FLUSHALL may be left from a restore that was given up. */
+static char *find_last(const struct buf *text, const char *line) {
+    for (size_t end = text->len; end >= strlen(line); end--)
+        if (memcmp(text->ptr + end - strlen(line), line, strlen(line)) == 0)
+            return text->ptr + end - strlen(line);
+    return NULL;
+}
+
 static bool delete_flushall(struct backup *backup) {
     static const char line[] = "FLUSHALL\r\n";
     bool is_found = false;
     for (size_t i = 0; i < backup->aof.files.count; i++) {
         struct archived_file *file = &backup->aof.files.items[i];
-        char *at = memmem(file->text.ptr, file->text.len, line, strlen(line));
+        char *at = find_last(&file->text, line);
         const char *suffix = strrchr(file->name, '.');
         if (at != NULL && suffix != NULL && strcmp(suffix, ".journal") == 0)
             return false; /* the node has crashed, and the guide requires a start before the edit */
