@@ -13,7 +13,7 @@ static void discard_log(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level,
                         ATTR_UNUSED const char *text) {
 }
 
-/* The old primary has `slots`, of which it has just imported slot 7. The winner claims the first `known_count` slots. */
+/* The old primary has `slots`, and has just imported slot 7. The winner claims the first `known_count` slots. */
 static bool follows_winner(bool is_old_primary, const char *slots, unsigned known_count) {
     static const struct gossip_env env = {.log = discard_log};
     struct gossip *g = gossip_new(&(struct gossip_options){.env = &env, .secret = WINNER, .now_ms = 1});
