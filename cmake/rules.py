@@ -205,6 +205,7 @@ INCLUDERS = [
     (r"hwloc.*\.h", r"core/os/topology\.c"),
     (r"systemd/.*", r"core/os/process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
+    (r"lz4\.h", r"core/ds/compress_lz4\.c"),
     (r"yajl/.*", r"core/json/json_parse\.c"),
     (r"libstemmer\.h|utf8proc\.h", r"core/search/text/\w+\.c"),
     (r"pcre2\.h", r"core/ds/regex\.c"),
