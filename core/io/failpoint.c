@@ -1,6 +1,6 @@
 /* failpoint.c: matches file operations to failpoints and applies the configured action.
  *
- * io_fs.c and io_pool.c call this module before each operation, on the thread that performs it.
+ * io_fs.c, io_direct.c and io_pool.c call this module before each operation, on the thread that performs it.
  *
  * I1. The lock guards all of failpoint_state. */
 #include "core/io/failpoint.h"
@@ -45,7 +45,7 @@ bool failpoint_find(struct bytes name, unsigned *point_out) {
 }
 
 bool failpoint_parse(struct bytes action, struct failpoint_config *config_out) {
-    static const char *const words[] = {"off", "eio", "enospc", "short", "delay", "exit", "hang"};
+    static const char *const words[] = {"off", "eio", "enospc", "short", "delay", "exit", "hang", "erofs"};
     char text[32];
     *config_out = (struct failpoint_config){0};
     snprintf(text, sizeof text, "%.*s", (int)action.len, action.ptr);
@@ -157,8 +157,7 @@ static void wait_while_hanging(unsigned point) {
     pthread_mutex_unlock(&failpoint_state.lock);
 }
 
-static enum err point_apply(unsigned point, struct bytes *data) {
-    struct failpoint_config config = point_hit(point);
+static enum err point_act(unsigned point, struct failpoint_config config, struct bytes *data) {
     size_t written = 0;
     switch (config.action) {
     case FAILPOINT_OFF: return ERR_OK;
@@ -169,11 +168,18 @@ static enum err point_apply(unsigned point, struct bytes *data) {
         _exit(FAILPOINT_EXIT_STATUS);
     case FAILPOINT_SHORT: written = data != NULL ? data->len / 2 : 0; break;
     case FAILPOINT_EIO:
+    case FAILPOINT_EROFS:
     case FAILPOINT_ENOSPC: break;
     }
     if (data != NULL)
         data->len = written;
+    if (config.action == FAILPOINT_EROFS)
+        return ERR_READONLY;
     return config.action == FAILPOINT_EIO ? ERR_IO : ERR_NOSPACE;
+}
+
+static enum err point_apply(unsigned point, struct bytes *data) {
+    return point_act(point, point_hit(point), data);
 }
 
 enum err failpoint_path(enum failpoint_operation operation, const char *path) {
@@ -186,6 +192,28 @@ enum err failpoint_file(enum failpoint_operation operation, int fd) {
 
 enum err failpoint_write(int fd, struct bytes *data) {
     return point_apply(point_of_file(FAILPOINT_WRITE, fd), data);
+}
+
+static unsigned point_of_direct(enum io_file_kind kind) {
+    unsigned point = point_of_path(kind == IO_FILE_READ ? FAILPOINT_DIRECT_READ : FAILPOINT_DIRECT_WRITE, "");
+    must(point < FAILPOINTS);
+    return point;
+}
+
+enum err failpoint_direct(enum io_file_kind kind, int64_t now_ns, int64_t *held_until_ns_out) {
+    unsigned point = point_of_direct(kind);
+    struct failpoint_config config = point_hit(point);
+    bool is_held = config.action == FAILPOINT_DELAY || config.action == FAILPOINT_HANG;
+    *held_until_ns_out = is_held ? now_ns + (int64_t)config.delay_ms * NS_PER_MS : 0;
+    return is_held ? ERR_OK : point_act(point, config, NULL);
+}
+
+bool failpoint_is_direct_hanging(enum io_file_kind kind) {
+    unsigned point = point_of_direct(kind);
+    pthread_mutex_lock(&failpoint_state.lock);
+    bool is_hanging = failpoint_state.configs[point].action == FAILPOINT_HANG;
+    pthread_mutex_unlock(&failpoint_state.lock);
+    return is_hanging;
 }
 
 #endif

@@ -14,6 +14,8 @@ enum failpoint_operation {
     FAILPOINT_RENAME,
     FAILPOINT_UNLINK,
     FAILPOINT_FSYNC_DIR,
+    FAILPOINT_DIRECT_READ, /* io_fs_read and io_fs_write do not check these two; their callers may */
+    FAILPOINT_DIRECT_WRITE,
 };
 
 #if BASALT_FAILPOINTS
@@ -26,6 +28,7 @@ enum failpoint_action {
     FAILPOINT_DELAY,  /* sleep, then perform the operation */
     FAILPOINT_EXIT,   /* _exit(FAILPOINT_EXIT_STATUS) before the operation */
     FAILPOINT_HANG,   /* block until another action is set */
+    FAILPOINT_EROFS,  /* fail with ERR_READONLY */
 };
 
 enum { FAILPOINT_EXIT_STATUS = 86 };
@@ -58,7 +61,25 @@ enum err failpoint_path(enum failpoint_operation operation, const char *path);
 enum err failpoint_file(enum failpoint_operation operation, int fd);
 enum err failpoint_write(int fd, struct bytes *data);
 
+/* Like failpoint_path for an operation of IO_QUEUE_DIRECT, but never blocks. Unless *held_until_ns_out is 0, the caller
+ * holds the operation back until that time, and then while failpoint_is_direct_hanging. FAILPOINT_SHORT transfers
+ * nothing. */
+enum err failpoint_direct(enum io_file_kind kind, int64_t now_ns, int64_t *held_until_ns_out);
+bool failpoint_is_direct_hanging(enum io_file_kind kind);
+
 #else
+
+static inline enum err failpoint_direct(enum io_file_kind kind, int64_t now_ns, int64_t *held_until_ns_out) {
+    (void)kind;
+    (void)now_ns;
+    *held_until_ns_out = 0;
+    return ERR_OK;
+}
+
+static inline bool failpoint_is_direct_hanging(enum io_file_kind kind) {
+    (void)kind;
+    return false;
+}
 
 static inline void failpoint_read_environment(void) {
 }

@@ -13,6 +13,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/io/io_direct.h"
 #include "core/io/io_pool.h"
 #include "core/io/io_tls.h"
 #include "core/io/io_worker.h"
@@ -43,6 +44,7 @@ void io__init(struct io *io, const struct io_ops *ops) {
     io->ops = ops;
     io->pool = NULL;
     io->tls = NULL;
+    io->direct = NULL;
     io->iteration = 1;
     io->syscalls = 0;
     io->now_ns = io->wall_ms = 0;
@@ -58,7 +60,8 @@ static enum err open_backend(const struct io_options *options, struct io **io_ou
             return ERR_OK;
         return io_epoll__open(options, io_out);
     case IO_URING: return io_uring__open(options, io_out);
-    case IO_EPOLL: return io_epoll__open(options, io_out);
+    case IO_EPOLL:
+    case IO_EPOLL_NO_AIO: return io_epoll__open(options, io_out);
     case IO_SIM: return io_sim__open(options, io_out);
     }
     return ERR_INVALID;
@@ -81,6 +84,8 @@ enum err io_open(const struct io_options *options, struct io **io_out) {
 void io_close(struct io *io) {
     if (io->pool)
         io_pool_free(io->pool);
+    if (io->direct)
+        io_direct_free(io->direct);
     if (io->tls)
         io_tls__free(io->tls);
     io->ops->close(io);
@@ -143,16 +148,24 @@ static unsigned reap_others(struct io *io) {
     return (io->pool ? io_pool_reap(io->pool) : 0) + (io->tls && io_tls__is_due(io->tls));
 }
 
-/* Accepts the pending wake-up, and then returns reap_others. The exchange makes all that the callers of io_wake have
- * written visible to this thread. */
+/* Starts the queued direct operations. Returns the timeout for the backend. */
+static inline int64_t begin_poll(struct io *io, int64_t timeout_ns) {
+    if (reap_others(io))
+        timeout_ns = 0;
+    return io->direct ? io_direct_begin_poll(io->direct, timeout_ns) : timeout_ns;
+}
+
+/* Accepts the pending wake-up, and then counts the events that the backend does not. The exchange makes all that the
+ * callers of io_wake have written visible to this thread. */
 static unsigned end_poll(struct io *io) {
     if (atomic_load_explicit(&io->is_wake_pending, memory_order_relaxed))
         (void)atomic_exchange(&io->is_wake_pending, false);
-    return reap_others(io);
+    unsigned events = reap_others(io);
+    return io->direct ? events + io_direct_end_poll(io->direct) : events;
 }
 
 unsigned io_poll(struct io *io, int64_t timeout_ns) {
-    unsigned events = io->ops->poll(io, reap_others(io) ? 0 : timeout_ns);
+    unsigned events = io->ops->poll(io, begin_poll(io, timeout_ns));
     return events + end_poll(io);
 }
 
@@ -161,7 +174,9 @@ bool io_can_poll_many(const struct io *io) {
 }
 
 unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
-    unsigned events = io->ops->poll_many(io, reap_others(io) ? 0 : timeout_ns, count);
+    if (io->direct && !io_direct_is_idle(io->direct))
+        count = 1;
+    unsigned events = io->ops->poll_many(io, begin_poll(io, timeout_ns), count);
     return events + end_poll(io);
 }
 
@@ -173,6 +188,8 @@ void io_trim(struct io *io) {
 void io_dispatch(struct io *io) {
     if (io->pool)
         io_pool_dispatch(io->pool);
+    if (io->direct)
+        io_direct_dispatch(io->direct);
     io->ops->dispatch(io);
     if (io->tls)
         io_tls__dispatch(io);
@@ -329,12 +346,28 @@ void io_stream_close(struct io *io, struct io_stream *stream) {
     io->ops->stream_close(io, stream);
 }
 
+static void submit_direct(struct io *io, struct io_file_op *op) {
+    must(op->kind == IO_FILE_READ || op->kind == IO_FILE_WRITE);
+    must(op->prepare == NULL);
+    must(op->data.len > 0);
+    must(op->data.len <= (size_t)1 << 30);
+    if (!io->pool) {
+        io->ops->file_submit(io, op);
+        return;
+    }
+    if (!io->direct)
+        io->direct = io_direct_new(io);
+    io_direct_submit(io->direct, op);
+}
+
 void io_file_submit(struct io *io, struct io_file_op *op) {
     op->fsync_failed = false;
     op->done_bytes = 0;
     op->result = ERR_OK;
     op->link = (struct link){NULL, NULL};
-    if (io->pool)
+    if (op->queue == IO_QUEUE_DIRECT)
+        submit_direct(io, op);
+    else if (io->pool)
         io_pool_submit(io->pool, op);
     else
         io->ops->file_submit(io, op);
@@ -346,6 +379,8 @@ int64_t io_file_blocked_ns(const struct io *io) {
 }
 
 int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue) {
+    if (queue == IO_QUEUE_DIRECT)
+        return atomic_load_explicit(&io->direct_busy_ns, memory_order_relaxed);
     if (!io->pool)
         return 0;
     int64_t blocked_ns = queue == IO_QUEUE_AOF ? io_file_blocked_ns(io) : 0;

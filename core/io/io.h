@@ -19,7 +19,7 @@
  * on_drained. io.c lists the invariants of a stream.
  *
  * There are three backends: io_uring, epoll and a deterministic simulator (io_sim.h). The first two run file operations
- * on two threads that io_open creates. IO_AUTO tries io_uring and falls back to epoll.
+ * on two threads that io_open creates, except for direct I/O. IO_AUTO tries io_uring and falls back to epoll.
  *
  * Handlers run on the owner's thread, inside io_dispatch only, and may start, send on and close any stream. An on_data
  * handler may call io_poll and io_dispatch, one level deep, to serve other clients during a long command. The handler's
@@ -44,7 +44,8 @@ struct io;
 struct io_sim;
 struct ssl_st;
 
-enum io_backend { IO_AUTO, IO_URING, IO_EPOLL, IO_SIM };
+/* IO_EPOLL_NO_AIO is epoll for a process that a system call filter would kill for using Linux AIO. */
+enum io_backend { IO_AUTO, IO_URING, IO_EPOLL, IO_SIM, IO_EPOLL_NO_AIO };
 
 struct io_options {
     enum io_backend backend;
@@ -84,7 +85,7 @@ const char *io_backend_name(const struct io *io);
 unsigned io_poll(struct io *io, int64_t timeout_ns);
 
 /* io_poll_many is like io_poll, but waits for about `count` events (wake-ups included) or the timeout. Available
- * only if io_can_poll_many returns true. */
+ * only if io_can_poll_many returns true. While a direct operation is unfinished, it waits for one event. */
 bool io_can_poll_many(const struct io *io);
 unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count);
 
@@ -265,8 +266,16 @@ enum io_file_kind {
     IO_FILE_READ, /* fill the writable memory of `data` from offset; less only at the end of the file */
 };
 
-/* Each queue has its own thread, so the AOF never waits behind a snapshot. */
-enum io_file_queue { IO_QUEUE_AOF, IO_QUEUE_SNAPSHOT };
+/* The first two queues have a thread each, so the AOF never waits behind a snapshot.
+ *
+ * IO_QUEUE_DIRECT takes IO_FILE_READ and IO_FILE_WRITE, without `prepare`, on a descriptor with O_DIRECT. The offset,
+ * address and length are multiples of io_fs_direct_alignment, and the length is neither 0 nor above 1 GiB. Only the
+ * io's own thread may submit, also from on_done. A short read ends with ERR_OK and is not continued.
+ *
+ * The next poll passes direct operations to io_uring or, under epoll, to Linux AIO. Up to 128 are in the kernel, and
+ * the others wait in order; the caller bounds their number. If the kernel refuses asynchronous I/O, they run on the
+ * thread of IO_QUEUE_SNAPSHOT. Write only into space from io_fs_allocate, or the poll may block. */
+enum io_file_queue { IO_QUEUE_AOF, IO_QUEUE_SNAPSHOT, IO_QUEUE_DIRECT };
 
 struct io_file_op {
     enum io_file_kind kind;
@@ -288,13 +297,20 @@ struct io_file_op {
     size_t done_bytes;
     enum err result;
     struct link link;
+    struct link by_age; /* this field and the following ones are for io_direct.c */
+    int64_t since_ns;
+    int64_t held_until_ns;
 };
 
 /* Starts the operation; on_done follows in a later dispatch. Several may be in flight, and they may run and complete
  * in any order: only the two halves of IO_FILE_WRITE_FSYNC are ordered. Borrows op until on_done. */
 void io_file_submit(struct io *io, struct io_file_op *op);
 
-/* How long the queue's current operation has been running; 0 when idle, and in a simulation. Any thread. */
+/* How long the queue's current operation has been running; 0 when idle, and in a simulation. Any thread.
+ *
+ * For IO_QUEUE_DIRECT it is the age of the oldest unfinished operation as of the last poll, also in a simulation. A
+ * pause between two polls of a real backend counts as 100 ms at most, so a long command does not look like a hung
+ * disk. */
 int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue);
 
 /* Bracket synchronous AOF I/O, so that io_file_busy_ns counts it for IO_QUEUE_AOF. One thread at a time; no nesting. */
@@ -311,7 +327,8 @@ struct io_fs;
 /* Returns the real file system, a static object that any thread may use. See also io_sim_fs. */
 struct io_fs *io_fs_real(void);
 
-/* Blocking equivalents of the POSIX calls, with errno mapped to enum err. The descriptors work with io_file_op. */
+/* Blocking equivalents of the POSIX calls, with errno mapped to enum err. The descriptors work with io_file_op.
+ * Opening with O_DIRECT gives ERR_UNSUPPORTED if the file system refuses that flag. */
 enum err io_fs_open(struct io_fs *fs, const char *path, int flags, mode_t mode, int *fd_out) ATTR_MUST_USE;
 enum err io_fs_close(struct io_fs *fs, int fd);
 enum err io_fs_size(struct io_fs *fs, int fd, uint64_t *bytes_out) ATTR_MUST_USE;
@@ -327,6 +344,15 @@ void io_fs_write_back(struct io_fs *fs, const char *path);
  * server. For a file that has been saved and synced, or loaded. */
 void io_fs_drop_cache(struct io_fs *fs, int fd);
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
+/* Reserves the first `bytes` (not 0) of the file, and extends it if it is shorter. Unwritten blocks read as zeros.
+ * ERR_UNSUPPORTED if the file system cannot do that. After ERR_NOSPACE the file may keep a part of the space. */
+enum err io_fs_allocate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
+/* Takes an exclusive flock until the descriptor is closed. Does not wait: ERR_EXISTS if another descriptor has it. */
+enum err io_fs_lock(struct io_fs *fs, int fd) ATTR_MUST_USE;
+/* Finds the alignment of offsets, lengths and addresses for direct I/O. ERR_UNSUPPORTED if the file system has no
+ * direct I/O or is in memory. Requires O_RDWR | O_DIRECT, a file of at least 4 KiB and no write in flight, because it
+ * may read the first block and write it back. */
+enum err io_fs_direct_alignment(struct io_fs *fs, int fd, unsigned *bytes_out) ATTR_MUST_USE;
 /* To replace a file with a new version, use atomic_file.h. */
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
 enum err io_fs_unlink(struct io_fs *fs, const char *path) ATTR_MUST_USE;

@@ -55,18 +55,23 @@ struct io_ops {
     bool (*stream_detach)(struct io *io, struct io_stream *stream); /* the stream is paused and not sending */
     void (*stream_close)(struct io *io, struct io_stream *stream);
     void (*file_submit)(struct io *io, struct io_file_op *op); /* NULL: io_pool.h runs file operations */
+    /* Starts direct operations from their done_bytes on, just before a poll. Each result goes to io_direct_complete.
+     * NULL if the backend has file_submit. */
+    void (*direct_start)(struct io *io, struct io_file_op **ops, unsigned count);
     const struct io_sender_ops *sender;
 };
 
 struct io {
     const struct io_ops *ops;
-    struct io_pool *pool; /* NULL if the backend has file_submit */
-    struct io_tls *tls;   /* NULL until the first TLS stream */
-    uint64_t iteration;   /* starts at 1; incremented by each poll */
+    struct io_pool *pool;     /* NULL if the backend has file_submit */
+    struct io_tls *tls;       /* NULL until the first TLS stream */
+    struct io_direct *direct; /* NULL until the first direct operation, and without a pool */
+    uint64_t iteration;       /* starts at 1; incremented by each poll */
     uint64_t syscalls;
     int64_t now_ns;                   /* monotonic clock of the last poll */
     int64_t wall_ms;                  /* wall clock of the last poll */
     _Atomic int64_t blocked_since_ns; /* see io_file_block_begin; 0: not blocked. Publishes no other data */
+    _Atomic int64_t direct_busy_ns;   /* io_file_busy_ns of IO_QUEUE_DIRECT. Publishes no other data */
     _Atomic bool is_wake_pending;     /* io_wake was called, and no poll has returned since */
 };
 

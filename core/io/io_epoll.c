@@ -8,7 +8,7 @@
  * is removed from the set: epoll always reports errors and hang-ups, so a paused, disconnected stream would make the
  * loop spin.
  *
- * io_wake writes to an edge-triggered eventfd, which is never read.
+ * io_wake writes to an edge-triggered eventfd, which is never read. Linux AIO signals the same eventfd.
  *   I1  A stream is on `sends` from io_stream_send to the next poll. A closing stream is then on `closes` until its
  *       socket is closed.
  *   I2  WATCH_IN and WATCH_OUT mirror the epoll set; with neither, the descriptor is not registered.
@@ -16,6 +16,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/io/io_aio.h"
 #include "core/io/io_backend.h"
 #include "core/io/io_reaped.h"
 
@@ -49,6 +50,7 @@ struct epoll {
     struct link closes;
     struct link listeners;
     struct io_reaped reaped;
+    struct io_aio aio;
     struct epoll_event events[EVENTS_PER_POLL];
 };
 
@@ -316,6 +318,8 @@ static unsigned epoll_poll(struct io *io, int64_t timeout_ns) {
             handle_stream(e, object, e->events[i].events);
         else if ((data & TAG_MASK) == TAG_LISTENER)
             accept_all(e, object);
+        else
+            io_aio_reap(&e->aio);
     }
     io__update_clock(io);
     return io_reaped__waiting(&e->reaped);
@@ -334,6 +338,10 @@ static void epoll_wake(struct io *io) {
 static int64_t epoll_fresh_ns(const struct io *io) {
     (void)io;
     return io__monotonic_ns();
+}
+
+static void epoll_direct_start(struct io *io, struct io_file_op **ops, unsigned count) {
+    io_aio_start(&epoll_of(io)->aio, ops, count);
 }
 
 /* ---- streams ---- */
@@ -372,6 +380,7 @@ static void epoll_stream_close(struct io *io, struct io_stream *stream) {
 static void epoll_close(struct io *io) {
     struct epoll *e = epoll_of(io);
     must(link_is_empty(&e->listeners) && link_is_empty(&e->sends) && link_is_empty(&e->closes));
+    io_aio_deinit(&e->aio);
     io_reaped__deinit(&e->reaped);
     if (e->wake_fd >= 0)
         close(e->wake_fd);
@@ -404,6 +413,7 @@ static const struct io_ops epoll_ops = {
     .stream_send = epoll_stream_send,
     .stream_detach = epoll_stream_detach,
     .stream_close = epoll_stream_close,
+    .direct_start = epoll_direct_start,
     .sender = &io_sender__socket_ops,
 };
 
@@ -420,11 +430,13 @@ enum err io_epoll__open(const struct io_options *options, struct io **io_out) {
     if (e->epoll_fd < 0 || e->wake_fd < 0 ||
         control(e, EPOLL_CTL_ADD, e->wake_fd, EPOLLIN | EPOLLET, NULL, TAG_WAKE) < 0) {
         enum err err = err_from_errno(errno);
-        if (options->backend == IO_EPOLL)
+        if (options->backend != IO_AUTO)
             io__set_why(options, "epoll was refused: %s", strerror(errno));
         epoll_close(&e->base);
         return err;
     }
+    e->aio = (struct io_aio){
+        .io = &e->base, .wake_fd = e->wake_fd, .is_refused = options->backend == IO_EPOLL_NO_AIO};
     io__update_clock(&e->base);
     *io_out = &e->base;
     return ERR_OK;

@@ -3,6 +3,7 @@
  * The vtable lets start-up and recovery run unchanged on the simulated disk. The real implementation continues short
  * transfers and retries them on EINTR. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/io/failpoint.h"
 #include "core/io/io_fs_at.h"
 #include "core/io/io_fs_ops.h"
@@ -10,9 +11,12 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 static enum err last_error(void) {
@@ -25,6 +29,8 @@ static enum err real_open(struct io_fs *fs, const char *path, int flags, mode_t 
     if (injected != ERR_OK)
         return injected;
     *fd_out = openat(fs->dir_fd, path, flags | O_CLOEXEC, mode);
+    if (*fd_out < 0 && errno == EINVAL && (flags & O_DIRECT))
+        return ERR_UNSUPPORTED;
     return *fd_out < 0 ? last_error() : ERR_OK;
 }
 
@@ -51,6 +57,8 @@ static enum err real_read(struct io_fs *fs, int fd, void *to, size_t len, uint64
         ssize_t n = pread(fd, (char *)to + done, len - done, (off_t)(offset + done));
         if (n < 0 && errno == EINTR)
             continue;
+        if (n < 0 && errno == EINVAL && done > 0) /* O_DIRECT: the file ends at an unaligned offset */
+            break;
         if (n < 0) {
             *read_out = done;
             return last_error();
@@ -98,6 +106,57 @@ static enum err real_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
             return last_error();
     }
     return ERR_OK;
+}
+
+static enum err real_allocate(struct io_fs *fs, int fd, uint64_t bytes) {
+    (void)fs;
+    while (fallocate(fd, 0, 0, (off_t)bytes) < 0) {
+        if (errno != EINTR)
+            return last_error();
+    }
+    return ERR_OK;
+}
+
+static enum err real_lock(struct io_fs *fs, int fd) {
+    (void)fs;
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0)
+        return ERR_OK;
+    return errno == EWOULDBLOCK ? ERR_EXISTS : last_error();
+}
+
+/* Tries both sector sizes. A read alone proves nothing: for an unwritten block it never reaches the device. */
+static enum err probe_alignment(struct io_fs *fs, int fd, unsigned *bytes_out) {
+    static const unsigned sizes[] = {512, 4096};
+    _Alignas(4096) char block[4096];
+    for (size_t i = 0; i < COUNT_OF(sizes); i++) {
+        char *at = block + sizeof block - sizes[i]; /* aligned no better than necessary */
+        size_t got;
+        enum err e = real_read(fs, fd, at, sizes[i], 0, &got);
+        if (e == ERR_OK)
+            e = got == sizes[i] ? real_write(fs, fd, bytes_of(at, got), 0) : ERR_TRUNCATED;
+        if (e == ERR_OK)
+            *bytes_out = sizes[i];
+        if (e != ERR_INVALID)
+            return e;
+    }
+    return ERR_UNSUPPORTED;
+}
+
+static enum err real_direct_alignment(struct io_fs *fs, int fd, unsigned *bytes_out) {
+    struct statfs volume;
+    *bytes_out = 0;
+    if (fstatfs(fd, &volume) < 0)
+        return last_error();
+    if (volume.f_type == TMPFS_MAGIC || volume.f_type == RAMFS_MAGIC)
+        return ERR_UNSUPPORTED;
+#ifdef STATX_DIOALIGN
+    struct statx st;
+    if (statx(fd, "", AT_EMPTY_PATH, STATX_DIOALIGN, &st) == 0 && (st.stx_mask & STATX_DIOALIGN)) {
+        *bytes_out = MAX_OF(st.stx_dio_offset_align, st.stx_dio_mem_align);
+        return *bytes_out != 0 ? ERR_OK : ERR_UNSUPPORTED;
+    }
+#endif
+    return probe_alignment(fs, fd, bytes_out);
 }
 
 static enum err real_rename(struct io_fs *fs, const char *from, const char *to) {
@@ -164,6 +223,9 @@ struct io_fs *io_fs_real(void) {
         .write = real_write,
         .fsync = real_fsync,
         .truncate = real_truncate,
+        .allocate = real_allocate,
+        .lock = real_lock,
+        .direct_alignment = real_direct_alignment,
         .rename = real_rename,
         .unlink = real_unlink,
         .mkdir = real_mkdir,
@@ -236,6 +298,18 @@ void io_fs_drop_cache(struct io_fs *fs, int fd) {
 
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
     return fs->ops->truncate(fs, fd, bytes);
+}
+
+enum err io_fs_allocate(struct io_fs *fs, int fd, uint64_t bytes) {
+    return fs->ops->allocate(fs, fd, bytes);
+}
+
+enum err io_fs_lock(struct io_fs *fs, int fd) {
+    return fs->ops->lock(fs, fd);
+}
+
+enum err io_fs_direct_alignment(struct io_fs *fs, int fd, unsigned *bytes_out) {
+    return fs->ops->direct_alignment(fs, fd, bytes_out);
 }
 
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) {

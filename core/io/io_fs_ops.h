@@ -11,6 +11,9 @@ struct io_fs_ops {
     enum err (*write)(struct io_fs *fs, int fd, struct bytes data, uint64_t offset);
     enum err (*fsync)(struct io_fs *fs, int fd);
     enum err (*truncate)(struct io_fs *fs, int fd, uint64_t bytes);
+    enum err (*allocate)(struct io_fs *fs, int fd, uint64_t bytes);
+    enum err (*lock)(struct io_fs *fs, int fd);
+    enum err (*direct_alignment)(struct io_fs *fs, int fd, unsigned *bytes_out);
     enum err (*rename)(struct io_fs *fs, const char *from, const char *to);
     enum err (*unlink)(struct io_fs *fs, const char *path);
     enum err (*mkdir)(struct io_fs *fs, const char *path);

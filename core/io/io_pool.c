@@ -1,7 +1,8 @@
 /* io_pool.c: runs pwrite and fdatasync on worker threads and returns the results to the event loop.
  *
- * io_uring is not used for files. It runs them on kernel workers that it creates on demand, and at the thread limit
- * it cancels the request instead.
+ * io_uring is not used for buffered files. It runs them on kernel workers that it creates on demand, and at the thread
+ * limit it cancels the request instead. A direct operation comes here only if the kernel has refused it, and returns
+ * to io_direct.c when it is reaped.
  *
  * I1. An operation is with its worker, on `done` (under the lock) or on `reaped` (owner only).
  * I2. done_count is the length of `done`. A worker raises it before io_wake and the owner reads it after polling, so
@@ -12,6 +13,7 @@
 #include "core/base/min_max.h"
 #include "core/io/failpoint.h"
 #include "core/io/io_backend.h"
+#include "core/io/io_direct.h"
 #include "core/io/io_worker.h"
 
 #include <errno.h>
@@ -45,7 +47,7 @@ static enum err write_all(struct io_file_op *op) {
     enum err injected = failpoint_write(op->fd, &data);
     while (op->done_bytes < data.len) {
         size_t left = data.len - op->done_bytes;
-        size_t chunk = MIN_OF(left, IO_TRANSFER_BYTES_MAX);
+        size_t chunk = op->queue == IO_QUEUE_DIRECT ? left : MIN_OF(left, IO_TRANSFER_BYTES_MAX);
         ssize_t n = pwrite(op->fd, data.ptr + op->done_bytes, chunk, (off_t)(op->offset + op->done_bytes));
         if (n <= 0)
             return n < 0 ? err_from_errno(errno) : ERR_IO;
@@ -123,14 +125,22 @@ void io_pool_free(struct io_pool *pool) {
 }
 
 void io_pool_submit(struct io_pool *pool, struct io_file_op *op) {
-    io_worker_submit(pool->workers[op->queue], &op->link);
+    enum io_file_queue queue = op->queue == IO_QUEUE_DIRECT ? IO_QUEUE_SNAPSHOT : op->queue;
+    io_worker_submit(pool->workers[queue], &op->link);
 }
 
 unsigned io_pool_reap(struct io_pool *pool) {
     if (atomic_load(&pool->done_count) != 0) {
         pthread_mutex_lock(&pool->lock);
-        link_move_all(&pool->reaped, &pool->done);
-        pool->reaped_count += atomic_exchange(&pool->done_count, 0);
+        LINK_POP_EACH (struct io_file_op, op, &pool->done, link) {
+            if (op->queue == IO_QUEUE_DIRECT) {
+                io_direct_finish(pool->io->direct, op);
+            } else {
+                link_push_back(&pool->reaped, &op->link);
+                pool->reaped_count++;
+            }
+        }
+        atomic_store(&pool->done_count, 0);
         pthread_mutex_unlock(&pool->lock);
     }
     return pool->reaped_count;

@@ -1,4 +1,4 @@
-/* io_pool.h: asynchronous file operations for the io_uring and epoll backends: one worker per io_file_queue.
+/* io_pool.h: asynchronous file operations for the io_uring and epoll backends: one worker per buffered queue.
  * Private to this directory. Functions are for the io's owner unless they say otherwise. */
 #pragma once
 

@@ -3,7 +3,8 @@
  * io_poll performs the sends, closes, reads, accepts and file operations that are due, in random order where io.h
  * guarantees none. All randomness comes from one seeded generator; nothing depends on addresses or real time.
  *   I1  A stream is on sim_io.streams from io_stream_start until it is detached or its on_closed is reaped.
- *   I2  io_due is at most the current time exactly if the next io_poll would return events or send.
+ *   I2  io_due is at most the current time exactly if the next io_poll would return events, send, or advance a
+ *       file operation.
  *
  * This scheduler interleaves whole event loop iterations. test/sim and test/model cover finer interleavings. */
 #include "core/io/io_sim_internal.h"
@@ -13,6 +14,7 @@
 #include "core/base/time_units.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 
 #define START_NS              ((int64_t)NS_PER_S)
 #define WALL_START_DEFAULT_MS 1700000000000LL
@@ -36,6 +38,10 @@ struct sim_file_op {
     struct io_file_op *op;
     int64_t due_ns;
     bool is_prepared;
+    /* A direct operation is due twice: first it transfers its bytes, and at done_ns it completes. */
+    bool has_transferred;
+    int64_t submitted_ns;
+    int64_t done_ns;
 };
 
 static struct sim_io *sim_io_of(const struct io *io) {
@@ -301,7 +307,13 @@ static unsigned poll_files(struct sim_io *s) {
             f->due_ns = s->sim->now_ns + (f->is_prepared ? disk_delay_ns(s->sim) : wait_ns);
             continue;
         }
-        io_sim_disk__perform(s->sim, op);
+        if (!f->has_transferred)
+            io_sim_disk__perform(s->sim, op);
+        if (f->done_ns > s->sim->now_ns) {
+            f->has_transferred = true;
+            f->due_ns = f->done_ns;
+            continue;
+        }
         link_remove(&f->link);
         mem_free(f);
         shared_count += op->prepare != NULL;
@@ -311,6 +323,15 @@ static unsigned poll_files(struct sim_io *s) {
             io_reaped__file(&s->reaped, op);
     }
     return shared_count;
+}
+
+static int64_t oldest_direct_ns(const struct sim_io *s) {
+    int64_t age_ns = 0;
+    LINK_FOR_EACH (const struct sim_file_op, f, &s->file_ops, link) {
+        if (f->op->queue == IO_QUEUE_DIRECT)
+            age_ns = MAX_OF(age_ns, s->sim->now_ns - f->submitted_ns);
+    }
+    return age_ns;
 }
 
 static int64_t sim_fresh_wall_ms(const struct io *io) {
@@ -332,6 +353,7 @@ static unsigned sim_poll(struct io *io, int64_t timeout_ns) {
     LINK_FOR_EACH (struct sim_listener, l, &s->listeners, link)
         poll_listener(s, l);
     unsigned events = poll_files(s);
+    atomic_store_explicit(&io->direct_busy_ns, oldest_direct_ns(s), memory_order_relaxed);
     update_clock(s);
     events += io_reaped__waiting(&s->reaped);
     s->is_awake = events > 0 || timeout_ns == 0;
@@ -416,6 +438,16 @@ static void sim_file_submit(struct io *io, struct io_file_op *op) {
     struct sim_file_op *f = mem_zalloc_uncounted(sizeof *f);
     f->op = op;
     f->due_ns = s->sim->now_ns + (op->prepare ? 0 : disk_delay_ns(s->sim));
+    if (op->queue == IO_QUEUE_DIRECT) {
+        f->submitted_ns = s->sim->now_ns;
+        f->done_ns = f->due_ns;
+        f->due_ns = io_sim__between(s->sim, f->submitted_ns, f->done_ns);
+        /* Operations that are due in the same poll run in list order, which must not be that of submission. */
+        if (io_sim__one_in(s->sim, 2)) {
+            link_push_front(&s->file_ops, &f->link);
+            return;
+        }
+    }
     link_push_back(&s->file_ops, &f->link);
 }
 
@@ -492,7 +524,8 @@ static void interrupt_files(struct io_sim *sim, unsigned node_index) {
         LINK_FOR_EACH_SAFE (struct sim_file_op, f, &s->file_ops, link) {
             if (!io_sim_disk__is_on_node(sim, f->op->fd, node_index))
                 continue;
-            io_sim_disk__interrupt(sim, f->op);
+            if (!f->has_transferred)
+                io_sim_disk__interrupt(sim, f->op);
             link_remove(&f->link);
             mem_free(f);
         }

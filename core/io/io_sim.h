@@ -113,12 +113,25 @@ struct io_sim_faults {
     unsigned lie_fsyncs;     /* the next n fsyncs report success and do nothing */
     uint64_t capacity_bytes; /* 0: unlimited; a write past it is short and fails with ERR_NOSPACE */
     int64_t stall_until_ns;  /* asynchronous operations stall until this time */
+
+    /* Faults of descriptors with O_DIRECT, in blocking and asynchronous operations. Each hits one operation in n, at
+     * random; 0: none. The faults of a read leave the file intact, and a read has at most one. */
+    unsigned direct_read_fails_one_in;     /* ERR_IO */
+    unsigned direct_read_short_one_in;     /* fewer sectors, possibly none */
+    unsigned direct_read_flipped_one_in;   /* one bit is wrong */
+    unsigned direct_read_misplaced_one_in; /* the bytes come from another aligned offset */
+    unsigned direct_read_zeros_one_in;
+    unsigned direct_write_fails_one_in; /* ERR_IO, after writing a random number of the first sectors */
+    uint64_t direct_fault_count;        /* the simulator counts the direct faults that it has injected */
 };
 
 /* A node's file system and faults, created on first use and owned by the simulator. `node` is a small index. */
 struct io_fs *io_sim_fs(struct io_sim *sim, unsigned node);
 
 struct io_sim_faults *io_sim_faults(struct io_sim *sim, unsigned node);
+
+/* Releases every io_fs_lock on the node's files. Call it along with io_sim_kill, which leaves files open. */
+void io_sim_unlock_files(struct io_sim *sim, unsigned node);
 
 /* Simulates power loss. Each dirty page is kept, lost or torn at sector boundaries. A random prefix of the unsynced
  * directory changes survives. Operations in flight may be partly applied and never complete. The node's file

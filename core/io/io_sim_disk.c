@@ -5,6 +5,7 @@
  * io_fs_sync_dir applies the journal. Pages are also written back at random. See io_sim_power_cut for power loss.
  *
  * The model is stricter than most file systems: fsync on a new file does not make its name durable.
+ * A write with O_DIRECT needs an fsync too, as on a device with a volatile cache.
  *
  * As on Linux, a failed fsync marks the pages clean without writing them. A second fsync succeeds although the data
  * is not durable, which is why a failed fsync must not simply be retried.
@@ -37,6 +38,7 @@ struct sim_handle {
     struct sim_disk *disk;
     struct sim_file *file;
     bool can_write;
+    bool is_direct; /* opened with O_DIRECT */
 };
 
 struct sim_disk {
@@ -118,8 +120,10 @@ static size_t space_for(const struct sim_disk *disk, const struct sim_file *file
     return last > offset ? (size_t)(last - offset) : 0;
 }
 
-static enum err write_file(struct sim_disk *disk, struct sim_file *file, struct bytes data, uint64_t offset,
+static enum err write_file(const struct sim_handle *handle, struct bytes data, uint64_t offset,
                            size_t *written_out) {
+    struct sim_disk *disk = handle->disk;
+    struct sim_file *file = handle->file;
     *written_out = 0;
     if (disk->faults.fail_writes > 0) {
         disk->faults.fail_writes--;
@@ -132,7 +136,7 @@ static enum err write_file(struct sim_disk *disk, struct sim_file *file, struct 
             resize(&file->data, offset + len);
         memcpy(file->data.ptr + offset, data.ptr, len);
         mark_dirty(file, MIN_OF(old, offset), offset + len); /* a hole is dirty too */
-        if (io_sim__one_in(disk->sim, 8))
+        if (!handle->is_direct && io_sim__one_in(disk->sim, 8))
             write_back_page(file, rng_below(&disk->sim->rng, file->dirty.len));
     }
     *written_out = len;
@@ -152,6 +156,65 @@ static enum err sync_file(struct sim_disk *disk, struct sim_file *file) {
     }
     write_back_all(file);
     return ERR_OK;
+}
+
+/* ---- O_DIRECT ---- */
+
+static void assert_aligned(const void *address, size_t len, uint64_t offset) {
+    must((uintptr_t)address % SECTOR_BYTES == 0);
+    must(len % SECTOR_BYTES == 0);
+    must(offset % SECTOR_BYTES == 0);
+}
+
+static bool draw_fault(struct sim_disk *disk, unsigned one_in) {
+    bool is_hit = one_in != 0 && io_sim__one_in(disk->sim, one_in);
+    disk->faults.direct_fault_count += is_hit;
+    return is_hit;
+}
+
+/* A random multiple of the sector size below `bytes`, which is not 0. */
+static size_t draw_sectors(struct sim_disk *disk, size_t bytes) {
+    return rng_below(&disk->sim->rng, bytes) / SECTOR_BYTES * SECTOR_BYTES;
+}
+
+/* Reads `len` bytes, not 0, that lie within the file. */
+static enum err read_direct(const struct sim_handle *handle, unsigned char *to, size_t len, uint64_t offset,
+                            size_t *read_out) {
+    struct sim_disk *disk = handle->disk;
+    const struct io_sim_faults *faults = &disk->faults;
+    const struct buf *data = &handle->file->data;
+    size_t last_offset = (data->len - len) / SECTOR_BYTES * SECTOR_BYTES;
+    *read_out = 0;
+    if (draw_fault(disk, faults->direct_read_fails_one_in))
+        return ERR_IO;
+    *read_out = draw_fault(disk, faults->direct_read_short_one_in) ? draw_sectors(disk, len) : len;
+    memcpy(to, data->ptr + offset, *read_out);
+    if (*read_out < len)
+        return ERR_OK;
+    if (draw_fault(disk, faults->direct_read_flipped_one_in)) {
+        size_t bit = rng_below(&disk->sim->rng, len * 8);
+        to[bit / 8] ^= (unsigned char)(1U << bit % 8);
+    } else if (last_offset > 0 && draw_fault(disk, faults->direct_read_misplaced_one_in)) {
+        size_t other = draw_sectors(disk, last_offset);
+        memcpy(to, data->ptr + (other == offset ? last_offset : other), len);
+    } else if (draw_fault(disk, faults->direct_read_zeros_one_in)) {
+        memset(to, 0, len);
+    }
+    return ERR_OK;
+}
+
+/* write_file with the checks and faults of O_DIRECT, if the descriptor has that flag. */
+static enum err write_handle(const struct sim_handle *handle, struct bytes data, uint64_t offset,
+                             size_t *written_out) {
+    if (handle->is_direct && data.len > 0) {
+        assert_aligned(data.ptr, data.len, offset);
+        if (draw_fault(handle->disk, handle->disk->faults.direct_write_fails_one_in)) {
+            data.len = draw_sectors(handle->disk, data.len);
+            (void)write_file(handle, data, offset, written_out);
+            return ERR_IO;
+        }
+    }
+    return write_file(handle, data, offset, written_out);
 }
 
 /* ---- names ---- */
@@ -227,7 +290,8 @@ static enum err sim_open(struct io_fs *fs, const char *path, int flags, mode_t m
     }
     struct sim_file *file = name ? name->file : mem_zalloc_uncounted(sizeof *file);
     struct sim_handle *handle = mem_alloc_uncounted(sizeof *handle);
-    *handle = (struct sim_handle){disk, io_sim_names__ref(file), (flags & O_ACCMODE) != O_RDONLY};
+    *handle = (struct sim_handle){disk, io_sim_names__ref(file), (flags & O_ACCMODE) != O_RDONLY,
+                                  (flags & O_DIRECT) != 0};
     if (!name)
         change_names(disk, CHANGE_PUT, normal, NULL, file);
     else
@@ -242,6 +306,8 @@ static enum err sim_close_file(struct io_fs *fs, int fd) {
     if (!handle)
         return ERR_IO;
     io_sim__free_fd(sim, fd);
+    if (handle->file->locker == handle)
+        handle->file->locker = NULL;
     io_sim_names__unref(handle->file);
     mem_free(handle);
     return ERR_OK;
@@ -259,9 +325,13 @@ static enum err sim_read(struct io_fs *fs, int fd, void *to, size_t len, uint64_
     if (!handle)
         return ERR_IO;
     const struct buf *data = &handle->file->data;
+    if (handle->is_direct)
+        assert_aligned(to, len, offset);
     if (offset >= data->len)
         return ERR_OK;
     *read_out = MIN_OF(len, data->len - offset);
+    if (handle->is_direct && len > 0)
+        return read_direct(handle, to, *read_out, offset, read_out);
     memcpy(to, data->ptr + offset, *read_out);
     return ERR_OK;
 }
@@ -271,7 +341,7 @@ static enum err sim_write(struct io_fs *fs, int fd, struct bytes data, uint64_t 
     size_t written;
     if (!handle || !handle->can_write)
         return ERR_IO;
-    return write_file(handle->disk, handle->file, data, offset, &written);
+    return write_handle(handle, data, offset, &written);
 }
 
 static enum err sim_fsync(struct io_fs *fs, int fd) {
@@ -295,6 +365,31 @@ static enum err sim_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
     if (bytes < old && bytes % PAGE_BYTES != 0)
         mark_dirty(file, bytes - 1, bytes);
     return ERR_OK;
+}
+
+static enum err sim_allocate(struct io_fs *fs, int fd, uint64_t bytes) {
+    struct sim_handle *handle = handle_of(disk_of(fs)->sim, fd);
+    if (!handle || !handle->can_write)
+        return ERR_IO;
+    if (bytes == 0)
+        return ERR_INVALID;
+    if (space_for(handle->disk, handle->file, 0, bytes) < bytes)
+        return ERR_NOSPACE;
+    return bytes > handle->file->data.len ? sim_truncate(fs, fd, bytes) : ERR_OK;
+}
+
+static enum err sim_lock(struct io_fs *fs, int fd) {
+    struct sim_handle *handle = handle_of(disk_of(fs)->sim, fd);
+    if (!handle)
+        return ERR_IO;
+    if (!handle->file->locker)
+        handle->file->locker = handle;
+    return handle->file->locker == handle ? ERR_OK : ERR_EXISTS;
+}
+
+static enum err sim_direct_alignment(struct io_fs *fs, int fd, unsigned *bytes_out) {
+    *bytes_out = SECTOR_BYTES;
+    return handle_of(disk_of(fs)->sim, fd) ? ERR_OK : ERR_IO;
 }
 
 static enum err sim_rename(struct io_fs *fs, const char *from, const char *to) {
@@ -386,6 +481,9 @@ static const struct io_fs_ops sim_fs_ops = {
     .write = sim_write,
     .fsync = sim_fsync,
     .truncate = sim_truncate,
+    .allocate = sim_allocate,
+    .lock = sim_lock,
+    .direct_alignment = sim_direct_alignment,
     .rename = sim_rename,
     .unlink = sim_unlink,
     .mkdir = sim_mkdir,
@@ -414,6 +512,14 @@ struct io_fs *io_sim_fs(struct io_sim *sim, unsigned node) {
 
 struct io_sim_faults *io_sim_faults(struct io_sim *sim, unsigned node) {
     return &get_disk(sim, node)->faults;
+}
+
+void io_sim_unlock_files(struct io_sim *sim, unsigned node) {
+    for (int fd = IO_SIM_FD_BASE; fd < IO_SIM_FD_BASE + (int)sim->fds.count; fd++) {
+        const struct sim_handle *handle = handle_of(sim, fd);
+        if (handle && io_sim_disk__is_on_node(sim, fd, node))
+            handle->file->locker = NULL;
+    }
 }
 
 static void close_all(struct io_sim *sim, const struct sim_disk *disk) {
@@ -490,6 +596,8 @@ void io_sim_disk__power_cut(struct io_sim *sim, unsigned node) {
 
 void io_sim_disk__perform(struct io_sim *sim, struct io_file_op *op) {
     struct sim_handle *handle = handle_of(sim, op->fd);
+    if (handle && op->queue == IO_QUEUE_DIRECT)
+        must(handle->is_direct);
     if (handle && op->kind == IO_FILE_READ) {
         op->result = sim_read(io_sim_fs(sim, 0), op->fd, (char *)(uintptr_t)op->data.ptr, op->data.len,
                               op->offset, &op->done_bytes);
@@ -500,7 +608,7 @@ void io_sim_disk__perform(struct io_sim *sim, struct io_file_op *op) {
         return;
     }
     if (op->kind != IO_FILE_FSYNC)
-        op->result = write_file(handle->disk, handle->file, op->data, op->offset, &op->done_bytes);
+        op->result = write_handle(handle, op->data, op->offset, &op->done_bytes);
     if (op->kind != IO_FILE_WRITE && op->result == ERR_OK) {
         op->result = sync_file(handle->disk, handle->file);
         op->fsync_failed = op->result != ERR_OK;
@@ -523,5 +631,5 @@ void io_sim_disk__interrupt(struct io_sim *sim, struct io_file_op *op) {
         return;
     size_t part = (size_t)rng_below(&sim->rng, op->data.len + 1);
     size_t written;
-    (void)write_file(handle->disk, handle->file, bytes_of(op->data.ptr, part), op->offset, &written);
+    (void)write_file(handle, bytes_of(op->data.ptr, part), op->offset, &written);
 }

@@ -9,10 +9,11 @@
 /* File contents, maintained by io_sim_disk.c. */
 struct sim_file {
     unsigned refs;
-    struct buf data;       /* the contents in the page cache, which reads see */
-    struct buf stable;     /* the contents on the disk, which survive a power cut */
-    struct buf dirty;      /* one byte per page of data: 1 = not synced */
-    bool is_size_unsynced; /* truncated since the last fsync */
+    struct buf data;                 /* the contents in the page cache, which reads see */
+    struct buf stable;               /* the contents on the disk, which survive a power cut */
+    struct buf dirty;                /* one byte per page of data: 1 = not synced */
+    bool is_size_unsynced;           /* truncated since the last fsync */
+    const struct sim_handle *locker; /* the descriptor that holds io_fs_lock, or NULL */
 };
 
 /* A name; a directory if file is NULL. */

@@ -91,6 +91,7 @@ static void handle(struct uring *u, const struct io_uring_cqe *cqe) {
             arm_wake(u);
         return;
     case URING_CANCEL: handle_missed_cancel(u, cqe); return;
+    case URING_DIRECT: /* handled when it was scanned */
     case URING_CLOSE: return;
     }
     attr_must_failed("completion of a known kind", __FILE__, __LINE__);
@@ -163,6 +164,20 @@ static void uring_stream_close(struct io *io, struct io_stream *stream) {
     io_uring_send__close(uring_of(io), stream);
 }
 
+static void uring_direct_start(struct io *io, struct io_file_op **ops, unsigned count) {
+    for (unsigned i = 0; i < count; i++) {
+        const struct io_file_op *op = ops[i];
+        uint64_t address = (uintptr_t)op;
+        must(address >> 56 == 0);
+        int opcode = op->kind == IO_FILE_READ ? IORING_OP_READ : IORING_OP_WRITE;
+        struct io_uring_sqe *sqe =
+            io_uring_ring__sqe(uring_of(io), opcode, op->fd, (uint64_t)URING_DIRECT << 56 | address);
+        sqe->addr = (uintptr_t)op->data.ptr + op->done_bytes;
+        sqe->len = (uint32_t)(op->data.len - op->done_bytes);
+        sqe->off = op->offset + op->done_bytes;
+    }
+}
+
 /* ---- opening and closing ---- */
 
 static void uring_free(struct uring *u) {
@@ -205,6 +220,7 @@ static const struct io_ops uring_ops = {
     .stream_send = uring_stream_send,
     .stream_detach = uring_stream_detach,
     .stream_close = uring_stream_close,
+    .direct_start = uring_direct_start,
     .sender = &io_sender__socket_ops,
 };
 

@@ -14,6 +14,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/io/io_direct.h"
 #include "core/io/io_uring_ring.h"
 
 #include <errno.h>
@@ -25,7 +26,8 @@
 #define SQ_ENTRIES_MIN 256
 #define CQ_PER_SQ      8
 
-/* Kernel workers per ring. The kernel uses one only for a socket request that it has stopped polling. */
+/* Kernel workers per ring. The kernel uses one only for a socket request that it has stopped polling, and for
+ * a direct operation that would block. */
 #define WORKERS_MAX 2
 
 /* ---- setup and teardown ---- */
@@ -130,13 +132,17 @@ bool io_uring_ring__is_due(const struct uring *u) {
            (IO_URING_READ_ONCE(*sq->kflags) & (IORING_SQ_CQ_OVERFLOW | IORING_SQ_TASKRUN)) != 0;
 }
 
-/* Scans new completions for short sends. Handling one may re-enter this function, so advance `scanned` first. */
+/* Scans new completions for short sends and direct operations. Handling a send may re-enter this function, so
+ * advance `scanned` first. */
 static void scan(struct uring *u) {
     const struct io_uring_cq *cq = &u->ring->cq;
     while (u->scanned != io_uring_smp_load_acquire(cq->ktail)) {
         const struct io_uring_cqe *cqe = &cq->cqes[u->scanned++ & cq->ring_mask];
         if (UNLIKELY(cqe->user_data >> 56 == URING_SEND))
             io_uring_send__scan(u, cqe);
+        else if (cqe->user_data >> 56 == URING_DIRECT)
+            io_direct_complete(u->base.direct, (void *)(uintptr_t)(cqe->user_data & UINT64_MAX >> 8),
+                               cqe->res);
     }
 }
 

@@ -18,6 +18,7 @@ enum uring_kind {
     URING_WAKE = 1, /* internal completions */
     URING_CANCEL,
     URING_CLOSE,
+    URING_DIRECT, /* the other 56 bits are the address of a struct io_file_op; io_direct.c counts the event */
     URING_ACCEPT, /* from here on: events that io_poll counts */
     URING_RECV,
     URING_SEND,

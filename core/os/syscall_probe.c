@@ -43,3 +43,8 @@ bool syscall_probe_io_uring(void) {
     static const long calls[] = {SYS_io_uring_setup, SYS_io_uring_enter, SYS_io_uring_register};
     return survives(calls, COUNT_OF(calls));
 }
+
+bool syscall_probe_aio(void) {
+    static const long calls[] = {SYS_io_setup, SYS_io_submit, SYS_io_getevents, SYS_io_destroy};
+    return survives(calls, COUNT_OF(calls));
+}

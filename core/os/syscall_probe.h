@@ -11,3 +11,6 @@ bool syscall_probe_affinity(void);
 
 /* Probes the three io_uring calls, which systemd's SystemCallFilter=~@aio denies. */
 bool syscall_probe_io_uring(void);
+
+/* Probes the calls of Linux AIO, which SystemCallFilter=~@aio denies too. */
+bool syscall_probe_aio(void);

@@ -72,6 +72,8 @@ static void main_probe_syscalls(struct server *server) {
                    "Using epoll instead of io_uring: the system call filter denies io_uring");
         server->backend = IO_EPOLL;
     }
+    if (server->backend == IO_EPOLL && !syscall_probe_aio())
+        server->backend = IO_EPOLL_NO_AIO;
 }
 
 static int main_run_shards(struct server *server, int parent_fd) {

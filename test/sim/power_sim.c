@@ -169,6 +169,7 @@ static void power_step_shard(struct power_run *run, const struct io *io) {
 static void power_crash(struct power_run *run, bool is_power_cut) {
     if (is_power_cut)
         io_sim_power_cut(run->sim, 0);
+    io_sim_unlock_files(run->sim, 0);
     for (int i = 0; i < ROLES; i++) {
         buf_deinit(&run->clients[i].to_send);
         buf_deinit(&run->clients[i].received);

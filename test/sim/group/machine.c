@@ -348,6 +348,7 @@ void machine_kill(struct machine *machine) {
             io_sim_kill(machine->ios[i], false);
         machine->ios[i] = NULL;
     }
+    io_sim_unlock_files(simulation.sim, machine->host);
     io_sim_close_host(simulation.sim, machine->host);
     machine->is_running = machine->is_paused = false;
     machine->server = NULL;

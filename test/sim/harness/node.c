@@ -261,6 +261,7 @@ void node_kill(struct node *node, bool is_power_cut) {
     crashed_servers = record;
     if (is_power_cut)
         io_sim_power_cut(node->sim, node->disk);
+    io_sim_unlock_files(node->sim, node->disk);
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         io_sim_kill(node->server->shards[i]->io, is_power_cut);
         sched_remove(node->sched, &node->server->shards[i]->thread);
