@@ -29,6 +29,7 @@ struct bytes key_transfer_parse(int argc, const struct bytes *argv, struct key_t
 enum transfer_key_state {
     TRANSFER_KEY_WANTED, /* the caller must serialize it */
     TRANSFER_KEY_MISSING,
+    TRANSFER_KEY_UNREADABLE, /* the value is on flash, and reading it has failed */
     TRANSFER_KEY_SERIALIZED,
     TRANSFER_KEY_ACCEPTED,
     TRANSFER_KEY_REFUSED,

@@ -11,6 +11,13 @@ static inline bool slot_set_has(const struct slot_set *set, unsigned slot) {
     return set->words[slot / 64] >> slot % 64 & 1;
 }
 
+static inline unsigned slot_set_count(const struct slot_set *set) {
+    unsigned count = 0;
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        count += slot_set_has(set, slot);
+    return count;
+}
+
 static inline void slot_set_add(struct slot_set *set, unsigned slot) {
     set->words[slot / 64] |= UINT64_C(1) << slot % 64;
 }

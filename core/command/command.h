@@ -122,6 +122,8 @@ enum command_trait {
     TRAIT_PROBES_HEALTH = 1 << 25,        /* fails while the server cannot serve, which sentinels watch for */
     TRAIT_USES_FIELDSET = 1 << 26,        /* takes its field names from a fieldset of the connection */
     TRAIT_RUNS_IN_INSTALLMENTS = 1 << 27, /* SCOPE_ALL; see struct exec_installment */
+    /* Uses only the metadata of its keys, or replaces their values; see cold_needs_values. */
+    TRAIT_IGNORES_VALUES = 1 << 28,
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */

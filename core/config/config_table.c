@@ -10,6 +10,7 @@
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/compat.h"
 #include "core/config/sections/encodings.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/network.h"

@@ -230,6 +230,19 @@ static bool is_underfull(const struct packed_table *t) {
     return t->node_count > 1 && t->count < t->node_count * (LOAD / 2);
 }
 
+uint64_t packed_table_seed(const struct packed_table *t) {
+    return t->seed;
+}
+
+size_t packed_table_node_count(const struct packed_table *t) {
+    return t->node_count;
+}
+
+void packed_table_grow_to(struct packed_table *t, size_t node_count) {
+    while (t->node_count < MIN_OF(node_count, t->count / (LOAD / 2))) /* I5 */
+        grow(t);
+}
+
 /* ---- creating and freeing ---- */
 
 struct packed_table *packed_table_new(bool has_values, uint64_t seed) {

@@ -77,6 +77,12 @@ size_t packed_table_bytes(const struct packed_table *t);
 /* Number of allocations; O(1). */
 size_t packed_table_free_effort(const struct packed_table *t);
 
+/* A table iterates and scans exactly like another if it has the same seed, gets that table's items in the order of
+ * iteration, and then grows to the same number of nodes. packed_table_grow_to stops at the lowest valid load. */
+uint64_t packed_table_seed(const struct packed_table *t);
+size_t packed_table_node_count(const struct packed_table *t);
+void packed_table_grow_to(struct packed_table *t, size_t node_count);
+
 /* ---- single items ---- */
 
 /* Looks up `field`. If found, returns true and its position. */

@@ -9,6 +9,7 @@
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/process.h"
+#include "core/exec/cold.h"
 #include "core/exec/engine_snapshot.h"
 #include "core/keyspace/expire_schedule.h"
 #include "core/value/hash_names.h"
@@ -78,6 +79,7 @@ struct keyspace *engine_get_db(struct engine *e, int db) {
                           .hash_seed = e->hash_seed,
                           .lazyfree = &e->lazyfree,
                           .links = {e->ops.on_link, e->ops.ctx},
+                          .tier = e->tier != NULL ? &e->tier->keyspace : NULL,
                           .has_slot_index = config_cluster(e->config)->cluster_enabled,
                           .has_slot_bytes = config_cluster(e->config)->cluster_enabled &&
                                             (config_cluster(e->config)->cluster_slot_stats_enabled &
@@ -131,6 +133,8 @@ void engine_replace_dbs(struct engine *e, struct engine *from) {
 void engine_swap_dbs(struct engine *e, int a, int b) {
     if (a == b)
         return;
+    if (e->tier != NULL)
+        e->tier->ops->on_swap(e->tier, a, b);
     struct keyspace *ks = e->dbs[a];
     engine_set_db(e, a, e->dbs[b]);
     engine_set_db(e, b, ks);

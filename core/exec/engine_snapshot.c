@@ -72,6 +72,19 @@ bool engine_snapshot_step(struct engine_snapshot *snapshot) {
     return true;
 }
 
+const struct keyspace *engine_snapshot_find_db(const struct engine_snapshot *snapshot, int db) {
+    for (unsigned low = snapshot->at, high = snapshot->source_count; low < high;) {
+        unsigned middle = low + (high - low) / 2;
+        if (snapshot->sources[middle].db == db)
+            return snapshot->sources[middle].ks;
+        if (snapshot->sources[middle].db < db)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return NULL;
+}
+
 void engine_snapshot_cancel(struct engine_snapshot *snapshot) {
     snapshot->is_cancelled = true;
 }

@@ -47,6 +47,14 @@ void engine_snapshot_begin(struct engine_snapshot *snapshot, struct engine *engi
 /* Scans at most a few hundred entries. Returns true when the snapshot is complete and has freed its state. */
 bool engine_snapshot_step(struct engine_snapshot *snapshot);
 
+/* True once engine_snapshot_step has returned true. */
+static inline bool engine_snapshot_is_done(const struct engine_snapshot *snapshot) {
+    return snapshot->sources == NULL;
+}
+
+/* The keyspace that was database `db` when the snapshot began. NULL if it was empty, or has been scanned. */
+const struct keyspace *engine_snapshot_find_db(const struct engine_snapshot *snapshot, int db);
+
 /* Suppresses all further callbacks. The caller must still call engine_snapshot_step until it returns true. */
 void engine_snapshot_cancel(struct engine_snapshot *snapshot);
 

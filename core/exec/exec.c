@@ -7,6 +7,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/scripts.h"
+#include "core/exec/cold.h"
 #include "core/resp/resp_read.h"
 
 void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms) {
@@ -65,6 +66,13 @@ static int64_t renew_work(struct budget *budget) {
 
 void exec_init_work(struct engine_work *work) {
     work->budget = budget_renewable(BUDGET_ALLOWANCE, renew_work);
+    work->failure = REPLY_ERR_COMMAND_KILLED;
+}
+
+void exec_fail(struct exec *x, const struct reply_err *error) {
+    x->engine->work.budget = budget_fixed(0);
+    x->engine->work.failure = error;
+    x->out->needs_review = true;
 }
 
 void exec__renew_unstoppable(struct exec *x) {
@@ -87,12 +95,12 @@ ATTR_NOINLINE static void review(struct exec *x, size_t mark) {
     struct engine *engine = x->engine;
     bool has_reply = !x->is_deferred && !x->needs_retry;
     if (exec_is_stopped(x)) {
-        exec_init_work(&engine->work);
         if (has_reply && !resp_is_dropped(x->out)) {
             resp_undo(x->out, mark);
             x->out->errors = 0;
-            resp_err(x->out, REPLY_ERR_COMMAND_KILLED);
+            resp_err(x->out, engine->work.failure);
         }
+        exec_init_work(&engine->work);
     }
     if (has_reply)
         resp_end(x->out, mark);
@@ -100,7 +108,7 @@ ATTR_NOINLINE static void review(struct exec *x, size_t mark) {
         engine->ops.on_check_out(engine->ops.ctx);
 }
 
-ATTR_LINK_INLINE void exec_run(struct exec *x) {
+ATTR_LINK_INLINE void exec_run_in_ram(struct exec *x) {
     struct engine *engine = x->engine;
     struct buf *buf = x->out->buf;
     size_t before = buf->len;
@@ -117,6 +125,17 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
 #endif
     engine->stats.commands++;
     engine->stats.errors += x->out->errors - errors_before;
+}
+
+ATTR_LINK_INLINE void exec_run(struct exec *x) {
+    const struct reply_err *error = UNLIKELY(x->engine->tier != NULL) ? cold_prepare_command(x) : NULL;
+    if (LIKELY(error == NULL)) {
+        exec_run_in_ram(x);
+        return;
+    }
+    resp_err(x->out, error);
+    x->engine->stats.commands++;
+    x->engine->stats.errors++;
 }
 
 void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps) {

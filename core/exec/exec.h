@@ -39,6 +39,7 @@
 #include "core/resp/resp_write.h"
 #include "core/value/lazyfree.h"
 
+struct cold_tier;
 struct conn;
 struct engine;
 struct engine_snapshot;
@@ -227,6 +228,8 @@ struct engine_index_ops {
     void (*on_db_replaced)(struct search_catalog *catalog); /* database 0 was flushed or swapped */
     /* A key of database 0 has been evicted. Its documents are freed now, or become garbage. */
     void (*on_evicted)(struct search_catalog *catalog, struct bytes key, uint64_t hash);
+    /* True if an entry of database 0 is a document with the prefix of some index. Its value must stay in RAM. */
+    bool (*may_index)(struct search_catalog *catalog, const struct entry *e);
     void (*drop_all)(struct exec *x); /* drops all indexes, with effects; every shard must call it */
     void (*free_step)(struct search_catalog *catalog, struct budget *budget);
     /* Continues a defragmentation pass over all indexes, and returns true at its end. */
@@ -236,10 +239,11 @@ struct engine_index_ops {
 
 /* Accounts for the work of the running command; see exec_spend. */
 struct engine_work {
-    struct budget budget; /* private; see exec_budget */
-    struct exec *x;       /* private: the command that has last asked for the budget */
-    int64_t query_ns;     /* time of the search queries since the running EXEC or script began */
-    bool may_stop_later;  /* the running EXEC has a later command that a kill could stop */
+    struct budget budget;            /* private; see exec_budget */
+    struct exec *x;                  /* private: the command that has last asked for the budget */
+    const struct reply_err *failure; /* private; see exec_fail */
+    int64_t query_ns;                /* time of the search queries since the running EXEC or script began */
+    bool may_stop_later;             /* the running EXEC has a later command that a kill could stop */
 };
 
 struct engine {
@@ -255,6 +259,7 @@ struct engine {
     struct engine_snapshot *snapshot;           /* the snapshot in progress, or NULL */
     struct hash_names_pool *hash_names;         /* the field names that small hashes share */
     struct hidden_slots *hidden_slots;          /* hidden_slots.h; usually NULL */
+    struct cold_tier *tier;                     /* the flash tier (cold.h), borrowed; NULL: none */
     uint64_t hash_seed;                         /* equal in all shards of a server */
     const struct config *config;                /* borrowed, read-only; CONFIG SET replaces the pointer */
     int64_t now_ms;                             /* Unix time, constant during a command or transaction */
@@ -426,8 +431,11 @@ static inline bool exec_is_shard_only(const struct exec *x) {
 }
 
 /* Calls the command's handler and updates the command and error counters. Debug builds check that it wrote exactly
- * one reply. */
+ * one reply. If a value that the command needs cannot be read from flash, it replies with an error instead. */
 void exec_run(struct exec *x);
+
+/* Like exec_run, for a caller that knows that the values of the declared keys are in RAM. */
+void exec_run_in_ram(struct exec *x);
 
 /* Sets the number of failures charged to this command. For handlers whose reply may nest errors that were already
  * counted individually. */
@@ -471,6 +479,9 @@ static inline void exec_spend_unstoppable(struct exec *x, int64_t work) {
     if (UNLIKELY(budget_allowance(&x->engine->work.budget) <= 0))
         exec__renew_unstoppable(x);
 }
+
+/* Stops the command as a kill does, and makes `error` its reply. */
+void exec_fail(struct exec *x, const struct reply_err *error);
 
 /* True if exec_spend has returned false. */
 static inline bool exec_is_stopped(const struct exec *x) {

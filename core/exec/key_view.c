@@ -7,11 +7,13 @@
  *       when requests queued on key locks have reserved earlier AOF positions (x->is_lazy_expiry_paused).
  *       On a replica it always does.
  *   I5  With lent_set.only_key set, the handler may open other keys, which appear missing, but never creates one.
+ *   I6  A handler sees a stub only if it needs no value (cold.h).
  *
  * Always hiding on reads would be simpler, but DBSIZE would then count a key that GET has just reported missing. */
 #include "core/exec/key_view.h"
 
 #include "core/base/mem.h"
+#include "core/exec/cold.h"
 #include "core/exec/lent.h"
 #include "core/value/hash.h"
 
@@ -69,19 +71,46 @@ static inline bool key_is_expired(const struct key_view *kv) {
            entry_is_expired(kv->entry, kv->x->engine->now_ms) && !exec_is_replay(kv->x);
 }
 
+/* Replaces the stub in the view with the value, if the command needs that (I6). Returns false if the key then appears
+ * to be missing. Only an undeclared key can fail here (I1 of cold.h), which stops the command. */
+ATTR_NOINLINE static bool key_load(struct key_view *kv, bool is_write) {
+    struct exec *x = kv->x;
+    if (x->command == NULL || !cold_needs_values(x->command, x->argc, x->argv))
+        return true;
+    must(kv->lent == NULL);
+    struct cold_key key = {key_engine(kv), kv->ks, kv->hash, kv->entry};
+    const struct reply_err *error = cold_read(&key, exec_is_replay(x) ? COLD_REPLAY : COLD_READ, &kv->entry);
+    if (error != NULL)
+        exec_fail(x, error);
+    else if (kv->entry != NULL && is_write)
+        cold_promote(&key);
+    x->has_hidden_key |= kv->entry == NULL;
+    return kv->entry != NULL;
+}
+
 bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv) {
     key_init(x, x->db, key, key_known_hash(x, key), kv);
     if (UNLIKELY(key_is_expired(kv)))
         kv->entry = NULL; /* I3 */
-    return kv->entry != NULL;
+    return kv->entry != NULL && (!entry_is_stub(kv->entry) || key_load(kv, false));
+}
+
+void key_report_expiry(struct key_view *kv, const struct entry *e) {
+    struct engine_stats *stats = &kv->x->engine->stats;
+    effect_put_implicit_del(kv);
+    if (UNLIKELY(cold_is_lost(e))) {
+        stats->evicted++;
+        exec_event(kv, EVENT_EVICTED, "evicted");
+    } else {
+        stats->expired++;
+        exec_event(kv, EVENT_EXPIRED, "expired");
+    }
 }
 
 /* Deletes an expired key (I3). */
 static void key_expire_now(struct key_view *kv) {
-    kv->x->engine->stats.expired++;
-    effect_put_implicit_del(kv);
+    key_report_expiry(kv, kv->entry);
     key_delete(kv);
-    exec_event(kv, EVENT_EXPIRED, "expired");
 }
 
 static void key_expire_for_read(struct key_view *kv) {
@@ -107,7 +136,7 @@ ATTR_HOT_INLINE bool key_count_read(struct exec *x, struct key_view *kv) {
 
 bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv) {
     key_init(x, x->db, key, key_known_hash(x, key), kv);
-    return key_count_read(x, kv);
+    return key_count_read(x, kv) && (!entry_is_stub(kv->entry) || key_load(kv, false));
 }
 
 ATTR_HOT_INLINE bool key_begin_read(struct exec *x, struct key_view *kv) {
@@ -117,7 +146,7 @@ ATTR_HOT_INLINE bool key_begin_read(struct exec *x, struct key_view *kv) {
     }
     if (LIKELY(!x->is_no_touch))
         evict_touch_read(kv->entry, &x->engine->evict, &x->engine->rng);
-    return true;
+    return !entry_is_stub(kv->entry) || key_load(kv, false);
 }
 
 bool key_open_read(struct exec *x, struct bytes key, struct key_view *kv) {
@@ -137,8 +166,9 @@ void key_expire_if_due(struct exec *x, struct bytes key) {
         key_expire_for_read(&kv);
 }
 
-ATTR_HOT_INLINE bool key_begin_write(struct exec *x, struct key_view *kv) {
-    if (!kv->entry)
+ATTR_HOT_INLINE bool key_begin_write(struct exec *x, struct key_view *kv, bool may_need_value) {
+    if (!kv->entry ||
+        (may_need_value && entry_is_stub(kv->entry) && !key_is_expired(kv) && !key_load(kv, true)))
         return false;
     if (kv->ks)
         keyspace_edit_begin(kv->ks, kv->entry, kv->hash, &kv->edit);
@@ -153,19 +183,21 @@ ATTR_HOT_INLINE bool key_begin_write(struct exec *x, struct key_view *kv) {
 
 bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view *kv) {
     key_init(x, db, key, key_known_hash(x, key), kv);
-    return key_begin_write(x, kv);
+    return key_begin_write(x, kv, false);
 }
 
 bool key_open_write(struct exec *x, struct bytes key, struct key_view *kv) {
-    return key_open_write_db(x, x->db, key, kv);
+    key_init(x, x->db, key, key_known_hash(x, key), kv);
+    return key_begin_write(x, kv, true);
 }
 
 ATTR_LINK_INLINE bool key_open_first_write(struct exec *x, struct key_view *kv) {
     key_init(x, x->db, x->argv[1], x->first_key_hash, kv);
-    return key_begin_write(x, kv);
+    return key_begin_write(x, kv, true);
 }
 
 void key_edit(struct key_view *kv) {
+    dcheck(kv->ks == NULL || keyspace_find(kv->ks, kv->key, kv->hash) == kv->entry); /* not a copy */
     if (kv->ks)
         keyspace_edit_begin(kv->ks, kv->entry, kv->hash, &kv->edit);
 }
@@ -199,8 +231,7 @@ ATTR_HOT_INLINE enum key_overwrite key_store(struct key_view *kv, struct entry *
     key_note_writer(kv->x, e);
     bool is_new = kv->entry == NULL;
     bool is_same_type = !is_new && entry_type(kv->entry) == entry_type(e);
-    bool is_object =
-        entry_payload(e) == ENTRY_OBJECT || (kv->entry && entry_payload(kv->entry) == ENTRY_OBJECT);
+    bool is_object = entry_type(e) != VALUE_STRING || (kv->entry && entry_type(kv->entry) != VALUE_STRING);
     if (is_new)
         evict_touch_new(e, kv->hash, &kv->x->engine->evict);
     else /* opening the key has recorded this access */
@@ -270,7 +301,7 @@ struct entry *key_take(struct key_view *kv) {
         struct entry *taken = keyspace_take(kv->ks, kv->key, kv->hash);
         must(taken == e);
     }
-    if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
+    if (UNLIKELY(entry_type(e) != VALUE_STRING))
         exec_ready(kv);
     return e;
 }

@@ -62,11 +62,15 @@ bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv_out);
 /* Opens a key without any side effect; an expired key is hidden, not deleted (DEBUG, MEMORY USAGE). */
 bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv_out);
 
-/* Like key_open_write, in database `db` (MOVE, COPY). */
+/* Like key_open_write, in database `db`, for a key that is only tested, replaced or deleted (MOVE, COPY). The entry may
+ * be a stub. */
 bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view *kv_out);
 
 /* Applies lazy expiry to the key, as key_open_read would. */
 void key_expire_if_due(struct exec *x, struct bytes key);
+
+/* Counts the expired entry `e`, and emits its DEL effect and its event. The caller removes it. */
+void key_report_expiry(struct key_view *kv, const struct entry *e);
 
 /* Makes a view opened for reading writable, so that a read command can remove expired fields. Finish with key_swap. */
 void key_edit(struct key_view *kv);

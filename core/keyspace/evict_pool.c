@@ -146,6 +146,10 @@ static bool is_locked(const struct evict_source *source, uint64_t hash) {
     return source->is_locked != NULL && source->is_locked(source->ctx, hash);
 }
 
+static bool is_wanted(const struct evict_source *source, int db, const struct entry *e) {
+    return source->is_wanted == NULL || source->is_wanted(source->ctx, db, e);
+}
+
 static bool is_in_skipped_slot(const struct evict_source *source, const struct entry *e) {
     return source->skipped_slots != NULL && e != NULL &&
            slot_set_has(source->skipped_slots, keyhash_slot(entry_key(e)));
@@ -176,8 +180,11 @@ static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *s
         return false;
     struct sample samples[KEYSPACE_SAMPLE_MAX];
     unsigned count = sample_batch(pool, source, eligible, samples);
-    pool->sampled += count;
+    pool->sampled += source->is_wanted != NULL; /* bounds the search */
     for (unsigned i = 0; i < count; i++) {
+        if (!is_wanted(source, samples[i].db, samples[i].entry))
+            continue;
+        pool->sampled++;
         uint64_t score = evict_score(samples[i].entry, source->rules);
         if (pool->count == EVICT_POOL_MAX && score <= pool->best[0].score)
             continue;
@@ -190,7 +197,7 @@ static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *s
 
 struct evict_victim evict_pool_find(const struct evict_source *source, int db, uint64_t hash) {
     struct entry *e = source->dbs[db] != NULL ? keyspace__find_hash(source->dbs[db], hash) : NULL;
-    if (e == NULL || !evict_is_eligible(e, source->rules))
+    if (e == NULL || !evict_is_eligible(e, source->rules) || !is_wanted(source, db, e))
         return (struct evict_victim){0};
     return (struct evict_victim){e, hash, evict_score(e, source->rules), db};
 }

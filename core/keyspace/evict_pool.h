@@ -18,7 +18,10 @@ struct evict_source {
     const struct evict_rules *rules;
     struct rng *rng;
     bool (*is_locked)(const void *ctx, uint64_t hash); /* keys to skip; may be NULL */
-    const void *ctx;
+    /* Optional. Limits the choice to some entries, which may be rare. Many more keys are then sampled for each victim,
+     * but a bounded number, so a search may find nothing and must be repeated. */
+    bool (*is_wanted)(void *ctx, int db, const struct entry *e);
+    void *ctx;
     const struct slot_set *skipped_slots; /* keys in these hash slots are skipped; may be NULL */
 };
 

@@ -37,6 +37,7 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     ks->env.seed = options->hash_seed;
     ks->lazyfree = options->lazyfree;
     ks->links = options->links;
+    ks->tier = options->tier;
     ks->totals = &ks->own_totals;
     if (options->has_slot_index)
         ks->slot_index = slot_index_new();
@@ -176,6 +177,8 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         add_object(ks, e, hash);
     keyspace__add_bytes(ks, e, entry_bytes(e));
+    if (UNLIKELY(ks->tier != NULL))
+        keyspace_tier__replace(ks, NULL, e);
     if (UNLIKELY(ks->slot_index != NULL))
         slot_index_add(ks->slot_index, keyhash_slot(entry_key(e)), slot_index_prefix(hash));
 }
@@ -217,6 +220,8 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
             remove_object(ks, old);
         if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
             add_object(ks, e, hash);
+        if (UNLIKELY(ks->tier != NULL))
+            keyspace_tier__replace(ks, old, e);
         subtable_replace(&handle.subtable, pos, e);
         prefetch_cache_invalidate(&ks->prefetched, old);
         lazyfree_put(ks->lazyfree, old);
@@ -239,6 +244,8 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         remove_object(ks, e);
     keyspace__add_bytes(ks, e, -entry_bytes(e));
+    if (UNLIKELY(ks->tier != NULL))
+        keyspace_tier__replace(ks, e, NULL);
     if (UNLIKELY(ks->slot_index != NULL))
         slot_index_remove(ks->slot_index, keyhash_slot(entry_key(e)),
                           slot_index_prefix(keyspace_hash(ks, entry_key(e))));
@@ -281,6 +288,11 @@ bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash) {
     return e != NULL;
 }
 
+static inline void keyspace_edit_record_tier(struct keyspace_edit *edit, const struct entry *e) {
+    edit->location = entry_is_stub(e) ? entry_location(e) : 0;
+    edit->has_field_ttls = entry_has_field_ttls(e);
+}
+
 static inline void keyspace_edit_record(struct keyspace_edit *edit, const struct entry *e) {
     edit->before = e;
     edit->size = entry_size(e);
@@ -288,6 +300,8 @@ static inline void keyspace_edit_record(struct keyspace_edit *edit, const struct
     edit->external_bytes = edit->is_bare ? 0 : entry_external_bytes(e);
     edit->expire_ms = entry_expire_ms(e);
     edit->field_expire_ms = edit->is_bare ? ENTRY_NO_EXPIRE : entry_field_expire_ms(e);
+    if (!edit->is_bare)
+        keyspace_edit_record_tier(edit, e);
 }
 
 ATTR_LINK_INLINE void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash,
@@ -319,6 +333,10 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
 ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keyspace_edit *edit,
                                                 struct entry *now) {
     size_t external_bytes = entry_external_bytes(now);
+    if (UNLIKELY(ks->tier != NULL)) {
+        keyspace_tier__edit(ks, edit, now);
+        keyspace_edit_record_tier(edit, now);
+    }
     keyspace__add_bytes(ks, now, external_bytes - edit->external_bytes);
     edit->external_bytes = external_bytes;
     edit->is_bare = entry_is_bare(now);
@@ -424,6 +442,7 @@ struct keyspace_sums {
     size_t expiring;
     size_t subexpiring;
     size_t with_terms;
+    size_t stubs;
     uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1];
 };
 
@@ -431,6 +450,7 @@ static void check_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct keyspace_sums *sums = ctx;
     must(entry_length_known_bin(e) == entry_length_bin(e));
     sums->count++;
+    sums->stubs += entry_is_stub(e);
     sums->length_counts[entry_length_bin(e)]++;
     sums->expiring += entry_has_expire(e);
     sums->subexpiring += has_field_expiry(e);
@@ -444,6 +464,7 @@ void keyspace_check(const struct keyspace *ks) {
     struct keyspace_sums sums = {.ks = ks};
     keyspace_scan(ks, 0, SIZE_MAX, (struct keyspace_visitor){check_visit, &sums});
     must(sums.count == ks->count); /* I1 */
+    must(sums.stubs == ks->stubs);
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring);
     must(sums.with_terms == term_index_key_count(ks->terms)); /* I3 */
@@ -458,9 +479,13 @@ void keyspace_check(const struct keyspace *ks) {
 void keyspace_set_totals(struct keyspace *ks, struct keyspace_totals *totals) {
     ks->totals->count -= ks->count;
     ks->totals->expiring -= ks->expiring;
+    ks->totals->stubs -= ks->stubs;
+    ks->totals->movable_bytes -= ks->movable_bytes;
     ks->totals = totals != NULL ? totals : &ks->own_totals;
     ks->totals->count += ks->count;
     ks->totals->expiring += ks->expiring;
+    ks->totals->stubs += ks->stubs;
+    ks->totals->movable_bytes += ks->movable_bytes;
 }
 
 void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree) {

@@ -33,6 +33,7 @@
 
 struct lazyfree;
 struct keyspace;
+struct keyspace_tier;
 struct term_index;
 
 enum {
@@ -49,8 +50,10 @@ struct keyspace_link_observer {
 
 /* Key counts summed over several keyspaces. Each keyspace updates the sums as it changes; see keyspace_set_totals. */
 struct keyspace_totals {
-    size_t count;    /* of keyspace_count */
-    size_t expiring; /* of keyspace_expiring_count */
+    size_t count;         /* of keyspace_count */
+    size_t expiring;      /* of keyspace_expiring_count */
+    size_t stubs;         /* keys whose value is on flash (keyspace_tier.h) */
+    size_t movable_bytes; /* of the entries whose value could move there */
 };
 
 struct keyspace_options {
@@ -60,8 +63,9 @@ struct keyspace_options {
     /* Receives deleted entries and must outlive the keyspace. If NULL, they are freed immediately. */
     struct lazyfree *lazyfree;
     struct keyspace_link_observer links;
-    bool has_slot_index; /* enables keyspace_slots.h */
-    bool has_slot_bytes; /* enables keyspace_slot_bytes */
+    struct keyspace_tier *tier; /* must outlive the keyspace; NULL without a flash tier */
+    bool has_slot_index;        /* enables keyspace_slots.h */
+    bool has_slot_bytes;        /* enables keyspace_slot_bytes */
 };
 
 /* Creates an empty keyspace (under 2 KB). */
@@ -114,6 +118,9 @@ void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *pl
 /* Like keyspace_find, but faster for the next lookup in the plan. */
 struct entry *keyspace_find_next(struct keyspace *ks, struct bytes key, uint64_t hash);
 
+/* Like keyspace_find_next, but the lookup stays the next one of the plan. */
+const struct entry *keyspace_peek_next(const struct keyspace *ks, struct bytes key, uint64_t hash);
+
 /* The candidate entry for the plan's nth lookup, or NULL. It may belong to another key. */
 const struct entry *keyspace_prefetched_entry(const struct keyspace *ks, unsigned nth);
 
@@ -140,6 +147,8 @@ struct keyspace_edit {
     size_t external_bytes; /* entry_external_bytes */
     int64_t expire_ms;
     int64_t field_expire_ms;
+    uint64_t location;   /* of a stub, else 0; not set if is_bare */
+    bool has_field_ttls; /* entry_has_field_ttls; not set if is_bare */
 };
 
 void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, struct keyspace_edit *edit_out);

@@ -33,6 +33,8 @@ struct keyspace {
     struct expire_schedule *schedule; /* not owned; may be NULL */
     int scheduled_db;                 /* this keyspace's database number in `schedule` */
     struct keyspace_totals own_totals;
+    struct keyspace_tier *tier;  /* not owned; may be NULL */
+    size_t stubs, movable_bytes; /* see struct keyspace_totals; 0 without `tier` */
 };
 
 /* Accounts for an entry whose entry_length_bin has changed. */
@@ -47,6 +49,12 @@ static inline void keyspace__add_bytes(struct keyspace *ks, const struct entry *
     if (UNLIKELY(ks->slot_bytes != NULL))
         ks->slot_bytes[keyhash_slot(entry_key(e))] += delta;
 }
+
+/* With ks->tier: accounts for an entry that has left the table and one that has entered it. Either may be NULL. */
+void keyspace_tier__replace(struct keyspace *ks, const struct entry *old, const struct entry *now);
+
+/* With ks->tier: accounts for an edit. `edit` still describes the entry as it was. */
+void keyspace_tier__edit(struct keyspace *ks, const struct keyspace_edit *edit, const struct entry *now);
 
 /* Passes the entry to the active snapshot unless it is already saved. */
 void keyspace__save(struct keyspace *ks, struct entry *e);

@@ -110,6 +110,14 @@ ATTR_LINK_INLINE struct entry *keyspace_find_next(struct keyspace *ks, struct by
     return keyspace_find(ks, key, hash);
 }
 
+ATTR_LINK_INLINE const struct entry *keyspace_peek_next(const struct keyspace *ks, struct bytes key,
+                                                        uint64_t hash) {
+    const struct prefetch_cache *f = &ks->prefetched;
+    const struct entry *e = f->next < f->count ? f->entries[f->next] : NULL;
+    return LIKELY(e != NULL) && LIKELY(bytes_equal_short(entry_key(e), key)) ? e
+                                                                             : keyspace_find(ks, key, hash);
+}
+
 const struct entry *keyspace_prefetched_entry(const struct keyspace *ks, unsigned nth) {
     return nth >= ks->prefetched.next && nth < ks->prefetched.count ? ks->prefetched.entries[nth] : NULL;
 }

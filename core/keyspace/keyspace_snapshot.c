@@ -37,6 +37,10 @@ bool keyspace_snapshot_is_pending(const struct keyspace *ks, const struct entry 
     return entry_snapshot_bit(e) != ks->snapshot_bit;
 }
 
+void keyspace_snapshot_mark_saved(const struct keyspace *ks, struct entry *e) {
+    entry_set_snapshot_bit(e, ks->snapshot_bit); /* I1 */
+}
+
 static void prefetch_slot_entry(uint64_t word) {
     for (size_t line = 0; word != 0 && line < PREFETCH_LINES; line++)
         prefetch_line((const char *)bucket_word_entry(word) + line * CACHE_LINE_BYTES);

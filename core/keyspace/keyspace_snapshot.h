@@ -44,5 +44,8 @@ bool keyspace_snapshot_step(struct keyspace *ks, struct keyspace_snapshot_cursor
 /* True if the entry belongs to the snapshot and is not saved yet. */
 bool keyspace_snapshot_is_pending(const struct keyspace *ks, const struct entry *e);
 
+/* Marks a pending entry as saved, for a caller that has found it without the scan. */
+void keyspace_snapshot_mark_saved(const struct keyspace *ks, struct entry *e);
+
 /* Ends a snapshot whose scan is complete. */
 void keyspace_snapshot_end(struct keyspace *ks);

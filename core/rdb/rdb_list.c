@@ -112,7 +112,8 @@ static struct entry *list_load(struct rdb_reader *r, enum rdb_type type, const s
         list_free(&list);
         return NULL;
     }
-    list_compact(&list, &how->rules->list);
+    if (!how->rules->keeps_quicklist)
+        list_compact(&list, &how->rules->list);
     return entry_set_expire(list_entry(&list, how->key), how->expire_ms);
 }
 

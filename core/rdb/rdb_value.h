@@ -111,6 +111,7 @@ struct rdb_rules {
     struct set_rules set;
     struct zset_limits zset;
     struct hash_limits hash;
+    bool keeps_quicklist; /* a short list does not become a listpack */
 };
 
 /* Parameters of a load; the key is copied into the entry. */

@@ -26,7 +26,7 @@ struct data_type_module {
 
 struct data_type {
     const char *name;                      /* as TYPE reports it */
-    const struct value_ops *value;         /* all members are NULL for strings, which are not objects */
+    const struct value_ops *value;         /* all functions are NULL for strings, which are not objects */
     const struct rdb_type_ops *rdb;        /* saves and loads the type (core/rdb/rdb_types.h) */
     const struct data_type_module *module; /* NULL for a type of Redis itself */
     unsigned char digest_number;           /* the type number that DEBUG DIGEST mixes in, as in Redis */

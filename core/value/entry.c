@@ -8,7 +8,7 @@
  * I2  The wide part is present exactly if the key or inline value overflows its header field. A length that fits is
  *     always stored in the header.
  * I3  The 8-byte parts come first, for alignment. The key and inline value are adjacent, so one memmove moves both.
- * I4  Strings have payload INT, INLINE or BIG; all other types have OBJECT.
+ * I4  Strings have payload INT, INLINE or BIG; all other types have OBJECT. Any type may have STUB instead.
  * I5  Moving an entry frees the old block last, so the new block never has the old address. The keyspace can therefore
  *     conclude from an unchanged address that the block size is unchanged.
  *
@@ -19,9 +19,10 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/value/entry_length.h"
 
-static const uint8_t payload_bytes[4] = {
-    [ENTRY_INT] = 8, [ENTRY_INLINE] = 0, [ENTRY_BIG] = 24, [ENTRY_OBJECT] = 8};
+static const uint8_t payload_bytes[] = {
+    [ENTRY_INT] = 8, [ENTRY_INLINE] = 0, [ENTRY_BIG] = 24, [ENTRY_OBJECT] = 8, [ENTRY_STUB] = 8};
 
 /* What determines an entry's size. */
 struct entry_shape {
@@ -167,6 +168,15 @@ struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t e
     return e;
 }
 
+struct entry *entry_new_stub(const struct entry *e, uint64_t location) {
+    must(!entry_has_field_ttls(e));
+    struct entry *stub = entry__make(entry_key(e), ENTRY_STUB, 0, entry_expire_ms(e));
+    stub->meta = e->meta;
+    stub->val_len = (uint8_t)entry_length_bin(e);
+    entry_set_location(stub, location);
+    return stub;
+}
+
 int64_t entry__field_expire_ms(const struct entry *e) {
     return value_ops(entry_type(e))->due_ms(entry_object(e), entry_object_encoding(e));
 }
@@ -237,6 +247,11 @@ struct entry *entry_dup(const struct entry *e, struct bytes key) {
     }
     case ENTRY_BIG: entry__adopt_blob(copy, big.blob, big.len); break;
     case ENTRY_OBJECT: entry_put_object(copy, entry_object_encoding(e), object); break;
+    case ENTRY_STUB:
+        dcheck(bytes_equal(key, entry_key(e))); /* the record on flash has the key too */
+        copy->val_len = e->val_len;
+        entry_set_location(copy, entry_location(e));
+        break;
     }
     return copy;
 }
@@ -246,6 +261,7 @@ struct entry *entry__copy_shallow(const struct entry *e) {
 }
 
 struct entry *entry_rekey(struct entry *e, struct bytes key) {
+    must(!entry_is_stub(e));
     enum entry_payload payload = entry_payload(e);
     size_t inline_len = payload == ENTRY_INLINE ? entry__inline_len(e) : 0;
     struct entry *renamed = entry__make(key, payload, inline_len, entry_expire_ms(e));
@@ -283,6 +299,7 @@ const char *entry_encoding_name(const struct entry *e) {
         if (data_type_get(entry_type(e))->module != NULL)
             return "raw";
         return value_ops(entry_type(e))->encoding_name(entry_object(e), entry_object_encoding(e));
+    case ENTRY_STUB: break;
     }
     must(false);
 }
@@ -295,11 +312,12 @@ struct entry *entry_set_expire(struct entry *e, int64_t expire_ms) {
     }
     unsigned char saved[24];
     enum entry_payload payload = entry_payload(e);
-    uint8_t raw = e->flags & ENTRY_FLAG_RAW;
+    uint8_t raw = e->flags & ENTRY_FLAG_RAW, val_len = e->val_len;
     memcpy(saved, e->parts + entry_payload_offset(e), payload_bytes[payload]);
     e = entry__relayout(e, payload, payload == ENTRY_INLINE ? entry__inline_len(e) : 0, expire_ms);
     memcpy(e->parts + entry_payload_offset(e), saved, payload_bytes[payload]);
     e->flags |= raw;
+    e->val_len = val_len;
     return e;
 }
 
@@ -328,8 +346,8 @@ void entry_check(const struct entry *e) {
     struct entry_shape s = shape_of(e);
     must(((uintptr_t)e & (ENTRY_ALIGNMENT - 1)) == 0);
     must(entry_type(e) < VALUE_TYPE_COUNT);
-    must((entry_type(e) == VALUE_STRING) == (s.payload != ENTRY_OBJECT)); /* I4 */
-    must(shape_is_wide(&s) == ((e->flags & ENTRY_FLAG_WIDE) != 0));       /* I2 */
+    must(entry_is_stub(e) || (entry_type(e) == VALUE_STRING) == (s.payload != ENTRY_OBJECT)); /* I4 */
+    must(shape_is_wide(&s) == ((e->flags & ENTRY_FLAG_WIDE) != 0));                           /* I2 */
     must(s.inline_len <= ENTRY_INLINE_MAX);
     must(shape_size(&s) <= mem_usable(e)); /* I1 */
     if (s.payload == ENTRY_BIG) {

@@ -2,8 +2,8 @@
  *
  * Most keys and values are short. Separate allocations for the key, the value and the expiry would often take more
  * memory than the data, and each would cost a cache miss. An entry therefore holds all of them, with 24 bits of LRU/LFU
- * state. Its *payload* is the form of the value: an integer, a short string inline, a pointer to a long string, or a
- * pointer to an object (value.h). An entry does not depend on the table that stores it.
+ * state. Its *payload* is the form of the value: an integer, a short string inline, a pointer to a long string, a
+ * pointer to an object (value.h), or the location of a value on flash. An entry does not depend on its table.
  *
  * For example, `SET user:1 alice EX 60` makes an entry of 27 bytes, and `SET hits 42` one of 20:
  *
@@ -21,6 +21,7 @@
  *               8  [number] payload INT
  *              24  [big]    payload BIG: pointer, length, capacity
  *               8  [object] payload OBJECT: pointer
+ *               8  [stub]   payload STUB: location
  *               8  [wide]   key length and inline value length, 32 bits each; if ENTRY_FLAG_WIDE
  *                  key
  *                  [value]  payload INLINE
@@ -60,14 +61,15 @@ enum entry_payload {
     ENTRY_INLINE, /* a string stored after the key */
     ENTRY_BIG,    /* a separately allocated string, possibly with spare capacity */
     ENTRY_OBJECT, /* any other type */
+    ENTRY_STUB,   /* a value of any type that is on flash; see "stubs" below */
 };
 
 enum {
-    ENTRY_FLAG_PAYLOAD = 0x03,  /* enum entry_payload */
-    ENTRY_FLAG_EXPIRES = 0x04,  /* the expire part is present */
-    ENTRY_FLAG_WIDE = 0x08,     /* the wide part is present */
-    ENTRY_FLAG_RAW = 0x10,      /* modified in place, so OBJECT ENCODING reports raw */
-    ENTRY_FLAG_SNAPSHOT = 0x20, /* snapshot generation bit; see keyspace_snapshot.h */
+    ENTRY_FLAG_PAYLOAD = 0x07,  /* enum entry_payload */
+    ENTRY_FLAG_EXPIRES = 0x08,  /* the expire part is present */
+    ENTRY_FLAG_WIDE = 0x10,     /* the wide part is present */
+    ENTRY_FLAG_RAW = 0x20,      /* modified in place, so OBJECT ENCODING reports raw */
+    ENTRY_FLAG_SNAPSHOT = 0x40, /* snapshot generation bit; see keyspace_snapshot.h */
     ENTRY_FLAG_LOCAL = 0x80,    /* last written by a client of a writable replica; see key_view.c */
 };
 
@@ -145,7 +147,7 @@ static inline int64_t entry_expire_ms(const struct entry *e) {
 static inline bool entry_is_bare(const struct entry *e) {
     _Static_assert((ENTRY_BIG & ENTRY_OBJECT) == 2 && (ENTRY_INT | ENTRY_INLINE) == 1,
                    "bit 1 marks external payloads");
-    return (e->flags & (2 | ENTRY_FLAG_EXPIRES)) == 0;
+    return (e->flags & (2 | ENTRY_STUB | ENTRY_FLAG_EXPIRES)) == 0;
 }
 
 /* True if the entry has an expiry <= now_ms. */
@@ -188,10 +190,12 @@ static inline size_t entry_wide_offset(const struct entry *e) {
         [ENTRY_INLINE] = 0,
         [ENTRY_BIG] = 24,
         [ENTRY_OBJECT] = 8,
+        [ENTRY_STUB] = 8,
         [ENTRY_INT | EXPIRES] = 16,
         [ENTRY_INLINE | EXPIRES] = 8,
         [ENTRY_BIG | EXPIRES] = 32,
         [ENTRY_OBJECT | EXPIRES] = 16,
+        [ENTRY_STUB | EXPIRES] = 16,
     };
     return offsets[e->flags & (ENTRY_FLAG_PAYLOAD | EXPIRES)];
 }
@@ -238,7 +242,7 @@ size_t entry__external_bytes(const struct entry *e);
 
 /* Bytes allocated outside the entry, for a long string or an object. */
 static inline size_t entry_external_bytes(const struct entry *e) {
-    return entry_payload(e) >= ENTRY_BIG ? entry__external_bytes(e) : 0;
+    return e->flags & (ENTRY_BIG & ENTRY_OBJECT) ? entry__external_bytes(e) : 0;
 }
 
 /* Total allocated bytes, including entry_external_bytes. */
@@ -266,6 +270,32 @@ static inline uint8_t entry_snapshot_bit(const struct entry *e) {
 static inline void entry_set_snapshot_bit(struct entry *e, uint8_t side) {
     e->flags = (uint8_t)((e->flags & ~ENTRY_FLAG_SNAPSHOT) | side);
 }
+
+/* ---- stubs ----
+ *
+ * A *stub* stands for an entry whose value has moved to flash (core/exec/cold.h). It has all the metadata: the key, the
+ * type, the encoding, the expiry, the LRU bits and the bin of the length. Every accessor of a value aborts on a stub.
+ * Its *location* is a number other than 0 that only the flash tier interprets. */
+
+static inline bool entry_is_stub(const struct entry *e) {
+    _Static_assert(ENTRY_STUB == 4, "no other payload has this bit");
+    return UNLIKELY((e->flags & ENTRY_STUB) != 0);
+}
+
+static inline uint64_t entry_location(const struct entry *stub) {
+    uint64_t location;
+    dcheck(entry_is_stub(stub));
+    memcpy(&location, stub->parts + entry_payload_offset(stub), sizeof location);
+    return location;
+}
+
+static inline void entry_set_location(struct entry *stub, uint64_t location) {
+    dcheck(entry_is_stub(stub));
+    memcpy(stub->parts + entry_payload_offset(stub), &location, sizeof location);
+}
+
+/* Gives a stub for `e`, which must have no field TTLs. */
+struct entry *entry_new_stub(const struct entry *e, uint64_t location);
 
 /* ---- modifying ---- */
 

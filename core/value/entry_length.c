@@ -40,6 +40,8 @@ ATTR_LINK_INLINE unsigned entry_length_bin(const struct entry *e) {
         return entry_length_class(entry__inline_len(e));
     if (entry_payload(e) == ENTRY_INT)
         return class_of_int(entry__int(e));
+    if (entry_is_stub(e))
+        return e->val_len;
     return entry_payload(e) == ENTRY_OBJECT ? bin_of_object(e) : bin_of(VALUE_STRING, entry__big(e).len);
 }
 

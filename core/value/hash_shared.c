@@ -294,7 +294,7 @@ void hash_share(struct entry *e, struct hash_names_pool *pool) {
 }
 
 void hash_adopt(struct entry *e, struct hash_names_pool *pool) {
-    if (entry_type(e) != VALUE_HASH || !hash__is_shared(e) || pool == NULL)
+    if (entry_type(e) != VALUE_HASH || entry_is_stub(e) || !hash__is_shared(e) || pool == NULL)
         return;
     struct hash_shared *shared = entry_object(e);
     set_head(shared, hash_names_pool_adopt(pool, hash__shared_names(shared)), values_bytes(shared),

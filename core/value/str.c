@@ -232,4 +232,5 @@ void str_prepare_write(struct entry *e, size_t offset, size_t len) {
         cow_preserve_pages(&blob->cow, blob, bytes_of(blob->data, entry__big(e).len), offset, len); /* I5 */
 }
 
-const struct value_ops str_value_ops = {0}; /* a string is part of its entry */
+/* A string is part of its entry, so it needs no functions. */
+const struct value_ops str_value_ops = {.movable_bytes_max = SIZE_MAX};

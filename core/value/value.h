@@ -19,6 +19,9 @@ struct mem_defrag;
 /* Encodings are numbers below 16. This bit marks those with field TTLs; see value_ops.due_ms. */
 enum { VALUE_ENCODING_TTL = 8 };
 
+/* For value_ops.movable_bytes_max: decoding a collection of this size takes about half a millisecond. */
+enum { VALUE_MOVABLE_BYTES_MAX = 64 << 10 };
+
 enum { VALUE_PREFETCH_STAGES = 3 };
 
 /* State of a staged prefetch for one element. */
@@ -122,6 +125,10 @@ struct value_ops {
 
     /* Optional; for a type with linked keys. Call key_reindex after linking a value to another key. */
     const struct value_link_ops *links;
+
+    /* The largest entry_bytes of a value that may move to flash; 0 if the type stays in RAM. A value returns from its
+     * RDB form in one step. A type that moves has no terms, links or tasks that keep their key. */
+    size_t movable_bytes_max;
 };
 
 enum { VALUE_PREFETCH_BATCH = 16 };

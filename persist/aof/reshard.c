@@ -4,6 +4,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/exec/cold.h"
 #include "core/value/hash.h"
 
 enum { MOVE_SCAN_KEYS = 256, MOVE_KEY_WORK = 100 };
@@ -84,6 +85,7 @@ static void move_take_db(struct reshard *move, unsigned thread, struct engine *e
     for (unsigned to = 0; to < move->to_count; to++)
         for (size_t i = before[to]; i < lists[to].count; i++) {
             struct move_item *item = &lists[to].items[i];
+            (void)cold_pin(engine, item->entry);
             struct entry *taken = keyspace_take(ks, entry_key(item->entry), item->hash);
             must(taken == item->entry); /* I1 */
             (void)budget_spend(budget, MOVE_KEY_WORK);
@@ -105,6 +107,8 @@ void reshard_put(struct reshard *move, unsigned thread, struct budget *budget) {
                 hash_adopt(list->items[i].entry, move->to[k]->hash_names);
                 keyspace_put(engine_get_db(move->to[k], list->items[i].db), list->items[i].hash,
                              list->items[i].entry);
+                if (entry_is_stub(list->items[i].entry))
+                    cold_unpin(move->to[k], entry_location(list->items[i].entry));
                 (void)budget_spend(budget, MOVE_KEY_WORK);
             }
         }

@@ -148,6 +148,7 @@ struct config {
     CONFIG__BLOCK(security, 256)
     CONFIG__BLOCK(clients, 256)
     CONFIG__BLOCK(memory, 256)
+    CONFIG__BLOCK(flash, 128)
     CONFIG__BLOCK(encodings, 256)
     CONFIG__BLOCK(search, 768)
     CONFIG__BLOCK(snapshots, 256)

@@ -142,7 +142,7 @@ void cmd_debug_object(struct exec *x) {
     struct key_view kv;
     if (!key_open_no_effects(x, x->argv[2], &kv) && kv.ks && !x->lent)
         kv.entry = keyspace_find(kv.ks, kv.key, kv.hash); /* also show expired keys */
-    if (!kv.entry) {
+    if (!kv.entry || entry_is_stub(kv.entry)) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return;
     }

@@ -372,7 +372,7 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
     }
     struct stored_list stored = {.x = x, .next_check_bytes = job->plan.get_count != 0 ? 0 : UINT64_MAX};
     sort_elements_list_begin(&stored.list, x);
-    if (!emit_results(job, x, (struct result_sink){put_stored, &stored}))
+    if (!emit_results(job, x, (struct result_sink){put_stored, &stored}) || exec_is_stopped(x))
         stored.list.has_failed = true;
     struct entry *e = sort_elements_list_end(&stored.list, key);
     if (e == NULL) {

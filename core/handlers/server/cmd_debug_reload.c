@@ -21,7 +21,8 @@ struct reload_key_array DYNARRAY(struct reload_key);
 
 static void collect_key(void *ctx, struct entry *e, uint64_t hash) {
     struct reload_key_array *keys = ctx;
-    DYNARRAY_PUSH(keys, (struct reload_key){e, hash});
+    if (!entry_is_stub(e)) /* a cold value is serialized already */
+        DYNARRAY_PUSH(keys, (struct reload_key){e, hash});
 }
 
 static bool reload_key(struct exec *x, struct keyspace *ks, const struct reload_key *key, struct buf *dump) {

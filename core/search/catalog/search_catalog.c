@@ -25,6 +25,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/exec/cold.h"
 
 /* ---- handles ---- */
 
@@ -133,10 +134,21 @@ uint64_t search_catalog_id(const struct search_handle *handle) {
 
 /* ---- keys ---- */
 
-struct search_document search_catalog__find_document(const struct engine *engine, struct bytes key,
-                                                     uint64_t hash) {
-    const struct keyspace *ks = engine_find_db(engine, 0);
-    return (struct search_document){ks != NULL ? keyspace_find(ks, key, hash) : NULL, exec_local_ms(engine)};
+static bool search_catalog_is_document(const struct entry *e) {
+    return entry_type(e) == VALUE_HASH || entry_type(e) == VALUE_JSON;
+}
+
+/* The tier does not move the documents of an index, but a key may have been cold before the index was defined. */
+struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash) {
+    struct keyspace *ks = engine_find_db(engine, 0);
+    struct entry *e = ks != NULL ? keyspace_find(ks, key, hash) : NULL;
+    if (e != NULL && entry_is_stub(e) && search_catalog_is_document(e)) {
+        struct cold_key cold = {engine, ks, hash, e};
+        engine->tier->ops->trim(engine->tier);
+        if (cold_read(&cold, COLD_READ, &e) == NULL && e != NULL)
+            cold_promote(&cold);
+    }
+    return (struct search_document){e, exec_local_ms(engine)};
 }
 
 struct search_document search_catalog_find_document(void *engine, struct bytes key) {
@@ -161,6 +173,18 @@ void search_catalog__visit_handles(struct search_catalog *catalog, struct bytes 
                 visit(ctx, handle, key, hash);
         }
     }
+}
+
+/* Only the hashes of the prefixes are compared. A collision merely keeps a value in RAM. */
+bool search_catalog__may_index(struct search_catalog *catalog, const struct entry *e) {
+    struct bytes key = entry_key(e);
+    for (size_t i = 0; search_catalog_is_document(e) && i < catalog->prefix_lengths.count; i++) {
+        size_t len = catalog->prefix_lengths.items[i].len;
+        if (len <= key.len && hashtable_find(&catalog->prefixes, keyhash_hash(bytes_of(key.ptr, len),
+                                                                              catalog->engine->hash_seed)))
+            return true;
+    }
+    return false;
 }
 
 uint64_t search_catalog__count_documents(const struct search_handle *handle) {

@@ -139,8 +139,7 @@ typedef void search_handle_visitor(void *ctx, struct search_handle *handle, stru
 void search_catalog__visit_handles(struct search_catalog *catalog, struct bytes key, uint64_t hash,
                                    search_handle_visitor *visit, void *ctx);
 
-struct search_document search_catalog__find_document(const struct engine *engine, struct bytes key,
-                                                     uint64_t hash);
+struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash);
 
 /* The number of documents for FT.INFO. It includes those that commands have added and the index has not read yet,
  * because clients derive the names of new keys from it. It does not fall during the scan after FT.ALTER. */
@@ -186,6 +185,9 @@ bool search_changes__take_written(struct search_handle *handle, struct bytes *ke
 /* Does one step towards indexing a change that a scan has found. The change leaves the scan's list when it is
  * indexed. */
 void search_changes__read_found(struct search_change *change, struct budget *budget);
+
+/* Implements engine_index_ops.may_index. */
+bool search_catalog__may_index(struct search_catalog *catalog, const struct entry *e);
 
 /* Implements engine_index_ops.on_evicted: removes the documents of an evicted key, or leaves them in the list
  * `evicted`. */

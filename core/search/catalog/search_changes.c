@@ -229,7 +229,7 @@ static void limit_growth(struct search_change *change, const struct entry *e, st
 static void read_change(struct search_change *change, const struct search_catalog_ops *ops,
                         struct budget *budget) {
     struct search_handle *handle = change->handle;
-    const struct engine *engine = handle->catalog->engine;
+    struct engine *engine = handle->catalog->engine;
     struct bytes key = search_change_key(change);
     struct search_document document = search_catalog__find_document(engine, key, change->node.hash);
     budget_charge(budget, SEARCH_KEY_WORK);

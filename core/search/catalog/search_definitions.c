@@ -260,6 +260,7 @@ static struct search_catalog *get_catalog(struct engine *engine) {
     static const struct engine_index_ops ops = {
         .on_db_replaced = on_db_replaced,
         .on_evicted = search_changes__on_evicted,
+        .may_index = search_catalog__may_index,
         .drop_all = drop_all,
         .free_step = search_catalog__free_step,
         .defrag_step = defrag_step,

@@ -1,0 +1,140 @@
+/* cold.c: decides which commands need values, and turns stubs into copies, promoted values or lost entries. */
+#include "core/exec/cold.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/exec/lent.h"
+#include "core/value/hash.h"
+#include "core/value/str.h"
+
+#define COLD_LOST_VALUE INT64_MIN /* with the expiry 0, which no client can set, this marks a lost entry */
+
+/* Promotions may pass maxmemory by this much, so that a full server still runs the writes that shrink a value. */
+enum { COLD_OVERDRAFT_BYTES = 8 << 20 };
+
+/* True if SET has the option GET, or one that compares the value, such as IFEQ. */
+static bool cold_has_reading_option(int argc, const struct bytes *argv) {
+    for (int i = 3; i < argc; i++)
+        if (argv[i].len >= 3 && ((argv[i].ptr[0] | 0x20) == 'g' || (argv[i].ptr[0] | 0x20) == 'i'))
+            return true;
+    return false;
+}
+
+ATTR_LINK_INLINE bool cold_needs_values(const struct command *command, int argc, const struct bytes *argv) {
+    if (command_has(command, TRAIT_IGNORES_VALUES))
+        return argc > 3 && command_has(command, TRAIT_TTL_OPTION) && cold_has_reading_option(argc, argv);
+    /* To the command of a type that stays in RAM, a stub is a key of the wrong type. */
+    if (command_has_type(command))
+        return data_type_get((enum value_type)command->group)->value->movable_bytes_max != 0;
+    return command->group != GROUP_PUBSUB;
+}
+
+/* ---- one key ---- */
+
+bool cold_is_lost(const struct entry *e) {
+    int64_t value;
+    return entry_expire_ms(e) == 0 && entry_payload(e) == ENTRY_INT && str_int(e, &value) &&
+           value == COLD_LOST_VALUE;
+}
+
+bool cold_try_evict(struct cold_key *key) {
+    const struct engine *engine = key->engine;
+    if (engine->evict.policy == EVICT_NOEVICTION || !evict_is_eligible(key->entry, &engine->evict) ||
+        engine->is_replica || engine->is_replaying)
+        return false;
+    key->entry = entry_new_int(entry_key(key->entry), COLD_LOST_VALUE, 0);
+    keyspace_put(key->ks, key->hash, key->entry);
+    return true;
+}
+
+const struct reply_err *cold_read(struct cold_key *key, enum cold_use use, struct entry **copy_out) {
+    struct cold_tier *tier = key->engine->tier;
+    const struct reply_err *error = tier->ops->read(tier, key->entry, use != COLD_REPLAY, copy_out);
+    return error == REPLY_ERR_FLASH_UNREADABLE && use != COLD_REPLAY && cold_try_evict(key) ? NULL : error;
+}
+
+struct entry *cold_take(const struct cold_key *key) {
+    return key->engine->tier->ops->take(key->engine->tier, key->entry);
+}
+
+void cold_promote(struct cold_key *key) {
+    struct entry *value = cold_take(key);
+    hash_share(value, key->engine->hash_names);
+    keyspace_tier_exchange(key->ks, key->hash, key->entry, value);
+    key->entry = value;
+}
+
+struct entry *cold_load(const struct engine *engine, const struct entry *stub) {
+    struct cold_tier *tier = engine->tier;
+    struct entry *copy;
+    tier->ops->trim(tier);
+    return tier->ops->read(tier, stub, false, &copy) == NULL ? tier->ops->take(tier, stub) : NULL;
+}
+
+const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) {
+    struct cold_tier *tier = key->engine->tier;
+    struct entry *copy;
+    if (use == COLD_WRITE && engine_room_bytes(key->engine, COLD_OVERDRAFT_BYTES) == 0)
+        return REPLY_ERR_OOM;
+    const struct reply_err *error = cold_read(key, use, &copy);
+    if (copy != NULL && tier->ops->note_hit(tier, key->entry))
+        cold_promote(key);
+    return error;
+}
+
+/* ---- a command ---- */
+
+/* The engine in whose table the command finds the key, or NULL if it cannot reach one. */
+static struct engine *cold_find_owner(const struct exec *x, struct bytes name) {
+    if (x->lent != NULL && (x->lent->only_key == NULL || !bytes_equal(*x->lent->only_key, name)))
+        return NULL;
+    return x->engines != NULL ? x->engines[placement_owner(&x->engine->placement, name)] : x->engine;
+}
+
+static bool cold_is_live_stub(const struct exec *x, const struct entry *e) {
+    return e != NULL && entry_is_stub(e) && (exec_is_replay(x) || !entry_is_expired(e, x->engine->now_ms));
+}
+
+static const struct reply_err *cold_prepare_name(const struct exec *x, struct bytes name) {
+    if (x->lent != NULL && x->lent->only_key == NULL) {
+        const struct lent_key *lent = lent_set_find(x->lent, x->db, name);
+        return lent != NULL && cold_is_live_stub(x, lent->entry) ? lent->read_error : NULL;
+    }
+    struct cold_key key = {.engine = cold_find_owner(x, name)};
+    if (key.engine == NULL || (key.ks = engine_find_db(key.engine, x->db)) == NULL)
+        return NULL;
+    key.hash = keyhash_hash(name, key.engine->hash_seed);
+    key.entry = keyspace_find(key.ks, name, key.hash);
+    if (!cold_is_live_stub(x, key.entry))
+        return NULL;
+    if (x->engines != NULL) { /* as opening the key would */
+        mem_use_heap(key.engine->heap);
+        shard_set_add(&x->engine->used_shards, key.engine->shard_index);
+    }
+    return cold_prepare(&key, exec_is_replay(x)               ? COLD_REPLAY
+                              : x->command->flags & CMD_WRITE ? COLD_WRITE
+                                                              : COLD_READ);
+}
+
+/* A script is left out, because each of its calls comes here. */
+ATTR_NOINLINE const struct reply_err *cold_prepare_command(const struct exec *x) {
+    if (x->lent == NULL && x->engines == NULL &&
+        cold_is_in_ram(x->engine, x->command, x->argv, x->db, x->first_key_hash))
+        return NULL;
+    if (x->command->keyspec_count == 0 || x->command->group == GROUP_SCRIPTING ||
+        !cold_needs_values(x->command, x->argc, x->argv))
+        return NULL;
+    const struct reply_err *error = NULL;
+    struct command_keys keys;
+    command_keys_init(&keys);
+    int count = command_keys_find(x->command, x->argc, x->argv, &keys) ? keys.count : 0;
+    for (int i = 0; i < count; i++) {
+        const struct engine *owner = cold_find_owner(x, x->argv[keys.index[i]]);
+        if (owner != NULL)
+            owner->tier->ops->trim(owner->tier);
+    }
+    for (int i = 0; i < count && error == NULL; i++)
+        error = cold_prepare_name(x, x->argv[keys.index[i]]);
+    command_keys_deinit(&keys);
+    return error;
+}

@@ -1,0 +1,22 @@
+/* rdb_exact.h: saves a value so that no client can tell the loaded one from the original.
+ *
+ * An RDB body keeps the contents, but loading chooses the encoding and the hash seed anew. That is fine for a restart.
+ * It is not for a value that moves to flash between two commands: an SSCAN would miss members, and HKEYS and HVALS
+ * could disagree about the order. The *exact form* adds what is missing:
+ *
+ *   | RDB type | [seed, number of nodes] | RDB body |
+ *
+ * The part in brackets is two RDB lengths, and is present for a set or hash that is a packed table. The type and the
+ * encoding are not stored, because the stub has them. Thread: the value's owner. */
+#pragma once
+
+#include "core/rdb/rdb_value.h"
+
+/* Appends the exact form of a value without field TTLs. Returns false, and appends nothing, for a short string that
+ * would get another encoding. */
+bool rdb_exact_save(const struct entry *e, struct buf *out) ATTR_MUST_USE;
+
+/* Gives the entry that `stub` stands for, or NULL with the reason in *result_out. Of `rules`, only the seeds and the
+ * limits of lists apply. */
+struct entry *rdb_exact_load(const struct entry *stub, struct bytes form, struct rdb_rules rules,
+                             enum rdb_loaded *result_out);
