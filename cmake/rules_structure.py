@@ -123,6 +123,7 @@ UNCOUNTED_MEMORY = [
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/durability/snapshot_pipe\.c", "snapshots have their own budget"),
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
+    (r"shards/tier/tier_(read|fetch|snapshot)\.c", "records in transit, which have their own limit; the stubs that a snapshot keeps"),
     (r"core/script/script_vm\.c", "the Lua interpreters, as in Redis"),
     (r"core/script/script_library\.c|shards/script_store/function_index\.c|shards/scripting/(functions|script_cache)\.c",
      "each interpreter's records of its scripts and functions; their sources count once, not once for each shard"),

@@ -8,6 +8,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
 #include "core/ds/glob.h"
+#include "core/exec/cold.h"
 #include "core/handlers/cmd.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
@@ -82,17 +83,21 @@ struct debug_digest_result {
 
 struct debug_walk {
     struct debug_db_digest *db;
-    int64_t now_ms;
+    const struct engine *engine;
 };
 
 static void debug_digest_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct debug_walk *walk = ctx;
     struct digest one = {{0}};
     (void)hash;
-    if (entry_is_expired(e, walk->now_ms))
+    if (entry_is_expired(e, walk->engine->now_ms))
         return;
     digest_mix(&one, entry_key(e));
-    entry_digest(&one, e);
+    struct entry *value = entry_is_stub(e) ? cold_load(walk->engine, e) : e;
+    if (value != NULL) /* an unreadable value makes the digest differ */
+        entry_digest(&one, value);
+    if (value != e)
+        entry_free(value);
     digest_xor(&walk->db->keys, bytes_of(one.of, sizeof one.of));
     walk->db->count++;
 }
@@ -104,7 +109,7 @@ static void debug_digest_collect(struct shard *shard, const void *input, void *r
     a->dbs = mem_zalloc((size_t)engine->db_count * sizeof *a->dbs);
     for (int db = 0; db < engine->db_count; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
-        struct debug_walk walk = {&a->dbs[db], engine->now_ms};
+        struct debug_walk walk = {&a->dbs[db], engine};
         struct keyspace_visitor visitor = {debug_digest_visit, &walk};
         for (uint64_t at = 0; ks && at < KEYSPACE_POSITION_END;)
             at = keyspace_scan(ks, at, DEBUG_SCAN_KEYS, visitor);

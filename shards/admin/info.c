@@ -213,6 +213,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->aof_pending_fsyncs = aof.is_syncing;
     info_read_rates(stats, &a->rates);
     info_read_memory(shard, a);
+    a->flash = tier_status_get(shard);
     if (!q->omits_databases)
         info_read_dbs(shard, q, a);
     a->error_count = stats->error_count;
@@ -327,6 +328,7 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
 }
 
 static void info_add_memory(struct info_shard *sum, const struct info_shard *a) {
+    tier_status_add(&sum->flash, &a->flash);
     sum->heap.allocated += a->heap.allocated;
     sum->heap.active += a->heap.active;
     sum->heap.resident += a->heap.resident;

@@ -10,6 +10,7 @@
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/counters.h"
 #include "shards/stats/stats.h"
+#include "shards/tier/tier_status.h"
 
 struct server;
 
@@ -70,6 +71,7 @@ struct info_shard {
     uint64_t client_bytes;
     uint64_t lazyfree_bytes;
     struct heap_stats heap;
+    struct tier_status flash;
     unsigned defrag_percent;   /* in a sum, the maximum */
     int64_t defrag_running_ms; /* in a sum, the maximum */
     uint64_t index_bytes;

@@ -56,13 +56,15 @@ static void inherit(struct exec *x, const struct exec *outer) {
 }
 
 /* True if the handler must not delete the expired keys that it meets. That is so during CLIENT PAUSE, and whenever the
- * DEL could not take its proper place in the logs, as while some key is locked (ADR 10). */
+ * DEL could not take its proper place in the logs, as while a write waits for a key (ADR 10). */
 ATTR_HOT_INLINE bool call_pauses_expiry(const struct shard *shard, const struct call *call) {
     if (call->keys.engines != NULL) /* a read has no reservation for its effects */
         return !request_may_write(call->request) || gate_stops_lazy_expiry(shard);
     if (call->keys.lent != NULL && call->keys.lent->only_key == NULL) /* the owners have handled expiry */
         return false;
-    return !key_locks_is_empty(&shard->locks) || gate_stops_lazy_expiry(shard);
+    return (!key_locks_is_empty(&shard->locks) &&
+            (shard->holder != NULL || !key_locks_may_pass(&shard->locks, LOCK_PASS_READS))) ||
+           gate_stops_lazy_expiry(shard);
 }
 
 ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, struct exec *x) {
@@ -146,7 +148,10 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
     const struct request *previous = shard->current;
     shard->current = r;
     x.begun_ticks = call->outer != NULL ? cycles_now() : shard->ticks;
-    exec_run(&x);
+    if (call->is_in_ram)
+        exec_run_in_ram(&x);
+    else
+        exec_run(&x);
     uint64_t ended = cycles_now();
     if (call->outer == NULL)
         shard->ticks = ended;
@@ -195,6 +200,7 @@ ATTR_LINK_INLINE enum call_result call_run(struct shard *shard, const struct cal
                                                  NULL,
                                                  call->db,
                                                  call->wait,
-                                                 NULL});
+                                                 NULL,
+                                                 false});
     return call_handler(shard, call);
 }

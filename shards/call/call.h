@@ -29,6 +29,7 @@ struct call {
     int *db;                /* with `outer`: receives the database that is selected afterwards; may be NULL */
     struct call_wait *wait; /* for a blocked command that runs again; else NULL */
     bool *is_oom_out;       /* is set to true if the command fails with an OOM error; may be NULL */
+    bool is_in_ram;         /* the caller knows that the command needs no cold value of a declared key */
 };
 
 enum call_result {

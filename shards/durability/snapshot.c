@@ -8,7 +8,7 @@
  *   I1  The snapshot point is a barrier (barrier.h): it waits until all earlier writes have run and no key is lent to
  *       another shard's transaction, and later requests wait for it. The keyspace then reflects exactly the arrival
  *       order, with every entry in its table.
- *   I2  A part's task is runnable or delayed. If it `is_asleep`, a write is in flight whose completion ends the delay.
+ *   I2  A part's task is runnable or delayed. If it `is_asleep`, I/O is in flight whose completion ends the delay.
  *   I3  An aborted part finishes its scan without output, so that the tables are ready for the next snapshot.
  *
  * Pacing. An idle shard runs slices back to back. Each command since the last slice extends the pause after it, up to
@@ -36,6 +36,7 @@
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
+#include "shards/tier/tier_snapshot.h"
 
 enum {
     BUSY_PAUSE_SLICES = 9,             /* the scan gets a tenth of a busy shard's time */
@@ -83,7 +84,7 @@ static void part_on_done(struct shard *shard, struct message *message) {
 
 static size_t part_held_bytes(const struct snapshot_part *part) {
     return snapshot_writer_memory(&part->writer) + cow_account_bytes(part->writer.kept) +
-           part->retained_bytes;
+           part->retained_bytes + (part->cold != NULL ? tier_snapshot_bytes(part->cold) : 0);
 }
 
 /* Pauses or resumes all writes, like a full AOF. */
@@ -121,7 +122,10 @@ static void part_save(void *ctx, int db, struct entry *e) {
     struct snapshot_part *part = ctx;
     if (!part_wants(part, e))
         return;
-    snapshot_writer_save(&part->writer, db, e);
+    if (entry_is_stub(e))
+        tier_snapshot_keep(part->cold, db, e);
+    else
+        snapshot_writer_save(&part->writer, db, e);
     if (snapshot_budget_is_stale(&part->share, part_held_bytes(part)))
         part_check_memory(part);
 }
@@ -129,7 +133,8 @@ static void part_save(void *ctx, int db, struct entry *e) {
 /* ---- the scan ---- */
 
 /* Reschedules the task if it is waiting for I/O. */
-static void part_wake(struct snapshot_part *part) {
+static void part_wake(void *ctx) {
+    struct snapshot_part *part = ctx;
     if (!part->is_asleep)
         return;
     part->is_asleep = false;
@@ -158,11 +163,34 @@ static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry 
     struct snapshot_writer *w = &part->writer;
     if (!part_wants(part, e))
         return KEYSPACE_SNAPSHOT_SAVED;
-    snapshot_writer_scan(w, db, e);
+    if (entry_is_stub(e))
+        tier_snapshot_keep(part->cold, db, e);
+    else
+        snapshot_writer_scan(w, db, e);
     if (snapshot_writer_has_frozen(w))
         return KEYSPACE_SNAPSHOT_PAUSE;
     part->entries_since_clock += (unsigned)(entry_external_bytes(e) / CLOCK_CHECK_BYTES);
     return part_must_yield(part) ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
+}
+
+static void part_end_cold(struct snapshot_part *part) {
+    enum err fault = part->cold != NULL ? tier_snapshot_end(part->cold) : ERR_OK;
+    part->cold = NULL;
+    if (fault != ERR_OK)
+        snapshot_fail(part->snapshot, fault);
+}
+
+/* Saves the values on flash that come next. Returns true if it is the turn of the tables. */
+static bool part_scan_cold(struct snapshot_part *part) {
+    enum tier_snapshot_state state;
+    do
+        state = tier_snapshot_step(part->cold, part->slice);
+    while (state == TIER_SNAPSHOT_WORKING && !snapshot_writer_has_frozen(&part->writer) &&
+           budget_has_left(part->slice) && may_scan(part));
+    part->awaits_flash = state == TIER_SNAPSHOT_WAITING;
+    if (state == TIER_SNAPSHOT_IDLE && engine_snapshot_is_done(&part->scan))
+        part_end_cold(part);
+    return state == TIER_SNAPSHOT_IDLE;
 }
 
 /* Scans until the time or memory budget is spent. */
@@ -171,10 +199,12 @@ static void part_scan(struct snapshot_part *part) {
     do {
         if (snapshot_writer_has_frozen(w))
             snapshot_writer_step(w);
-        else
-            part->is_scan_done = engine_snapshot_step(&part->scan);
+        else if (part->cold == NULL || part_scan_cold(part))
+            part->is_scan_done =
+                (engine_snapshot_is_done(&part->scan) || engine_snapshot_step(&part->scan)) &&
+                part->cold == NULL;
         part->entries_since_clock = CLOCK_CHECK_ENTRIES;
-    } while (!part->is_scan_done && !part_must_yield(part));
+    } while (!part->is_scan_done && !part->awaits_flash && !part_must_yield(part));
     if (part->is_scan_done)
         snapshot_writer_finish(w);
 }
@@ -182,6 +212,7 @@ static void part_scan(struct snapshot_part *part) {
 static void part_abort(struct snapshot_part *part) {
     if (!part->is_scan_done)
         engine_snapshot_cancel(&part->scan);
+    part_end_cold(part);
     snapshot_writer_drop(&part->writer);
 }
 
@@ -189,6 +220,7 @@ static void part_abort(struct snapshot_part *part) {
 static bool part_run_slice(struct snapshot_part *part) {
     struct snapshot *s = part->snapshot;
     struct snapshot_writer *w = &part->writer;
+    part->awaits_flash = false;
     if (has_failed(s))
         part_abort(part);
     if (!part->is_scan_done && may_scan(part))
@@ -202,9 +234,9 @@ static bool part_run_slice(struct snapshot_part *part) {
         snapshot_writer_submit(w, part->shard->io, s->fd);
     atomic_fetch_add_explicit(&s->keys_done, w->keys - part->reported_keys, memory_order_relaxed);
     part->reported_keys = w->keys;
-    if (!part->is_scan_done && may_scan(part))
+    if (!part->is_scan_done && may_scan(part) && !part->awaits_flash)
         return true;
-    part->is_asleep = w->in_flight > 0; /* I2 */
+    part->is_asleep = w->in_flight > 0 || part->awaits_flash; /* I2 */
     return !part->is_asleep && !part->is_scan_done;
 }
 
@@ -345,6 +377,8 @@ static void part_begin(struct shard *shard, void *ctx) {
     snapshot_writer_init(&part->writer, &options);
     snapshot_budget_begin_share(shard, &part->share);
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);
+    part->cold =
+        tier_snapshot_begin(shard, &(struct tier_snapshot_options){&part->scan, s->slots, part_wake});
     if (shard->index == 0) {
         if (s->on_begin != NULL)
             s->on_begin(shard, s);

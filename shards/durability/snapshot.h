@@ -37,6 +37,7 @@ struct snapshot_part {
     struct snapshot *snapshot;
     struct shard *shard;
     struct engine_snapshot scan;
+    struct tier_snapshot *cold; /* NULL unless values on flash remain to be saved */
     struct snapshot_writer writer;
     struct snapshot_budget_share share;
     struct task task;
@@ -51,6 +52,7 @@ struct snapshot_part {
     unsigned entries_since_clock; /* entries since the clock was last read */
     bool is_scan_done;            /* all entries have been serialized */
     bool is_asleep;               /* the task is delayed until a write completes or the next poll */
+    bool awaits_flash;            /* the last slice has ended because of a read from flash */
     bool is_throttling;           /* this part has closed GATE_BACKPRESSURE, so writes wait */
 };
 

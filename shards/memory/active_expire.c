@@ -26,10 +26,8 @@ struct cycle {
 static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
     struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
-    t->shard->engine.stats.expired++;
     t->shard->counters.expiry_keys++;
-    effect_put_implicit_del(&kv);
-    exec_event(&kv, EVENT_EXPIRED, "expired");
+    key_report_expiry(&kv, e);
     exec_ready(&kv);
 }
 

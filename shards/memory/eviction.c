@@ -72,7 +72,8 @@ uint64_t eviction_peek_total_bytes(const struct shard *shard) {
 
 bool eviction_has_limit(const struct shard *shard) {
     return config_memory(shard->engine.config)->maxmemory != 0 &&
-           !(shard->engine.is_replica && config_replication(shard->engine.config)->replica_ignore_maxmemory);
+           !(shard->engine.is_replica && config_replication(shard->engine.config)->replica_ignore_maxmemory &&
+             shard->eviction->spill == NULL);
 }
 
 /* ---- publishing ---- */
@@ -147,6 +148,7 @@ void eviction_configure(struct shard *shard) {
     if (limit == 0 || slack > EVICTION_SLACK_BYTES_MAX)
         slack = EVICTION_SLACK_BYTES_MAX;
     eviction->slack_bytes = MAX_OF(slack, EVICTION_SLACK_BYTES_MIN);
+    eviction->evicted_score = 0;
     eviction_model_configure(shard);
     eviction_publish(shard);
     if (limit != eviction->limit_bytes) {
@@ -313,8 +315,8 @@ bool eviction_admit(struct shard *shard, uint32_t flags, struct buf *error) {
 }
 
 bool eviction_needs_locked_keys(struct shard *shard) {
-    if (LIKELY(eviction_fits(shard, 0)) || !eviction_is_allowed(shard) ||
-        shard->engine.evict.policy == EVICT_NOEVICTION || !eviction_must_be_local(shard))
+    if (LIKELY(eviction_fits(shard, 0)) || !eviction_victim_may_evict(shard) ||
+        !eviction_must_be_local(shard))
         return false;
     if (!link_is_empty(&shard->locks.shard_lock_queue) && !eviction_is_behind(shard))
         return false; /* a waiting shard lock covers all keys, but hides the better victims only briefly */

@@ -43,6 +43,8 @@ struct eviction {
     uint64_t evicted_bytes;               /* evicted here since this shard last advanced the model clock */
     uint32_t exposed_clock, ranked_clock; /* the model clock at this shard's last sampling and last ranking */
     struct evict_pool pool;               /* the best victims found by sampling */
+    const struct eviction_spill_ops *spill; /* NULL without a flash tier */
+    uint64_t evicted_score;                 /* of the pool's last victim; 0: none under this policy */
     /* During a global transaction; see I1 of held_usage.c. */
     struct held_usage recorded_usage, stopped_usage;
 };
@@ -90,7 +92,8 @@ uint64_t eviction_peek_total_bytes(const struct shard *shard);
 
 /* The remaining functions may be called whether or not maxmemory is set. */
 
-/* True if maxmemory is set, and applies in the current role. */
+/* True if maxmemory is set, and applies in the current role. With a flash tier it always applies, but a replica that
+ * ignores maxmemory then only spills. */
 bool eviction_has_limit(const struct shard *shard);
 
 /* True if the total plus `bytes` is within maxmemory, or no limit applies. */

@@ -40,6 +40,8 @@ static uint32_t model_advance_clock(struct shard *shard) {
     if (bytes > shard->eviction->slack_bytes) {
         uint64_t limit = config_memory(shard->engine.config)->maxmemory, base = shard->server->base_bytes;
         uint64_t capacity = limit > base + MODEL_CAPACITY_BYTES_MIN ? limit - base : MODEL_CAPACITY_BYTES_MIN;
+        if (shard->eviction->spill != NULL)
+            capacity += shard->eviction->spill->stored_bytes(shard, NULL);
         double fills = bytes < capacity ? (double)bytes / (double)capacity : 1;
         atomic_fetch_add_explicit(clock,
                                   (uint64_t)(fills * HIT_MODEL_TICKS_PER_FILL * (1 << MODEL_FRACTION_BITS)),
@@ -106,4 +108,6 @@ void eviction_model_note_evicted(struct shard *shard, const struct evict_victim 
         eviction_model_size_ghosts(shard, true);
     hit_model_add_ghost(model, victim->hash, entry_lru(victim->entry));
     shard->eviction->evicted_bytes += entry_bytes(victim->entry);
+    if (entry_is_stub(victim->entry))
+        shard->eviction->evicted_bytes += shard->eviction->spill->stored_bytes(shard, victim->entry);
 }

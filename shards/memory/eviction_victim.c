@@ -10,6 +10,7 @@
 
 #include "core/base/min_max.h"
 #include "core/config/sections/memory.h"
+#include "core/config/sections/replication.h"
 #include "core/exec/hidden_slots.h"
 #include "core/exec/key_view.h"
 #include "core/value/hash_names.h"
@@ -20,6 +21,8 @@
 #include "shards/runtime/server.h"
 
 #define VICTIM_LAZY_FREE_SCORE UINT64_MAX
+/* Added to the offer of a spill, which thus wins over all evictions. Alone, it means that the shard waits for its disk. */
+#define VICTIM_SPILL_SCORE (UINT64_C(1) << 63)
 
 enum {
     VICTIM_OFFERS_MAX = 16,  /* offers compared per choice */
@@ -37,6 +40,19 @@ static bool victim_is_locked(const void *ctx, uint64_t hash) {
     if (shard->holder != NULL && shard->holder->is_shard_lock)
         return !is_reserved && shard->aof != NULL;
     return is_reserved || key_locks_is_locked(&shard->locks, hash);
+}
+
+static bool victim_keeps_keys(const struct shard *shard) {
+    return shard->engine.is_replica && config_replication(shard->engine.config)->replica_ignore_maxmemory;
+}
+
+bool eviction_victim_may_evict(const struct shard *shard) {
+    return shard->engine.evict.policy != EVICT_NOEVICTION && !victim_keeps_keys(shard) &&
+           eviction_is_allowed(shard);
+}
+
+static bool victim_can_spill(struct shard *shard) {
+    return UNLIKELY(shard->eviction->spill != NULL) && shard->eviction->spill->is_possible(shard);
 }
 
 struct evict_source eviction_victim_source(struct shard *shard) {
@@ -70,19 +86,34 @@ bool eviction_victim_exists(struct shard *shard) {
         return false;
     struct evict_source source = eviction_victim_source(shard);
     enum evict_policy policy = source.rules->policy;
-    return victim_has_lazy_free(shard) || victim_has_key(shard, &source) ||
+    if (victim_has_lazy_free(shard) || victim_can_spill(shard))
+        return true;
+    if (victim_keeps_keys(shard) && shard->eviction->spill != NULL)
+        return false;
+    return victim_has_key(shard, &source) ||
            (shard->eviction->lent_bytes != 0 && policy != EVICT_NOEVICTION &&
             !evict_policy_is_volatile(policy));
+}
+
+static uint64_t victim_best_score(struct shard *shard, const struct evict_source *source) {
+    if (victim_has_lazy_free(shard))
+        return VICTIM_LAZY_FREE_SCORE;
+    if (victim_can_spill(shard))
+        return VICTIM_SPILL_SCORE + shard->eviction->spill->offer(shard);
+    return victim_keeps_keys(shard) ? 0 : evict_pool_peek(&shard->eviction->pool, source).score;
+}
+
+static bool victim_is_spill(uint64_t score) {
+    return score >= VICTIM_SPILL_SCORE && score != VICTIM_LAZY_FREE_SCORE;
 }
 
 void eviction_victim_offer(struct shard *shard) {
     struct evict_source source = eviction_victim_source(shard);
     struct eviction *eviction = shard->eviction;
-    uint64_t score = 0;
-    if (eviction_is_allowed(shard))
-        score = victim_has_lazy_free(shard) ? VICTIM_LAZY_FREE_SCORE
-                                            : evict_pool_peek(&eviction->pool, &source).score;
-    atomic_store_explicit(&eviction->offer.keys, evict_pool_eligible(&source), memory_order_relaxed);
+    uint64_t score = eviction_is_allowed(shard) ? victim_best_score(shard, &source) : 0;
+    size_t keys =
+        victim_is_spill(score) ? source.totals->count - source.totals->stubs : evict_pool_eligible(&source);
+    atomic_store_explicit(&eviction->offer.keys, keys, memory_order_relaxed);
     atomic_store_explicit(&eviction->offer.score, score, memory_order_relaxed);
 }
 
@@ -90,7 +121,8 @@ bool eviction_victim_is_offer_stale(struct shard *shard) {
     uint64_t score = atomic_load_explicit(&shard->eviction->offer.score, memory_order_relaxed);
     bool exists = eviction_victim_exists(shard);
     return exists != shard->eviction->is_evictable || exists != (score != 0) ||
-           victim_has_lazy_free(shard) != (score == VICTIM_LAZY_FREE_SCORE);
+           victim_has_lazy_free(shard) != (score == VICTIM_LAZY_FREE_SCORE) ||
+           (score != VICTIM_LAZY_FREE_SCORE && victim_can_spill(shard) != victim_is_spill(score));
 }
 
 struct victim_ranking {
@@ -117,22 +149,27 @@ static void victim_rank(struct shard *shard, unsigned other, struct victim_ranki
         ranking->shard = other;
 }
 
-/* With more than VICTIM_OFFERS_MAX shards, this compares only the previous winner and a random range of the others. */
+/* With more than VICTIM_OFFERS_MAX shards, this compares only the previous winner and a random range of the others.
+ * With a flash tier it goes on until it has found a shard that can spill. */
 struct eviction_choice eviction_victim_choose(struct shard *shard) {
     unsigned count = shard->server->shard_count, previous = shard->eviction->best_shard;
     unsigned first = (unsigned)rng_below(&shard->engine.rng, count);
     struct victim_ranking ranking = {0};
     victim_rank(shard, previous, &ranking);
-    for (unsigned i = 0; i < count && (i < VICTIM_OFFERS_MAX || ranking.second == 0); i++)
+    for (unsigned i = 0;
+         i < count && (i < VICTIM_OFFERS_MAX || ranking.second == 0 ||
+                       (shard->eviction->spill != NULL && ranking.best <= VICTIM_SPILL_SCORE));
+         i++)
         if ((first + i) % count != previous)
             victim_rank(shard, (first + i) % count, &ranking);
-    if (ranking.best == 0)
+    if (ranking.best == 0 || ranking.best == VICTIM_SPILL_SCORE)
         return (struct eviction_choice){0};
     shard->eviction->best_shard = ranking.shard;
+    uint64_t base = victim_is_spill(ranking.best) ? VICTIM_SPILL_SCORE : 0;
     return (struct eviction_choice){
         .shard = ranking.shard,
         .keys_max = ranking.tied_keys / ranking.tied_shards / VICTIM_TIE_DIVISOR + 1,
-        .score_min = evict_score_near(ranking.second, &shard->engine.evict),
+        .score_min = base + evict_score_near(MAX_OF(ranking.second, base) - base, &shard->engine.evict),
     };
 }
 
@@ -157,24 +194,49 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
     hash_names_pool_trim(engine->hash_names);
 }
 
+static void victim_remove_at_end(struct shard *shard, const struct evict_victim *victim) {
+    /* Later requests may have written the key already, unless they wait behind a shard lock (key_locks.h). The DEL must
+     * follow their writes, so it goes to the end of the replication log. */
+    struct effect_target outer = effect_log_target(shard);
+    if (shard->holder == NULL || !shard->holder->is_shard_lock)
+        effect_log_enter_end(shard);
+    victim_remove(shard, victim);
+    effect_log_leave(shard, outer);
+}
+
+bool eviction_victim_is_due(const struct shard *shard, const struct entry *e) {
+    const struct evict_rules *rules = &shard->engine.evict;
+    return shard->eviction->evicted_score != 0 && evict_is_eligible(e, rules) &&
+           evict_score(e, rules) >= evict_score_near(shard->eviction->evicted_score, rules);
+}
+
+bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *victim) {
+    if (!eviction_victim_may_evict(shard) || !evict_is_eligible(victim->entry, &shard->engine.evict) ||
+        (!key_locks_is_empty(&shard->locks) && victim_is_locked(shard, victim->hash)) ||
+        hidden_slots_has_entry(&shard->engine, victim->entry))
+        return false;
+    victim_remove_at_end(shard, victim);
+    return true;
+}
+
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {
     if (victim_has_lazy_free(shard)) {
         (void)engine_free_step(&shard->engine, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
         return VICTIM_LAZY_FREE_KEYS;
     }
+    if (victim_can_spill(shard))
+        return shard->eviction->spill->spill(shard,
+                                             victim_is_spill(score_min) ? score_min - VICTIM_SPILL_SCORE : 0);
+    if (victim_keeps_keys(shard))
+        return 0;
     struct evict_source source = eviction_victim_source(shard);
     struct evict_victim victim = evict_pool_peek(&shard->eviction->pool, &source);
     if (victim.entry == NULL || victim.score < score_min ||
         (bytes_max != UINT64_MAX && entry_bytes(victim.entry) > bytes_max))
         return 0;
     evict_pool_pop(&shard->eviction->pool, source.rules);
-    /* Later requests may have written the key already, unless they wait behind a shard lock (key_locks.h). The DEL must
-     * follow their writes, so it goes to the end of the replication log. */
-    struct effect_target outer = effect_log_target(shard);
-    if (shard->holder == NULL || !shard->holder->is_shard_lock)
-        effect_log_enter_end(shard);
-    victim_remove(shard, &victim);
-    effect_log_leave(shard, outer);
+    shard->eviction->evicted_score = victim.score;
+    victim_remove_at_end(shard, &victim);
     return 1;
 }
 

@@ -13,6 +13,27 @@ struct eviction_choice {
     uint64_t score_min; /* below this, another shard has a better victim */
 };
 
+/* A flash tier's way to free memory without losing a key. While any shard can spill a value, none evicts a key. */
+struct eviction_spill_ops {
+    /* True if the shard can spill, now or once the disk has caught up. `offer` and `spill` require it. */
+    bool (*is_possible)(struct shard *shard);
+    /* The score of the best value to spill, below 2^63; 0: none can be spilled just now. */
+    uint64_t (*offer)(struct shard *shard);
+    /* Spills that value unless its score is lower. Returns the work done, in keys; 0 if none. */
+    unsigned (*spill)(struct shard *shard, uint64_t score_min);
+    /* The bytes that a stub's value takes on flash; with NULL, what all values may take. */
+    uint64_t (*stored_bytes)(const struct shard *shard, const struct entry *stub);
+};
+
+/* True if the policy, the role and the gate let this shard evict keys. */
+bool eviction_victim_may_evict(const struct shard *shard);
+
+/* True if `e` is nearly as good a victim as the keys that this shard has evicted recently. */
+bool eviction_victim_is_due(const struct shard *shard, const struct entry *e);
+
+/* Evicts a key that the caller has chosen, if that is allowed now. Its score is ignored. */
+bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *victim) ATTR_MUST_USE;
+
 /* The keys that the shard may evict now. */
 struct evict_source eviction_victim_source(struct shard *shard);
 
@@ -29,8 +50,8 @@ bool eviction_victim_is_offer_stale(struct shard *shard);
  * it has seen two with a victim. */
 struct eviction_choice eviction_victim_choose(struct shard *shard);
 
-/* Does a step of lazy free, or else evicts the shard's best victim if its score and size are within the bounds. Returns
- * the work done, in keys; 0 if none. */
+/* Does a step of lazy free, or else spills or evicts the shard's best victim if its score and size are within the
+ * bounds. Returns the work done, in keys; 0 if none. */
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max);
 
 /* Evicts the keys that a request has just locked, before the request runs, until memory fits. This is the last resort

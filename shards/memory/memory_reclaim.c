@@ -156,6 +156,11 @@ bool memory_reclaim_start(struct shard *shard) {
     return true;
 }
 
+void memory_reclaim_unstick(struct shard *shard) {
+    if (shard->reclaim->state == RECLAIM_STUCK)
+        shard->reclaim->state = RECLAIM_IDLE;
+}
+
 void memory_reclaim_continue(struct shard *shard) {
     if (UNLIKELY(shard->reclaim->state == RECLAIM_UNFINISHED))
         reclaim_begin(shard);

@@ -38,6 +38,9 @@ struct memory_reclaim {
 /* Starts a run and does this shard's part of it. False if one is under way already or nothing can be evicted. */
 bool memory_reclaim_start(struct shard *shard);
 
+/* Lets the next run start at once, although the last one has found no victim. */
+void memory_reclaim_unstick(struct shard *shard);
+
 /* Starts the next run if the last one has used up its budget. Call once per event loop iteration. */
 void memory_reclaim_continue(struct shard *shard);
 

@@ -168,6 +168,8 @@ void cmd_migrate(struct exec *x) {
     bool is_complete = options.is_copy || delete_accepted(x, transfer);
     if (transfer->error.len != 0)
         resp_error(x->out, buf_bytes(&transfer->error));
+    else if (key_transfer_count(transfer, TRANSFER_KEY_UNREADABLE) != 0)
+        resp_err(x->out, REPLY_ERR_FLASH_UNREADABLE);
     else if (!is_complete)
         resp_errorf(x->out,
                     "TRYAGAIN A key was modified during the transfer and was kept; repeat with REPLACE");

@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/snapshots.h"
+#include "core/exec/cold.h"
 #include "shards/migration/migrate_internal.h"
 
 #include <endian.h>
@@ -22,6 +23,7 @@ struct dump {
     struct DYNARRAY(uint64_t) hashes;            /* of all keys, for the key locks */
     struct rdb_saver saver;
     uint64_t crc;
+    struct entry *copy; /* the value that `saver` reads, if its key is cold */
 };
 
 static void on_dumped(struct shard *shard, struct message *message) {
@@ -33,13 +35,21 @@ static void on_dumped(struct shard *shard, struct message *message) {
     migration__wake(shard);
 }
 
-/* Starts serializing a key. Returns false, and marks the key as missing, if it does not exist or has expired. */
+/* Starts serializing a key. Returns false if it does not exist, has expired or cannot be read from flash. */
 static bool begin_key(struct shard *shard, struct dump *dump, struct transfer_key *key) {
-    const struct keyspace *ks = engine_find_db(&shard->engine, dump->job->db);
-    const struct entry *e = ks == NULL ? NULL : keyspace_find(ks, key->name, key->node.hash);
+    struct keyspace *ks = engine_find_db(&shard->engine, dump->job->db);
+    struct entry *e = ks == NULL ? NULL : keyspace_find(ks, key->name, key->node.hash);
     key->state = TRANSFER_KEY_MISSING;
     if (e == NULL || entry_is_expired(e, shard->engine.now_ms))
         return false;
+    if (entry_is_stub(e)) {
+        struct cold_key cold = {&shard->engine, ks, key->node.hash, e};
+        if (cold_read(&cold, COLD_READ, &e) != NULL)
+            key->state = TRANSFER_KEY_UNREADABLE;
+        if (e == NULL)
+            return false;
+        dump->copy = cold_take(&cold);
+    }
     key->state = TRANSFER_KEY_SERIALIZED;
     key->expire_ms = entry_expire_ms(e);
     key->has_field_ttls = entry_type(e) == VALUE_HASH && hash_has_ttls(e);
@@ -67,9 +77,12 @@ static bool step_key(struct shard *shard, struct dump *dump, struct transfer_key
     if (is_complete)
         rdb_writer_raw(&w, &(uint16_t){htole16(version_of(dump->saver.type))}, sizeof(uint16_t));
     dump->crc = crc64_feed(dump->crc, key->payload.ptr + from, key->payload.len - from);
-    if (is_complete)
-        rdb_writer_u64(&w, dump->crc);
-    return is_complete;
+    if (!is_complete)
+        return false;
+    rdb_writer_u64(&w, dump->crc);
+    entry_free(dump->copy);
+    dump->copy = NULL;
+    return true;
 }
 
 static bool step(struct shard *shard, struct task *task, struct budget *budget) {

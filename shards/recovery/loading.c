@@ -13,6 +13,7 @@
 #include "core/base/time_units.h"
 #include "persist/rdb/rdb_load.h"
 #include "shards/runtime/server.h"
+#include "shards/tier/tier.h"
 
 #include <time.h>
 
@@ -65,6 +66,8 @@ bool loading_process_events(struct shard *shard, bool may_sleep) {
         shard_run_loop_once(shard, true);
     else if (loading_is_due(shard))
         serve_between_slices(shard);
+    while (tier_is_behind_load(shard) && !is_stopping(shard))
+        shard_run_loop_once(shard, true);
     return !is_stopping(shard);
 }
 

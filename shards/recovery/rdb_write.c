@@ -7,6 +7,7 @@
 #include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "core/config/sections/snapshots.h"
+#include "core/exec/cold.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
@@ -113,15 +114,11 @@ static void write_large(struct engine_writer *w, const struct entry *e) {
     }
 }
 
-static void write_entry(void *ctx, struct entry *e, uint64_t hash) {
-    struct engine_writer *w = ctx;
+static void write_value(struct engine_writer *w, const struct entry *e) {
     struct rdb_writer to;
     struct rdb_saver saver;
     size_t before = w->block.len;
     int db_before = w->block_db;
-    (void)hash;
-    if (w->fault != ERR_OK)
-        return;
     atomic_fetch_add_explicit(&w->file->keys, 1, memory_order_relaxed);
     rdb_writer_init(&to, &w->block, w->file->is_compressing);
     begin_record(w, &to, &saver, e);
@@ -133,6 +130,19 @@ static void write_entry(void *ctx, struct entry *e, uint64_t hash) {
     } else if (w->block.len >= WRITE_BLOCK_BYTES) {
         write_block(w);
     }
+}
+
+static void write_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    struct engine_writer *w = ctx;
+    if (w->fault != ERR_OK)
+        return;
+    struct entry *value = entry_is_stub(e) ? cold_load(w->engine, e) : e;
+    if (value != NULL)
+        write_value(w, value);
+    else
+        w->fault = ERR_IO;
+    if (value != e)
+        entry_free(value);
 }
 
 enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_chunk)(void *ctx),

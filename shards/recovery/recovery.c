@@ -57,6 +57,7 @@
 #include "shards/recovery/recovery_internal.h"
 #include "shards/recovery/reload.h"
 #include "shards/runtime/server.h"
+#include "shards/tier/tier.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -327,6 +328,7 @@ static struct engine *recovery_engine(struct recovery *r, unsigned k, struct pla
     struct engine *e = mem_zalloc(sizeof *e);
     engine_init(e, r->config, server->hash_seed, k, placement.shard_count, server->handlers);
     e->placement = placement;
+    e->tier = server->shards[k % r->threads]->engine.tier;
     engine_set_clock(e, server->shards[0]->engine.now_us);
     e->functions = server->functions;
     e->ops = (struct engine_ops){.ctx = server->shards[0], .on_index_skipped = loading_note_skipped_index};
@@ -738,14 +740,42 @@ static void recovery_advance(struct recovery *r) {
         r->sync = aof_epoch_policy(r->server->config);
 }
 
-bool recovery_run(struct recovery *r, struct shard *shard) {
-    while (r->step != STEP_DONE) {
+static void recovery_pause_tier(struct recovery *r, struct shard *shard) {
+    enum err e = tier_pause(shard);
+    tier_detach_engines(shard);
+    if (e != ERR_OK)
+        recovery__fail(r, "the flash file cannot be written", err_explain(e));
+}
+
+/* Values move to flash only in the steps that add keys. Other steps walk the tables, or move keys between threads. A
+ * thread that has finished goes on spilling until all have. */
+static void recovery_run_step_with_tier(struct recovery *r, struct shard *shard) {
+    bool spills = shard->tier != NULL &&
+                  (r->step == STEP_RDB_LOAD || r->step == STEP_REPLAY || r->step == STEP_REDIS_REPLAY);
+    if (!spills) {
         recovery_run_step(r, shard);
+        return;
+    }
+    for (unsigned k = shard->index; k < r->engine_count; k += r->threads)
+        tier_attach_engine(shard, r->engines[k]);
+    tier_resume(shard);
+    recovery_run_step(r, shard);
+    recovery_barrier(r, shard);
+    recovery_pause_tier(r, shard);
+}
+
+bool recovery_run(struct recovery *r, struct shard *shard) {
+    recovery_pause_tier(r, shard);
+    while (r->step != STEP_DONE) {
+        if (r->step == STEP_FINISH)
+            tier_resume(shard);
+        recovery_run_step_with_tier(r, shard);
         recovery_barrier(r, shard);
         if (shard->index == 0)
             recovery_advance(r);
         recovery_barrier(r, shard);
     }
+    tier_resume(shard);
     return !atomic_load(&r->has_failed);
 }
 

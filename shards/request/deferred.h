@@ -12,7 +12,7 @@
 
 #include "core/base/buf.h"
 #include "core/exec/exec.h"
-#include "shards/runtime/key_locks.h"
+#include "shards/request/key_claim.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/request.h"
 #include "shards/runtime/shard.h"
@@ -24,7 +24,7 @@ struct reply_source;
 
 struct deferred {
     struct message message;
-    struct lock_waiter waiter;
+    struct key_claim claim;
     struct request request; /* request.argv points to the copy in `argv` */
     struct bytes *argv;
     struct blob_list blobs; /* keeps the long arguments alive */

@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/command/command_id.h"
+#include "core/exec/cold.h"
 #include "shards/runtime/server.h"
 
 void key_list_init(struct key_list *list) {
@@ -48,6 +49,7 @@ void key_list_add_command(struct key_list *list, const struct server *server, co
             bool is_copy = command->id == COMMAND_COPY && k == 1;
             key_list_add(list, server, argv[keys.index[k]],
                          is_copy ? key_list_copy_db(server, argc, argv, db) : db);
+            list->items[list->count - 1].needs_value = cold_needs_values(command, argc, argv);
         }
     if (command->id == COMMAND_MOVE && keys.count == 1)
         key_list_add(list, server, argv[1], key_list_db(server, argv[2], db));

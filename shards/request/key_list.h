@@ -12,6 +12,7 @@ struct key_ref {
     struct bytes name;
     int db;
     unsigned owner;
+    bool needs_value; /* see cold_needs_values; key_list_add leaves it false */
 };
 
 /* A growable array. Unlike a DYNARRAY of this layer it counts towards maxmemory, because WATCH can keep it for long. */

@@ -140,7 +140,7 @@ static void replace_marks(struct marks *marks) {
 void linked_keys_tick(struct shard *shard) {
     struct marks *marks = find_marks(shard->server, shard->index);
     /* I2: no key may be out of its table. A replica may be loading keys into other tables. */
-    if (marks == NULL || !key_locks_is_empty(&shard->locks) || shard->undo != NULL ||
+    if (marks == NULL || !key_locks_may_pass(&shard->locks, LOCK_PASS_READS) || shard->undo != NULL ||
         shard->engine.is_replica)
         return;
     for (; marks->db < shard->engine.db_end; marks->db++, marks->position = 0) {

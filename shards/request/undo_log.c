@@ -8,6 +8,7 @@
 #include "shards/request/undo_log.h"
 
 #include "core/base/mem.h"
+#include "core/exec/cold.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 #include "core/value/entry_undo.h"
@@ -21,7 +22,8 @@ struct undo_key {
     struct hashtable_node node;
     int db;
     struct entry *copy;
-    struct entry_undo large; /* instead of the copy, if large.entry is not NULL */
+    uint64_t pinned_location; /* if the copy is a stub */
+    struct entry_undo large;  /* instead of the copy, if large.entry is not NULL */
     size_t name_bytes;
     char name[];
 };
@@ -99,6 +101,7 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
     }
     undo->bytes += bytes;
     key->copy = entry_dup(kv->entry, kv->key);
+    key->pinned_location = cold_pin(undo->x->engine, key->copy);
     return key->copy != NULL;
 }
 
@@ -261,6 +264,7 @@ void undo_end(struct undo *undo) {
         if (key->large.entry != NULL)
             entry_undo_commit(&key->large, &undo->x->engine->lazyfree);
         entry_free(key->copy);
+        cold_unpin(undo->x->engine, key->pinned_location);
         mem_free(key);
     }
     hashtable_deinit(&undo->keys);

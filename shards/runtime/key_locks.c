@@ -36,6 +36,10 @@ static struct lock_entry *key_locks_find(const struct key_locks *locks, uint64_t
     return node ? CONTAINER_OF(node, struct lock_entry, node) : NULL;
 }
 
+bool key_locks_has_queue(const struct key_locks *locks, uint64_t hash) {
+    return key_locks_find(locks, hash) != NULL;
+}
+
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash) {
     return key_locks_has_shard_lock(locks) || key_locks_find(locks, hash) != NULL;
 }

@@ -52,6 +52,7 @@ enum lock_use {
  * key_locks_leave within its on_ready. */
 enum lock_passing {
     LOCK_PASS_NONE = 0,
+    LOCK_PASS_READS = 1 << LOCK_USE_READ,
     LOCK_PASS_TO_SAVE = 1 << LOCK_USE_READ | 1 << LOCK_USE_UNORDERED, /* for a reader of values */
     LOCK_PASS_TO_LIST = LOCK_PASS_TO_SAVE | 1 << LOCK_USE_REARRANGE,  /* for one that reads no vector set */
 };
@@ -97,6 +98,9 @@ static inline bool key_locks_is_empty(const struct key_locks *locks) {
 
 /* True when a command on this key must wait. */
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash);
+
+/* True if some waiter is in the queue of this key, whatever the state of the shard lock. */
+bool key_locks_has_queue(const struct key_locks *locks, uint64_t hash);
 
 /* True if some waiter holds the shard lock or waits for it. */
 static inline bool key_locks_has_shard_lock(const struct key_locks *locks) {

@@ -63,6 +63,7 @@
 #include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/suspend/writer_hold.h"
+#include "shards/tier/tier.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/txn_lend.h"
 
@@ -103,7 +104,7 @@ static inline bool event_loop_has_due_turn(const struct shard *shard) {
 /* True if the shard has work that needs no I/O event, so that it must not sleep. */
 static bool event_loop_is_busy(const struct shard *shard) {
     return event_loop_has_due_turn(shard) || !link_is_empty(&shard->resume) ||
-           sequencer_has_work(&shard->sequencer) || task_is_due(shard) ||
+           sequencer_has_work(&shard->sequencer) || task_is_due(shard) || tier_has_work(shard) ||
            !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->retries) ||
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
@@ -232,6 +233,7 @@ static void event_loop_run_input(struct shard *shard) {
     conn_move_before_dispatch(shard);
     io_dispatch(shard->io);
     conn_move_after_dispatch(shard);
+    tier_run_completions(shard);
     if (shard->migration->tasks != NULL)
         migration_apply(shard);
     replication_apply(shard);
@@ -282,6 +284,7 @@ static void event_loop_run_background(struct shard *shard) {
     event_loop_serve_blocked(shard);
     heap_collect(shard->engine.heap);
     task_run(shard);
+    tier_run_background(shard);
 }
 
 /* Step 6: writes the effects, and then sends the replies (I2). */

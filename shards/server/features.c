@@ -34,6 +34,7 @@
 #include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/suspend/writer_hold.h"
+#include "shards/tier/tier.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
 

@@ -32,6 +32,7 @@
 #include "shards/server/event_loop.h"
 #include "shards/stats/monitor.h"
 #include "shards/suspend/conn_suspend.h"
+#include "shards/tier/tier.h"
 #include "shards/txn/multi.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
@@ -57,6 +58,7 @@ static void server_on_view_changed(struct shard *shard) {
  * Returns true if work is left for the shard's own thread. */
 static bool server_end_visit(struct shard *shard) {
     search_indexing_run(shard);
+    bool has_flash_io = tier_end_visit(shard);
     eviction_publish_change(shard);
     if (shard->aof) {
         replication_log_flush(shard);
@@ -65,7 +67,7 @@ static bool server_end_visit(struct shard *shard) {
     task_end_visit(&shard->tasks);
     bool has_unsent = replication_flush(shard, false);
     replication_report_log(shard);
-    return has_unsent || aof_needs_flush(shard) || replication_has_replies(shard) ||
+    return has_unsent || has_flash_io || aof_needs_flush(shard) || replication_has_replies(shard) ||
            migration_has_replies(shard);
 }
 

@@ -72,6 +72,7 @@
 #include "shards/slots/slots.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
+#include "shards/tier/tier.h"
 #include "shards/txn/escalations.h"
 
 #include <errno.h>
@@ -373,12 +374,14 @@ void server_end_shard(struct shard *shard) {
     }
     event_loop_close_conns(shard);
     search_indexing_stop(shard);
+    tier_stop(shard);
     if (server->sentinel)
         sentinel_host_stop(shard);
     server_wait_for_all_shards(shard, &server_progress_of(server)->shards_without_clients);
     event_loop_run_once(shard, false);
     if (shard->index == 0)
         migration_stop_jobs(shard);
+    tier_drain(shard);
     server_wait_for_all_shards(shard, &server_progress_of(server)->shards_without_messages);
     bool is_lost = atomic_load(&server->aof->is_lost);
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
@@ -529,6 +532,8 @@ static bool server_start_metrics(struct server *server) {
 
 int server_run(struct server *server, int parent_fd) {
     CONTAINER_OF(server, struct server_block, server)->parent_fd = parent_fd;
+    if (!tier_open(server))
+        return 1;
     if (!server->config->is_sentinel)
         recovery_report_unused_aof(server);
     if (!server->config->is_sentinel && recovery_is_needed(server))

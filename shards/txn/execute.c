@@ -23,10 +23,10 @@
  *   GET x      runs at once, although it arrived later
  *   DBSIZE     may use keys that it does not name, so it waits for the shard lock, which covers all keys (ADR 10)
  *
- *   execute_request --> keys locked? --yes--> lock_wait_begin ... execute_request_unlocked
- *                           | no                                            |
- *                           v                                               |
- *                     maxmemory, slot  <------------------------------------+
+ *   execute_request --> locked or cold? --yes--> lock_wait_begin ... execute_request_unlocked
+ *                           | no                                               |
+ *                           v                                                  |
+ *                     maxmemory, slot  <---------------------------------------+
  *                           v
  *                     commit_begin, call_run, wait_queue_serve, commit_end
  *
@@ -50,6 +50,7 @@
 #include "shards/runtime/shard.h"
 #include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
+#include "shards/tier/tier_fetch.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_one_phase.h"
 #include "shards/txn/txn_pop.h"
@@ -60,7 +61,7 @@ enum { EXECUTE_HASHES = 64 };
 
 /* True if the request must wait for a lock (I1). */
 static bool execute_must_wait(struct shard *shard, const struct request *r) {
-    if (request_has_undeclared_keys(shard, r))
+    if (lock_wait_needs_shard_lock(shard, r))
         return !key_locks_may_pass(&shard->locks, lock_wait_passing(r));
     /* FUNCTION DELETE must not overtake a snapshot or a global transaction, nor ACL SETUSER interrupt one. */
     if (r->command->scope == SCOPE_NODE)
@@ -180,10 +181,10 @@ ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct
            execute_request_unlocked(shard, r, out, lsn_out);
 }
 
-/* The slow path of execute_request, for when some key is locked or the request is part of a transaction. */
+/* The slow path of execute_request, for when some key is locked or cold, or the request is part of a transaction. */
 ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct request *r, struct buf *out,
-                                              uint64_t *lsn_out) {
-    bool must_wait = !key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r);
+                                              bool is_cold, uint64_t *lsn_out) {
+    bool must_wait = is_cold || (!key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r));
     if ((r->flags & REQUEST_SHARES_CLOCK) && !txn_one_phase_admit(shard, r, must_wait))
         return false;
     if (!must_wait)
@@ -198,10 +199,12 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
                                       uint64_t *lsn_out) {
     shard_assert_baton(shard);
     *lsn_out = 0;
+    if (shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r)))
+        return execute_beside_txns(shard, r, out, true, lsn_out);
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY)) || !key_locks_is_empty(&shard->locks)))
-        return execute_beside_txns(shard, r, out, lsn_out);
+        return execute_beside_txns(shard, r, out, false, lsn_out);
     if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0 && execute_has_waited(shard, r)) ||
         UNLIKELY(slot_check_is_needed(shard, r)))
         return execute_within_limit(shard, r, out, lsn_out);
-    return execute_call(shard, &(struct call){.request = r, .reply = out}, lsn_out);
+    return execute_call(shard, &(struct call){.request = r, .reply = out, .is_in_ram = true}, lsn_out);
 }

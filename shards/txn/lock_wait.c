@@ -25,6 +25,7 @@
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
 #include "shards/txn/execute.h"
+#include "shards/txn/keys.h"
 #include "shards/txn/txn_retry.h"
 
 enum { LOCK_WAIT_HASHES = 64 };
@@ -81,9 +82,9 @@ void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
  * that have run meanwhile, so they stay out of the reservation. The exception is the shard lock, under which no later
  * request has run. */
 static bool lock_wait_make_room(struct shard *shard, struct deferred *p) {
-    if (!p->waiter.is_shard_lock) {
+    if (!p->claim.waiter.is_shard_lock) {
         if (request_may_write(&p->request))
-            lock_wait_evict(shard, &p->waiter, &p->reservation);
+            lock_wait_evict(shard, &p->claim.waiter, &p->reservation);
         return execute_check_maxmemory(shard, &p->request, &p->reply);
     }
     effect_reservation_enter(shard, &p->reservation, REPL_PHASE_BEFORE);
@@ -98,7 +99,7 @@ static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
     bool is_answered = true;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &p->blobs;
-    shard->holder = &p->waiter;
+    shard->holder = &p->claim.waiter;
     if (lock_wait_make_room(shard, p)) {
         effect_reservation_enter(shard, &p->reservation, REPL_PHASE_COMMAND);
         uint64_t begun = shard->ticks = cycles_now();
@@ -114,12 +115,12 @@ static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
 /* Runs the request, unlocks and replies. */
 static void lock_wait_run(struct shard *shard, struct deferred *p) {
     link_remove(&p->link);
-    if (p->waiter.use != LOCK_USE_ANY && !p->is_refused)
+    if (p->claim.waiter.use != LOCK_USE_ANY && !p->is_refused)
         effect_reservation_reserve(shard, &p->reservation, &p->request);
     bool is_answered = !p->is_refused && lock_wait_execute(shard, p);
     publish_txn_end(shard, p->request.publish);
     (void)effect_reservation_finish(shard, &p->reservation);
-    key_locks_leave(&shard->locks, &p->waiter);
+    keys_release(shard, &p->claim);
     if (!is_answered) {
         deferred_free(p);
         return;
@@ -140,7 +141,7 @@ struct turn {
  * behind it, because that one must run first. Nor may it during a pause or a change of role, which have not seen this
  * write in the logs. */
 static bool lock_wait_may_take_place(struct shard *shard, const struct deferred *p) {
-    return (!key_locks_has_ordered_follower(&shard->locks, &p->waiter) || INJECTED(UNORDERED_FIRST)) &&
+    return (!key_locks_has_ordered_follower(&shard->locks, &p->claim.waiter) || INJECTED(UNORDERED_FIRST)) &&
            gate_request_check(shard, GATE_FOR_UNORDERED, &p->request, NULL) == GATE_RUN;
 }
 
@@ -151,7 +152,7 @@ static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNU
     if (!p->is_refused && !lock_wait_may_take_place(shard, p)) {
         txn_retry(shard, &p->request);
         link_remove(&p->link);
-        key_locks_leave(&shard->locks, &p->waiter);
+        keys_release(shard, &p->claim);
         deferred_free(p);
     } else {
         lock_wait_run(shard, p);
@@ -160,9 +161,9 @@ static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNU
     return false;
 }
 
-static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
-    struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
-    if (waiter->use == LOCK_USE_UNORDERED) {
+static void lock_wait_ready(struct shard *shard, struct key_claim *claim) {
+    struct deferred *p = CONTAINER_OF(claim, struct deferred, claim);
+    if (claim->waiter.use == LOCK_USE_UNORDERED) {
         struct turn *turn = mem_alloc(sizeof *turn);
         *turn = (struct turn){{.step = lock_wait_take_turn, .task_class = TASK_CLASS_COMMAND}, p};
         task_add(shard, &turn->task);
@@ -176,10 +177,18 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
 
 void lock_wait_meet_condition(struct shard *shard, struct deferred *p) {
     must(p->conditions > 0);
-    if (--p->conditions != 0 || !p->waiter.is_running)
+    if (--p->conditions != 0 || !p->claim.is_ready)
         return;
     lock_wait_run(shard, p);
     key_locks_run_ready(shard, &shard->locks);
+}
+
+bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *r) {
+    bool may_retry = r->command->group == GROUP_SCRIPTING && r->command->keyspec_count != 0 &&
+                     shard->server->shard_count > 1;
+    return request_has_undeclared_keys(shard, r) &&
+           !(shard->tier != NULL && may_retry && !key_locks_has_shard_lock(&shard->locks) &&
+             !(r->flags & REQUEST_FROM_PRIMARY));
 }
 
 /* Puts the request into the queues of its keys, or into that of the shard lock if it may use undeclared keys. */
@@ -189,16 +198,17 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
         effect_reservation_reserve(shard, &p->reservation, &p->request);
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
-    bool is_shard_lock = request_has_undeclared_keys(shard, &p->request);
+    bool is_shard_lock = lock_wait_needs_shard_lock(shard, &p->request);
     unsigned count = is_shard_lock ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
     if (count > LOCK_WAIT_HASHES) {
         hashes = mem_alloc(count * sizeof *hashes);
         request_key_hashes(shard, &p->request, hashes, count);
     }
-    p->waiter.on_ready = lock_wait_ready;
-    p->waiter.use = use;
-    p->waiter.passing = lock_wait_passing(&p->request);
-    key_locks_enter(&shard->locks, &p->waiter, hashes, count, shard->engine.now_ms);
+    p->claim.request = &p->request;
+    p->claim.on_ready = lock_wait_ready;
+    p->claim.waiter.use = use;
+    p->claim.waiter.passing = lock_wait_passing(&p->request);
+    keys_acquire(shard, &p->claim, hashes, count);
     if (hashes != few)
         mem_free(hashes);
     link_push_back(&shard->waiting_for_keys, &p->link);
@@ -249,4 +259,5 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
         return;
     }
     lock_wait_queue(shard, deferred_new(shard, request), lock_wait_use_of(request));
+    key_locks_run_ready(shard, &shard->locks);
 }

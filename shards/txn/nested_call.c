@@ -43,8 +43,9 @@ static bool nested_can_access_key(const struct shard *shard, const struct exec *
     if (LIKELY(key_locks_is_empty(&shard->locks)) || (shard->holder != NULL && shard->holder->is_shard_lock))
         return true;
     uint64_t hash = keyhash_hash(key->name, shard->engine.hash_seed);
-    return !key_locks_is_locked(&shard->locks, hash) ||
-           (shard->holder != NULL && key_locks_is_held_by(&shard->locks, hash, shard->holder));
+    /* A request that has waited for single keys precedes, in the logs, the later changes of all other keys. */
+    return shard->holder != NULL ? key_locks_is_held_by(&shard->locks, hash, shard->holder)
+                                 : !key_locks_is_locked(&shard->locks, hash);
 }
 
 /* How a call can run. */
@@ -117,7 +118,7 @@ enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bo
         return EXEC_REACH_HERE;
     if (key.ptr == NULL)
         return slot_check_has_all_keys(shard) ? EXEC_REACH_HERE : EXEC_REACH_NEVER;
-    struct key_ref ref = {key, x->db, shard_of_key(shard->server, key)};
+    struct key_ref ref = {.name = key, .db = x->db, .owner = shard_of_key(shard->server, key)};
     enum exec_reach reach = nested_reach(shard, x, ref, is_write);
     /* A write would conclude from a key that has been migrated that the keys are no longer linked. */
     bool is_split = reach == EXEC_REACH_HERE && is_write && !x->is_from_primary &&

@@ -48,6 +48,7 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
 #include "shards/txn/execute.h"
+#include "shards/txn/keys.h"
 #include "shards/txn/txn_retry.h"
 
 #include <sched.h>
@@ -62,7 +63,7 @@ enum { TXN_GLOBAL_RUNNING = 1 };
 struct txn_global_part {
     struct callback arrival;
     struct message message;
-    struct lock_waiter waiter;
+    struct key_claim claim;
     struct txn_global *txn;
     struct shard *owner;
     struct effect_reservation reservation; /* I4 */
@@ -193,8 +194,8 @@ static void txn_global_grant(struct shard *shard, struct message *message) {
     shard_send(shard, part->txn->stop.coordinator, &part->message);
 }
 
-static void txn_global_on_locked(struct shard *shard, struct lock_waiter *waiter) {
-    txn_global_grant(shard, &CONTAINER_OF(waiter, struct txn_global_part, waiter)->message);
+static void txn_global_on_locked(struct shard *shard, struct key_claim *claim) {
+    txn_global_grant(shard, &CONTAINER_OF(claim, struct txn_global_part, claim)->message);
 }
 
 static void txn_global_on_arrival(struct shard *shard, struct callback *arrival) {
@@ -203,8 +204,9 @@ static void txn_global_on_arrival(struct shard *shard, struct callback *arrival)
     effect_reservation_reserve_part(shard, &part->reservation, &txn->request, txn->id,
                                     request_may_write(&txn->request) ? &txn->stop.shards : NULL); /* I4 */
     shard->counters.stops++;
-    part->waiter.on_ready = txn_global_on_locked;
-    key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms); /* I1 */
+    part->claim.request = &txn->request;
+    part->claim.on_ready = txn_global_on_locked;
+    keys_acquire(shard, &part->claim, NULL, 0); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -417,8 +419,8 @@ static void txn_global_serve_blocked(struct shard *owner) {
 static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part, bool has_reply) {
     mem_use_heap(owner->engine.heap);
     const struct txn_global *txn = part->txn;
-    dcheck(part->waiter.is_running); /* I1 */
-    shard_assert_baton(owner);       /* I2 */
+    dcheck(part->claim.is_ready); /* I1 */
+    shard_assert_baton(owner);    /* I2 */
     if (part->reservation.lsn != 0)
         part->reservation.effects = txn->parts[0].reservation.effects;
     uint64_t seen = txn->accesses_keys ? commit_read_all_lsn(owner) : 0;
@@ -428,7 +430,7 @@ static void txn_global_finish_part(struct shard *owner, struct txn_global_part *
     if (has_reply)
         part->lsn = commit_await(owner, &txn->request, part->lsn);
     wait_queue_send_replies(owner, part->lsn);
-    key_locks_leave(&owner->locks, &part->waiter); /* I1 */
+    keys_release(owner, &part->claim); /* I1 */
 }
 
 static void txn_global_on_resume(struct shard *shard, struct message *message) {

@@ -15,6 +15,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/exec/cold.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 #include "core/value/hash.h"
@@ -40,6 +41,7 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
+#include "shards/txn/keys.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
@@ -66,7 +68,7 @@ struct lend {
     bool wants_done;  /* the coordinator holds the reply until it gets `lsn` */
     /* This owner's place in the logs. That of part 0 also takes the command's effects for replicas. */
     struct effect_reservation reservation;
-    struct lock_waiter waiter;
+    struct key_claim claim;
 };
 
 /* One allocation: this struct, its lends, the memory of `set`, the hashes of the keys, and their names. */
@@ -103,7 +105,7 @@ static void txn_prefetch_for_owner(const struct lend *lend) {
 /* Starts to fetch the lends and the first keys, which the owners have written. */
 static void txn_prefetch_for_coordinator(const struct txn_lend *txn) {
     for (const struct lend *lend = txn->lends; lend < txn->lends + txn->set.owner_count; lend++)
-        prefetch_write_lines(lend, offsetof(struct lend, waiter));
+        prefetch_write_lines(lend, offsetof(struct lend, claim));
     unsigned count = MIN_OF(txn->set.key_count, TXN_PREFETCH_KEYS);
     prefetch_write_lines(txn->set.keys, count * sizeof *txn->set.keys);
     for (unsigned k = 0; k < count; k++)
@@ -159,8 +161,11 @@ static void txn_add_keys(struct txn_lend *txn, const struct key_list *keys, uint
         for (; at < keys->count && keys->items[hashes[at]].owner == lend->owner; at++) {
             const struct key_ref *ref = &keys->items[hashes[at]];
             struct lent_key *key = lent_set_add(&txn->set, ref->db, ref->name, part);
-            if (key == NULL)
+            if (key == NULL) {
+                lent_set_find(&txn->set, ref->db, ref->name)->needs_value |= ref->needs_value;
                 continue;
+            }
+            key->needs_value = ref->needs_value;
             key->key.ptr = name;
             name = bytes_copy_short(name, ref->name);
             lend->hashes[lend->key_count++] = key->hash;
@@ -235,17 +240,53 @@ void txn_lend_retry_blocked(struct shard *shard) {
 static void txn_return_arrive(struct shard *shard, struct message *message);
 static void txn_done_arrive(struct shard *shard, struct message *message);
 
+/* Prepares a key for lending if it is cold. A write gets the value promoted, and a read gets a copy. If the value is not
+ * needed or cannot be read, the stub will be lent. */
+ATTR_NOINLINE static void txn_warm_key(struct engine *engine, const struct lend *lend, struct lent_key *key) {
+    struct keyspace *ks = engine_find_db(engine, key->db);
+    struct cold_key cold = {engine, ks, key->hash, keyspace_find(ks, key->key, key->hash)};
+    if (cold.entry == NULL || !entry_is_stub(cold.entry))
+        return;
+    bool is_replay = lend->txn->request.flags & REQUEST_FROM_PRIMARY;
+    if (key->needs_value &&
+        (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && lend->is_write))) {
+        key->read_error = cold_prepare(&cold, is_replay        ? COLD_REPLAY
+                                              : lend->is_write ? COLD_WRITE
+                                                               : COLD_READ);
+        bool has_copy = key->read_error == NULL && entry_is_stub(cold.entry);
+        key->is_copy = has_copy && !lend->is_write;
+        if (key->is_copy)
+            key->entry = cold_take(&cold);
+        else if (has_copy)
+            cold_promote(&cold);
+    }
+    key->pinned_location = cold_pin(engine, cold.entry);
+}
+
+/* Frees the copy of a cold value, and records its use in the stub. */
+ATTR_NOINLINE static void txn_drop_copy(const struct engine *engine, struct lent_key *key) {
+    must(key->entry != NULL);
+    const struct keyspace *ks = engine_find_db(engine, key->db);
+    struct entry *stub = ks != NULL ? keyspace_find(ks, key->key, key->hash) : NULL;
+    if (stub != NULL)
+        entry_set_lru(stub, entry_lru(key->entry));
+    entry_free(key->entry);
+    key->entry = NULL;
+}
+
 /* Moves one key's entry out of the table. An expired key is deleted instead, or left in the table if the transaction
  * only reads. */
 static void txn_take_key(struct shard *shard, const struct lend *lend, struct lent_key *key) {
     struct engine *engine = &shard->engine;
-    dcheck(key_locks_is_held_by(&shard->locks, key->hash, &lend->waiter)); /* I1 */
+    dcheck(key_locks_is_held_by(&shard->locks, key->hash, &lend->claim.waiter)); /* I1 */
     struct keyspace *ks = engine_find_db(engine, key->db);
     if (!ks)
         return;
+    if (UNLIKELY(engine->totals.stubs != 0))
+        txn_warm_key(engine, lend, key);
     if (!lend->is_write) {
         const struct entry *e = keyspace_find(ks, key->key, key->hash);
-        if (e == NULL || entry_is_expired(e, engine->now_ms))
+        if (e == NULL || key->is_copy || entry_is_expired(e, engine->now_ms))
             return;
     }
     key->entry = keyspace_take(ks, key->key, key->hash); /* I2 */
@@ -256,19 +297,17 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
         return;
     struct exec x = {.engine = engine, .db = key->db};
     struct key_view kv = {.x = &x, .key = key->key, .hash = key->hash, .db = key->db};
-    engine->stats.expired++;
-    effect_put_implicit_del(&kv);
-    exec_event(&kv, EVENT_EXPIRED, "expired");
+    key_report_expiry(&kv, key->entry);
     lazyfree_put(&engine->lazyfree, key->entry);
     key->entry = NULL;
     key->is_ready = true;
 }
 
 /* On the owner, once it has locked the keys: moves their entries from its table to the lent set. */
-static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
-    struct lend *lend = CONTAINER_OF(waiter, struct lend, waiter);
+static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
+    struct lend *lend = CONTAINER_OF(claim, struct lend, claim);
     if (lend->is_write)
-        lock_wait_evict(shard, waiter, &lend->reservation);
+        lock_wait_evict(shard, &claim->waiter, &lend->reservation);
     if (UNLIKELY(lend->txn->request.multi != NULL))
         lend->has_changed = !watch_take_all(lend->txn->request.multi, shard);
     effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
@@ -279,7 +318,7 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
         lend->bytes += lend->keys[i].entry ? entry_bytes(lend->keys[i].entry) : 0;
     shard->eviction->lent_bytes += lend->bytes;
     if (INJECTED(EARLY_UNLOCK))
-        key_locks_leave(&shard->locks, &lend->waiter);
+        keys_release(shard, &lend->claim);
     lend->clock_ms = shard->engine.now_ms;
     txn_report(shard, lend->txn, txn_run);
 }
@@ -290,9 +329,9 @@ static void txn_on_request(struct shard *shard, struct callback *arrival) {
     txn_prefetch_for_owner(lend);
     effect_reservation_reserve_part(shard, &lend->reservation, &lend->txn->request, lend->txn->id,
                                     lend->is_write ? &lend->txn->participants : NULL);
-    lend->waiter.on_ready = txn_lend_ready;
-    key_locks_enter(&shard->locks, &lend->waiter, lend->hashes, lend->key_count,
-                    shard->engine.now_ms); /* I1 */
+    lend->claim.request = &lend->txn->request;
+    lend->claim.on_ready = txn_lend_ready;
+    keys_acquire(shard, &lend->claim, lend->hashes, lend->key_count); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -489,12 +528,15 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         struct lent_key *key = &lend->keys[i];
         dcheck(key->entry == NULL ||
                linked_keys_note_entry(shard->server, key->entry)); /* linked_keys.c, I1 */
+        if (UNLIKELY(key->is_copy))
+            txn_drop_copy(engine, key);
         if (key->entry && lend->is_write && shard->cause.coordinator != shard->index)
             key->entry = defrag_adopt(key->entry);
         if (key->entry && lend->is_write)
             hash_adopt(key->entry, engine->hash_names);
         if (key->entry)
             keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
+        cold_unpin(engine, key->pinned_location);
         txn_repeat_uses(shard, key);
     }
     shard->eviction->lent_bytes -= lend->bytes;
@@ -508,7 +550,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     txn_finish_effects(shard, lend);
     wait_queue_send_replies(shard, lend->lsn);
     if (!INJECTED(EARLY_UNLOCK))
-        key_locks_leave(&shard->locks, &lend->waiter);
+        keys_release(shard, &lend->claim);
     if (lend->blocked_part && INJECTED(LATE_ENQUEUE)) {
         key_locks_run_ready(shard, &shard->locks);
         wait_queue_enqueue(shard, lend->blocked_part);

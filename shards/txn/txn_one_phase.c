@@ -158,8 +158,10 @@ static void split_item(struct split *split, unsigned position, const struct shar
     }
     if (keys.count != 0)
         part = get_part(split, keys.items[0].owner);
-    for (unsigned k = 0; k < keys.count; k++)
+    for (unsigned k = 0; k < keys.count; k++) {
         key_list_add(&part->batch.keys, server, keys.items[k].name, keys.items[k].db);
+        part->batch.keys.items[part->batch.keys.count - 1].needs_value = keys.items[k].needs_value;
+    }
     add_item(part, position, false);
     split->fanout->key_part[position] = split->part_of[part->shard];
     key_list_deinit(&keys);

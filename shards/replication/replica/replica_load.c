@@ -44,6 +44,7 @@
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/delivery.h"
 #include "shards/script_store/function_store.h"
+#include "shards/tier/tier.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -304,6 +305,8 @@ static void prepare_engine(struct shard *shard, struct replica_load_part *part) 
     part->engine.evict.model_clock =
         shard->engine.evict.model_clock; /* the ages of loaded keys count from it */
     engine_set_clock(&part->engine, shard->engine.now_us);
+    part->engine.tier = shard->engine.tier;
+    tier_attach_engine(shard, &part->engine);
 }
 
 void replica_load_run_part(struct shard *shard) {
@@ -349,8 +352,10 @@ static void run_exclusive_step(struct shard *shard, void *ctx) {
         if (shard->index == 0)
             swap_functions(load);
     }
-    if (load->step == STEP_SWAP)
+    if (load->step == STEP_SWAP) {
+        tier_detach_engines(shard);
         engine_deinit(&part->engine);
+    }
     repl_wake(shard);
 }
 

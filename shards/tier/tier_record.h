@@ -1,0 +1,52 @@
+/* tier_record.h: one value in the flash file. Integers are little endian.
+ *
+ *   offset  bytes  field
+ *        0      8  checksum     XXH3 of all that follows, seeded with tier_file_seed
+ *        8      4  value_bytes  not 0, so that unwritten space is no record
+ *       12      4  plain_bytes  the size of the value before LZ4 compression; 0: not compressed
+ *       16      4  db           the key's database when the record was made
+ *       20      4  key_bytes
+ *       24         key, value (core/rdb/rdb_exact.h), and zeros up to a multiple of 8 bytes
+ *
+ * The expiry is only in the stub, so EXPIRE needs no write. The functions use no shared state. */
+#pragma once
+
+#include "core/base/buf.h"
+#include "core/rdb/rdb_value.h"
+
+struct engine;
+
+enum { TIER_RECORD_HEADER_BYTES = 24 };
+
+/* A verified record. It borrows the bytes that were read. */
+struct tier_record {
+    struct bytes whole, key, value;
+    uint32_t plain_bytes;
+    int db;
+};
+
+/* Zero it to begin. */
+struct tier_encoder {
+    struct buf record, packed;
+    unsigned incompressible; /* values since the last one that compression has shrunk */
+};
+
+void tier_encoder_deinit(struct tier_encoder *encoder);
+
+/* Returns the record of an entry, without its checksum. It is borrowed until the next call. Returns BYTES_NONE if the
+ * value has no exact form. */
+struct bytes tier_record_encode(struct tier_encoder *encoder, const struct entry *e, int db);
+
+/* Writes the checksum. */
+void tier_record_seal(char *record, size_t bytes, uint64_t seed);
+
+/* The size of the record that begins with these TIER_RECORD_HEADER_BYTES, if they are to be trusted; 0 for padding. */
+uint64_t tier_record_bytes(const char *header);
+
+/* Returns false unless `whole` is exactly one record with a valid checksum. */
+bool tier_record_parse(struct bytes whole, uint64_t seed, struct tier_record *record_out) ATTR_MUST_USE;
+
+/* Gives the entry that `stub` stands for. Returns NULL, with the reason in *result_out, if the record is not one of that
+ * key or memory is lacking. */
+struct entry *tier_record_decode(const struct tier_record *record, const struct entry *stub,
+                                 const struct engine *engine, enum rdb_loaded *result_out);

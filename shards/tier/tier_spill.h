@@ -1,0 +1,28 @@
+/* tier_spill.h: decides which values leave RAM, and when. Private to shards/tier. */
+#pragma once
+
+#include "shards/memory/eviction_victim.h"
+#include "shards/tier/tier_state.h"
+
+extern const struct eviction_spill_ops tier_spill__ops;
+
+/* Keeps values moving while memory is over the limit, and holds back writes while the disk is behind. Once per event
+ * loop iteration. */
+void tier_spill__run(struct tier *tier);
+
+/* After a visit: true if tier_spill__run should not wait for the shard's next tick. */
+bool tier_spill__needs_owner(struct tier *tier);
+
+/* Looks again for values that may move, if the last search has given up. */
+void tier_spill__tick(struct tier *tier);
+
+/* True if loading must pause until more values have left RAM. */
+bool tier_spill__is_behind_load(struct tier *tier);
+
+/* True if a value that is being read should return to RAM. `is_repeated`: it was also read a short time ago. */
+bool tier_spill__may_promote(struct tier *tier, bool is_repeated);
+
+/* For flash-spill-all: keyspace_tier.on_movable, and the function that spills the keys that it has recorded. */
+void tier_spill__note_change(struct keyspace_tier *observer, const struct keyspace *ks,
+                             const struct entry *e);
+void tier_spill__changed(struct tier *tier);
