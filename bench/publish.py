@@ -3,7 +3,7 @@
 
     bench/publish.py --redis PATH --valkey PATH --suite FOLDER
 
-It takes about two hours on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS and memcached on PATH,
+It takes about two hours on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached and fio on PATH,
 python3-matplotlib and python3-yaml. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
 A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
@@ -41,6 +41,7 @@ RUNS = {
     **{f"{family}_cpu": f"compare/data_types.py {family} {REDIS_ONLY} {ROWS.get(family, '')}" for family in MODULE_FAMILIES},
     **{f"search_{part}": f"compare/search.py --only {part} {REDIS_ONLY}" for part in ("text", "knn")},
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
+    **{f"flash_{part}": f"compare/flash.py --only {part} --write" for part in ("memory", "reads", "fill", "overwrites", "restart", "misses")},
     "replication": f"replication/replication.py {ALL}",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",
     **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},

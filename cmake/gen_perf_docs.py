@@ -225,6 +225,25 @@ def block_eviction():
     return comparison("Misses, %", rows)
 
 
+def flash_table(parts, columns):
+    """Joins the tables of those parts that have been measured. `columns` maps the saved titles to those shown."""
+    lines = []
+    for table in (data(f"flash_{part}") for part in parts if (report.DIRECTORY / f"flash_{part}.json").exists()):
+        for title, *cells, ratio in table["rows"]:
+            row = dict(zip(table["header"][1:], cells))
+            lines.append([title, *(row.get(column, "") for column in columns), ratio and ratio_cell(float(ratio), title.endswith("/s"))])
+    return [report.table(["Measurement", *columns.values(), RATIO], lines)] if lines else []
+
+
+def block_flash():
+    tables = flash_table(("memory", "reads", "fill", "overwrites"), {"fio": "fio, 4 KiB", "memcached": "extstore", "basalt": "Basalt"})
+    tables += flash_table(("restart", "misses", "instructions"), {"Reference": "Reference", "basalt": "Basalt"})
+    method = ("Keys have 16 B, and values 1 KiB of random bytes. The page cache is excluded, and lost keys are counted at the client.\n"
+              "Here *Ratio* is Basalt's figure divided by that of memcached's extstore, or of the reference that the row names. "
+              "`bench/compare/flash.py --help` has the method.")  # fmt: skip
+    return "\n\n".join(["## Flash tier", method, *tables]) if tables else ""
+
+
 def block_replication():
     titles = ["CPU per SET on the primary, pipeline 1, µs", "CPU per SET on the primary, pipeline 16, µs", "CPU per SET on the replica, pipeline 16, µs"]
     rows = by_column("replication", dict(zip(titles, titles)) | {"Full sync, repl-diskless-load disabled, s": "Full sync of 5 million keys, s"})

@@ -154,9 +154,9 @@ class Server:
     def log(self):
         return self.log_path.read_text(encoding="utf-8", errors="replace")
 
-    def memcached_stats(self):
+    def memcached_stats(self, group=""):
         with socket.create_connection(("127.0.0.1", self.port)) as connection, connection.makefile() as reply:
-            connection.sendall(b"stats\r\nquit\r\n")
+            connection.sendall(f"stats {group}\r\nquit\r\n".encode())
             return dict(line.split(maxsplit=2)[1:] for line in reply if line.startswith("STAT "))
 
     def is_ready(self, timeout):
