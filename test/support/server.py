@@ -17,7 +17,7 @@ import threading
 import time
 from pathlib import Path
 
-from support import tls as certificates
+from support import flash, tls as certificates
 from support.resp import Client, Closed, Error
 from support.wait import let_time_pass
 
@@ -119,10 +119,11 @@ def can_listen_on(port):
 class Server:
     """One server process and its data directory (`data_dir`). `args` maps option names, without dashes, to values.
 
-    With `tls`, it also listens on `tls_port`, which client() then uses."""
+    With `tls`, it also listens on `tls_port`, which client() then uses. `tier` holds the directives of a flash tier, for
+    which each start gets a new directory. A test that wants to keep the directory puts `flash-dir` in `args` instead."""
 
     def __init__(self, program=None, shards=1, backend="io_uring", args=None, data_dir=None, unix=False, tls=False,
-                 config_file=None):
+                 config_file=None, tier=None):
         self.config_file = config_file
         self.program = str(Path(program).absolute()) if program else program_under_test()
         if not self.program:
@@ -130,6 +131,8 @@ class Server:
         self.shards = shards
         self.backend = backend
         self.args = dict(args or {})
+        self.tier = flash.default_args if tier is None else tier
+        self.flash_dir = None
         self.owns_data_dir = data_dir is None
         self.data_dir = Path(data_dir or tempfile.mkdtemp(prefix="basalt-test-"))
         self.unix_path = str(self.data_dir / "sock") if unix else None
@@ -148,6 +151,8 @@ class Server:
             flags["unixsocket"] = self.unix_path
         if self.has_tls:
             flags.update(certificates.server_args() | {"tls-port": self.tls_port})
+        if self.flash_dir:
+            flags.update(self.tier | {"flash-dir": self.flash_dir})
         flags.update(self.args)
         command = [self.program, *([str(self.config_file)] if self.config_file else [])]
         for name, value in flags.items():
@@ -170,6 +175,9 @@ class Server:
         self.shards = changes.get("shards", self.shards)
         self.backend = changes.get("backend", self.backend)
         self.args.update(changes.get("args", {}))
+        self._remove_flash_dir()
+        if self.tier and not is_redis(self.program) and not self.args.keys() & {"sentinel", "flash-dir", "flash-size"}:
+            self.flash_dir = flash.new_directory()
         for _ in range(5):
             self.port = free_port()
             self.tls_port = free_port() if self.has_tls else None
@@ -186,6 +194,11 @@ class Server:
         code = self.process.poll() if self.process else None
         self.process = None
         raise ServerDied(f"did not start, status {code}:\n{' '.join(self.command())}\n{self.log()}")
+
+    def _remove_flash_dir(self):
+        if self.flash_dir:
+            shutil.rmtree(self.flash_dir, ignore_errors=True)
+        self.flash_dir = None
 
     def _wait_until_ready(self):
         started = time.monotonic()
@@ -281,6 +294,8 @@ class Server:
         LeakSanitizer runs, and fails on any report."""
         self.close_clients()
         try:
+            if self.is_alive() and self.flash_dir:
+                flash.add_to_totals(self.port)
             if self.is_alive() and os.environ.get("BASALT_STOP") == "gentle" and not is_redis(self.program):
                 self.terminate()
                 error_reports = self.error_reports()
@@ -291,6 +306,7 @@ class Server:
                     self.process.kill()
                 self.process.wait()
                 self.process = None
+            self._remove_flash_dir()
             if self.owns_data_dir:
                 shutil.rmtree(self.data_dir, ignore_errors=True)
 
