@@ -23,6 +23,7 @@ import rules_docs
 import rules_gate
 import rules_readability
 import rules_structure
+import rules_tier
 
 ROOT = Path(__file__).resolve().parent.parent
 LAYER_DIRECTORIES = ("core/", "net/", "persist/", "cluster/", "shards/")
@@ -357,7 +358,7 @@ RULES = [rule_top_level,
          rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch, rule_nested_loops,
          rule_markers, rule_sleeps, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
 RULES += rules_structure.RULES + rules_call_cycles.RULES + rules_commands.RULES + rules_docs.RULES + rules_gate.RULES
-RULES += [*rules_readability.RULES, areas.rule_tests_have_areas]
+RULES += [*rules_tier.RULES, *rules_readability.RULES, areas.rule_tests_have_areas]
 
 
 # ---- rules over compiled objects

@@ -12,6 +12,7 @@ import rules_docs
 import rules_gate
 import rules_readability
 import rules_structure
+import rules_tier
 from rules import Source
 
 THEORY = "/* Theory. */\n"
@@ -193,6 +194,12 @@ CASES += [(rules_commands.rule_command_ids, "shards/a.c", AT_ID_LIMIT + more, ex
     ("parent == COMMAND_NONE /* id == COMMAND_SET */ || REPL_COMMAND_EXEC == kind", 0)]]
 CASES += [
     (rules_commands.rule_command_ids, "core/handlers/a.c", AT_ID_LIMIT + "id == COMMAND_SET", 0),
+    (rules_tier.rule_stubs, "core/handlers/string/a.c", "if (entry_is_stub(e))", 1),
+    (rules_tier.rule_stubs, "shards/tier/a.c", "if (entry_is_stub(e))", 0),
+    (rules_tier.rule_keys_acquire, "shards/txn/a.c", "key_locks_enter(locks, waiter);", 1),
+    (rules_tier.rule_keys_acquire, "shards/txn/keys.c", "key_locks_enter(locks, waiter);", 0),
+    (rules_tier.rule_tier_state, "shards/txn/a.c", '#include "shards/tier/tier_state.h"', 1),
+    (rules_tier.rule_tier_state, "shards/txn/a.c", '#include "shards/tier/tier_fetch.h"', 0),
     (rules_gate.rule_gate_state, "shards/txn/a.c", "n = shard->gate->hold_count;", 1),
     (rules_gate.rule_gate_state, "shards/txn/a.c", '#include "shards/gate/gate_state.h"', 1),
     (rules_gate.rule_gate_state, "shards/server/features.c", '#include "shards/gate/gate_state.h"', 0),

@@ -98,8 +98,8 @@ bool cold_try_evict(struct cold_key *key);
 /* True for a lost entry (I3). */
 bool cold_is_lost(const struct entry *e);
 
-/* Pins `e` if it is a stub (I2), and returns what cold_unpin needs: its location, or else 0. `engine` may be that of any
- * shard. */
+/* Pins `e` if it is a stub (I2), and returns what cold_unpin needs: its location, or else 0. `engine` may be that of
+ * any shard. */
 static inline uint64_t cold_pin(const struct engine *engine, const struct entry *e) {
     if (e == NULL || !entry_is_stub(e))
         return 0;

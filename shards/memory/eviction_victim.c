@@ -21,7 +21,8 @@
 #include "shards/runtime/server.h"
 
 #define VICTIM_LAZY_FREE_SCORE UINT64_MAX
-/* Added to the offer of a spill, which thus wins over all evictions. Alone, it means that the shard waits for its disk. */
+/* Added to the offer of a spill, which thus wins over all evictions. Alone, it means that the shard waits for its
+ * disk. */
 #define VICTIM_SPILL_SCORE (UINT64_C(1) << 63)
 
 enum {

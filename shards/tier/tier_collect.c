@@ -8,8 +8,8 @@
  *
  *   I1  A collection is the only worker of its region, and holds a pin.
  *   I2  A region is chosen only if it has garbage, so collections come to an end once the writes do.
- *   I3  A region may stay in use after a collection, because a key was lent or a record is damaged. The time until it is
- *       chosen again doubles with each collection. */
+ *   I3  A region may stay in use after a collection, because a key was lent or a record is damaged. The time until it
+ *       is chosen again doubles with each collection. */
 #include "shards/tier/tier_collect.h"
 
 #include "core/base/keyhash.h"

@@ -46,7 +46,7 @@ uint64_t tier_record_bytes(const char *header);
 /* Returns false unless `whole` is exactly one record with a valid checksum. */
 bool tier_record_parse(struct bytes whole, uint64_t seed, struct tier_record *record_out) ATTR_MUST_USE;
 
-/* Gives the entry that `stub` stands for. Returns NULL, with the reason in *result_out, if the record is not one of that
- * key or memory is lacking. */
+/* Gives the entry that `stub` stands for. Returns NULL, with the reason in *result_out, if the record is not one of
+ * that key or memory is lacking. */
 struct entry *tier_record_decode(const struct tier_record *record, const struct entry *stub,
                                  const struct engine *engine, enum rdb_loaded *result_out);

@@ -3,8 +3,8 @@
  *   I1  A value is saved before it spills, so every stub that the snapshot needs is older than the snapshot, and so is
  *       its region.
  *   I2  Each such stub is pending in its table, or kept, or saved.
- *   I3  An unreadable value fails the snapshot, because later effects may build on it. The snapshot still reads all other
- *       values first, so that one attempt evicts all such keys, if the policy allows that. */
+ *   I3  An unreadable value fails the snapshot, because later effects may build on it. The snapshot still reads all
+ *       other values first, so that one attempt evicts all such keys, if the policy allows that. */
 #include "shards/tier/tier_snapshot.h"
 
 #include "core/base/keyhash.h"

@@ -2,8 +2,9 @@
  *
  * Before the tables are scanned, the shard's regions are read in order. Each record whose stub the snapshot still needs
  * is decoded, saved and freed. A stub that is about to change or leave is *kept*: copied, with its record pinned, so
- * that the command need not wait for the disk. Whatever stubs remain for the table scan are kept too, and all kept stubs
- * are finally read one by one. So the snapshot is complete even if the pass over the regions has skipped something.
+ * that the command need not wait for the disk. Whatever stubs remain for the table scan are kept too, and all kept
+ * stubs are finally read one by one. So the snapshot is complete even if the pass over the regions has skipped
+ * something.
  *
  * The caller holds the shard's baton. */
 #pragma once

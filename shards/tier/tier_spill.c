@@ -73,7 +73,8 @@ static bool spill_is_wanted(void *ctx, int db, const struct entry *e) {
     return !is_indexed;
 }
 
-/* A spill has no effect to order, so the shard lock does not matter. A task may point into the value of a locked key. */
+/* A spill has no effect to order, so the shard lock does not matter. A task may point into the value of a locked
+ * key. */
 static bool spill_is_locked(const void *ctx, uint64_t hash) {
     return key_locks_has_queue(&((const struct spill_search *)ctx)->tier->shard->locks, hash);
 }

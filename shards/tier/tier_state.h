@@ -35,8 +35,8 @@ struct tier {
     struct tier_file *file;
     struct DYNARRAY(struct engine *) engines; /* the shard's engine, and then those that it is loading */
     struct tier_counters counters;
-    /* The change of the live bytes that file->live_bytes lacks. Atomic, because one thread frees the engines of a failed
-     * load. */
+    /* The change of the live bytes that file->live_bytes lacks. Atomic, because one thread frees the engines of a
+     * failed load. */
     _Atomic int64_t unpublished_bytes;
     _Atomic int64_t published_bytes; /* this shard's part of file->live_bytes */
     bool is_paused;                  /* nothing spills or is collected */

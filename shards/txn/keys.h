@@ -10,8 +10,8 @@
 
 #include "shards/request/key_claim.h"
 
-/* Requests the locks with these hashes, or the shard lock if `count` is 0. Set the claim's `request` and on_ready first.
- * Borrows the claim until keys_release. on_ready is called from a later key_locks_run_ready at the earliest. */
+/* Requests the locks with these hashes, or the shard lock if `count` is 0. Set the claim's `request` and on_ready
+ * first. Borrows the claim until keys_release. on_ready is called from a later key_locks_run_ready at the earliest. */
 void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *hashes, unsigned count);
 
 /* Releases the locks of a ready claim, and frees what was fetched. key_locks_run_ready must follow. */

@@ -240,8 +240,8 @@ void txn_lend_retry_blocked(struct shard *shard) {
 static void txn_return_arrive(struct shard *shard, struct message *message);
 static void txn_done_arrive(struct shard *shard, struct message *message);
 
-/* Prepares a key for lending if it is cold. A write gets the value promoted, and a read gets a copy. If the value is not
- * needed or cannot be read, the stub will be lent. */
+/* Prepares a key for lending if it is cold. A write gets the value promoted, and a read gets a copy. If the value is
+ * not needed or cannot be read, the stub will be lent. */
 ATTR_NOINLINE static void txn_warm_key(struct engine *engine, const struct lend *lend, struct lent_key *key) {
     struct keyspace *ks = engine_find_db(engine, key->db);
     struct cold_key cold = {engine, ks, key->hash, keyspace_find(ks, key->key, key->hash)};

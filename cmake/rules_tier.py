@@ -1,0 +1,50 @@
+"""Rules that keep the flash tier behind its seam (ADR 227), run by rules.py. Each yields (path, line, message)."""
+
+import re
+
+# The files that may tell a stub from a value, and why they cannot leave that to key_view.h.
+STUB_READERS = [
+    (r"shards/tier/.*|core/exec/(cold|key_view)\.[ch]|core/value/.*|core/keyspace/.*", "the mechanism"),
+    (r"shards/durability/snapshot\.c|shards/recovery/rdb_write\.c|shards/migration/migrate_dump\.c", "they serialize values outside a command"),
+    (r"shards/admin/cmd_debug\.c|core/handlers/(server/cmd_debug_reload|generic/cmd_object)\.c", "DEBUG walks the tables"),
+    (r"shards/txn/txn_lend\.c|persist/aof/reshard\.c", "they move entries between threads"),
+    (r"core/search/catalog/search_catalog\.c", "indexing reads documents outside a command"),
+    (r"shards/memory/eviction_model\.c", "an evicted stub frees flash too"),
+]
+# The files that may take key locks directly.
+LOCKERS = [
+    (r"shards/runtime/key_locks\.[ch]|shards/txn/keys\.c", "the mechanism"),
+    (r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/txn/txn_pop\.c", "they read no value of a named key"),
+    (r"shards/txn/incremental\.c|shards/blocking/wait_queue_serve\.c", "the key has just been used, so its value is in RAM"),
+    (r"shards/migration/migrate_dump\.c", "it has no request, and reads one value at a time"),
+]
+
+
+def uses(tree, pattern, allowed):
+    for source in tree:
+        if source.is_c and source.in_layer and not any(re.fullmatch(where, source.path) for where, _ in allowed):
+            for match in re.finditer(pattern, source.code):
+                yield source.path, source.line_of(match.start())
+
+
+def rule_stubs(tree):
+    """Only the listed files know that a value may be on flash."""
+    for path, line in uses(tree, r"\b(entry_is_stub|entry_location|entry_set_location|ENTRY_STUB)\b", STUB_READERS):
+        yield path, line, "open the key with key_view.h, which reads a cold value; a command that needs none has TRAIT_IGNORES_VALUES"
+
+
+def rule_keys_acquire(tree):
+    """A request gets its keys in one way."""
+    for path, line in uses(tree, r"\bkey_locks_enter\s*\(", LOCKERS):
+        yield path, line, "use keys_acquire (shards/txn/keys.h), which also fetches cold values"
+
+
+def rule_tier_state(tree):
+    """Only shards/tier looks inside the tier's state."""
+    for source in tree:
+        if source.is_c and source.in_layer and not source.path.startswith("shards/tier/"):
+            for match in re.finditer(r'#\s*include\s*"shards/tier/tier_(state|read|write|walk|spill|collect|record)\.h"', source.text):
+                yield source.path, source.line_of(match.start()), "this header is private to shards/tier"
+
+
+RULES = [rule_stubs, rule_keys_acquire, rule_tier_state]
