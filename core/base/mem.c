@@ -364,6 +364,10 @@ void *mem_realloc(void *block, size_t bytes) {
 }
 
 static void *mem_malloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
+    /* mimalloc 2.0.9 wrongly takes a small block as aligned if its size is a multiple of the alignment. */
+    enum { MISALIGNED_BYTES_MAX = 1024 };
+    if (alignment > CACHE_LINE_BYTES && bytes <= MISALIGNED_BYTES_MAX)
+        bytes |= 1;
 #if !MEM_LIBC
     mi_collect(false); /* unmaps this thread's regions that other threads have freed */
 #endif
