@@ -378,11 +378,17 @@ static uint64_t scripting_subject(const struct shard *shard, struct bytes name) 
     return keyhash_hash(name, shard->engine.hash_seed) | 1;
 }
 
+/* True if an attempt has failed although its shard has all its keys (lock_wait_needs_shard_lock). */
+static bool scripting_lacks_only_locks(const struct shard *shard, const struct undo *undo) {
+    return undo->x->lent == NULL && !undo->needs_all_shards && shard_set_count(&undo->shards) == 1 &&
+           shard_set_has(&undo->shards, shard->index);
+}
+
 /* Logs once per script why it stops shards. */
 static void scripting_report(struct shard *shard, const struct script_run *run,
                              const struct scripting_call *call) {
     const struct undo *undo = run->x->undo;
-    if (!undo->has_missed_keys || undo->has_refused ||
+    if (!undo->has_missed_keys || undo->has_refused || scripting_lacks_only_locks(shard, undo) ||
         atomic_load_explicit(call->is_reported, memory_order_relaxed) || !escalations_may_log(shard))
         return;
     struct shard_set stopped = txn_retry_find_shards(undo);

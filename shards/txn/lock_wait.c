@@ -185,7 +185,7 @@ void lock_wait_meet_condition(struct shard *shard, struct deferred *p) {
 
 bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *r) {
     bool may_retry = r->command->group == GROUP_SCRIPTING && r->command->keyspec_count != 0 &&
-                     shard->server->shard_count > 1;
+                     shard->server->shard_count > 1 && r->publish == NULL;
     return request_has_undeclared_keys(shard, r) &&
            !(shard->tier != NULL && may_retry && !key_locks_has_shard_lock(&shard->locks) &&
              !(r->flags & REQUEST_FROM_PRIMARY));

@@ -33,7 +33,8 @@ static inline enum lock_passing lock_wait_passing(const struct request *r) {
 
 /* True if the request may use undeclared keys, and must therefore wait for all older requests and hold up all newer
  * ones. With a flash tier, some request nearly always waits for the disk. A script that can be retried (txn_retry.h)
- * then waits only for its declared keys, and is retried if it turns out to need a key that it cannot have. */
+ * then waits only for its declared keys, and is retried if it turns out to need another lock, of a key or of the
+ * subscribers. One that is known to publish to other shards takes the shard lock at once. */
 bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *request);
 
 /* Copies the request, and runs it and replies once it has its keys (keys.h). While a script is busy, rejects it instead

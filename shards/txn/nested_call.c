@@ -32,20 +32,23 @@
 #include "shards/txn/nested_memory.h"
 #include "shards/txn/txn_retry.h"
 
+/* True if a request that runs on this shard's own keys may use what the lock guards. One that has waited for single keys
+ * precedes, in the logs, the later changes of all other keys. */
+static bool nested_can_pass_lock(const struct shard *shard, uint64_t hash) {
+    if (shard->holder == NULL)
+        return !key_locks_is_locked(&shard->locks, hash);
+    return shard->holder->is_shard_lock || key_locks_is_held_by(&shard->locks, hash, shard->holder);
+}
+
 static bool nested_can_access_key(const struct shard *shard, const struct exec *outer,
                                   const struct key_ref *key) {
     if (outer->lent != NULL)
         return lent_set_find(outer->lent, key->db, key->name) != NULL;
     if (outer->engines != NULL)
         return outer->engines[key->owner] != NULL;
-    if (key->owner != shard->index)
-        return false;
-    if (LIKELY(key_locks_is_empty(&shard->locks)) || (shard->holder != NULL && shard->holder->is_shard_lock))
-        return true;
-    uint64_t hash = keyhash_hash(key->name, shard->engine.hash_seed);
-    /* A request that has waited for single keys precedes, in the logs, the later changes of all other keys. */
-    return shard->holder != NULL ? key_locks_is_held_by(&shard->locks, hash, shard->holder)
-                                 : !key_locks_is_locked(&shard->locks, hash);
+    return key->owner == shard->index &&
+           (LIKELY(key_locks_is_empty(&shard->locks)) ||
+            nested_can_pass_lock(shard, keyhash_hash(key->name, shard->engine.hash_seed)));
 }
 
 /* How a call can run. */
@@ -149,6 +152,11 @@ static enum access nested_access(const struct shard *shard, const struct exec *o
         return ACCESS_NEEDS_ALL;
     if (nested_needs_all(call->command, call->argc, call->argv))
         return ACCESS_NEEDS_ALL;
+    if (call->command->scope == SCOPE_SUBSCRIBERS && outer->undo != NULL && outer->lent == NULL &&
+        outer->engines == NULL && !nested_can_pass_lock(shard, KEY_LOCKS_SUBSCRIBERS)) {
+        shard_set_add(&outer->undo->shards, shard->index);
+        return ACCESS_NO_KEYS;
+    }
     bool has_keys = call->command->scope != SCOPE_CONN && call->command->scope != SCOPE_SUBSCRIBERS;
     return has_keys ? nested_access_keys(shard, outer, call) : ACCESS_HERE;
 }
