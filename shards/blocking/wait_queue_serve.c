@@ -7,11 +7,13 @@
  *       pending retry, which waits for key locks or runs as a transaction, gets a later frame instead.
  *   I4  If that frame was reserved before other commands ran (after a lock wait, or in a transaction), I3
  *       orders the client before them. That is correct for the ready key, which was locked, but not for other keys.
- *       A command that needs more (BLMOVE) therefore reserves its own frame at the end.
+ *       A command that needs more (BLMOVE) therefore reserves its own frame at the end, unless the waking command holds
+ *       the shard lock.
  *
  * Redis checks every blocked client whenever the key changes. Basalt does so for streams, whose readers do not
  * compete; for other types it stops when the key is gone. While any client is blocked, a push costs one extra hash
  * lookup. */
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
 #include "core/exec/lent.h"
@@ -31,7 +33,7 @@
 #include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
 
-enum { WAIT_QUEUE_HASHES = 64 };
+enum { WAIT_QUEUE_HASHES = 64, WAIT_QUEUE_LOOKAHEAD = 8 };
 
 /* Appends `error`, which it takes, as the reply of a claimed client. */
 static void refuse(struct shard *shard, const struct blocked_client *w, struct buf *error, struct buf *out) {
@@ -117,6 +119,22 @@ static bool has_free_keys(const struct shard *shard, const struct blocked_client
     return true;
 }
 
+bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r, uint64_t hash, bool must_wait) {
+    struct hashtable_node *node = hashtable_find(&shard->wait_queue->keys, keyhash_in_db(hash, r->db));
+    if (node == NULL || !request_may_write(r))
+        return false;
+    const struct wait_queue_key *key = CONTAINER_OF(node, struct wait_queue_key, node);
+    unsigned count = 0;
+    LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
+        const struct blocked_client *w = entry->part->client;
+        if (w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key && (must_wait || !has_free_keys(shard, w, key)))
+            return true;
+        if (++count == WAIT_QUEUE_LOOKAHEAD)
+            break;
+    }
+    return false;
+}
+
 /* Schedules a retry for when the command's keys, or `only` if set, are unlocked. */
 static void run_later(struct shard *shard, struct blocked_client_part *part,
                       const struct wait_queue_entry *only) {
@@ -139,8 +157,9 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         run_later(shard, part, w->mode == BLOCKED_CLIENT_PER_KEY ? entry : NULL);
         return false;
     }
-    bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD && has_free_keys(shard, w, entry->key) &&
-                   (w->is_any_key || !effect_reservation_is_entered(shard)); /* I4 */
+    bool has_shard_lock = shard->holder != NULL && shard->holder->is_shard_lock && shard->holder->passing == LOCK_PASS_NONE;
+    bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD && (has_shard_lock || (has_free_keys(shard, w, entry->key) &&
+                   (w->is_any_key || !effect_reservation_is_entered(shard)))); /* I4 */
     if (!has_all && !w->is_any_key) {
         run_later(shard, part, NULL);
         return false;

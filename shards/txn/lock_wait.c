@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "core/command/command.h"
 #include "core/exec/exec.h"
+#include "shards/blocking/wait_queue.h"
 #include "shards/commit/command/effect_reservation.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_victim.h"
@@ -204,11 +205,13 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
         hashes = mem_alloc(count * sizeof *hashes);
         request_key_hashes(shard, &p->request, hashes, count);
     }
+    for (unsigned i = 0; shard->tier != NULL && use == LOCK_USE_ANY && i < count && !is_shard_lock; i++)
+        is_shard_lock = wait_queue_needs_shard_lock(shard, &p->request, hashes[i], true);
     p->claim.request = &p->request;
     p->claim.on_ready = lock_wait_ready;
     p->claim.waiter.use = use;
     p->claim.waiter.passing = lock_wait_passing(&p->request);
-    keys_acquire(shard, &p->claim, hashes, count);
+    keys_acquire(shard, &p->claim, hashes, is_shard_lock ? 0 : count);
     if (hashes != few)
         mem_free(hashes);
     link_push_back(&shard->waiting_for_keys, &p->link);
