@@ -66,7 +66,8 @@ void wait_queue_serve(struct shard *shard);
  * lock. That is so for BLMOVE if the request must wait, or if the destination is locked. Only the first few clients in
  * the request's own database are examined. With a flash tier, where keys of one shard wait too, such a request takes the
  * shard lock. */
-bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *request, uint64_t hash, bool must_wait);
+bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *request, uint64_t hash,
+                                 bool must_wait);
 
 /* Sends the replies of the served clients, given the LSN of the command that woke them. */
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn);

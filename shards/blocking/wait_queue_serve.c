@@ -119,7 +119,8 @@ static bool has_free_keys(const struct shard *shard, const struct blocked_client
     return true;
 }
 
-bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r, uint64_t hash, bool must_wait) {
+bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r, uint64_t hash,
+                                 bool must_wait) {
     struct hashtable_node *node = hashtable_find(&shard->wait_queue->keys, keyhash_in_db(hash, r->db));
     if (node == NULL || !request_may_write(r))
         return false;
@@ -127,7 +128,8 @@ bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request
     unsigned count = 0;
     LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
         const struct blocked_client *w = entry->part->client;
-        if (w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key && (must_wait || !has_free_keys(shard, w, key)))
+        if (w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key &&
+            (must_wait || !has_free_keys(shard, w, key)))
             return true;
         if (++count == WAIT_QUEUE_LOOKAHEAD)
             break;
@@ -157,9 +159,11 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         run_later(shard, part, w->mode == BLOCKED_CLIENT_PER_KEY ? entry : NULL);
         return false;
     }
-    bool has_shard_lock = shard->holder != NULL && shard->holder->is_shard_lock && shard->holder->passing == LOCK_PASS_NONE;
-    bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD && (has_shard_lock || (has_free_keys(shard, w, entry->key) &&
-                   (w->is_any_key || !effect_reservation_is_entered(shard)))); /* I4 */
+    bool has_shard_lock =
+        shard->holder != NULL && shard->holder->is_shard_lock && shard->holder->passing == LOCK_PASS_NONE;
+    bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD &&
+                   (has_shard_lock || (has_free_keys(shard, w, entry->key) &&
+                                       (w->is_any_key || !effect_reservation_is_entered(shard)))); /* I4 */
     if (!has_all && !w->is_any_key) {
         run_later(shard, part, NULL);
         return false;

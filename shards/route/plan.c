@@ -8,7 +8,7 @@ static bool mixes_messages_and_events(const struct plan_needs *n) {
 }
 
 static enum plan_method choose_method(const struct plan_needs *n) {
-    if (n->shard_count == 1)
+    if (n->shard_count == 1 && !(n->all_shards && n->has_tier))
         return PLAN_ONE_SHARD;
     bool fits_owner = !n->has_other_owners && (!n->conn || n->owner == n->coordinator);
     /* A rollback restores neither the connection's state nor the watches of lent keys. */

@@ -39,11 +39,12 @@ struct plan_needs {
     bool all_shards;       /* the keys are not known, or the request has a server-wide command */
     bool conn;             /* the request uses its connection, or changes how later commands are admitted */
     bool watches;          /* the request depends on WATCH */
-    bool may_retry;        /* the request has a script or linked keys, and may turn out to need more */
-    bool keeps_keys;       /* keys may not leave their owner, which checks and counts their slot */
-    bool uses_owners;      /* the request may use other keys of its keys' owners, so none may be lent */
-    bool may_link;         /* the request may link keys, which changes how later commands are routed */
-    bool emits_events;     /* someone subscribes to keyspace events */
+    bool has_tier;     /* requests wait for flash, so even a single shard does not run them in their order */
+    bool may_retry;    /* the request has a script or linked keys, and may turn out to need more */
+    bool keeps_keys;   /* keys may not leave their owner, which checks and counts their slot */
+    bool uses_owners;  /* the request may use other keys of its keys' owners, so none may be lent */
+    bool may_link;     /* the request may link keys, which changes how later commands are routed */
+    bool emits_events; /* someone subscribes to keyspace events */
 };
 
 struct plan {

@@ -90,12 +90,12 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
             r->hash = keyhash_hash(r->argv[p->keys.index[0]], shard->engine.hash_seed);
         needs->owner = shard_of_key(shard->server, r->argv[p->keys.index[0]]);
     }
+    needs->all_shards = r->command->scope == SCOPE_NODE;
     if (needs->shard_count == 1)
         return;
     for (int k = 1; k < p->keys.count && !needs->has_other_owners; k++)
         needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
-    needs->all_shards =
-        r->command->scope == SCOPE_NODE || request_needs_all_shards(r->command, r->argc, r->argv);
+    needs->all_shards |= request_needs_all_shards(r->command, r->argc, r->argv);
     if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
         add_links(shard, p, r->command, r->argc, r->argv);
     if (r->command->merge != MERGE_NONE)
@@ -223,6 +223,7 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
     p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
                                    .coordinator = shard->index,
                                    .owner = shard->index,
+                                   .has_tier = shard->tier != NULL,
                                    .emits_events =
                                        shard->engine.ops.on_event != NULL && !INJECTED(ONE_PHASE_EVENTS)};
     command_keys_init(&p->keys);
