@@ -564,6 +564,8 @@ def by_name(*functions):
 
 
 DATA_TESTS = ("test/crash", "test/history", "test/e2e/persistence", "test/e2e/replication", "test/e2e/cluster")
+FLASH_TESTS = (*DATA_TESTS, "test/compat", "test/generators",
+               *(f"test/e2e/{name}" for name in ("types", "clients", "scripts", "search", "shards", "memory/test_expiry.py")))
 SCALED = "scaled and not long_tools"
 
 # In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
@@ -575,6 +577,7 @@ STAGES = {
     "matrix-data": pytest_stage("Persistence, replication and cluster tests in every configuration", *DATA_TESTS),
     "matrix-rest": pytest_stage("All other pytest cases in every configuration",
                                 "test", "--ignore=test/model", *(f"--ignore={path}" for path in DATA_TESTS)),
+    "flash-suites": pytest_stage("The suites of commands and data, with every value on flash", *FLASH_TESTS, "--flash", "--matrix=2"),
     **by_name(stage_injected),
     "soak-crash": pytest_stage("More kills, power cuts and damaged files", "test/crash", "--matrix=1", marks=SCALED,
                                BASALT_LONG="10", BASALT_KILLS="200", BASALT_CUTS="25"),

@@ -11,6 +11,8 @@ import gc
 import itertools
 import os
 import random
+import shutil
+import tempfile
 import threading
 import zlib
 from pathlib import Path
@@ -218,6 +220,14 @@ def new_server():
     finally:
         for server in factory.made:
             server.stop()
+
+
+@pytest.fixture
+def flash_dir():
+    """flash_dir() returns the directive for a new directory, which a server keeps across its restarts."""
+    root = flash.new_directory()
+    yield lambda: {"flash-dir": tempfile.mkdtemp(dir=root)}
+    shutil.rmtree(root)
 
 
 @pytest.fixture(scope="session")

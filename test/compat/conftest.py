@@ -11,8 +11,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 @pytest.fixture(params=[(1, "io_uring"), (4, "epoll"), (16, "io_uring")], ids=lambda p: f"{p[0]}-{p[1]}")
 def random_server(request, pool):
-    """Like `server`, with the shard counts of the random tests."""
-    yield from pool.lend(*request.param)
+    """Like `server`, with the shard counts of the random tests. The one with four shards has its values on flash."""
+    yield from pool.lend(*request.param, is_cold=request.param[0] == 4)
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ import pytest
 
 from pipeline_generator import episode
 from pipeline_runner import REDIS_ARGS, BasaltRunner, Configuration, RedisRunner, difference, explain
+from support.flash import SPILL_ALL
 
 EPISODES = 20  # for each configuration
 CONCURRENT_SEEDS = 3
@@ -21,6 +22,11 @@ CONFIGURATIONS = [
 ]
 
 
+def new_runner(configuration):
+    """Two of the configurations have their values on flash."""
+    return BasaltRunner(configuration, tier=SPILL_ALL if configuration.aof and configuration.slow_shard else None)
+
+
 def summaries(runner, episodes):
     return ["\n".join(runner.run(pipelines)) for pipelines in episodes]
 
@@ -30,7 +36,7 @@ def test_random_pipelines_match_redis(reference, configuration, tiered):
     seeds = [f"{configuration} {number}" for number in range(EPISODES)]
     episodes = list(map(episode, seeds))
     expected = reference(str(configuration), episodes, lambda redis: summaries(RedisRunner(redis), episodes), REDIS_ARGS)
-    with BasaltRunner(configuration) as basalt:
+    with new_runner(configuration) as basalt:
         for seed, pipelines, right in zip(seeds[:tiered(EPISODES // 2, EPISODES)], episodes, expected):
             lines, problem = basalt.attempt(basalt.run, pipelines)
             if not problem and "\n".join(lines) == right:
@@ -46,7 +52,7 @@ def test_random_pipelines_match_redis(reference, configuration, tiered):
 
 @pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=str)
 def test_concurrent_administration_leaves_all_shards_in_agreement(configuration, seed, tiered):
-    with BasaltRunner(configuration) as basalt:
+    with new_runner(configuration) as basalt:
         for number in range(seed, seed + tiered(1, CONCURRENT_SEEDS)):
             _, problem = basalt.attempt(basalt.run_concurrently, number)
             assert not problem, f"seed {number}: {problem}"

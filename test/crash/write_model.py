@@ -6,7 +6,7 @@ The command order must be known: either commands are sent one at a time, or each
 import random
 import threading
 
-from support.resp import Client, Closed, encode, parse
+from support.resp import Client, Closed, Error, encode, parse
 
 KEYS = 40
 
@@ -66,18 +66,21 @@ class Model(dict):
         return keys
 
 
-def random_command(rng, prefix, number):
+def random_command(rng, prefix, number, key_count=KEYS, padding_bytes=0):
     """A command on keys that begin with prefix; `number` makes its values unique."""
 
     def key():
-        return f"{prefix}{rng.randrange(KEYS)}"
+        return f"{prefix}{rng.randrange(key_count)}"
+
+    def padded(value):
+        return value + rng.randbytes(padding_bytes // 2).hex()
 
     roll = rng.random()
     if roll < 0.40:
-        return ("SET", key(), f"v{number}")
+        return ("SET", key(), padded(f"v{number}"))
     if roll < 0.62:
         count = rng.randint(2, 5)
-        return ("MSET", *[word for i in range(count) for word in (key(), f"m{number}.{i}")])
+        return ("MSET", *[word for i in range(count) for word in (key(), padded(f"m{number}.{i}"))])
     if roll < 0.70:
         return ("DEL", key(), key())
     if roll < 0.80:
@@ -117,16 +120,18 @@ def prefix_length(begin, commands, found):
 
 
 class PipelineWriter(threading.Thread):
-    """Sends pipelined writes to its own keys until the connection closes."""
+    """Sends pipelined writes to its own keys until the connection closes. `sizes` are those of random_command."""
 
-    def __init__(self, port, prefix, seed, begin):
+    def __init__(self, port, prefix, seed, begin, depth_max=8, **sizes):
         super().__init__(daemon=True)
         self.client = Client(port, timeout=20)
         self.prefix = prefix
         self.rng = random.Random(seed)
         self.begin = Model(begin)
+        self.depth_max, self.sizes = depth_max, sizes
         self.sent = []
         self.acked = 0
+        self.error_codes = set()
         self.failure = None
 
     def run(self):
@@ -134,13 +139,15 @@ class PipelineWriter(threading.Thread):
         try:
             while True:
                 batch = []
-                for _ in range(self.rng.randint(1, 8)):
+                for _ in range(self.rng.randint(1, self.depth_max)):
                     number += 1
-                    batch.append(random_command(self.rng, self.prefix, number))
+                    batch.append(random_command(self.rng, self.prefix, number, **self.sizes))
                 self.sent += batch
                 self.client.sock.sendall(b"".join(encode(*command) for command in batch))
                 for _ in batch:
-                    self.client.reply()
+                    reply = self.client.reply()
+                    if isinstance(reply, Error):
+                        self.error_codes.add(reply.code)
                     self.acked += 1
         except (Closed, OSError):
             self.count_leftover()

@@ -4,6 +4,8 @@ import subprocess
 
 import pytest
 
+from support.flash import SPILL_ALL
+from support.resp import info_dict
 from support.server import REDIS
 from support.wait import wait_for_info
 
@@ -42,6 +44,16 @@ def test_histories_of_newer_commands_are_consistent(history_program, server, loa
     result = run_load(history_program, server, load, tiered(0.3, 1.2) * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
+
+
+def test_histories_of_values_on_flash_are_consistent(history_program, new_server, long, seed):
+    server = new_server(shards=3, tier=SPILL_ALL)
+    client = server.client()
+    for load in ("registers-calls", "lists-multi", "lists-script", "queues"):
+        hits = info_dict(client("INFO", "flash"))["flash_hits"]
+        result = run_load(history_program, server, load, 0.2 * long, seed)
+        assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
+        assert info_dict(client("INFO", "flash"))["flash_hits"] != hits
 
 
 @pytest.mark.parametrize("programs", [(None, None), (None, REDIS), (REDIS, None)], ids=["3-to-7-shards", "to-redis", "from-redis"])

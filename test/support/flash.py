@@ -13,6 +13,22 @@ COUNTERS = ("flash_hits", "flash_reads", "flash_blocking_reads")
 
 # The tests that --flash leaves out, by reason. Each pattern matches the start of `file.py::function[case]`.
 EXEMPT = {
+    "measures the memory of values": (
+        "test_hash_shared_names.py::test_names_are_shared",
+        "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
+    ),
+    "expects eviction or OOM at maxmemory, where the tier makes room instead": (
+        "test_blocking.py::test_maxmemory_is_rechecked_when_a_move_unblocks",
+        "test_hash_shared_names.py::test_eviction_keeps_the_limit_with_invented_names",
+        "test_kill.py::test_a_dataset_at_maxmemory_is_fully_recovered",
+    ),
+    "counts messages, to which a request that waits adds its own reply": (
+        "test_message_counts.py::",
+    ),
+    "counts the slow commands in a client's turn, but one with a cold value runs after the turn": (
+        "test_turns.py::test_a_get_does_not_wait_for_a_stream_on_its_shard",
+        "test_turns.py::test_streams_take_turns",
+    ),
 }
 
 default_args = {}  # of the tier of each server that does not choose its own; set by --flash

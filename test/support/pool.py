@@ -3,6 +3,7 @@
 import os
 from contextlib import ExitStack
 
+from support.flash import SPILL_ALL
 from support.resp import Error
 from support.server import Server
 from support.wait import wait_for_info
@@ -16,15 +17,16 @@ class Pool:
     def __init__(self):
         self.servers = {}
 
-    def get(self, shards, backend):
-        key = (shards, backend)
+    def get(self, shards, backend, is_cold=False):
+        """With `is_cold`, the server keeps its values on flash even without --flash."""
+        key = (shards, backend, is_cold)
         server = self.servers.get(key)
         if server is not None and not server.is_alive():
             retire(server)
             server = None
         if server is None:
             server = Server(shards=shards, backend=backend, args={"enable-debug-command": "yes"}, unix=True,
-                            tls=str(shards) in TLS_SHARDS)
+                            tls=str(shards) in TLS_SHARDS, tier=SPILL_ALL if is_cold else None)
             server.start()
             self.servers[key] = server
             with server.client() as client:
@@ -32,9 +34,9 @@ class Pool:
                 server.defaults_reply = client.raw
         return server
 
-    def lend(self, shards, backend):
+    def lend(self, shards, backend, is_cold=False):
         """Yields an empty server for one test. Settings are undone at once: a high `hz` costs CPU even while nobody uses it."""
-        server = self.get(shards, backend)
+        server = self.get(shards, backend, is_cold)
         reset_server(server)
         yield server
         server.close_clients()

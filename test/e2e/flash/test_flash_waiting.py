@@ -1,0 +1,93 @@
+"""What happens around a request that waits for the flash device."""
+
+import pytest
+
+from support.barrier import send_and_confirm
+from support.failpoints import failpoint_program
+from support.flash import SPILL_ALL
+from support.placement import client_on, owner
+from support.resp import info_dict
+from support.wait import wait_for_blocked, wait_until
+
+
+@pytest.fixture(params=[1, 3])
+def shards(request):
+    return request.param
+
+
+@pytest.fixture
+def cold(new_server, shards):
+    """A server with an AOF, on whose device are the string {a}s and the list {a}l."""
+    server = new_server(program=failpoint_program(), shards=shards, tier=SPILL_ALL,
+                        args={"enable-debug-command": "yes", "appendonly": "yes"})
+    client = server.client()
+    client.pipeline("SET {a}s v", "RPUSH {a}l x")
+
+    def is_on_device():
+        before, _, _, after = client.pipeline("INFO flash", "GET {a}s", "LLEN {a}l", "INFO flash")
+        return int(info_dict(after)["flash_reads"]) - int(info_dict(before)["flash_reads"]) == 2
+
+    wait_until(is_on_device)
+    return server
+
+
+def start_slow_append(server):
+    admin, writer = server.client(), server.client()
+    assert admin("DEBUG", "FAILPOINT", "direct_read", "delay=100", 1) == "OK"
+    send_and_confirm(admin, writer, "APPEND", "{a}s", "w")
+    return admin, writer
+
+
+@pytest.mark.parametrize("command", ["DEBUG RELOAD", "DEBUG LOADAOF", "BGREWRITEAOF", "CLIENT PAUSE 60000 WRITE", "REPLICAOF 127.0.0.1 1"])
+def test_administration_follows_a_waiting_write(cold, command):
+    admin, writer = start_slow_append(cold)
+    assert admin.do(command).startswith(("OK", "Background"))
+    assert (admin("GET", "{a}s"), writer.reply()) == (b"vw", 2)
+    cold.kill()
+    assert cold.start().client()("GET", "{a}s") == b"vw"
+
+
+@pytest.mark.parametrize("is_closed", [False, True], ids=["connected", "closed"])
+def test_a_shutdown_finishes_a_waiting_write(cold, is_closed):
+    admin, _ = start_slow_append(cold)
+    if is_closed:
+        admin("CLIENT", "KILL", "TYPE", "normal")
+    assert cold.terminate() == 0
+    assert cold.start().client()("GET", "{a}s") == b"vw"
+
+
+@pytest.mark.parametrize("shards", [1])
+def test_no_write_follows_a_waiting_transaction_that_pauses(cold):
+    admin, writer = cold.client(), cold.client()
+    admin.pipeline("DEBUG FAILPOINT direct_read delay=100 1", "MULTI", "CLIENT PAUSE 60000 WRITE", "GET {a}s")
+    admin.send("EXEC")
+    writer("PING")
+    writer.send("APPEND", "{a}s", "w")
+    assert admin.reply()[1] == admin("GET", "{a}s")
+
+
+def test_a_script_with_one_hash_tag_keeps_its_order_and_gets_no_hint(cold):
+    script = "redis.call('RPUSH', KEYS[1], 'y') return redis.call('APPEND', '{a}s', 'x')"
+    client, _ = start_slow_append(cold)
+    assert client.pipeline(("EVAL", script, 1, "{a}l"), "APPEND {a}s y", "DEBUG LOADAOF") == [3, 4, "OK"]
+    assert client.pipeline("GET {a}s", "LLEN {a}l") == [b"vwxy", 2]
+    assert "Declare all its keys" not in cold.log()
+
+
+def test_the_message_of_a_script_does_not_overtake_that_of_a_waiting_transaction(cold, shards):
+    client, subscriber = cold.client(), client_on(cold, owner("a", shards))
+    subscriber("SUBSCRIBE", "c")
+    client("DEBUG", "FAILPOINT", "direct_read", "delay=100", 1)
+    client.pipeline("MULTI", "APPEND {a}s w", "PUBLISH c first", "EXEC", ("EVAL", "redis.call('PUBLISH', 'c', 'second')", 1, "{a}k"))
+    assert [subscriber.read()[2] for _ in range(2)] == [b"first", b"second"]
+
+
+@pytest.mark.parametrize("push, destination", [("LMOVE {a}l {a}from LEFT LEFT", "{a}to"), ("RPUSH {a}from x", "{a}l")],
+                         ids=["cold-push", "cold-destination"])
+def test_a_blocked_move_is_served_before_the_next_command(cold, push, destination):
+    client, blocked = cold.client(), cold.client()
+    blocked.send("BLMOVE", "{a}from", destination, "LEFT", "LEFT", 0)
+    wait_for_blocked(cold, 1)
+    before, _, after, popped = client.pipeline(("LLEN", destination), push, ("LLEN", destination), "LPOP {a}from")
+    assert (after, popped) == (before + 1, None)
+    assert blocked.reply() == b"x"
