@@ -369,7 +369,9 @@ static void *mem_malloc_aligned(size_t bytes, size_t alignment, bool is_counted)
     if (alignment > CACHE_LINE_BYTES && bytes <= MISALIGNED_BYTES_MAX)
         bytes |= 1;
 #if !MEM_LIBC
-    mi_collect(false); /* unmaps this thread's regions that other threads have freed */
+    enum { COLLECT_BYTES_MIN = 4 << 20 };
+    if (bytes >= COLLECT_BYTES_MIN)
+        mi_collect(false); /* unmaps this thread's regions that other threads have freed */
 #endif
     void *block = NULL;
     return posix_memalign(&block, alignment, mem_padded(bytes)) == 0 ? mem_put_label(block, bytes, is_counted)

@@ -118,11 +118,12 @@ static const struct reply_err *cold_prepare_name(const struct exec *x, struct by
 
 /* A script is left out, because each of its calls comes here. */
 ATTR_NOINLINE const struct reply_err *cold_prepare_command(const struct exec *x) {
+    if (!cold_needs_values(x->command, x->argc, x->argv))
+        return NULL;
     if (x->lent == NULL && x->engines == NULL &&
         cold_is_in_ram(x->engine, x->command, x->argv, x->db, x->first_key_hash))
         return NULL;
-    if (x->command->keyspec_count == 0 || x->command->group == GROUP_SCRIPTING ||
-        !cold_needs_values(x->command, x->argc, x->argv))
+    if (x->command->keyspec_count == 0 || x->command->group == GROUP_SCRIPTING)
         return NULL;
     const struct reply_err *error = NULL;
     struct command_keys keys;

@@ -149,7 +149,7 @@ void tier__run_background(struct tier *tier) {
         tier_read__submit(tier);
 }
 
-bool tier_has_work(const struct shard *shard) {
+ATTR_LINK_INLINE bool tier_has_work(const struct shard *shard) {
     const struct tier *tier = shard->tier;
     return UNLIKELY(tier != NULL) &&
            (tier_read__has_work(tier) || !link_is_empty(&tier->write.queue) || tier->has_progress);

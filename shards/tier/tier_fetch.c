@@ -182,7 +182,9 @@ static bool fetch_stop_at_first(ATTR_UNUSED struct tier *tier, ATTR_UNUSED uint6
 ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct request *r) {
     if (UNLIKELY(shard->tier->spill.changed.count != 0))
         tier_spill__changed(shard->tier);
-    if (LIKELY(cold_is_in_ram(&shard->engine, r->command, r->argv, r->db, r->hash)))
+    if (command_has(r->command, TRAIT_IGNORES_VALUES)
+            ? !cold_needs_values(r->command, r->argc, r->argv)
+            : LIKELY(cold_is_in_ram(&shard->engine, r->command, r->argv, r->db, r->hash)))
         return false;
     return shard->engine.totals.stubs != 0 && fetch_search(shard, r, fetch_stop_at_first, NULL);
 }
