@@ -54,9 +54,9 @@ def bytes_read(server):
 
 def check_loaded(server, saved, passes=1):
     client = server.client()
-    assert client("DEBUG", "DIGEST") == saved.digest and client("FCALL", "one", 0) == 1
     assert server.log_since_start().count(INDEX_USED) >= 1 and INDEX_REFUTED not in server.log_since_start()
     assert max(bytes_read(server)) < passes * len(saved.rdb) * (1 / server.shards + 0.25)
+    assert client("DEBUG", "DIGEST") == saved.digest and client("FCALL", "one", 0) == 1
 
 
 @pytest.mark.parametrize("shards, args", [(1, {}), (4, {}), (16, {}), (3, {"key-placement-prefixes": "key:1 list"})])
