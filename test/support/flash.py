@@ -28,6 +28,7 @@ EXEMPT = {
     "expects overwritten values to fill a snapshot's buffer, which keeps only their stubs": (
         "test_full_sync.py::test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file[SET",
         "test_full_sync.py::test_the_shards_share_one_limit_for_changed_keys",
+        "test_snapshot_buffer.py::",
     ),
     "reads beside a busy script, when a request that would wait gets BUSY (in Redis, every request does)": (
         "test_busy_script.py::test_writes_concurrent_with_a_busy_script_survive_a_crash",
