@@ -14,6 +14,7 @@ COUNTERS = ("flash_hits", "flash_reads", "flash_blocking_reads")
 # The tests that --flash leaves out, by reason. Each pattern matches the start of `file.py::function[case]`.
 EXEMPT = {
     "measures the memory of values": (
+        "test_cluster_slots.py::test_keys_and_statistics_of_a_slot",
         "test_hash_shared_names.py::test_names_are_shared",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
     ),
