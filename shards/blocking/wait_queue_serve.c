@@ -119,8 +119,7 @@ static bool has_free_keys(const struct shard *shard, const struct blocked_client
     return true;
 }
 
-bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r, uint64_t hash,
-                                 bool must_wait) {
+bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r, uint64_t hash) {
     struct hashtable_node *node = hashtable_find(&shard->wait_queue->keys, keyhash_in_db(hash, r->db));
     if (node == NULL || !request_may_write(r))
         return false;
@@ -128,8 +127,7 @@ bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request
     unsigned count = 0;
     LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
         const struct blocked_client *w = entry->part->client;
-        if (w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key &&
-            (must_wait || !has_free_keys(shard, w, key)))
+        if (w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key)
             return true;
         if (++count == WAIT_QUEUE_LOOKAHEAD)
             break;

@@ -74,8 +74,7 @@ static bool execute_must_wait(struct shard *shard, const struct request *r) {
     if (count > EXECUTE_HASHES)
         return true;
     for (unsigned i = 0; i < count; i++)
-        if (key_locks_is_locked(&shard->locks, hashes[i]) ||
-            (shard->tier != NULL && wait_queue_needs_shard_lock(shard, r, hashes[i], false)))
+        if (key_locks_is_locked(&shard->locks, hashes[i]))
             return true;
     return false;
 }

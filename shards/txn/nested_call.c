@@ -32,8 +32,8 @@
 #include "shards/txn/nested_memory.h"
 #include "shards/txn/txn_retry.h"
 
-/* True if a request that runs on this shard's own keys may use what the lock guards. One that has waited for single keys
- * precedes, in the logs, the later changes of all other keys. */
+/* True if a request that runs on this shard's own keys may use what the lock guards. One that has waited for single
+ * keys precedes, in the logs, the later changes of all other keys. */
 static bool nested_can_pass_lock(const struct shard *shard, uint64_t hash) {
     if (shard->holder == NULL)
         return !key_locks_is_locked(&shard->locks, hash);
