@@ -254,6 +254,10 @@ void gossip_take_lost_slots(struct gossip *g, struct slot_set *slots_out) {
     g->lost = (struct slot_set){0};
 }
 
+const char *gossip_own_id(const struct gossip *g) {
+    return g->myself->id;
+}
+
 const char *gossip_secret(const struct gossip *g) {
     return g->secret;
 }

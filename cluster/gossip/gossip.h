@@ -210,5 +210,8 @@ void gossip_put_info(const struct gossip *g, struct buf *text);
 /* Appends INFO's lines that say whether this node's shard could fail over now. A shard without slots has none. */
 void gossip_put_forecast(const struct gossip *g, struct buf *text);
 
+/* The ID of this node. Borrowed until the next input. */
+const char *gossip_own_id(const struct gossip *g);
+
 /* The password of internal connections: the smallest secret of all nodes. Borrowed until the next input. */
 const char *gossip_secret(const struct gossip *g);

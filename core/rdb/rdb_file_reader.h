@@ -13,6 +13,7 @@
 #pragma once
 
 #include "core/rdb/rdb_file_writer.h"
+#include "core/rdb/rdb_stub.h"
 #include "core/rdb/rdb_window.h"
 
 /* What rdb_file_next has found. Each comment names the fields of struct rdb_file_reader that the item sets. */
@@ -28,6 +29,8 @@ enum rdb_item {
 enum { RDB_FILE_WHY_MAX = 512 };
 
 struct rdb_file_reader {
+    /* Set by the caller if the file may have stubs. */
+    const struct rdb_stub_check *stubs;
     struct rdb_window window;
     bool is_strict;          /* set by the caller: an unknown version is an error */
     struct rdb_meter *meter; /* optional, set by the caller: for decoding values */

@@ -76,15 +76,19 @@ static void put_access(struct rdb_writer *w, struct rdb_access access) {
     }
 }
 
-void rdb_file_put_head(struct rdb_writer *w, const struct rdb_saver *saver, struct rdb_access access) {
-    const struct entry *e = saver->entry;
+void rdb_file_put_key(struct rdb_writer *w, const struct entry *e, unsigned type_byte,
+                      struct rdb_access access) {
     if (entry_has_expire(e)) {
         rdb_writer_byte(w, RDB_OP_EXPIRE_MS);
         rdb_writer_time(w, entry_expire_ms(e));
     }
     put_access(w, access);
-    rdb_writer_byte(w, rdb_type_out(saver->type));
+    rdb_writer_byte(w, type_byte);
     rdb_writer_string(w, entry_key(e));
+}
+
+void rdb_file_put_head(struct rdb_writer *w, const struct rdb_saver *saver, struct rdb_access access) {
+    rdb_file_put_key(w, saver->entry, rdb_type_out(saver->type), access);
 }
 
 void rdb_file_begin_entry(struct rdb_writer *w, struct rdb_saver *saver, const struct entry *e,

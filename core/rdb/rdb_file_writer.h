@@ -58,6 +58,10 @@ void rdb_file_begin_entry(struct rdb_writer *w, struct rdb_saver *saver, const s
 /* Writes expiry, access metadata, type and key for a saver that the caller has already started. */
 void rdb_file_put_head(struct rdb_writer *w, const struct rdb_saver *saver, struct rdb_access access);
 
+/* Like rdb_file_put_head, for a body that no saver writes. */
+void rdb_file_put_key(struct rdb_writer *w, const struct entry *e, unsigned type_byte,
+                      struct rdb_access access);
+
 /* Ends the file with RDB_FILE_END_BYTES bytes. `crc` is the CRC64 of everything written before. */
 void rdb_file_put_end(struct rdb_writer *w, uint64_t crc);
 

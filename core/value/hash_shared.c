@@ -287,7 +287,7 @@ size_t hash_shared_name_bytes(const struct entry *e) {
 }
 
 void hash_share(struct entry *e, struct hash_names_pool *pool) {
-    if (entry_type(e) == VALUE_HASH && entry_object_encoding(e) == HASH_LISTPACK)
+    if (entry_type(e) == VALUE_HASH && entry_object_encoding(e) == HASH_LISTPACK && !entry_is_stub(e))
         hash__share_if_repeated(e, pool);
     else
         hash_adopt(e, pool);

@@ -38,6 +38,7 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
     if (f->seq != s->seq + 1 || f->known >= f->seq) /* I1 */
         return false;
     s->has_always |= f->is_always;
+    s->has_replica_frames |= f->kind == SEGMENT_RECEIVED || f->applied != 0;
     if (f->is_always)
         s->acknowledged = MAX_OF(s->acknowledged, f->known);
     switch (f->kind) {

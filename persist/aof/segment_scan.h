@@ -32,6 +32,7 @@ struct segment_scan {
     uint64_t txn_count;    /* highest transaction number without its shard part (TXN_ID_SHARD_BITS) */
     bool has_always;       /* some frame was written under appendfsync always, so space may be preallocated */
     enum segment_rest rest;
+    bool has_replica_frames; /* some frame is SEGMENT_RECEIVED, or has the field `applied` */
     /* If the first invalid frame begins like a part of a transaction of all shards, the ID of that transaction;
      * otherwise 0. */
     uint64_t garbled_txn_id;

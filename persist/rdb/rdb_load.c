@@ -336,7 +336,8 @@ static bool decode(struct worker *w, const struct record *record, struct bytes k
     struct rdb_load how = {.key = key, .expire_ms = record->expire_ms, .rules = &w->rules};
     enum rdb_loaded result;
     r->meter = &w->meter;
-    struct entry *e = rdb_load_value(r, record->type, &how, &result);
+    struct entry *e = record->type == RDB_STUB_TYPE ? rdb_stub_load(r, w->options->stubs, &how, &result)
+                                                    : rdb_load_value(r, record->type, &how, &result);
     finish_bytes(w, w->meter.input_bytes);
     if (e != NULL)
         return insert(w, record, e);
@@ -734,6 +735,7 @@ static uint64_t run_attempt(struct rdb_loader *l, unsigned thread) {
     rdb_file_open(&w.file, (struct rdb_source){read_source, &w});
     w.file.is_strict = config_snapshots(options->config)->rdb_version_check == RDB_VERSION_CHECK_STRICT;
     w.file.meter = &w.meter;
+    w.file.stubs = options->stubs;
     if (thread == 0)
         read_index(&w);
     if (load_until(&w, STAGE_BLOCKS)) {

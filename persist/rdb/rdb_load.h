@@ -38,6 +38,7 @@ struct rdb_load_options {
      * load still fails if the end of that value cannot be found. Not for a stream. */
     bool skips_unloadable;
     bool discards_values; /* each value is decoded, but the key is stored with the value 0 to save memory */
+    const struct rdb_stub_check *stubs; /* NULL: a stub is a value of an unknown type */
 
     void *ctx;
     /* Lets a thread do other work; called every few dozen microseconds, also inside a value. With `may_sleep` it may

@@ -92,6 +92,7 @@ _Noreturn void shutdown_exit_stalled(struct server *server) {
 void shutdown_while_busy(struct server *server) {
     if (!script_busy_kill_all(server))
         shutdown_exit_now(server);
+    atomic_store(&server->shutdown->is_nosave, true);
     server_stop(server);
 }
 
@@ -105,6 +106,10 @@ bool shutdown_must_save(const struct server *server, unsigned options) {
     if (server->config->is_sentinel || !has_data_set(server) || (options & CONFIG_SHUTDOWN_NOSAVE))
         return false;
     return (options & CONFIG_SHUTDOWN_SAVE) || config_snapshots(server->config)->save.count > 0;
+}
+
+bool shutdown_may_keep_data(const struct server *server) {
+    return has_data_set(server) && !atomic_load(&server->shutdown->is_nosave);
 }
 
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
@@ -246,6 +251,8 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     if (!stop_check_safe(shard, stop) || !shutdown_may_begin(server, stop->options)) {
         stop_refuse(shard, stop);
     } else if (!shutdown_must_save(server, stop->options)) {
+        if (stop->options & CONFIG_SHUTDOWN_NOSAVE)
+            atomic_store(&server->shutdown->is_nosave, true);
         server_stop(server); /* first, so that the caller is not resumed */
         if (stop->caller)    /* an empty reply completes the request; the client only sees the close */
             deferred_reply(shard, stop->caller);

@@ -28,6 +28,7 @@ struct shutdown {
     atomic_bool may_exit_on_sigint;   /* the shutdown that the signal starts has nothing to save */
     atomic_bool may_exit_on_sigterm;
     atomic_bool has_nosave_request; /* a shard has admitted SHUTDOWN NOSAVE; the watchdog clears it */
+    atomic_bool is_nosave;          /* the server is stopping because of a request with NOSAVE */
     struct link stops;              /* shard 0: the requests that wait for every shard to respond */
     pthread_t signal_thread;
     struct stop *draining;     /* shard 0: the requests that wait for replicas or the AOF, oldest first */
@@ -73,6 +74,9 @@ void shutdown_tick(struct shard *shard);
 
 /* Whether a stop with these options saves a snapshot first. On shard 0. */
 bool shutdown_must_save(const struct server *server, unsigned options);
+
+/* Whether a server whose shards have ended should save for a warm restart. On the main thread. */
+bool shutdown_may_keep_data(const struct server *server);
 
 /* True if SAFE forbids the shutdown: this cluster node owns slots, and FORCE is not set. The caller holds the baton. */
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options);

@@ -287,6 +287,10 @@ void gossip_host_put_forecast(const struct server *server, struct buf *text) {
     gossip_host__unlock(server->gossip);
 }
 
+const char *gossip_host_node_id(const struct server *server) {
+    return server->gossip != NULL ? gossip_own_id(server->gossip->gossip) : "";
+}
+
 void gossip_host_secret(struct server *server, char *secret_out) {
     memcpy(secret_out, gossip_secret(gossip_host__lock(server->gossip)), BUS_ID_SIZE);
     gossip_host__unlock(server->gossip);

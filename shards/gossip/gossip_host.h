@@ -62,6 +62,9 @@ void gossip_host_put_info(struct server *server, struct buf *text);
 /* See gossip_put_forecast. */
 void gossip_host_put_forecast(const struct server *server, struct buf *text);
 
+/* Borrows the ID of this node, which is empty outside cluster mode. Only while neither the shards nor the bus run. */
+const char *gossip_host_node_id(const struct server *server);
+
 /* Writes the password of internal connections: 40 characters and a NUL. */
 void gossip_host_secret(struct server *server, char *secret_out);
 

@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "core/config/sections/snapshots.h"
 #include "core/exec/cold.h"
+#include "core/rdb/rdb_stub.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
@@ -25,6 +26,7 @@ struct engine_writer {
     struct buf block, index;
     int block_db; /* database selected in the block; -1 if it is empty */
     int db;
+    uint64_t keys; /* not yet added to file->keys */
     enum err fault;
     enum err (*on_chunk)(void *ctx);
     void *ctx;
@@ -48,6 +50,18 @@ void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, cons
     atomic_init(&file->version, RDB_VERSION_COMMON);
 }
 
+void rdb_write_keep_stubs(struct rdb_write_file *file) {
+    file->keeps_stubs = true;
+    file->is_compressing = false;
+}
+
+void rdb_write_add_aux(struct rdb_write_file *file, const char *name, struct bytes value) {
+    struct rdb_writer w;
+    rdb_writer_init(&w, &file->head, false);
+    rdb_file_put_aux(&w, name, value);
+    atomic_store(&file->end, RDB_FILE_MAGIC_BYTES + file->head.len);
+}
+
 /* ---- blocks ---- */
 
 /* Writes `data` to the reserved range that ends at `end`. */
@@ -67,6 +81,8 @@ static uint64_t reserve_range(struct engine_writer *w, uint64_t bytes) {
 }
 
 static void write_block(struct engine_writer *w) {
+    atomic_fetch_add_explicit(&w->file->keys, w->keys, memory_order_relaxed);
+    w->keys = 0;
     if (w->block.len > 0)
         write_at(w, buf_bytes(&w->block), reserve_range(w, w->block.len) + w->block.len);
     buf_clear(&w->block, 2 * WRITE_BLOCK_BYTES);
@@ -82,12 +98,17 @@ static void raise_version(struct engine_writer *w, enum rdb_type type) {
     }
 }
 
-static void begin_record(struct engine_writer *w, struct rdb_writer *to, struct rdb_saver *saver,
-                         const struct entry *e) {
+static void write_select_db(struct engine_writer *w, struct rdb_writer *to) {
     if (w->block_db != w->db)
         rdb_file_put_db(to, w->db);
     w->block_db = w->db;
-    rdb_file_begin_entry(to, saver, e, rdb_access_of(&w->engine->evict, e));
+}
+
+static void begin_record(struct engine_writer *w, struct rdb_writer *to, struct rdb_saver *saver,
+                         const struct entry *e) {
+    write_select_db(w, to);
+    rdb_saver_begin(saver, e, w->file->keeps_stubs ? RDB_TARGET_BASALT : RDB_TARGET_PORTABLE);
+    rdb_file_put_head(to, saver, rdb_access_of(&w->engine->evict, e));
     raise_version(w, saver->type);
 }
 
@@ -119,7 +140,6 @@ static void write_value(struct engine_writer *w, const struct entry *e) {
     struct rdb_saver saver;
     size_t before = w->block.len;
     int db_before = w->block_db;
-    atomic_fetch_add_explicit(&w->file->keys, 1, memory_order_relaxed);
     rdb_writer_init(&to, &w->block, w->file->is_compressing);
     begin_record(w, &to, &saver, e);
     if (!rdb_saver_step(&saver, &to, WRITE_BLOCK_BYTES)) {
@@ -132,10 +152,24 @@ static void write_value(struct engine_writer *w, const struct entry *e) {
     }
 }
 
+static void write_stub(struct engine_writer *w, const struct entry *stub) {
+    struct rdb_writer to;
+    rdb_writer_init(&to, &w->block, false);
+    write_select_db(w, &to);
+    rdb_stub_put(&to, stub, rdb_access_of(&w->engine->evict, stub));
+    if (w->block.len >= WRITE_BLOCK_BYTES)
+        write_block(w);
+}
+
 static void write_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
     struct engine_writer *w = ctx;
     if (w->fault != ERR_OK)
         return;
+    w->keys++;
+    if (entry_is_stub(e) && w->file->keeps_stubs) {
+        write_stub(w, e);
+        return;
+    }
     struct entry *value = entry_is_stub(e) ? cold_load(w->engine, e) : e;
     if (value != NULL)
         write_value(w, value);

@@ -1,4 +1,4 @@
-/* rdb_write.h: writes idle engines to one RDB file, for the import of Redis files and for exports.
+/* rdb_write.h: writes idle engines to one RDB file, for the import of Redis files, exports and warm restarts.
  *
  * Several threads fill the file in parallel. Unlike a snapshot (snapshot.h), the calls block on I/O, and no command
  * may run meanwhile.
@@ -17,7 +17,7 @@
 struct rdb_write_file {
     struct io_fs *fs;
     int fd;
-    bool is_compressing;
+    bool is_compressing, keeps_stubs;
     struct buf head;              /* AUX fields and function libraries */
     atomic_uint_fast64_t end;     /* file offset of the next block */
     atomic_uint_fast64_t sum;     /* snapshot_sum_of_block of all blocks */
@@ -32,6 +32,13 @@ struct rdb_write_file {
 /* Borrows `fd`, an empty file that is open for writing. Serializes the engine's functions and index definitions. */
 void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, const struct config *config,
                      struct rdb_file_info info, const struct engine *engine);
+
+/* Makes the file one that only a warm start loads: stubs are written as such (rdb_stub.h), and values as in the base of
+ * an AOF, without compression. Call it before rdb_write_engine. */
+void rdb_write_keep_stubs(struct rdb_write_file *file);
+
+/* Adds a field to the header. Call it before rdb_write_engine. */
+void rdb_write_add_aux(struct rdb_write_file *file, const char *name, struct bytes value);
 
 /* Writes all keys of the engine. Calls `on_chunk` after each write; an error from it aborts and is returned. */
 enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_chunk)(void *ctx),

@@ -12,7 +12,7 @@
  * does the global work. All threads wait for each other after each step, and thread 0 then chooses the next one.
  *
  * First, thread 0 reads the manifest or creates a new AOF. An RDB file is then loaded (recovery_rdb.c), or Redis files
- * are imported (recovery_redis.c). For each generation:
+ * are imported (recovery_redis.c). A warm start loads its keys file instead (recovery_warm.c). For each generation:
  *   scan      All threads read and verify the segments, completed from the commit journal.
  *   cut       Thread 0 decides how much of each to keep (persist/aof/aof_cut.h).
  *   reshard   All move the keys loaded so far to engines for the generation's placement (4 steps).
@@ -58,10 +58,10 @@
 #include "shards/recovery/reload.h"
 #include "shards/runtime/server.h"
 #include "shards/tier/tier.h"
+#include "shards/tier/tier_restart.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -76,6 +76,7 @@ struct recovery *recovery_new(struct server *server) {
     r->what = r->is_aof ? "The AOF" : "The snapshot";
     r->location = (struct manifest_location){server->fs, config_aof(server->config)->appenddirname,
                                              config_aof(server->config)->appendfilename};
+    r->warm = tier_restart_pending(tier_restart_find(server)) != NULL ? tier_restart_find(server) : NULL;
     pthread_barrier_init(&r->barrier, NULL, r->threads);
     return r;
 }
@@ -99,7 +100,7 @@ void recovery_free(struct recovery *r) {
 bool recovery_is_needed(const struct server *server) {
     struct io_fs *fs = server->fs;
     int fd;
-    if (config_aof(server->config)->appendonly)
+    if (config_aof(server->config)->appendonly || tier_restart_pending(tier_restart_find(server)) != NULL)
         return true;
     enum err e = io_fs_open(fs, config_snapshots(server->config)->dbfilename, O_RDONLY, 0, &fd);
     if (e == ERR_OK)
@@ -107,52 +108,8 @@ bool recovery_is_needed(const struct server *server) {
     return e != ERR_NOTFOUND;
 }
 
-struct aof_search {
-    const char *own_name;
-    bool has_own;
-    char other[NAME_MAX + 1]; /* the appendfilename of another AOF, or empty */
-};
-
-static void recovery_on_manifest(void *ctx, const char *file) {
-    struct aof_search *search = ctx;
-    const char *suffix = strrchr(file, '.');
-    if (suffix == NULL || strcmp(suffix, ".manifest") != 0)
-        return;
-    struct bytes name = {file, (size_t)(suffix - file)};
-    if (bytes_equal(name, bytes_cstr(search->own_name)))
-        search->has_own = true;
-    else
-        snprintf(search->other, sizeof search->other, "%.*s", (int)name.len, file);
-}
-
-/* Before version 7, Redis wrote one file in the working directory. */
-static void recovery_on_single_file(void *ctx, const char *file) {
-    struct aof_search *search = ctx;
-    const char *suffix = strrchr(file, '.');
-    if (strcmp(file, search->own_name) == 0)
-        search->has_own = true;
-    else if (suffix != NULL && strcmp(suffix, ".aof") == 0)
-        snprintf(search->other, sizeof search->other, "%s", file);
-}
-
-void recovery_report_unused_aof(struct server *server) {
-    const struct config *config = server->config;
-    struct aof_search parts = {.own_name = config_aof(config)->appendfilename}, single = parts;
-    enum err e = io_fs_list(server->fs, config_aof(config)->appenddirname, recovery_on_manifest, &parts);
-    if (e != ERR_OK && e != ERR_NOTFOUND)
-        return;
-    if (!parts.has_own && io_fs_list(server->fs, ".", recovery_on_single_file, &single) != ERR_OK)
-        return;
-    bool has_own = parts.has_own || single.has_own;
-    const char *other = parts.other[0] != '\0' ? parts.other : single.other;
-    if (!config_aof(config)->appendonly && has_own)
-        logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "The AOF in %s is not loaded. To use it, restart with appendonly yes",
-                   parts.has_own ? config_aof(config)->appenddirname : config_aof(config)->appendfilename);
-    else if (config_aof(config)->appendonly && !has_own && other[0] != '\0')
-        logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "The AOF in %s is not loaded. To use it, restart with appendfilename %s",
-                   other == parts.other ? config_aof(config)->appenddirname : other, other);
+bool recovery_has_failed(const struct recovery *r) {
+    return r != NULL && atomic_load(&r->has_failed);
 }
 
 void recovery_set_serving(struct recovery *r) {
@@ -257,6 +214,8 @@ static void recovery_prepare_generations(struct recovery *r) {
         recovery__fail(r, path, err_explain(e));
         return;
     }
+    if (r->warm != NULL)
+        return;
     r->initial_engine_count = r->generation->shard_count;
     recovery__rdb_open(r, path, true);
     recovery__rdb_expect(r, base->bytes, base->crc);
@@ -278,6 +237,10 @@ static void recovery_prepare_aof(struct recovery *r) {
         e = manifest_read(&r->location, &r->manifest, why, sizeof why);
     if (e == ERR_OK) {
         recovery_prepare_generations(r);
+        return;
+    }
+    if (r->warm != NULL) {
+        recovery__fail(r, r->location.dir, why[0] ? why : err_explain(e));
         return;
     }
     enum err found = e;
@@ -306,7 +269,11 @@ static void recovery_prepare(struct recovery *r) {
     r->server->loading->started_ms = io_wall_ms(r->server->shards[0]->io);
     gate_close(r->server, GATE_LOADING);
     atomic_store(&r->server->loading->skipped, 0);
-    if (!r->is_aof) {
+    if (r->warm != NULL) {
+        recovery__warm_open(r);
+        if (r->is_aof)
+            recovery_prepare_aof(r);
+    } else if (!r->is_aof) {
         r->initial_engine_count = r->threads;
         recovery__rdb_open(
             r, r->checked_file ? r->checked_file : config_snapshots(r->server->config)->dbfilename, false);
@@ -362,6 +329,8 @@ static void recovery_drop_engines(struct recovery *r, struct engine **engines, u
 
 /* The placement needed next: the generation's or, after the last one, the server's. */
 static struct placement recovery_engines_wanted(const struct recovery *r) {
+    if (r->warm != NULL)
+        return r->server->placement;
     if (r->initial_engine_count && !r->generation)
         return engine_placement(r->config, r->initial_engine_count);
     return r->generations_done < r->manifest.count ? r->generation->placement : r->server->placement;
@@ -405,6 +374,10 @@ static void recovery_on_progress(void *ctx, uint64_t offset) {
 }
 
 static void recovery_replay(struct recovery *r, unsigned k) {
+    if (r->warm != NULL) {
+        recovery__warm_skip_replay(r, k);
+        return;
+    }
     struct recovery_segment *s = &r->segments[k];
     char why[RECOVERY_WHY_MAX] = "";
     char path[MANIFEST_PATH_MAX];
@@ -532,8 +505,10 @@ static void recovery_finish(struct recovery *r) {
     gate_open(server, GATE_LOADING);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " key%s, %" PRIu64 " AOF command%s, %.1f MB)",
-               r->is_aof ? "append only file" : "disk", seconds, keys, num_plural(keys), r->effects,
-               num_plural(r->effects), (double)r->bytes / 1e6);
+               r->warm != NULL ? "flash"
+               : r->is_aof     ? "append only file"
+                               : "disk",
+               seconds, keys, num_plural(keys), r->effects, num_plural(r->effects), (double)r->bytes / 1e6);
 }
 
 static void recovery_abort(struct recovery *r, struct shard *shard) {
@@ -544,7 +519,10 @@ static void recovery_abort(struct recovery *r, struct shard *shard) {
                    shard->index);
     if (shard->index != 0)
         return;
-    recovery__name_skip_option(r);
+    if (r->warm == NULL)
+        recovery__name_skip_option(r);
+    else if (!recovery_must_end(r))
+        recovery__warm_name_remedy(r);
     recovery__rdb_close(r);
     recovery__redis_close(r);
     if (r->segments)
@@ -734,6 +712,8 @@ static void recovery_advance(struct recovery *r) {
     if (r->is_startup && r->step == STEP_TRUNCATE && r->generations_done + 1 == r->manifest.count)
         recovery_take_repl_state(r);
     r->step = recovery_next(r);
+    if (r->step == STEP_FINISH && r->warm != NULL && !recovery__warm_commit(r))
+        r->step = STEP_ABORT;
     if (r->step == STEP_RDB_LOAD)
         recovery__rdb_begin(r);
     if (r->step == STEP_OPEN)

@@ -52,5 +52,8 @@ void recovery_set_check(struct recovery *recovery, struct recovery_check check);
  * with the reason logged, if loading failed or a shutdown interrupted it. */
 bool recovery_run(struct recovery *recovery, struct shard *shard);
 
+/* True if the load has failed or was interrupted, so that the shards may lack keys. False for NULL. */
+bool recovery_has_failed(const struct recovery *recovery);
+
 /* Like recovery_run for all shards on one thread, for the simulator. */
 bool recovery_run_single_thread(struct recovery *recovery);

@@ -96,6 +96,7 @@ struct recovery {
     unsigned initial_engine_count; /* engines to load the RDB or Redis files into; 0 afterwards */
     struct config *config; /* private copy for temporary engines; CONFIG SET replaces the shards' copies */
     unsigned threads;
+    struct tier_restart *warm; /* NULL unless this is a warm start */
 
     /* The current generation; generations_done is its index in the manifest. */
     size_t generations_done;
@@ -141,7 +142,8 @@ void recovery__path(const struct recovery *r, unsigned k, char *path);
 /* Opens the file for loading; copies `path`. `is_base`: AOF commands follow it. */
 void recovery__rdb_open(struct recovery *r, const char *path, bool is_base);
 
-/* Makes recovery__rdb_verify require this size and checksum, which the manifest records for a base. */
+/* Makes recovery__rdb_verify require this size and checksum, which the manifest records for a base. A keys file
+ * is read only up to `bytes`. */
 void recovery__rdb_expect(struct recovery *r, uint64_t bytes, uint64_t crc);
 void recovery__rdb_close(struct recovery *r);
 
@@ -151,6 +153,20 @@ void recovery__rdb_load(struct recovery *r, unsigned thread);
 
 /* Checks the result and the checksum after all threads have finished. */
 void recovery__rdb_verify(struct recovery *r);
+
+/* ---- recovery_warm.c: a warm start ---- */
+
+/* Opens the keys file as the RDB file to load. */
+void recovery__warm_open(struct recovery *r);
+
+/* STEP_REPLAY for segment k: reads only the notes of a replica. */
+void recovery__warm_skip_replay(struct recovery *r, unsigned k);
+
+/* Directly before STEP_FINISH: invalidates the keys file. Returns false if the load has failed. Thread 0. */
+bool recovery__warm_commit(struct recovery *r);
+
+/* After a failure: logs how to start without the keys file. */
+void recovery__warm_name_remedy(const struct recovery *r);
 
 /* ---- recovery_redis.c: importing Redis files ---- */
 

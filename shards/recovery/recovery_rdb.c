@@ -11,6 +11,7 @@
 #include "core/search/catalog/search_persist.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
+#include "shards/recovery/warm.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 
@@ -59,6 +60,8 @@ void recovery__rdb_expect(struct recovery *r, uint64_t bytes, uint64_t crc) {
     r->rdb->has_expectation = true;
     r->rdb->expected_bytes = bytes;
     r->rdb->expected_crc = crc;
+    if (r->warm != NULL)
+        r->rdb->size = MIN_OF(r->rdb->size, bytes);
 }
 
 void recovery__rdb_close(struct recovery *r) {
@@ -126,6 +129,8 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
         return true;
     if (item == RDB_ITEM_FUNCTION)
         return rdb_load_library(server, f) || recovery__try_skip(r, r->rdb->path, f->why);
+    if (item == RDB_ITEM_AUX && r->warm != NULL && bytes_is_word(f->name.bytes, WARM_REPL_STATE_FIELD))
+        buf_put_bytes(&r->repl_state, f->value.bytes);
     if (item == RDB_ITEM_AUX && !r->is_aof)
         rdb_note_position(server->loading, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX)
@@ -186,6 +191,7 @@ void recovery__rdb_begin(struct recovery *r) {
             r->rdb->is_base || config_replication(r->config)->replicaof.count != 0 || r->is_check,
         .skips_unloadable = recovery__skips(r),
         .discards_values = r->is_check && !r->is_aof,
+        .stubs = r->warm != NULL ? tier_restart_check(r->warm) : NULL,
         .ctx = r,
         .poll = r->is_serving ? rdb_poll : NULL,
         .wake = r->is_serving ? rdb_wake : NULL,
@@ -210,7 +216,8 @@ void recovery__rdb_verify(struct recovery *r) {
         rdb_fail(r, rdb->path, result->why);
         return;
     }
-    bool is_valid = result->is_checksum_valid || !config_snapshots(server->config)->rdbchecksum;
+    bool is_valid =
+        result->is_checksum_valid || (r->warm == NULL && !config_snapshots(server->config)->rdbchecksum);
     if (rdb->has_expectation)
         is_valid &= rdb->size == rdb->expected_bytes && result->checksum_stored == rdb->expected_crc;
     r->rdb_end = result->end;

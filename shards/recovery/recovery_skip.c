@@ -27,7 +27,7 @@ static uint64_t count_skipped(const struct recovery *r) {
 }
 
 bool recovery__skips(const struct recovery *r) {
-    return config_snapshots(r->config)->load_error_behavior == LOAD_ERROR_SKIP;
+    return r->warm == NULL && config_snapshots(r->config)->load_error_behavior == LOAD_ERROR_SKIP;
 }
 
 /* ---- skipping ---- */

@@ -14,6 +14,7 @@
 #include "core/base/time_units.h"
 #include "core/command/command_names.h"
 #include "core/config/sections/basalt.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
@@ -50,6 +51,7 @@
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery.h"
 #include "shards/recovery/reload.h"
+#include "shards/recovery/warm.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/linked_keys.h"
 #include "shards/request/port_request.h"
@@ -102,6 +104,7 @@ struct server_progress {
     atomic_bool has_fallen_back; /* a shard uses epoll because it could not use io_uring */
     atomic_uint shards_without_clients;  /* shards that have reached the first wait of server_end_shard */
     atomic_uint shards_without_messages; /* shards that have reached the second wait of server_end_shard */
+    bool has_aof; /* the AOF was loadable when replication stopped; shard 0 sets it without the mutex */
 };
 
 /* One allocation holds the server and the state of its features; freeing the server frees all of it. */
@@ -371,6 +374,7 @@ void server_end_shard(struct shard *shard) {
         aof_rewrite_end(shard);
         SHARD_WAIT_UNTIL(shard, aof_listing_is_idle(server));
         replication_stop(shard);
+        server_progress_of(server)->has_aof = aof_rewrite_is_aof_loadable(server);
     }
     event_loop_close_conns(shard);
     search_indexing_stop(shard);
@@ -530,9 +534,30 @@ static bool server_start_metrics(struct server *server) {
     return server_progress_of(server)->failed == 0;
 }
 
+static bool server_open_tier(struct server *server) {
+    struct tier_restart_context context = {0};
+    if (config_flash(server->config)->flash_dir != NULL)
+        context = warm_context(server, gossip_host_node_id(server));
+    return tier_open(server, &context);
+}
+
+/* Saves what the next start continues from, once all other threads have ended. */
+static void server_save_for_restart(struct server *server, bool has_failed) {
+    bool has_aof = server_progress_of(server)->has_aof;
+    bool is_warm = tier_restart_find(server) != NULL && !has_failed &&
+                   !recovery_has_failed(server->recovery) && shutdown_may_keep_data(server);
+    struct buf state = {0};
+    if (has_aof || is_warm)
+        replication_save_state(server, has_aof, &state);
+    if (is_warm)
+        warm_save(server, &(struct warm_save_options){gossip_host_node_id(server), has_aof, buf_bytes(&state),
+                                                      shutdown_exit_stalled});
+    buf_deinit(&state);
+}
+
 int server_run(struct server *server, int parent_fd) {
     CONTAINER_OF(server, struct server_block, server)->parent_fd = parent_fd;
-    if (!tier_open(server))
+    if (!server_open_tier(server))
         return 1;
     if (!server->config->is_sentinel)
         recovery_report_unused_aof(server);
@@ -559,8 +584,9 @@ int server_run(struct server *server, int parent_fd) {
         pthread_join(server->shards[i]->thread, NULL);
     background_io_stop(server);
     aof_listing_finish(server);
-    replication_save_state(server);
-    return server_progress_of(server)->failed || server->has_failed ? 1 : 0;
+    bool has_failed = server_progress_of(server)->failed != 0 || server->has_failed;
+    server_save_for_restart(server, has_failed);
+    return has_failed ? 1 : 0;
 }
 
 void server_use_simulator(struct server *server, struct io_sim *sim, unsigned disk) {

@@ -11,6 +11,7 @@
 #include "shards/tier/tier_collect.h"
 #include "shards/tier/tier_fetch.h"
 #include "shards/tier/tier_read.h"
+#include "shards/tier/tier_restart.h"
 #include "shards/tier/tier_snapshot.h"
 #include "shards/tier/tier_spill.h"
 #include "shards/tier/tier_write.h"
@@ -78,7 +79,7 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     shard->eviction->spill = &tier_spill__ops;
 }
 
-bool tier_open(struct server *server) {
+bool tier_open(struct server *server, const struct tier_restart_context *context) {
     const struct config *config = server->config;
     struct tier_file_options options = {
         .fs = server->fs,
@@ -91,7 +92,8 @@ bool tier_open(struct server *server) {
     if (config->is_sentinel || (options.dir == NULL && options.bytes == 0))
         return true;
     options.identity = server_random();
-    struct tier_file *file = options.dir != NULL ? tier_file_open(&options, why, sizeof why) : NULL;
+    struct tier_file *file =
+        options.dir != NULL ? tier_restart__open(server, context, options, why, sizeof why) : NULL;
     if (file == NULL) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s", why);
         return false;
@@ -116,8 +118,10 @@ void tier_deinit(struct shard *shard) {
     evict_pool_deinit(&tier->spill.pool);
     DYNARRAY_DEINIT(&tier->spill.changed);
     DYNARRAY_DEINIT(&tier->engines);
-    if (shard->index + 1 == shard->server->shard_count)
+    if (shard->index + 1 == shard->server->shard_count) {
+        tier_restart__free(tier->file->restart);
         tier_file_close(tier->file);
+    }
     mem_free(tier);
 }
 

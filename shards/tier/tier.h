@@ -7,9 +7,12 @@
 
 #include "shards/runtime/shard.h"
 
+struct tier_restart_context;
+
 /* Opens the flash file if flash-dir is set, and gives each shard its part of the tier. Call it before the shards run or
- * have keys. Returns false after logging the problem and its remedy. */
-bool tier_open(struct server *server) ATTR_MUST_USE;
+ * have keys. Returns false after logging the problem and its remedy. Without a `context`, the file must never have
+ * been used with one, and there are no warm restarts (tier_restart.h). */
+bool tier_open(struct server *server, const struct tier_restart_context *context) ATTR_MUST_USE;
 
 /* Frees a shard's part, after its engine. The last shard closes the file. Call it when no shard runs any more. */
 void tier_deinit(struct shard *shard);

@@ -9,7 +9,9 @@
  *   I1  A collection is the only worker of its region, and holds a pin.
  *   I2  A region is chosen only if it has garbage, so collections come to an end once the writes do.
  *   I3  A region may stay in use after a collection, because a key was lent or a record is damaged. The time until it
- *       is chosen again doubles with each collection. */
+ *       is chosen again doubles with each collection.
+ *   I4  One free region is enough for a collection, however many holders it visits. After a warm start with more shards,
+ *       there may be fewer free regions than holders. Each holder then leaves its region of survivors to the next. */
 #include "shards/tier/tier_collect.h"
 
 #include "core/base/keyhash.h"
@@ -42,6 +44,7 @@ struct collection {
     struct link link; /* in tier.collections */
     struct task task;
     struct tier_walk walk;
+    bool has_several_holders;
     bool is_waiting; /* the task is not queued */
 };
 
@@ -136,6 +139,9 @@ static bool collect_step(struct shard *shard, struct task *task, struct budget *
     if (!c->is_waiting) {
         tier_walk__end(&c->walk);
         link_remove(&c->link);
+        if (c->has_several_holders &&
+            atomic_load(&tier->file->free_count) <= atomic_load(&tier->file->collections))
+            tier_write__share_region(tier); /* I4 */
         collect_pass_on(tier, c);
     }
     return false;
@@ -203,6 +209,7 @@ static bool collect_try_start(struct tier *tier, struct tier_region *region) {
                              .region = region,
                              .unvisited = tier_file_holders(region),
                              .task.step = collect_step};
+    c->has_several_holders = shard_set_count(&c->unvisited) > 1;
     collect_pass_on(tier, c);
     return true;
 }
@@ -211,7 +218,8 @@ void tier_collect__plan(struct tier *tier) {
     struct tier_file *file = tier->file;
     unsigned running = atomic_load(&file->collections);
     if (LIKELY(atomic_load(&file->free_count) + running > file->reserve_count + file->collections_max) ||
-        running >= file->collections_max || !collect_may_work(tier) ||
+        running >= file->collections_max ||
+        (running != 0 && atomic_load(&file->free_count) <= running) /* I4 */ || !collect_may_work(tier) ||
         io_now_ns(tier->shard->io) < atomic_load(&file->next_collection_ns) ||
         !atomic_compare_exchange_strong(&file->collections, &running, running + 1))
         return;

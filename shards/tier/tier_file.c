@@ -36,9 +36,9 @@ static uint32_t file_choose_region_bytes(const struct tier_file_options *options
     return bytes;
 }
 
-static void file_divide(struct tier_file *file, const struct tier_file_options *options,
-                        uint32_t region_bytes) {
-    file->region_bytes = region_bytes;
+static void file_divide(struct tier_file *file, const struct tier_file_options *options) {
+    uint32_t region_bytes = file->region_bytes;
+    file->shard_count = options->shard_count;
     file->region_count = (uint32_t)((options->bytes - TIER_PAGE_BYTES) / region_bytes);
     file->record_bytes_max = region_bytes / RECORDS_PER_REGION_MIN;
     file->reserve_count = options->shard_count + 1;
@@ -64,14 +64,14 @@ static enum err file_resize(struct tier_file *file, uint64_t bytes) {
 }
 
 /* The file system is tested with one page, so that a tmpfs is refused before the file fills the RAM. */
-static enum err file_prepare(struct tier_file *file, const char *path, uint64_t bytes) {
+static enum err file_prepare(struct tier_file *file, const char *path) {
     enum err e = io_fs_open(file->fs, path, O_RDWR | O_CREAT | O_DIRECT, 0600, &file->fd);
     if (e != ERR_OK)
         return e;
     if ((e = io_fs_lock(file->fs, file->fd)) == ERR_OK &&
         (e = io_fs_allocate(file->fs, file->fd, TIER_PAGE_BYTES)) == ERR_OK &&
         (e = io_fs_direct_alignment(file->fs, file->fd, &file->alignment)) == ERR_OK)
-        e = file->alignment <= TIER_PAGE_BYTES ? file_resize(file, bytes) : ERR_UNSUPPORTED;
+        e = file->alignment <= TIER_PAGE_BYTES ? ERR_OK : ERR_UNSUPPORTED;
     if (e != ERR_OK)
         io_fs_close(file->fs, file->fd);
     return e;
@@ -99,15 +99,22 @@ struct tier_file *tier_file_open(const struct tier_file_options *options, char *
     }
     struct tier_file *file = mem_zalloc_aligned(sizeof *file, CACHE_LINE_BYTES);
     file->fs = options->fs;
+    file->identity = options->identity;
+    file->region_bytes = file_choose_region_bytes(options);
+    file->restart = options->restart;
     bool fits = snprintf(path, sizeof path, "%s/" TIER_FILE_NAME, options->dir) < (int)sizeof path;
-    enum err e = fits ? file_prepare(file, path, options->bytes) : ERR_NAME_TOO_LONG;
-    if (e != ERR_OK) {
+    enum err e = fits ? file_prepare(file, path) : ERR_NAME_TOO_LONG;
+    bool is_refused =
+        e == ERR_OK && options->on_locked != NULL && !options->on_locked(options, file, why, why_size);
+    if (e == ERR_OK && (is_refused || (e = file_resize(file, options->bytes)) != ERR_OK))
+        io_fs_close(file->fs, file->fd);
+    if (e != ERR_OK)
         snprintf(why, why_size, "The flash file %.200s cannot be used: %s", path, file_explain(e));
+    if (e != ERR_OK || is_refused) {
         mem_free(file);
         return NULL;
     }
-    file->identity = options->identity;
-    file_divide(file, options, file_choose_region_bytes(options));
+    file_divide(file, options);
     file->db_count = options->db_count;
     file->next_db = mem_alloc((size_t)file->db_count * sizeof *file->next_db);
     for (int db = 0; db < file->db_count; db++)
@@ -163,6 +170,22 @@ struct tier_region *tier_file_take(struct tier_file *file, bool may_use_reserve)
         atomic_store(&file->next_free, i);
         return region;
     }
+}
+
+bool tier_file_put_spare(struct tier_file *file, struct tier_region *region) {
+    for (unsigned i = 0; i < file->shard_count; i++) {
+        struct tier_region *none = NULL;
+        if (atomic_compare_exchange_strong(&file->spares[i], &none, region))
+            return true;
+    }
+    return false;
+}
+
+struct tier_region *tier_file_take_spare(struct tier_file *file) {
+    struct tier_region *region = NULL;
+    for (unsigned i = 0; i < file->shard_count && region == NULL; i++)
+        region = atomic_exchange(&file->spares[i], NULL);
+    return region;
 }
 
 void tier_file_retain(struct tier_region *region, uint64_t amount) {

@@ -76,8 +76,10 @@ struct tier_file {
     uint32_t reserve_count;   /* free regions that only collections may take */
     uint32_t collections_max; /* at the same time */
     uint32_t record_bytes_max;
+    unsigned shard_count;
     int64_t capacity_bytes; /* the file is full with this many live bytes */
     struct tier_region *regions;
+    struct tier_restart *restart; /* from the options */
     int db_count;
     _Atomic int *next_db;       /* see tier_file_next_db */
     pthread_mutex_t swap_mutex; /* for writing next_db */
@@ -89,6 +91,7 @@ struct tier_file {
     atomic_uint collections;                           /* under way */
     _Atomic int64_t next_collection_ns; /* no search for a region to collect before this time */
     _Atomic int64_t ceiling_bytes; /* capacity_bytes, or less while no region is free or worth collecting */
+    _Atomic(struct tier_region *) spares[SHARDS_MAX]; /* see tier_file_put_spare; NULL: an empty slot */
 
     /* These change about once per block. They are hints, and publish no other data. */
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t live_bytes; /* as the shards have published them */
@@ -103,6 +106,11 @@ struct tier_file_options {
     uint64_t identity;
     unsigned shard_count;
     int db_count;
+    /* Optional. Called when the file is locked, and before its size changes. It may replace the file's identity and
+     * region_bytes. To refuse the file, it fills `why` and returns false. */
+    bool (*on_locked)(const struct tier_file_options *options, struct tier_file *file, char *why,
+                      size_t why_size);
+    struct tier_restart *restart;
 };
 
 /* Creates or reuses the file, locks it and reserves its space. Gives it with all regions free, or returns NULL after
@@ -128,6 +136,11 @@ bool tier_file_has_free(const struct tier_file *file, bool may_use_reserve);
 
 /* Returns a free region with one pin and one worker, or NULL. */
 struct tier_region *tier_file_take(struct tier_file *file, bool may_use_reserve);
+
+/* A *spare* is a partly filled region in which any shard may continue. It passes on with its pin and its worker. Putting
+ * returns false if there is a spare for each shard already, and taking returns NULL if there is none. */
+bool tier_file_put_spare(struct tier_file *file, struct tier_region *region) ATTR_MUST_USE;
+struct tier_region *tier_file_take_spare(struct tier_file *file);
 
 #define TIER_PIN (UINT64_C(1) << 32)
 

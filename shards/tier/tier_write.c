@@ -79,24 +79,32 @@ void tier_write__flush(struct tier *tier) {
         write_seal(tier, &tier->write.streams[id]);
 }
 
+void tier_write__share_region(struct tier *tier) {
+    struct tier_stream *stream = &tier->write.streams[TIER_STREAM_SURVIVORS];
+    write_seal(tier, stream);
+    if (stream->region != NULL && tier_file_put_spare(tier->file, stream->region))
+        stream->region = NULL;
+}
+
 bool tier_write__has_room(const struct tier *tier, enum tier_stream_id id) {
     const struct tier_stream *stream = &tier->write.streams[id];
     return stream->open != NULL ||
            (stream->unwritten_bytes < WRITE_BLOCKS_MAX * write_block_bytes(tier) && /* I3 */
-            (stream->region != NULL || tier_file_has_free(tier->file, id == TIER_STREAM_SURVIVORS)));
+            (stream->region != NULL || id == TIER_STREAM_SURVIVORS || tier_file_has_free(tier->file, false)));
 }
 
 /* Opens a block with room for a record of `bytes`, in a new region if necessary. */
 static bool write_open_block(struct tier *tier, enum tier_stream_id id, size_t bytes) {
     struct tier_stream *stream = &tier->write.streams[id];
     struct tier_file *file = tier->file;
-    if (stream->region != NULL && atomic_load(&stream->region->end_bytes) + bytes > file->region_bytes) {
-        write_leave_region(tier, stream->region);
-        stream->region = NULL;
+    while (stream->region == NULL || atomic_load(&stream->region->end_bytes) + bytes > file->region_bytes) {
+        if (stream->region != NULL)
+            write_leave_region(tier, stream->region);
+        stream->region = id == TIER_STREAM_SURVIVORS ? tier_file_take_spare(file) : NULL;
+        if (stream->region == NULL &&
+            (stream->region = tier_file_take(file, id == TIER_STREAM_SURVIVORS)) == NULL)
+            return false;
     }
-    if (stream->region == NULL &&
-        (stream->region = tier_file_take(file, id == TIER_STREAM_SURVIVORS)) == NULL)
-        return false;
     size_t start = atomic_load(&stream->region->end_bytes);
     size_t capacity = tier_round_up(MAX_OF(bytes, write_block_bytes(tier)), TIER_PAGE_BYTES);
     capacity = MIN_OF(capacity, file->region_bytes - start);

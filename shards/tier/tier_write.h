@@ -9,7 +9,8 @@
 void tier_write__init(struct tier *tier);
 void tier_write__deinit(struct tier *tier);
 
-/* False while the stream must wait for its writes, or for a free region. */
+/* False while the stream must wait for its writes, or for a free region. Survivors may find a spare, so only
+ * tier_write__append tells whether they lack a region. */
 bool tier_write__has_room(const struct tier *tier, enum tier_stream_id id);
 
 /* Copies a record of at most record_bytes_max, seals it, and returns its location. The caller makes it live before the
@@ -21,6 +22,9 @@ const char *tier_write__find(const struct tier *tier, uint64_t location);
 
 /* Seals the blocks that are being filled. */
 void tier_write__flush(struct tier *tier);
+
+/* Makes the region of the survivors, if there is one, a spare (tier_file.h). */
+void tier_write__share_region(struct tier *tier);
 
 /* Starts the writes of sealed blocks. On the shard's own thread. */
 void tier_write__submit(struct tier *tier);

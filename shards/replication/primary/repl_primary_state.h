@@ -98,7 +98,7 @@ struct repl_primary {
     /* Shutting down. */
     struct repl_round *final_round; /* marks the final save; constant while the shards read it */
     int64_t final_offset;           /* of that round, or INT64_MAX */
-    bool may_save_state;            /* the backlog and the logs describe the AOF */
+    bool may_save_state;            /* the backlog and the logs describe the data */
 
     struct shard_set subscribers; /* shards with clients in WAIT */
     bool has_news;                /* `subscribers` need an update */

@@ -249,7 +249,7 @@ void replication_stop(struct shard *shard) {
     SHARD_WAIT_UNTIL(shard, link_is_empty(&primary->rounds) && primary->sync_count == 0 &&
                                 primary->sender_count == 0);
     repl_acceptor__stop(shard);
-    primary->may_save_state = history->is_active && aof_rewrite_is_aof_loadable(shard->server);
+    primary->may_save_state = history->is_active;
     history->is_active = false; /* no more rounds; the logs stay on for replication_save_state */
 }
 

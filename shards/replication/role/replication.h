@@ -112,8 +112,9 @@ bool replication_is_promoting(const struct server *server);
 /* Makes the final snapshot, which starts now, record its position in the stream. Writes must be paused. */
 void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
 
-/* Saves the position and the backlog beside the AOF. On the main thread, after all others have ended. */
-void replication_save_state(struct server *server);
+/* Appends the position and the backlog to the empty buffer, if they are known. With `has_aof`, also saves them beside
+ * the AOF. On the main thread, after all others have ended. */
+void replication_save_state(struct server *server, bool has_aof, struct buf *state);
 
 /* Continues from that `state`, which may be empty, or from the position in the loaded RDB file. On shard 0's own
  * thread at start-up, while the server is still loading; runs the event loop. */

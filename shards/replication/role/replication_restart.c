@@ -2,6 +2,7 @@
  *
  * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
  * A replica's unapplied writes go with it. After a crash, recovery finds them in the AOF (replica_log.h).
+ * For a warm restart without an AOF, the keys file has the position and the backlog (shards/recovery/warm.h).
  *
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
@@ -90,26 +91,26 @@ void replication_put_position(struct shard *shard, struct snapshot *snapshot, st
 
 /* ---- the AOF ---- */
 
-void replication_save_state(struct server *server) {
+void replication_save_state(struct server *server, bool has_aof, struct buf *state) {
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
     struct repl_backlog *backlog = &history->backlog;
     const struct config *config = server->config;
-    if (!primary->may_save_state || atomic_load(&server->aof->is_lost) ||
+    if (!primary->may_save_state || (has_aof && atomic_load(&server->aof->is_lost)) ||
         atomic_load(&server->unpropagated.has_writes) || !repl_round_merge_rest(server)) /* I1 */
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config_replication(config)->repl_backlog_size);
     struct bytes unapplied = replica_unapplied_view(&server->repl.replica->unapplied);
-    struct buf data = {0};
-    repl_state_file__encode(server, backlog->start, unapplied, &data);
+    repl_state_file__encode(server, backlog->start, unapplied, state);
+    if (!has_aof)
+        return;
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};
-    enum err e = aof_repl_state_write(&location, buf_bytes(&data));
+    enum err e = aof_repl_state_write(&location, buf_bytes(state));
     if (e != ERR_OK)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot save the replication offset (%s): a full sync will follow the restart%s",
                    err_explain(e), unapplied.len != 0 ? ", and a promotion would lack the last writes" : "");
-    buf_deinit(&data);
 }
 
 /* ---- starting ---- */

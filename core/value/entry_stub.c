@@ -1,0 +1,33 @@
+/* entry_stub.c: checks the fields that the keyspace uses as indexes. The encoding only guides the decoding of the
+ * record, which is checked when it is read. */
+#include "core/value/entry_stub.h"
+
+#include "core/value/entry_internal.h"
+#include "core/value/entry_length.h"
+
+enum { STUB_KIND_SHIFT = 24 }; /* in entry.meta */
+
+struct entry_stub_fields entry_stub_split(const struct entry *stub) {
+    return (struct entry_stub_fields){entry_location(stub), (uint8_t)(stub->meta >> STUB_KIND_SHIFT),
+                                      stub->val_len};
+}
+
+static bool stub_is_valid(const struct entry *stub) {
+    unsigned type = entry_type(stub);
+    if (type >= VALUE_TYPE_COUNT || data_type_get(entry_type(stub))->value->movable_bytes_max == 0 ||
+        entry_has_field_ttls(stub) || entry_key(stub).len >= ENTRY_KEY_WIDE)
+        return false;
+    return type < ENTRY_LENGTH_TYPES ? stub->val_len / ENTRY_LENGTH_CLASSES == type
+                                     : stub->val_len == ENTRY_LENGTH_NO_BIN;
+}
+
+struct entry *entry_stub_join(struct bytes key, int64_t expire_ms, struct entry_stub_fields fields) {
+    struct entry *stub = entry__make(key, ENTRY_STUB, 0, expire_ms);
+    stub->meta = (uint32_t)fields.kind << STUB_KIND_SHIFT;
+    stub->val_len = fields.length_bin;
+    entry_set_location(stub, fields.location);
+    if (stub_is_valid(stub))
+        return stub;
+    entry_free(stub);
+    return NULL;
+}

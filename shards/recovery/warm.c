@@ -1,0 +1,226 @@
+/* warm.c: writes the keys file after the shards have ended, when the AOF and the replication offset are final.
+ *
+ * One new thread per shard writes that shard's keys. The main thread does no I/O, so that it can report progress and
+ * give up on a device that hangs.
+ *
+ *   I1  With an AOF, the keys file holds exactly what a replay would yield, because the next run appends to that AOF.
+ *   I2  The keys file never hides a snapshot or an AOF that someone else has put in place. */
+#include "shards/recovery/warm.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/num.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/snapshots.h"
+#include "core/os/address_space.h"
+#include "persist/aof/manifest.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/disk_stall.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/durability/snapshot_path.h"
+#include "shards/recovery/rdb_write.h"
+#include "shards/runtime/server.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+enum {
+    WARM_CHUNKS_PER_FSYNC = 256, /* of about 1 MiB; one fsync of a large file would look like a stall */
+    WARM_REPORT_S = 2,
+};
+
+/* ---- the context (I2) ---- */
+
+/* A missing file leaves the hash as it is. The device and the time of the last status change are left out, because a
+ * new container may mount the volume elsewhere and change its owner. */
+static uint64_t warm_hash_file(uint64_t hash, const char *path) {
+    struct stat s;
+    if (stat(path, &s) != 0)
+        return hash;
+    uint64_t fields[] = {s.st_ino, (uint64_t)s.st_size, (uint64_t)s.st_mtim.tv_sec,
+                         (uint64_t)s.st_mtim.tv_nsec};
+    return keyhash_hash(bytes_of(fields, sizeof fields), hash);
+}
+
+/* An unreadable manifest gives a hash that no other call repeats. */
+static uint64_t warm_hash_aof(uint64_t hash, const struct manifest_location *location) {
+    char path[MANIFEST_PATH_MAX], why[1];
+    struct manifest manifest = {0};
+    if (manifest_read(location, &manifest, why, sizeof why) != ERR_OK) {
+        manifest_deinit(&manifest);
+        return server_random();
+    }
+    manifest_base_path(location, manifest.base.number, path);
+    hash = warm_hash_file(hash, path);
+    for (size_t i = 0; i < manifest.count; i++)
+        for (unsigned k = 0; k < manifest.generations[i].shard_count; k++) {
+            manifest_segment_path(location, &manifest.generations[i], k, path);
+            hash = warm_hash_file(hash + manifest.generations[i].segments[k].id, path);
+        }
+    manifest_deinit(&manifest);
+    return hash;
+}
+
+struct tier_restart_context warm_context(const struct server *server, const char *node_id) {
+    const struct config *config = server->config;
+    char dir[PATH_MAX];
+    uint64_t settings =
+        keyhash_hash(bytes_cstr(getcwd(dir, sizeof dir) != NULL ? dir : ""), server->gossip != NULL);
+    uint64_t files = keyhash_hash(bytes_cstr(node_id), 0);
+    if (!config_aof(config)->appendonly) {
+        const char *name = config_snapshots(config)->dbfilename;
+        return (struct tier_restart_context){keyhash_hash(bytes_cstr(name), settings),
+                                             warm_hash_file(files, name)};
+    }
+    struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
+                                         config_aof(config)->appendfilename};
+    settings = keyhash_hash(bytes_cstr(location.name), keyhash_hash(bytes_cstr(location.dir), settings));
+    return (struct tier_restart_context){settings, warm_hash_aof(files, &location)};
+}
+
+/* ---- saving ---- */
+
+struct warm_run {
+    struct server *server;
+    const struct warm_save_options *options;
+    struct tier_restart *restart;
+    uint64_t keys, dirty;
+    struct rdb_write_file file;
+    _Atomic uint64_t chunks; /* written so far */
+    const char *failure;     /* NULL: saved */
+};
+
+struct warm_part {
+    struct warm_run *run;
+    struct engine *engine;
+    pthread_t thread;
+    bool has_thread;
+    enum err result;
+};
+
+static enum err warm_on_chunk(void *ctx) {
+    struct warm_run *run = ctx;
+    bool must_sync = (atomic_fetch_add(&run->chunks, 1) + 1) % WARM_CHUNKS_PER_FSYNC == 0;
+    return must_sync ? io_fs_fsync(run->file.fs, run->file.fd) : ERR_OK;
+}
+
+static void *warm_part_main(void *ctx) {
+    struct warm_part *part = ctx;
+    part->result = rdb_write_engine(&part->run->file, part->engine, warm_on_chunk, part->run);
+    return NULL;
+}
+
+static enum err warm_write_rdb(struct warm_run *run, int fd) {
+    struct server *server = run->server;
+    struct warm_part parts[SHARDS_MAX];
+    struct rdb_file_info info = {.redis_version = config_basalt(server->config)->redis_version,
+                                 .created_s = server->shards[0]->engine.now_ms / MS_PER_S,
+                                 .used_bytes = (uint64_t)atomic_load(&server->used_bytes)};
+    rdb_write_begin(&run->file, server->fs, fd, server->config, info, &server->shards[0]->engine);
+    rdb_write_keep_stubs(&run->file);
+    if (!config_aof(server->config)->appendonly && run->options->repl_state.len != 0)
+        rdb_write_add_aux(&run->file, WARM_REPL_STATE_FIELD, run->options->repl_state);
+    unsigned count = server->shard_count;
+    for (unsigned i = 0; i < count; i++) {
+        parts[i] = (struct warm_part){.run = run, .engine = &server->shards[i]->engine};
+        parts[i].has_thread =
+            i != 0 && address_space_create_shard_thread(&parts[i].thread, warm_part_main, &parts[i]) == 0;
+    }
+    enum err e = ERR_OK;
+    for (unsigned i = 0; i < count; i++) {
+        if (parts[i].has_thread)
+            pthread_join(parts[i].thread, NULL);
+        else
+            warm_part_main(&parts[i]);
+        e = e != ERR_OK ? e : parts[i].result;
+    }
+    if (e == ERR_OK)
+        return rdb_write_end(&run->file);
+    rdb_write_abort(&run->file);
+    return e;
+}
+
+/* Returns why the next start must use the snapshot or the AOF, or NULL. */
+static const char *warm_find_objection(const struct warm_run *run) {
+    const struct server *server = run->server;
+    if (config_aof(server->config)->appendonly) {
+        bool is_complete = run->options->has_aof && !atomic_load(&server->aof->is_lost) &&
+                           !atomic_load(&server->unpropagated.has_writes);
+        return is_complete ? NULL : "the AOF lacks some writes"; /* I1 */
+    }
+    struct snapshot_path names = {.server = server};
+    snprintf(names.path, sizeof names.path, "%s", config_snapshots(server->config)->dbfilename);
+    return snapshot_path_is_foreign(&names) ? "a snapshot was put in place while this server ran"
+                                            : NULL; /* I2 */
+}
+
+static void *warm_main(void *ctx) {
+    struct warm_run *run = ctx;
+    const struct config *config = run->server->config;
+    struct tier_restart_note note = {.context = warm_context(run->server, run->options->node_id),
+                                     .dirty = run->dirty};
+    if ((run->failure = warm_find_objection(run)) != NULL)
+        return NULL;
+    note.is_only_copy = run->keys != 0 && !config_aof(config)->appendonly &&
+                        (run->dirty != 0 || access(config_snapshots(config)->dbfilename, F_OK) != 0);
+    struct atomic_file keys;
+    enum err e = tier_restart_begin_save(run->restart, &keys);
+    if (e == ERR_OK && (e = warm_write_rdb(run, keys.fd)) == ERR_OK) {
+        note.rdb_bytes = run->file.bytes;
+        note.rdb_crc = run->file.crc;
+        e = tier_restart_end_save(run->restart, &keys, &note);
+    }
+    atomic_file_close(&keys);
+    run->failure = e != ERR_OK ? err_explain(e) : NULL;
+    return NULL;
+}
+
+/* Time is counted in waits, so that a process that has been paused does not look stalled. */
+static void warm_await(struct warm_run *run, pthread_t thread) {
+    int64_t timeout_ms = config_basalt(run->server->config)->disk_stall_timeout, idle_ms = 0;
+    uint64_t seen = 0;
+    for (unsigned seconds = 1;; seconds++) {
+        struct timespec until;
+        clock_gettime(CLOCK_REALTIME, &until);
+        until.tv_sec++;
+        if (pthread_timedjoin_np(thread, NULL, &until) == 0)
+            return;
+        uint64_t chunks = atomic_load(&run->chunks);
+        idle_ms = chunks == seen ? idle_ms + MS_PER_S : 0;
+        seen = chunks;
+        if (timeout_ms != 0 && idle_ms >= timeout_ms)
+            run->options->exit_stalled(run->server);
+        if (chunks != 0 && seconds % WARM_REPORT_S == 0)
+            logger_log(&run->server->logger, LOGLEVEL_NOTICE,
+                       "Saving for a warm start: %" PRIuFAST64 " of %" PRIu64 " keys",
+                       atomic_load(&run->file.keys), run->keys);
+    }
+}
+
+void warm_save(struct server *server, const struct warm_save_options *options) {
+    struct warm_run run = {.server = server, .options = options, .restart = tier_restart_find(server)};
+    int64_t begun_ms = disk_stall_now_ms();
+    pthread_t thread;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        run.keys += server->shards[i]->engine.totals.count;
+        run.dirty += server->shards[i]->engine.stats.dirty;
+    }
+    run.dirty -= server->save->saved_dirty;
+    if (address_space_create_shard_thread(&thread, warm_main, &run) == 0)
+        warm_await(&run, thread);
+    else
+        warm_main(&run);
+    if (run.failure != NULL)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "%s is not saved: %s. The next start loads the snapshot or the AOF, if there is one",
+                   tier_restart_path(run.restart), run.failure);
+    else
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
+                   "Saved %s for a warm start: %.3f seconds (%" PRIu64 " key%s, %.1f MB)",
+                   tier_restart_path(run.restart), (double)(disk_stall_now_ms() - begun_ms) / MS_PER_S,
+                   run.keys, num_plural(run.keys), (double)run.file.bytes / 1e6);
+}
