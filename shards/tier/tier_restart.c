@@ -51,7 +51,7 @@ struct restart_table {
     struct restart_region regions[];
 };
 
-_Static_assert(sizeof(struct restart_token) == 88 && sizeof(struct restart_region) == 12,
+_Static_assert(sizeof(struct restart_token) == 96 && sizeof(struct restart_region) == 12,
                "the structs are the format");
 
 struct tier_restart {

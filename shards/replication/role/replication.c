@@ -6,7 +6,6 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/replication.h"
 #include "core/resp/resp_write.h"
-#include "shards/durability/aof_rewrite.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/replication/history/repl_history.h"
