@@ -31,7 +31,7 @@ struct cold_tier_ops {
     /* Tells the tier that no copy is borrowed any more. */
     void (*trim)(struct cold_tier *tier);
     /* Counts a use of the value by a command. Returns true if the value should return to RAM. */
-    bool (*note_hit)(struct cold_tier *tier, const struct entry *stub);
+    bool (*note_hit)(struct cold_tier *tier, const struct entry *stub, bool is_read);
     /* Keeps a record from being overwritten, or undoes one such call. Any thread. */
     void (*pin)(struct cold_tier *tier, uint64_t location, bool is_pinned);
     /* Two databases are about to be swapped. */

@@ -25,6 +25,12 @@ static inline bool aof_command_is_skipped(struct aof_skipper skipper, const char
     return skipper.decide != NULL && skipper.decide(skipper.ctx, why);
 }
 
+/* False for an error reply that comes from the flash tier. The file is not at fault then. */
+static inline bool aof_command_may_skip(struct bytes reply) {
+    struct bytes code = BYTES_LIT("-IOERR ");
+    return reply.len < code.len || !bytes_equal(bytes_of(reply.ptr, code.len), code);
+}
+
 enum aof_action {
     AOF_ACTION_RUN,    /* a write whose handler needs only an engine */
     AOF_ACTION_SELECT, /* see aof_command_select */

@@ -77,7 +77,9 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
     if (out.errors == 0)
         return ERR_OK;
     aof_command_report_error(&effect->source, effect->command, buf_bytes(&l->reply), l->why, l->why_size);
-    return aof_command_is_skipped(l->host.skipper, l->why) ? ERR_OK : ERR_CORRUPT;
+    return aof_command_may_skip(buf_bytes(&l->reply)) && aof_command_is_skipped(l->host.skipper, l->why)
+               ? ERR_OK
+               : ERR_CORRUPT;
 }
 
 /* Prefetches the window's keys. They are nearly always in one database. */

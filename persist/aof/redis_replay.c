@@ -40,7 +40,7 @@ static bool replay_command(struct replay *r, struct aof_command *c) {
     exec_run(&x);
     if (out.errors != 0)
         aof_command_report_error(c, command, buf_bytes(&r->reply), r->why, r->why_size);
-    return out.errors == 0 || is_skipped(r);
+    return out.errors == 0 || (aof_command_may_skip(buf_bytes(&r->reply)) && is_skipped(r));
 }
 
 /* Calls on_chunk, so that the caller can serve clients, and frees in steps what the last command has deleted. Returns

@@ -20,6 +20,7 @@
 #include "shards/script_store/script_store.h"
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
+#include "shards/tier/tier_status.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -229,6 +230,7 @@ static void config_reset_collect(struct shard *shard, const void *input, void *r
     (void)result;
     stats_reset(shard);
     slot_stats_reset(shard);
+    tier_status_reset(shard);
     struct server *server = shard->server;
     if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
         server->save->saves = 0;

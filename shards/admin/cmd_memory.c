@@ -1,6 +1,7 @@
 /* cmd_memory.c: MEMORY STATS, DOCTOR and MALLOC-STATS. USAGE and PURGE need no shard state and are in core/handlers. */
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
+#include "core/config/sections/memory.h"
 #include "core/config/sections/process.h"
 #include "core/handlers/cmd.h"
 #include "shards/admin/info.h"
@@ -107,6 +108,15 @@ enum {
     DOCTOR_CLIENT_BYTES = 200 * 1024,
 };
 
+static void memory_doctor_put_flash(const struct info *info, struct buf *text) {
+    const struct tier_status *flash = &info->sum.flash;
+    uint64_t maxmemory = config_memory(info->config)->maxmemory;
+    if (maxmemory != 0 && flash->live_bytes < flash->capacity_bytes / 10 * 9 &&
+        info->used_bytes - info->uncounted_bytes > flash->movable_bytes + maxmemory / 10 * 9)
+        BUF_PUT_LIT(text, "* Flash: keys, and values that cannot move, take over 90% of maxmemory, so the "
+                          "flash file cannot fill. Raise maxmemory.\n");
+}
+
 static void memory_doctor_put(struct shard *shard, const struct info *info, struct resp_out *out) {
     struct memory_sums sums = memory_sums(info);
     struct buf text;
@@ -128,6 +138,7 @@ static void memory_doctor_put(struct shard *shard, const struct info *info, stru
             BUF_PUT_LIT(&text,
                         "* Clients: their buffers hold more than 200 kB each on average. Look for slow "
                         "readers with CLIENT LIST, and limit them with client-output-buffer-limit.\n");
+        memory_doctor_put_flash(info, &text);
         if (text.len == 0)
             BUF_PUT_LIT(&text, "No problem was found.\n");
     }

@@ -451,6 +451,7 @@ static void info_release_shard(struct info_shard *a, int db_count) {
     for (unsigned c = 0; a->commands && c < COMMAND_COUNT; c++)
         if (a->commands[c].times)
             mem_free(a->commands[c].times);
+    tier_status_deinit(&a->flash);
     mem_free(a->commands);
     mem_free(a->errors);
     mem_free(a->dbs);

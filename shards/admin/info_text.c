@@ -35,6 +35,7 @@
 #include "shards/script_store/function_store.h"
 #include "shards/script_store/script_store.h"
 #include "shards/sentinel/sentinel_host.h"
+#include "shards/tier/tier_health.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -259,7 +260,8 @@ void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
             BUF_PUT_LIT(text, "\r\n");
         is_first = false;
         buf_printf(text, "# %s\r\n", info_sections[s].title);
-        for (; f < end; f++)
+        bool is_off = s == INFO_FLASH && info->server->shards[0]->tier == NULL; /* the first row says so */
+        for (const struct info_field *last = is_off ? f + 1 : end; f < last; f++)
             info_put_field(info, f, text);
     }
     dcheck(end == info_fields + COUNT_OF(info_fields)); /* the rows are in the order of their sections */

@@ -1,21 +1,29 @@
 /* config_warnings.c: a table with one check per mistake, and the directives that each check reads. */
 #include "shards/control/config_warnings.h"
 
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/config/config_id.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/clients.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "core/os/cgroup.h"
 #include "shards/durability/snapshot_budget.h"
 #include "shards/runtime/server.h"
+#include "shards/tier/tier_status.h"
 
 #include <inttypes.h>
 #include <unistd.h>
 
 enum { MAXMEMORY_PLAUSIBLE_MIN = 1 << 20 };
+enum {
+    FLASH_RATIO_MAX = 32
+}; /* of flash-size to maxmemory; about there, the keys of 1 KiB values fill the RAM */
+enum { FLASH_SAVE_S_MIN = 3600 };
 
 struct setup {
     const struct config *config;
@@ -120,6 +128,40 @@ static void check_events(const struct setup *setup, struct buf *text) {
             "and a class of events, such as x or A.");
 }
 
+static bool uses_flash(const struct config *config) {
+    return config_flash(config)->flash_dir != NULL && !config_flash(config)->flash_spill_all;
+}
+
+static void check_flash_memory(const struct setup *setup, struct buf *text) {
+    uint64_t maxmemory = config_memory(setup->config)->maxmemory,
+             size = config_flash(setup->config)->flash_size;
+    if (!uses_flash(setup->config))
+        return;
+    if (maxmemory == 0)
+        BUF_PUT_LIT(
+            text, "flash-dir is set, but maxmemory is not, so no value ever moves to flash. Set maxmemory.");
+    else if (maxmemory >= MAXMEMORY_PLAUSIBLE_MIN && size / maxmemory > FLASH_RATIO_MAX)
+        buf_printf(
+            text,
+            "Keys stay in RAM, so they fill maxmemory before values fill flash-size, unless the values "
+            "average over %" PRIu64 " bytes. If they do not, raise maxmemory or lower flash-size.",
+            size / maxmemory * TIER_STATUS_KEY_BYTES);
+}
+
+static void check_flash_save(const struct setup *setup, struct buf *text) {
+    const struct config_save *save = &config_snapshots(setup->config)->save;
+    int64_t seconds = FLASH_SAVE_S_MIN;
+    for (size_t i = 0; i < save->count; i++)
+        seconds = MIN_OF(seconds, save->points[i].seconds);
+    if (uses_flash(setup->config) && seconds < FLASH_SAVE_S_MIN)
+        buf_printf(text,
+                   "The save points can write all values on flash to a snapshot every %" PRId64
+                   " second%s, which "
+                   "slows reads and wears the disk. Set save \"\" or save \"86400 1\", and appendonly yes if "
+                   "writes must survive a crash.",
+                   seconds, num_plural((uint64_t)seconds));
+}
+
 static const struct warning {
     void (*check)(const struct setup *setup, struct buf *text);
     /* The directives that the check reads; if there is only one, it is listed twice. */
@@ -134,6 +176,8 @@ static const struct warning {
     {check_repl_timeout, {CONFIG_repl_timeout, CONFIG_repl_ping_replica_period}},
     {check_primary_login, {CONFIG_masteruser, CONFIG_masterauth}},
     {check_events, {CONFIG_notify_keyspace_events, CONFIG_notify_keyspace_events}},
+    {check_flash_memory, {CONFIG_maxmemory, CONFIG_flash_size}},
+    {check_flash_save, {CONFIG_save, CONFIG_flash_dir}},
 };
 
 void config_warnings_find(const struct config *config, const struct config_ids *changed,

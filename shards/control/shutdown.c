@@ -89,6 +89,11 @@ _Noreturn void shutdown_exit_stalled(struct server *server) {
     remove_files_and_exit(server, 1);
 }
 
+_Noreturn void shutdown_exit_without_flash(struct server *server) {
+    logger_log(&server->logger, LOGLEVEL_WARNING, "Exiting without waiting for the stalled flash device.");
+    remove_files_and_exit(server, 1);
+}
+
 void shutdown_while_busy(struct server *server) {
     if (!script_busy_kill_all(server))
         shutdown_exit_now(server);

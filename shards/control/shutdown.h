@@ -55,6 +55,9 @@ _Noreturn void shutdown_exit_now(struct server *server);
  * nothing, because that could stall too. Any thread. */
 _Noreturn void shutdown_exit_stalled(struct server *server);
 
+/* Exits with status 1, after a shutdown that has closed everything but the stalled flash file. */
+_Noreturn void shutdown_exit_without_flash(struct server *server);
+
 /* Shuts down gracefully once no script is busy, saving a snapshot if configured. Called by the signal thread. */
 void shutdown_by_signal(struct server *server, int number);
 

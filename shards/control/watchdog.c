@@ -18,6 +18,7 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
 #include "shards/suspend/busy.h"
+#include "shards/tier/tier_health.h"
 
 #include <signal.h>
 
@@ -79,7 +80,7 @@ void watchdog_sample(void *ctx) {
         note_stuck(server, i, watchdog->silent_samples[i] >= stuck_samples);
     if (silence >= stuck_samples && is_exit_wanted(watchdog))
         shutdown_exit_now(server);
-    if (watchdog->was_stopping && disk_stall_is_any(server)) /* I3 */
+    if (watchdog->was_stopping && (disk_stall_is_any(server) || tier_health_get(server).is_blocked)) /* I3 */
         shutdown_exit_stalled(server);
     watchdog->was_stopping = atomic_load(&server->is_stopping);
     if (watchdog->silent_samples[0] >= stuck_samples)

@@ -11,6 +11,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
+#include "shards/tier/tier_health.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -129,8 +130,10 @@ void disk_stall_monitor(struct server *server, void (*on_sample)(void *ctx), voi
         int64_t snapshot_ns = MAX_OF(oldest_ns(server, IO_QUEUE_SNAPSHOT),
                                      io_worker_busy_ns(server->background_workers[BACKGROUND_FILES]));
         int64_t rewrite_ns = aof->owns_snapshot_io ? snapshot_ns : 0;
-        publish_awaited(aof, awaited_ns(server, aof_ns, rewrite_ns));
+        int64_t files_ns = awaited_ns(server, aof_ns, rewrite_ns);
         pthread_mutex_unlock(&server->start_mutex); /* logging can block */
+        int64_t flash_ns = tier_health_sample(server, disk_stall_now_ms(), aof->timeout_ms) * NS_PER_MS;
+        publish_awaited(aof, MAX_OF(files_ns, flash_ns));
         update_stall(server, aof, GATE_AOF_STALL, "AOF", MAX_OF(aof_ns, rewrite_ns));
         update_stall(server, rdb, GATE_SNAPSHOT_STALL, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
         on_sample(ctx);

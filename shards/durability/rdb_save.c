@@ -77,7 +77,8 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
     if (run->request.kind == RDB_SAVE_BACKGROUND) { /* other kinds report the error to their caller */
         save->is_last_ok = false;
         save->failures++;
-        gate_close(server, GATE_SNAPSHOT_ERROR);
+        if (run->fault != ERR_FLASH_EVICTED)
+            gate_close(server, GATE_SNAPSHOT_ERROR);
     }
     logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s", run->names.path,
                err_explain(run->fault));

@@ -61,12 +61,17 @@ static bool has_failed(const struct snapshot *s) {
 /* Combines the results of all shards. */
 static void snapshot_end(struct shard *shard, struct snapshot *s) {
     struct snapshot_frame *frame = &s->frame;
+    enum err cold_fault = ERR_OK;
     for (unsigned i = 0; i < s->server->shard_count; i++) {
         struct snapshot_part *part = &s->parts[i];
         snapshot_frame_add_writer(frame, &part->writer);
         s->dirty += part->dirty;
+        if (part->cold_fault != ERR_OK && cold_fault != ERR_FLASH)
+            cold_fault = part->cold_fault;
         snapshot_writer_deinit(&part->writer);
     }
+    if (cold_fault != ERR_OK)
+        snapshot_fail(s, cold_fault);
     frame->end = atomic_load(&s->end);
     mem_free(s->parts);
     s->parts = NULL;
@@ -173,11 +178,14 @@ static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry 
     return part_must_yield(part) ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }
 
+/* A file fails only in snapshot_end, so that one attempt finds the unreadable values of all shards. The receiver of a
+ * stream must never take this part for complete. */
 static void part_end_cold(struct snapshot_part *part) {
-    enum err fault = part->cold != NULL ? tier_snapshot_end(part->cold) : ERR_OK;
+    if (part->cold != NULL)
+        part->cold_fault = tier_snapshot_end(part->cold);
     part->cold = NULL;
-    if (fault != ERR_OK)
-        snapshot_fail(part->snapshot, fault);
+    if (part->cold_fault != ERR_OK && part->snapshot->send_block != NULL)
+        snapshot_fail(part->snapshot, part->cold_fault);
 }
 
 /* Saves the values on flash that come next. Returns true if it is the turn of the tables. */

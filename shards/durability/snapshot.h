@@ -38,6 +38,7 @@ struct snapshot_part {
     struct shard *shard;
     struct engine_snapshot scan;
     struct tier_snapshot *cold; /* NULL unless values on flash remain to be saved */
+    enum err cold_fault;        /* why some of them were not saved */
     struct snapshot_writer writer;
     struct snapshot_budget_share share;
     struct task task;

@@ -11,6 +11,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
+#include "shards/tier/tier_health.h"
 
 static const struct health rows[HEALTH_REASON_COUNT] = {
     [HEALTH_OK] = {.status = "ok"},
@@ -51,11 +52,19 @@ int64_t health_delay_since_ms(const struct server *server) {
     return earlier(script_since_ms(server), disk_since_ms(server));
 }
 
+static unsigned flash_reasons(const struct server *server) {
+    struct tier_health flash = tier_health_get(server);
+    return bit(HEALTH_FLASH_STALLED, flash.is_stalled) |
+           bit(HEALTH_FLASH_WRITE_ERROR, flash.has_write_error) |
+           bit(HEALTH_FLASH_READ_ERROR, flash.has_many_unreadable) |
+           bit(HEALTH_FLASH_UNREADABLE, flash.has_new_unreadable);
+}
+
 struct health health_check(const struct server *server) {
     bool has_aof_error = gate_aof_fault(server) != ERR_OK;
     unsigned ignored = atomic_load(&server->health->ignored);
     int64_t disk_ms = age_ms(disk_since_ms(server)), script_ms = age_ms(script_since_ms(server));
-    unsigned reasons = atomic_load(&server->health->reported) |
+    unsigned reasons = atomic_load(&server->health->reported) | flash_reasons(server) |
                        bit(HEALTH_SHUTTING_DOWN,
                            atomic_load(&server->is_stopping) || atomic_load(&server->save->has_final)) |
                        bit(HEALTH_LOADING, gate_is_loading(server)) |
@@ -141,12 +150,16 @@ void health_end_script(struct shard *shard) {
         gate_open(shard->server, GATE_BACKPRESSURE);
 }
 
-/* After a disk error, PING gets the same error text from the gate as a write would. */
+/* After a disk error, PING gets the same error text from the gate as a write would. A bad flash device closes no
+ * gate. */
 bool health_admit_ping(struct shard *shard, struct buf *error) {
     struct health health = health_check(shard->server);
     if (LIKELY(!(health.effects & HEALTH_FAILS)))
         return true;
-    if (shard->server->sentinel == NULL && !gate_is_closed(shard->server, GATE_SUPERSEDED))
+    unsigned flash = flash_reasons(shard->server) & ~bit(HEALTH_FLASH_UNREADABLE, true);
+    if (flash != 0)
+        health = rows[__builtin_ctz(flash)];
+    else if (shard->server->sentinel == NULL && !gate_is_closed(shard->server, GATE_SUPERSEDED))
         return !gate_refuses(shard, GATE_FOR_PING, CMD_WRITE, error);
     buf_printf(error, "MISCONF %s", health.text);
     return false;

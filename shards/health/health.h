@@ -11,6 +11,8 @@
  * Redis. After 1 s (HEALTH_STUCK_MS) it is also a reason: /readyz fails, and health_status is script-stuck. Heavy load
  * and long commands are neither delays nor reasons, because a failover would only move them.
  *
+ * A blocking read from flash counts as a file operation that writes wait for.
+ *
  * Unless stated otherwise, the functions run on any thread and never wait.
  *
  *   I1  The atomic fields of struct health_shared publish no other data. They are written only when a reason or a delay

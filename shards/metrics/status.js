@@ -137,6 +137,19 @@ function readPersistence({lines}) {
   ]};
 }
 
+function readFlash({lines}) {
+  const number = name => Number(lines[`flash_${name}`]);
+  return lines.flash_capacity_bytes && {rows: [
+    ['State', flag(lines.flash_status.replace('-', ' '), ['stalled', 'write-error', 'unreadable'].includes(lines.flash_status))],
+    ['Space', `${bytes(number('live_bytes'))} of ${bytes(number('capacity_bytes'))}`],
+    ['Keys on flash', count(number('keys'))],
+    ...number('unreadable_keys') ? [['Unreadable', {bad: plural(number('unreadable_keys'), 'key')}]] : [],
+    ['p99 of all reads', latency(number('read_latency_p99_us') / 1e6)],
+    ['Write amplification', lines.flash_write_amplification],
+    ['Written per day', bytes(number('written_bytes_per_day'))],
+  ]};
+}
+
 // Whether a failover is possible: for a data node's own primary, or for each one that a sentinel monitors.
 function forecasts(view) {
   const {failover_possible: possible, failover_refusal: refusal} = view.lines;
@@ -202,6 +215,11 @@ const CARDS = {
     headline: view.last.hits + view.last.misses ? `${percent(hitRatio(view.last))} of reads` : 'no reads now',
     lines: [['reads that found their key', BLUE, hitRatio]],
   }},
+  tiers: {title: 'Hits in RAM and on flash', format: count, read: ({lines, last}) => lines.flash_capacity_bytes && {
+    headline: `${rate(last.flash_hits)}/s on flash` + (last.flash_fetches ? `, ${latency(last.flash_fetch_us / last.flash_fetches / 1e6)} per read` : ''),
+    lines: [['RAM', BLUE, s => s.hits && Math.max(0, s.hits - s.flash_hits)], ['flash', ORANGE, 'flash_hits']],
+  }},
+  flash: {title: 'Flash', read: readFlash},
   evictions: {title: 'Evictions', format: count, read: view => view.total(s => s.evictions) && {
     headline: `${rate(view.last.evictions)} keys/s`, lines: [[view.lines.maxmemory_policy, BLUE, 'evictions']],
   }},
@@ -321,6 +339,10 @@ const DETAILS = {
   'replica-aof-error': () => `This replica serves old data and is not promoted. ${DISK_ADVICE}`,
   'config-error': () => `Make the file and its directory writable. ${DISK_ADVICE}`,
   'disk-stuck': view => `${stuckShards(view)}One file operation has taken over a second. Check the disk and what else uses it.`,
+  'flash-stalled': view => `${stuckShards(view)}Commands that need a cold value wait or get IOERR. Check the device.`,
+  'flash-write-error': () => `Values stay in RAM, and maxmemory-policy applies. ${DISK_ADVICE}`,
+  'flash-read-error': () => 'Commands that need them get IOERR. Check the device; fail over, or restart from the AOF or a snapshot.',
+  'flash-unreadable': () => 'The log names the key. Delete or overwrite it, and check the device.',
   'config-stuck': () => 'This node counts as down until it is saved. Check the disk and what else uses it.',
   'superseded': () => 'It serves no data until a replica has been promoted in its place. If none is, failover_refusal in INFO has the reason.',
   'diverged': () => 'It needs a full sync; the log has the cause. If replication has stopped, repeat REPLICAOF or CLUSTER REPLICATE.',
@@ -334,7 +356,7 @@ const DETAILS = {
   'cluster-down': ({lines}) => (lines.cluster_slots_ok < SLOTS ? `${lines.cluster_slots_ok} of ${SLOTS} slots are served. ` : '') +
     'Commands get CLUSTERDOWN; see CLUSTER NODES.',
   'out-of-memory': ({last, lines}) => `${bytes(last.used)} of ${bytes(last.maxmemory)} in use, and maxmemory-policy ${lines.maxmemory_policy} ` +
-    'frees nothing. Raise maxmemory, delete keys or change the policy.',
+    `frees nothing. Raise ${lines.flash_status === 'full' ? 'flash-size or ' : ''}maxmemory, delete keys or change the policy.`,
   'too-few-replicas': missingReplicas,
   'paused': view => `${pauseEnd(view)}.`,
   'writes-paused': view => `${pauseEnd(view)}, or with CLIENT UNPAUSE.`,

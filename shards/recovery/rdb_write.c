@@ -140,7 +140,7 @@ static void write_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
     if (value != NULL)
         write_value(w, value);
     else
-        w->fault = ERR_IO;
+        w->fault = ERR_FLASH;
     if (value != e)
         entry_free(value);
 }

@@ -4,6 +4,7 @@
 #include "core/base/heap.h"
 #include "core/base/num.h"
 #include "core/config/sections/aof.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
@@ -51,13 +52,15 @@ static const char *banner_action_at_limit(enum maxmemory_policy policy) {
 
 static void banner_log_memory(const struct server *server) {
     const struct config *config = server->config;
+    bool has_flash = config_flash(config)->flash_dir != NULL;
     struct buf text = {0};
     if (config_memory(config)->maxmemory == 0) {
         BUF_PUT_LIT(&text, "Memory is not limited (maxmemory 0), so the eviction policy does not apply");
     } else {
         BUF_PUT_LIT(&text, "Memory is limited to ");
         info_put_human(&text, config_memory(config)->maxmemory);
-        buf_printf(&text, " (maxmemory). At the limit, %s",
+        buf_printf(&text, " (maxmemory). At the limit, %s%s",
+                   has_flash ? "values move to flash. When no more can move, " : "",
                    banner_action_at_limit(config_memory(config)->maxmemory_policy));
     }
     BUF_PUT_LIT(&text, " (maxmemory-policy ");
@@ -65,7 +68,8 @@ static void banner_log_memory(const struct server *server) {
     buf_put_char(&text, ')');
     if (config_memory(config)->maxmemory != 0 && config_replication(config)->replicaof.count != 0 &&
         config_replication(config)->replica_ignore_maxmemory)
-        BUF_PUT_LIT(&text, ". While this server is a replica, it ignores the limit");
+        buf_printf(&text, ". While this server is a replica, it %s",
+                   has_flash ? "exceeds the limit instead" : "ignores the limit");
     banner_log_text(server, &text);
 }
 

@@ -394,7 +394,8 @@ void server_end_shard(struct shard *shard) {
     shard->is_open = false;
     pthread_cond_broadcast(&server->start_changed);
     pthread_mutex_unlock(&server->start_mutex);
-    event_loop_close(shard);
+    if (tier_is_drained(shard))
+        event_loop_close(shard);
 }
 
 /* Closes a shard after another failed to start. There are no clients or messages yet. */
@@ -560,6 +561,9 @@ int server_run(struct server *server, int parent_fd) {
     background_io_stop(server);
     aof_listing_finish(server);
     replication_save_state(server);
+    for (unsigned i = 0; i < thread_count; i++)
+        if (!tier_is_drained(server->shards[i]))
+            shutdown_exit_without_flash(server);
     return server_progress_of(server)->failed || server->has_failed ? 1 : 0;
 }
 

@@ -1,11 +1,13 @@
 /* tool_config.c: basalt-server --check-config. It makes the checks of a start, but opens no port or data file. */
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/os/cgroup.h"
 #include "core/os/syscall_probe.h"
+#include "core/os/workdir.h"
 #include "net/listener.h"
 #include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
@@ -17,10 +19,13 @@
 #include "shards/server/start_check.h"
 #include "shards/server/tool.h"
 #include "shards/slots/slots.h"
+#include "shards/tier/tier_file.h"
 
 #include <errno.h>
 #include <libgen.h>
 #include <limits.h>
+#include <linux/magic.h>
+#include <sys/statfs.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -96,6 +101,30 @@ static void check_backend(const struct config *config, struct buf *errors) {
         buf_printf(errors, "io-backend: %s\n", why);
 }
 
+/* The lock and the free space are left to the start, because the server that is to be replaced may still have them. */
+static void check_flash(const struct config *config, unsigned shard_count, struct buf *errors) {
+    struct tier_file_options options = {.dir = config_flash(config)->flash_dir,
+                                        .bytes = config_flash(config)->flash_size,
+                                        .shard_count = shard_count};
+    struct statfs volume;
+    char why[256], path[PATH_MAX];
+    if (config->is_sentinel || (options.dir == NULL && options.bytes == 0))
+        return;
+    if (!tier_file_check_options(&options, why, sizeof why))
+        buf_printf(errors, "%s\n", why);
+    if (options.dir == NULL)
+        return;
+    enum err e = workdir_check_writable(options.dir);
+    if (e == ERR_OK && statfs(options.dir, &volume) == 0 &&
+        (volume.f_type == TMPFS_MAGIC || volume.f_type == RAMFS_MAGIC))
+        e = ERR_UNSUPPORTED;
+    snprintf(path, sizeof path, "%s/" TIER_FILE_NAME, options.dir);
+    if (e != ERR_OK)
+        buf_printf(errors, "flash-dir: '%s' cannot be used: %s\n", options.dir, tier_file_explain(e));
+    else
+        check_writable("flash-dir", path, errors);
+}
+
 /* Reports what server_new would refuse, and removes it from the configuration so that later checks can run. */
 static void check_layout(struct config *config, struct buf *errors) {
     char why[512];
@@ -116,6 +145,7 @@ static void check_layout(struct config *config, struct buf *errors) {
         buf_printf(errors, "%s\n", why);
     }
     start_check_ports(config, shard_count, errors);
+    check_flash(config, shard_count, errors);
     config_cluster_mut(config)->cluster_enabled = config_basalt_mut(config)->shard_ports = false;
     config_basalt_mut(config)->shards = 1;
     must(config_put(config, config_id_of("cpu-list"), BYTES_LIT(""), errors));

@@ -10,6 +10,7 @@
 #include "shards/runtime/server.h"
 #include "shards/tier/tier_collect.h"
 #include "shards/tier/tier_fetch.h"
+#include "shards/tier/tier_health.h"
 #include "shards/tier/tier_read.h"
 #include "shards/tier/tier_snapshot.h"
 #include "shards/tier/tier_spill.h"
@@ -34,6 +35,8 @@ static void tier_on_stub(struct keyspace_tier *observer, uint64_t location, bool
     struct tier *tier = CONTAINER_OF(observer, struct tier, cold.keyspace);
     struct tier_region *region = tier__region(tier, location);
     size_t bytes = tier_location_bytes(location);
+    if (UNLIKELY(tier->health.unreadable.count != 0))
+        tier_health__note_stub(tier, location, has_entered);
     if (has_entered) {
         tier_file_retain(region, bytes);
         tier_file_add_holder(region, tier->shard->index);
@@ -74,6 +77,7 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     tier_write__init(tier);
     tier_read__init(tier);
     tier_fetch__init(tier);
+    tier_health__init(tier);
     shard->engine.tier = &tier->cold;
     shard->eviction->spill = &tier_spill__ops;
 }
@@ -87,11 +91,11 @@ bool tier_open(struct server *server) {
         .shard_count = server->shard_count,
         .db_count = server->shards[0]->engine.db_count,
     };
-    char why[512] = "flash-size needs flash-dir, a directory on an SSD";
+    char why[512];
     if (config->is_sentinel || (options.dir == NULL && options.bytes == 0))
         return true;
     options.identity = server_random();
-    struct tier_file *file = options.dir != NULL ? tier_file_open(&options, why, sizeof why) : NULL;
+    struct tier_file *file = tier_file_open(&options, why, sizeof why);
     if (file == NULL) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s", why);
         return false;
@@ -109,6 +113,7 @@ void tier_deinit(struct shard *shard) {
     struct tier *tier = shard->tier;
     if (tier == NULL)
         return;
+    tier_health__deinit(tier);
     tier_fetch__deinit(tier);
     tier_read__deinit(tier);
     tier_write__deinit(tier);
@@ -162,29 +167,12 @@ bool tier_end_visit(struct shard *shard) {
     return tier_has_work(shard) || tier_spill__needs_owner(shard->tier);
 }
 
-static void tier_check_stall(struct tier *tier) {
-    struct shard *shard = tier->shard;
-    int64_t timeout_ms = config_basalt(shard->engine.config)->disk_stall_timeout;
-    bool is_stalled =
-        timeout_ms != 0 && io_file_busy_ns(shard->io, IO_QUEUE_DIRECT) >= timeout_ms * NS_PER_MS;
-    if (is_stalled && !tier->is_stalled)
-        logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-                   "Shard %u: the flash device has not answered for %lld ms. Reads of cold values fail until "
-                   "it does. "
-                   "Check the device, or raise disk-stall-timeout",
-                   shard->index, (long long)timeout_ms);
-    else if (!is_stalled && tier->is_stalled)
-        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Shard %u: the flash device answers again",
-                   shard->index);
-    tier->is_stalled = is_stalled;
-}
-
 void tier_tick(struct shard *shard) {
     struct tier *tier = shard->tier;
     if (tier == NULL)
         return;
     tier_publish_live_bytes(tier);
-    tier_check_stall(tier);
+    tier_health__tick(tier);
     tier_write__tick(tier);
     tier_spill__tick(tier);
     tier->has_progress = true;
@@ -236,10 +224,17 @@ void tier_stop(struct shard *shard) {
         SHARD_WAIT_UNTIL(shard, atomic_load(&shard->tier->file->collections) == 0);
 }
 
+bool tier_is_drained(const struct shard *shard) {
+    const struct tier *tier = shard->tier;
+    return tier == NULL ||
+           (tier->write.in_flight == 0 && link_is_empty(&tier->read.in_flight) && !tier_read__has_work(tier));
+}
+
+/* A simulated server cannot exit, and its stalls end. */
 void tier_drain(struct shard *shard) {
     struct tier *tier = shard->tier;
     if (tier == NULL)
         return;
     tier->write.is_closed = true;
-    SHARD_WAIT_UNTIL(shard, tier->write.in_flight == 0 && link_is_empty(&tier->read.in_flight));
+    SHARD_WAIT_UNTIL(shard, tier_is_drained(shard) || (tier->is_stalled && shard->server->sim == NULL));
 }

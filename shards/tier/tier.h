@@ -58,5 +58,9 @@ void tier_resume(struct shard *shard);
 /* Pauses the tier, and runs the event loop until no shard has a collection. */
 void tier_stop(struct shard *shard);
 
-/* Once no request is left: runs the event loop until the kernel has none of the tier's buffers. */
+/* Once no request is left: runs the event loop until tier_is_drained, or until the device is stalled. */
 void tier_drain(struct shard *shard);
+
+/* True if the kernel has none of the tier's buffers. Otherwise the shard's io cannot be closed, and the process must exit
+ * without freeing the server. Also for the main thread, after the shard's has ended. */
+bool tier_is_drained(const struct shard *shard);

@@ -16,6 +16,7 @@
 #include "core/base/mem.h"
 #include "core/config/sections/memory.h"
 #include "shards/request/multi_batch.h"
+#include "shards/tier/tier_health.h"
 #include "shards/tier/tier_read.h"
 #include "shards/tier/tier_spill.h"
 
@@ -258,6 +259,8 @@ static const struct reply_err *value_decode(struct tier *tier, struct fetched_va
     if (read == NULL || !read->is_done)
         tier_read__now(read = tier_read__new(tier, value->location));
     enum err result = tier_read__decode(read, stub, &value->copy);
+    if (result == ERR_IO)
+        tier_health__note_unreadable(tier, stub, read->result);
     if (read != value->read)
         tier_read__free(read);
     if (result != ERR_OK)
@@ -324,10 +327,11 @@ static bool fetch_note_recent(struct tier *tier, uint64_t location) {
     return *slot == before;
 }
 
-static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub) {
+static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, bool is_read) {
     struct tier *tier = tier_of(cold);
     bool is_promoted = tier_spill__may_promote(tier, fetch_note_recent(tier, entry_location(stub)));
     tier->counters.hits++;
+    tier->counters.read_hits += is_read;
     tier->counters.promotions += is_promoted;
     return is_promoted;
 }

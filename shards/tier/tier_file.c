@@ -77,7 +77,7 @@ static enum err file_prepare(struct tier_file *file, const char *path, uint64_t 
     return e;
 }
 
-static const char *file_explain(enum err e) {
+const char *tier_file_explain(enum err e) {
     static const char *const remedies[] = {
         [ERR_UNSUPPORTED] = "its file system has no direct I/O or cannot reserve space; put flash-dir on "
                             "ext4 or XFS on an SSD",
@@ -89,20 +89,28 @@ static const char *file_explain(enum err e) {
     return (size_t)e < COUNT_OF(remedies) && remedies[e] != NULL ? remedies[e] : err_explain(e);
 }
 
-struct tier_file *tier_file_open(const struct tier_file_options *options, char *why, size_t why_size) {
-    char path[PATH_MAX];
-    if (options->bytes < (uint64_t)FILE_BYTES_PER_SHARD_MIN * options->shard_count ||
-        options->bytes > FILE_BYTES_MAX) {
+bool tier_file_check_options(const struct tier_file_options *options, char *why, size_t why_size) {
+    if (options->dir == NULL)
+        snprintf(why, why_size, "flash-size needs flash-dir, a directory on an SSD");
+    else if (options->bytes < (uint64_t)FILE_BYTES_PER_SHARD_MIN * options->shard_count ||
+             options->bytes > FILE_BYTES_MAX)
         snprintf(why, why_size, "flash-dir needs a flash-size from %umb (1mb for each shard) to %ugb",
                  options->shard_count, (unsigned)(FILE_BYTES_MAX >> 30));
+    else
+        return true;
+    return false;
+}
+
+struct tier_file *tier_file_open(const struct tier_file_options *options, char *why, size_t why_size) {
+    char path[PATH_MAX];
+    if (!tier_file_check_options(options, why, why_size))
         return NULL;
-    }
     struct tier_file *file = mem_zalloc_aligned(sizeof *file, CACHE_LINE_BYTES);
     file->fs = options->fs;
     bool fits = snprintf(path, sizeof path, "%s/" TIER_FILE_NAME, options->dir) < (int)sizeof path;
     enum err e = fits ? file_prepare(file, path, options->bytes) : ERR_NAME_TOO_LONG;
     if (e != ERR_OK) {
-        snprintf(why, why_size, "The flash file %.200s cannot be used: %s", path, file_explain(e));
+        snprintf(why, why_size, "The flash file %.200s cannot be used: %s", path, tier_file_explain(e));
         mem_free(file);
         return NULL;
     }

@@ -66,6 +66,16 @@ struct tier_region {
     _Atomic uint16_t collections; /* those that have ended in this generation */
 };
 
+/* What tier_health.c counts: values for TIER_FAULT_UNREADABLE, and otherwise shards. */
+enum tier_fault {
+    TIER_FAULT_STALL,
+    TIER_FAULT_BLOCKED,
+    TIER_FAULT_WRITE,
+    TIER_FAULT_UNREADABLE,
+    TIER_FAULT_NEW_UNREADABLE,
+    TIER_FAULT_COUNT,
+};
+
 struct tier_file {
     /* Constant while the shards run. */
     struct io_fs *fs;
@@ -81,6 +91,10 @@ struct tier_file {
     int db_count;
     _Atomic int *next_db;       /* see tier_file_next_db */
     pthread_mutex_t swap_mutex; /* for writing next_db */
+
+    /* These change only with a bad device (tier_health.c), and publish no other data. */
+    atomic_int faults[TIER_FAULT_COUNT];
+    atomic_bool has_failed_since_sync; /* a value was unreadable after the last full sync */
 
     /* These change about once per region. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint free_count; /* I2 */
@@ -109,6 +123,12 @@ struct tier_file_options {
  * writing the problem and its remedy to `why`. Blocks. */
 struct tier_file *tier_file_open(const struct tier_file_options *options, char *why, size_t why_size);
 void tier_file_close(struct tier_file *file);
+
+/* Returns false, after writing the remedy to `why`, if `dir` is NULL or the size is impossible. */
+bool tier_file_check_options(const struct tier_file_options *options, char *why, size_t why_size);
+
+/* The problem and its remedy, for an error of opening the file. */
+const char *tier_file_explain(enum err e);
 
 static inline struct tier_region *tier_file_region(const struct tier_file *file, uint64_t offset) {
     return &file->regions[offset >> __builtin_ctz(file->region_bytes)];

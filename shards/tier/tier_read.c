@@ -8,9 +8,7 @@
 #include "core/base/histogram.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/process.h"
 #include "core/io/failpoint.h"
-#include "core/rdb/rdb_file_reader.h"
 #include "shards/runtime/server.h"
 #include "shards/tier/tier_write.h"
 
@@ -19,7 +17,6 @@ enum {
     READ_OVERHEAD_BYTES = 6 << 10, /* counted for each read, so that about 128 small ones are in flight */
     READ_TRIES = 3,
     READ_LATENCY_PRECISION = 3,
-    READ_LOG_PERIOD_MS = 1000,
 };
 
 void tier_read__init(struct tier *tier) {
@@ -88,9 +85,12 @@ static void read_on_done(struct io_file_op *op, enum err result, size_t bytes) {
         io_file_submit(tier->shard->io, op);
         return;
     }
-    if (!read->is_range)
-        histogram_add(tier->read.latencies,
-                      (uint64_t)(io_now_ns(tier->shard->io) - read->started_ns) / NS_PER_US, 1);
+    if (!read->is_range) {
+        uint64_t elapsed_us = (uint64_t)(io_now_ns(tier->shard->io) - read->started_ns) / NS_PER_US;
+        histogram_add(tier->read.latencies, elapsed_us, 1);
+        tier->counters.fetches++;
+        tier->counters.fetch_us += elapsed_us;
+    }
     link_remove(&read->in_flight);
     tier->read.in_flight_bytes -= op->data.len + READ_OVERHEAD_BYTES;
     if (read->is_abandoned)
@@ -133,11 +133,13 @@ void tier_read__now(struct tier_read *read) {
     if (!read_prepare(read))
         return;
     read->tier->counters.blocking_reads++;
+    atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
     do {
         result = failpoint_path(FAILPOINT_DIRECT_READ, "");
         if (result == ERR_OK)
             result = io_fs_read(read->tier->file->fs, op->fd, read->buffer, op->data.len, op->offset, &bytes);
     } while (!read_end_attempt(read, result, bytes));
+    atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
 }
 
 void tier_read__start(struct tier_read *read, enum tier_queue queue,
@@ -182,24 +184,6 @@ bool tier_read__has_work(const struct tier *tier) {
     return !link_is_empty(&tier->read.done) || read_can_submit(tier);
 }
 
-static void read_report(struct tier *tier, const struct entry *stub, enum err why) {
-    struct shard *shard = tier->shard;
-    struct buf name = {0};
-    tier->counters.read_errors++;
-    tier->read.failed_ms = shard->engine.now_ms;
-    if ((uint64_t)(shard->engine.now_ms - tier->read.logged_ms) < READ_LOG_PERIOD_MS)
-        return;
-    tier->read.logged_ms = shard->engine.now_ms;
-    rdb_file_put_name(&name, config_process(shard->engine.config)->hide_user_data_from_log
-                                 ? BYTES_LIT("[hidden]")
-                                 : entry_key(stub));
-    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "The value of the key '%.*s' cannot be read from the flash file: %s. Check the device. Unless "
-               "maxmemory-policy evicts the key, snapshots fail until it is deleted or overwritten",
-               (int)name.len, name.len != 0 ? name.ptr : "", err_text(why));
-    buf_deinit(&name);
-}
-
 enum err tier_read__decode(const struct tier_read *read, const struct entry *stub, struct entry **value_out) {
     enum err result = read->result;
     enum rdb_loaded loaded;
@@ -209,6 +193,6 @@ enum err tier_read__decode(const struct tier_read *read, const struct entry *stu
         result = loaded == RDB_LOAD_NO_MEMORY ? ERR_NOMEM : ERR_CORRUPT;
     if (result == ERR_OK || result == ERR_STALLED || result == ERR_NOMEM)
         return result;
-    read_report(read->tier, stub, result);
+    read->tier->counters.read_errors++;
     return ERR_IO;
 }

@@ -55,5 +55,5 @@ bool tier_read__complete(struct tier *tier);
 bool tier_read__has_work(const struct tier *tier);
 
 /* Gives the value of `stub` from a read that is done. Errors: ERR_STALLED, ERR_NOMEM, and ERR_IO for a value that is
- * unreadable, which is also counted and logged. */
+ * unreadable, which is also counted. */
 enum err tier_read__decode(const struct tier_read *read, const struct entry *stub, struct entry **value_out);

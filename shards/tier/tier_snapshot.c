@@ -10,6 +10,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/slot_set.h"
+#include "shards/tier/tier_health.h"
 #include "shards/tier/tier_walk.h"
 
 enum {
@@ -206,14 +207,17 @@ static void snapshot_start_reads(struct tier_snapshot *s) {
     }
 }
 
-static void snapshot_evict_unreadable(const struct tier_snapshot *s, const struct kept_stub *kept) {
+/* Returns true if the next snapshot will not need the value. */
+static bool snapshot_evict_unreadable(const struct tier_snapshot *s, const struct kept_stub *kept) {
     struct engine *engine = &s->tier->shard->engine;
     struct bytes name = entry_key(kept_entry(kept));
     struct cold_key key = {engine, engine_find_db(engine, kept->db), keyhash_hash(name, engine->hash_seed),
                            NULL};
     key.entry = tier__find_stub(key.ks, name, key.hash, kept->read->location);
-    if (key.entry != NULL)
-        (void)cold_try_evict(&key);
+    if (key.entry == NULL)
+        return true;
+    tier_health__note_unreadable(s->tier, key.entry, kept->read->result);
+    return cold_try_evict(&key);
 }
 
 static enum tier_snapshot_state snapshot_kept_step(struct tier_snapshot *s, struct budget *budget) {
@@ -228,10 +232,10 @@ static enum tier_snapshot_state snapshot_kept_step(struct tier_snapshot *s, stru
     enum err result = tier_read__decode(kept->read, kept_entry(kept), &value);
     if (result == ERR_OK)
         snapshot_save(s, kept->db, value, true, budget);
-    else
-        s->fault = result; /* I3 */
-    if (result == ERR_IO)
-        snapshot_evict_unreadable(s, kept);
+    else if (result != ERR_IO || !snapshot_evict_unreadable(s, kept))
+        s->fault = result == ERR_NOMEM ? result : ERR_FLASH; /* I3 */
+    else if (s->fault == ERR_OK)
+        s->fault = ERR_FLASH_EVICTED;
     kept_free(s, kept);
     return TIER_SNAPSHOT_WORKING;
 }

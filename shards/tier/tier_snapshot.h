@@ -27,7 +27,8 @@ struct tier_snapshot_options {
  * `visit` within tier_snapshot_step, and to `save` at other times. on_progress gets their `ctx` too. */
 struct tier_snapshot *tier_snapshot_begin(struct shard *shard, const struct tier_snapshot_options *options);
 
-/* Takes the state, at any stage. Returns ERR_OK, or why some value was not saved. */
+/* Takes the state, at any stage. Returns ERR_OK, or why some value was not saved: ERR_NOMEM, ERR_FLASH, or
+ * ERR_FLASH_EVICTED if all such keys are gone now. */
 enum err tier_snapshot_end(struct tier_snapshot *snapshot);
 
 /* Keeps a stub that the scan has passed to one of its callbacks. */

@@ -35,6 +35,7 @@ struct tier {
     struct tier_file *file;
     struct DYNARRAY(struct engine *) engines; /* the shard's engine, and then those that it is loading */
     struct tier_counters counters;
+    int64_t reset_ms; /* Unix time of the last CONFIG RESETSTAT; 0: none */
     /* The change of the live bytes that file->live_bytes lacks. Atomic, because one thread frees the engines of a failed
      * load. */
     _Atomic int64_t unpublished_bytes;
@@ -63,8 +64,7 @@ struct tier {
         struct link done; /* reads whose on_done is due */
         unsigned turn;    /* the queue that was served last */
         size_t in_flight_bytes;
-        int64_t failed_ms;           /* Unix time of the last unreadable record; 0: none */
-        int64_t logged_ms;           /* Unix time of the last warning about one */
+        atomic_uint blocking_edges;  /* beginnings and ends of blocking reads; odd during one */
         struct histogram *latencies; /* of the reads of single records, in microseconds */
     } read;
 
@@ -86,6 +86,20 @@ struct tier {
         bool holds_gate; /* this shard has closed GATE_BACKPRESSURE */
         struct DYNARRAY(struct tier_changed_key) changed;
     } spill;
+
+    struct {                         /* tier_health.c */
+        struct hashtable unreadable; /* by location */
+        struct link probe_order;
+        struct tier_read *probe;                  /* may be NULL */
+        int64_t next_probe_ms, log_period_end_ms; /* monotonic */
+        unsigned logged_count;
+        unsigned published[TIER_FAULT_COUNT]; /* TIER_FAULT_BLOCKED belongs to the main thread */
+    } health;
+
+    struct {                       /* tier_health_sample; belongs to the main thread */
+        unsigned edges;            /* read.blocking_edges at the last sample */
+        int64_t first_ms, last_ms; /* the samples that have seen the same blocking read */
+    } sample;
 
     struct link collections;        /* those that are on this shard now (tier_collect.c) */
     struct tier_snapshot *snapshot; /* NULL unless a snapshot needs cold values */

@@ -138,6 +138,13 @@ const char *tier_write__find(const struct tier *tier, uint64_t location) {
     return NULL;
 }
 
+size_t tier_write__buffer_bytes(const struct tier *tier) {
+    size_t bytes = 0;
+    LINK_FOR_EACH (const struct tier_block, block, &tier->write.blocks, link)
+        bytes += block->capacity;
+    return bytes;
+}
+
 /* ---- writing ---- */
 
 static void write_set_fault(struct tier *tier, enum err fault) {

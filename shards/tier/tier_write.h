@@ -19,6 +19,9 @@ uint64_t tier_write__append(struct tier *tier, enum tier_stream_id id, struct by
 /* Borrows a record that is not on the device yet, or returns NULL. */
 const char *tier_write__find(const struct tier *tier, uint64_t location);
 
+/* The memory of the blocks. */
+size_t tier_write__buffer_bytes(const struct tier *tier);
+
 /* Seals the blocks that are being filled. */
 void tier_write__flush(struct tier *tier);
 

@@ -138,7 +138,8 @@ static bool search_catalog_is_document(const struct entry *e) {
     return entry_type(e) == VALUE_HASH || entry_type(e) == VALUE_JSON;
 }
 
-/* The tier does not move the documents of an index, but a key may have been cold before the index was defined. */
+/* The tier does not move the documents of an index, but a key may have been cold before the index was defined. If its
+ * value cannot be read, the result has the stub, which the index counts as a failure. */
 struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash) {
     struct keyspace *ks = engine_find_db(engine, 0);
     struct entry *e = ks != NULL ? keyspace_find(ks, key, hash) : NULL;
@@ -147,6 +148,7 @@ struct search_document search_catalog__find_document(struct engine *engine, stru
         engine->tier->ops->trim(engine->tier);
         if (cold_read(&cold, COLD_READ, &e) == NULL && e != NULL)
             cold_promote(&cold);
+        e = cold.entry;
     }
     return (struct search_document){e, exec_local_ms(engine)};
 }

@@ -205,6 +205,8 @@ static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_sess
         reason = repl_peer_limitation(sync->level);
     else if (sync->result == ERR_CANCELED)
         reason = "the snapshot was canceled";
+    else if (sync->result == ERR_FLASH || sync->result == ERR_FLASH_EVICTED)
+        reason = err_text(sync->result);
     else if (sync->is_streaming)
         reason = "keys change faster than the snapshot is read, and memory for them has run out "
                  "(snapshot-buffer-limit); the next attempt uses a file";

@@ -33,10 +33,12 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_apply.h"
 #include "shards/replication/replica/replica_load.h"
+#include "shards/replication/replica/replica_policy.h"
 #include "shards/replication/replica/replica_route.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/tier/tier_health.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -379,9 +381,11 @@ static void finish_closing(struct shard *shard) {
         replica_set_data(replica, replica_is_emptied(replica) ? REPLICA_DATA_LOST : REPLICA_DATA_DIVERGED);
         server->repl.history->counters.apply_errors++;
         replica_link__report(shard, replica->stream.error);
-        exit_if_configured(server);
     }
-    if (has_failed && replica->target == REPLICA_TARGET_CURRENT &&
+    bool is_propagation_error = has_failed && !replica_policy__is_flash_failure(replica->stream.error);
+    if (is_propagation_error)
+        exit_if_configured(server);
+    if (is_propagation_error && replica->target == REPLICA_TARGET_CURRENT &&
         config_replication(server->config)->propagation_error_behavior == PROPAGATION_ERROR_STOP) {
         replica_set_target(replica, REPLICA_TARGET_STOPPED);
         logger_log(&server->logger, LOGLEVEL_WARNING,
@@ -648,12 +652,23 @@ static void limit_streams(struct shard *shard) {
     note_buffered(replica);
 }
 
+/* An unreadable value counts as a failed command, even if a client or a snapshot has met it. Without a link, this server
+ * keeps its history, because it may have the best data that is left. */
+static void check_flash(const struct server *server) {
+    struct replica *replica = server->repl.replica;
+    if (UNLIKELY(tier_health_get(server).needs_full_sync) && replica->state == REPLICA_LINK_UP &&
+        replica->input == REPLICA_INPUT_OPEN && replica->stream.error[0] == '\0')
+        snprintf(replica->stream.error, sizeof replica->stream.error, "a full sync is needed: IOERR %s",
+                 err_text(ERR_FLASH));
+}
+
 bool replica_link_maintain(struct shard *shard, const char *objection) {
     struct replica *replica = shard->server->repl.replica;
     if (replica->socket == NULL)
         return false;
     int64_t now_ms = repl_now_ms(shard);
     char text[REPL_ERROR_SIZE];
+    check_flash(shard->server);
     const char *fault = find_fault(shard->server, objection, now_ms, text);
     if (fault != NULL) {
         close_link(shard, fault);

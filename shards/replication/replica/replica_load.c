@@ -45,6 +45,7 @@
 #include "shards/runtime/delivery.h"
 #include "shards/script_store/function_store.h"
 #include "shards/tier/tier.h"
+#include "shards/tier/tier_health.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -132,6 +133,7 @@ static void seal_file(struct background_io *io) {
     struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
     const struct repl_handshake *h = &load->server->repl.replica->handshake; /* done, so it does not change */
     replica_file__seal(&load->file, rdb_load_result(load->loader), h->id, h->offset, (int)load->stream_db);
+    tier_health_note_full_sync(server);
 }
 
 static void close_file(struct background_io *io) {

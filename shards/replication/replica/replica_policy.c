@@ -30,9 +30,16 @@ bool replica_policy__can_evict(const struct config *config) {
     return !config_replication(config)->replica_ignore_maxmemory && config_memory(config)->maxmemory != 0;
 }
 
+/* No command of a stream replies IOERR for another reason. */
+bool replica_policy__is_flash_failure(const char *failure) {
+    return strstr(failure, ": IOERR ") != NULL;
+}
+
 /* A replica that evicts or is writable is meant to hold other data than its primary, so failures are expected. */
 bool replica_policy__may_skip(struct shard *shard, const char *failure) {
     const struct config *config = shard->engine.config;
+    if (replica_policy__is_flash_failure(failure))
+        return false;
     if (config_replication(config)->propagation_error_behavior != PROPAGATION_ERROR_IGNORE &&
         config_replication(config)->replica_read_only && !replica_policy__can_evict(config))
         return false;

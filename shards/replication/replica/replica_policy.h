@@ -21,3 +21,7 @@ bool replica_policy__may_skip(struct shard *shard, const char *failure);
 
 /* Returns whose command names the link's input has. Unapplied writes have their original names. */
 enum repl_names_peer replica_policy__writer(const struct replica *replica);
+
+/* True if this server's flash tier has caused the failure. A full sync repairs that, so propagation-error-behavior does
+ * not apply. */
+bool replica_policy__is_flash_failure(const char *failure);
