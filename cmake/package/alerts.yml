@@ -57,6 +57,7 @@ groups:
         expr: >-
           (redis_memory_used_bytes - redis_mem_not_counted_for_eviction_bytes) / (redis_memory_max_bytes > 0) > 0.9
           and on (job, instance) redis_instance_info{maxmemory_policy="noeviction"}
+          unless on (job, instance) basalt_flash_size_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -76,6 +77,49 @@ groups:
         annotations:
           summary: "Resident memory is well above maxmemory."
           runbook: TROUBLESHOOTING.md#out-of-memory
+      - alert: BasaltFlashFailing
+        expr: basalt_flash_info{status=~"stalled|write-error|unreadable"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The flash device hangs, cannot be written, or has lost values."
+          runbook: TROUBLESHOOTING.md#the-flash-tier-fails
+      - alert: BasaltFlashErrors
+        expr: rate(basalt_flash_read_errors_total[15m]) + rate(basalt_flash_write_errors_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Reads or writes of the flash file have failed."
+          runbook: TROUBLESHOOTING.md#the-flash-tier-fails
+      - alert: BasaltFlashSlow
+        expr: rate(basalt_flash_fetch_time_seconds_total[5m]) / rate(basalt_flash_fetches_total[5m]) > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Reads from flash take over 10 ms on average."
+          runbook: TROUBLESHOOTING.md#the-flash-tier-fails
+      - alert: BasaltFlashNearLimit
+        expr: >-
+          basalt_flash_live_bytes / basalt_flash_capacity_bytes > 0.9
+          and on (job, instance) redis_instance_info{maxmemory_policy="noeviction"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The flash file is over 90% full, and keys are not evicted."
+          runbook: TROUBLESHOOTING.md#the-flash-tier-fails
+      - alert: BasaltFlashKeysFillMemory
+        expr: (redis_memory_used_bytes - redis_mem_not_counted_for_eviction_bytes - basalt_flash_movable_bytes) / (redis_memory_max_bytes > 0) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "What cannot move to flash takes over 90% of maxmemory."
+          runbook: TROUBLESHOOTING.md#the-flash-tier-fails
+      - alert: BasaltFlashWear
+        expr: rate(basalt_flash_written_bytes_total[6h]) * 86400 / basalt_flash_size_bytes > 10
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The flash file is overwritten more than ten times a day; compare that with the rating of the device."
+          runbook: TROUBLESHOOTING.md#the-flash-tier-fails
       - alert: BasaltShardSaturated
         expr: rate(basalt_shard_cpu_seconds_total[5m]) > 0.9
         for: 10m

@@ -24,10 +24,13 @@ QUERIES = [(panel["title"], target) for panel in DASHBOARD["panels"] for target 
 # The server that a panel needs, if that is not the primary.
 SERVER_OF_PANEL = {"Link to the primary": "replica", "Slots by state": "node", "Slots by primary": "node",
                    "Monitored primaries": "sentinel", "Nodes that are up": "sentinel"}
+SERVER_OF_PANEL |= {title: "replica" for title, _ in QUERIES if "flash" in title.lower()}
 
 OOM = 'redis_errors_total{err="OOM"}'
 NO_EVICTION = {'redis_instance_info{maxmemory_policy="noeviction"}': 1}
 NEARLY_FULL = {"redis_memory_used_bytes": 95, "redis_mem_not_counted_for_eviction_bytes": 0, "redis_memory_max_bytes": 100}
+FLASH_FULL = {"basalt_flash_live_bytes": 95, "basalt_flash_capacity_bytes": 100}
+FLASH_ERRORS = {"basalt_flash_read_errors_total": 1, "basalt_flash_write_errors_total": 1}
 CERTIFICATE = 'basalt_tls_certificate_expiry_timestamp_seconds{certificate="server"}'
 FORECASTS = ('basalt_sentinel_failover_possible{master_name="m",refusal="%s"}', 'basalt_failover_possible{refusal="%s"}')
 # For each alert, inputs with which it fires after 70 minutes, and inputs with which it does not. An input maps series to a
@@ -47,12 +50,21 @@ CASES = {
                           [{OOM: 9, 'redis_errors_total{err="ERR"}': "0+1x70", "basalt_ready": 1}, {OOM: "_x68 9 9 9", "basalt_ready": "_x68 1 1 1"}]),
     "BasaltMemoryNearLimit": ([NEARLY_FULL | NO_EVICTION],
                               [NEARLY_FULL | {'redis_instance_info{maxmemory_policy="allkeys-lru"}': 1},
+                               NEARLY_FULL | NO_EVICTION | {"basalt_flash_size_bytes": 1000},
                                NEARLY_FULL | NO_EVICTION | {"redis_memory_max_bytes": 0},
                                NEARLY_FULL | NO_EVICTION | {"redis_mem_not_counted_for_eviction_bytes": 10}]),
     "BasaltHostMemoryLow": ([{"redis_memory_used_rss_bytes": 95, "redis_total_system_memory_bytes": 100}],
                             [{"redis_memory_used_rss_bytes": 85, "redis_total_system_memory_bytes": 100}]),
     "BasaltResidentMemoryHigh": ([{"redis_memory_used_rss_bytes": 2 << 30, "redis_memory_max_bytes": 1 << 30}],
                                  [{"redis_memory_used_rss_bytes": 2 << 30, "redis_memory_max_bytes": limit} for limit in (0, 2 << 30)]),
+    "BasaltFlashFailing": ([{'basalt_flash_info{status="unreadable"}': 1}], [{f'basalt_flash_info{{status="{status}"}}': 1} for status in ("off", "full")]),
+    "BasaltFlashErrors": ([FLASH_ERRORS | {series: "0x68 1 1"} for series in FLASH_ERRORS], [FLASH_ERRORS]),
+    "BasaltFlashSlow": ([{"basalt_flash_fetch_time_seconds_total": "0+2x70", "basalt_flash_fetches_total": "0+100x70"}],
+                        [{"basalt_flash_fetch_time_seconds_total": "0+2x70", "basalt_flash_fetches_total": "0+1000x70"}]),
+    "BasaltFlashNearLimit": ([FLASH_FULL | NO_EVICTION], [FLASH_FULL, FLASH_FULL | NO_EVICTION | {"basalt_flash_live_bytes": 85}]),
+    "BasaltFlashKeysFillMemory": ([NEARLY_FULL | {"basalt_flash_movable_bytes": 1}], [NEARLY_FULL, NEARLY_FULL | {"basalt_flash_movable_bytes": 50}]),
+    "BasaltFlashWear": ([{"basalt_flash_written_bytes_total": "0+100x70", "basalt_flash_size_bytes": 100}],
+                        [{"basalt_flash_written_bytes_total": "0+100x70", "basalt_flash_size_bytes": 100000}]),
     "BasaltShardSaturated": ([{'basalt_shard_cpu_seconds_total{shard="1"}': "0+58x70"}],
                              [{f'basalt_shard_cpu_seconds_total{{shard="{shard}"}}': "0+40x70" for shard in (0, 1)}]),
     "BasaltGlobalStops": ([{"basalt_global_stops_seconds_total": "0+4x70"}], [{"basalt_global_stops_seconds_total": "0+2x70"}]),

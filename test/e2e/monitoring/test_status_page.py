@@ -19,7 +19,7 @@ from support.cluster import Node, create_cluster
 from support.failpoints import failpoint_program
 from support.metrics import get, start_with_metrics
 from support.placement import keys_of
-from support.resp import Closed
+from support.resp import Closed, Error
 from support.server import ROOT, ServerDied, free_port
 from support.wait import suspend, wait_for_info, wait_until
 
@@ -238,6 +238,19 @@ def shutting_down(new_server):
     return primary, lambda: (client("SHUTDOWN", "ABORT"), replica.kill())
 
 
+def bad_flash(point, action, key_count=1):
+    def incident(new_server):
+        args = {"flash-dir": ".", "flash-size": "4mb", "flash-spill-all": "yes", "disk-stall-timeout": 100 if action == "hang" else 0}
+        server = start_sampled(new_server, args, shards=1, program=failpoint_program())
+        client = server.client()
+        assert client("DEBUG", "FAILPOINT", point, action) == "OK"
+        client.pipeline(*[("SET", key, "v" * 200) for key in range(key_count)])
+        if point == "direct_read":
+            wait_until(lambda: all(isinstance(client("GET", key), Error) for key in range(key_count)))
+        return server, lambda: client("DEBUG", "FAILPOINT", point, "off")
+    return incident
+
+
 def after(command, remedy):
     def incident(new_server):
         server = start_sampled(new_server)
@@ -258,6 +271,10 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
     "diverged": (diverged, "from the primary's\nIt needs a full sync"),
     "shutting-down": (shutting_down, "Shutting down\nWrites wait"),
     "disk-stuck": (disk_stuck, "Writes are waiting for the disk"),
+    "flash-stalled": (bad_flash("direct_write", "hang"), "is not responding\nCommands that need a cold value"),
+    "flash-write-error": (bad_flash("direct_write", "erofs"), "cannot be written\nValues stay in RAM"),
+    "flash-read-error": (bad_flash("direct_read", "eio", 100), "are unreadable\nCommands that need them get IOERR"),
+    "flash-unreadable": (bad_flash("direct_read", "eio"), "has become unreadable\nThe log names the key"),
     "loading": (loading, "Commands get LOADING"),
     "indexing": (indexing, "Search indexes are being rebuilt\nQueries wait"),
     "script-stuck": (script_stuck, "not responded for"),
@@ -280,10 +297,11 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
 @pytest.mark.slow
 def test_each_incident_is_named_until_it_ends(new_server):
     """The incidents overlap, because each takes a second or two to show. A stuck script keeps a CPU busy, so it is caused
-    last and ended first."""
-    others = [problem for problem in INCIDENTS if problem != "script-stuck"]
-    remedies = {problem: INCIDENTS[problem][0](new_server) for problem in (*others, "script-stuck")}
-    for problem in ("script-stuck", *others):
+    last and ended first. So is an unreadable value, which shows only for some seconds."""
+    brief = ("script-stuck", "flash-unreadable")
+    others = [problem for problem in INCIDENTS if problem not in brief]
+    remedies = {problem: INCIDENTS[problem][0](new_server) for problem in (*others, *brief)}
+    for problem in (*reversed(brief), *others):
         server, remedy = remedies[problem]
         wait_until(lambda: problems(server)[:1] == [problem])
         if problem == "superseded":  # it has no replicas either, but that is a consequence
