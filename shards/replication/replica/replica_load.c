@@ -133,7 +133,6 @@ static void seal_file(struct background_io *io) {
     struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
     const struct repl_handshake *h = &load->server->repl.replica->handshake; /* done, so it does not change */
     replica_file__seal(&load->file, rdb_load_result(load->loader), h->id, h->offset, (int)load->stream_db);
-    tier_health_note_full_sync(server);
 }
 
 static void close_file(struct background_io *io) {
@@ -633,6 +632,7 @@ void replica_load_adopt_history(struct server *server, const char *id, int64_t o
 static void adopt_history(struct server *server, const struct replica_load *load) {
     const struct repl_handshake *h = &server->repl.replica->handshake;
     replica_load_adopt_history(server, h->id, h->offset, (int)load->stream_db);
+    tier_health_note_full_sync(server);
     if (!h->is_basalt)
         repl_version_inherit(&server->repl.history->versions, rdb_load_result(load->loader)->version);
     server->loading->rdb_keys_loaded = rdb_load_result(load->loader)->keys;
