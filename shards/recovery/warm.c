@@ -145,8 +145,10 @@ static enum err warm_write_rdb(struct warm_run *run, int fd) {
 }
 
 /* Returns why the next start must use the snapshot or the AOF, or NULL. */
-static const char *warm_find_objection(const struct warm_run *run) {
+static const char *warm_find_objection(const struct warm_run *run, bool is_only_copy) {
     const struct server *server = run->server;
+    if (!is_only_copy && tier_restart_has_damage(run->restart))
+        return "some values on flash are unreadable";
     if (config_aof(server->config)->appendonly) {
         bool is_complete = run->options->has_aof && !atomic_load(&server->aof->is_lost) &&
                            !atomic_load(&server->unpropagated.has_writes);
@@ -163,10 +165,10 @@ static void *warm_main(void *ctx) {
     const struct config *config = run->server->config;
     struct tier_restart_note note = {.context = warm_context(run->server, run->options->node_id),
                                      .dirty = run->dirty};
-    if ((run->failure = warm_find_objection(run)) != NULL)
-        return NULL;
     note.is_only_copy = run->keys != 0 && !config_aof(config)->appendonly &&
                         (run->dirty != 0 || access(config_snapshots(config)->dbfilename, F_OK) != 0);
+    if ((run->failure = warm_find_objection(run, note.is_only_copy != 0)) != NULL)
+        return NULL;
     struct atomic_file keys;
     enum err e = tier_restart_begin_save(run->restart, &keys);
     if (e == ERR_OK && (e = warm_write_rdb(run, keys.fd)) == ERR_OK) {

@@ -398,7 +398,8 @@ void server_end_shard(struct shard *shard) {
     shard->is_open = false;
     pthread_cond_broadcast(&server->start_changed);
     pthread_mutex_unlock(&server->start_mutex);
-    event_loop_close(shard);
+    if (tier_is_drained(shard))
+        event_loop_close(shard);
 }
 
 /* Closes a shard after another failed to start. There are no clients or messages yet. */
@@ -585,7 +586,12 @@ int server_run(struct server *server, int parent_fd) {
     background_io_stop(server);
     aof_listing_finish(server);
     bool has_failed = server_progress_of(server)->failed != 0 || server->has_failed;
-    server_save_for_restart(server, has_failed);
+    bool is_drained = true;
+    for (unsigned i = 0; i < thread_count; i++)
+        is_drained &= tier_is_drained(server->shards[i]);
+    server_save_for_restart(server, has_failed || !is_drained);
+    if (!is_drained)
+        shutdown_exit_without_flash(server);
     return has_failed ? 1 : 0;
 }
 

@@ -10,7 +10,7 @@
  *   I2  A region is chosen only if it has garbage, so collections come to an end once the writes do.
  *   I3  A region may stay in use after a collection, because a key was lent or a record is damaged. The time until it
  *       is chosen again doubles with each collection.
- *   I4  One free region is enough for a collection, however many holders it visits. After a warm start with more shards,
+ *   I4  One free region is enough for a collection, however many holders it has. After a warm start with more shards,
  *       there may be fewer free regions than holders. Each holder then leaves its region of survivors to the next. */
 #include "shards/tier/tier_collect.h"
 

@@ -259,7 +259,7 @@ static bool restart_is_valid_location(const struct rdb_stub_check *check, uint64
 
 struct tier_file *tier_restart__open(struct server *server, const struct tier_restart_context *context,
                                      struct tier_file_options options, char *why, size_t why_size) {
-    if (context == NULL)
+    if (context == NULL || options.dir == NULL)
         return tier_file_open(&options, why, why_size);
     char dir[PATH_MAX]; /* absolute, because CONFIG SET dir changes the working directory */
     if (server->sim != NULL || realpath(options.dir, dir) == NULL)
@@ -310,6 +310,13 @@ enum err tier_restart_finish(struct tier_restart *restart) {
 }
 
 /* ---- stopping ---- */
+
+bool tier_restart_has_damage(const struct tier_restart *restart) {
+    for (unsigned i = 0; i < restart->server->shard_count; i++)
+        if (restart->server->shards[i]->tier->health.unreadable.count != 0)
+            return true;
+    return false;
+}
 
 enum err tier_restart_begin_save(const struct tier_restart *restart, struct atomic_file *keys_out) {
     const struct tier_file *file = restart->file;

@@ -37,7 +37,7 @@ const char *tier_restart_path(const struct tier_restart *restart);
 
 /* ---- starting ---- */
 
-/* The note of the shutdown, from tier_open until tier_restart_finish. NULL if the start is not warm, or `restart` is. */
+/* The note of the shutdown, from tier_open until tier_restart_finish. Otherwise NULL, also for a NULL `restart`. */
 const struct tier_restart_note *tier_restart_pending(const struct tier_restart *restart);
 
 /* Accepts the locations within the records of the shutdown. Valid while the start is pending. */
@@ -48,6 +48,9 @@ const struct rdb_stub_check *tier_restart_check(const struct tier_restart *resta
 enum err tier_restart_finish(struct tier_restart *restart) ATTR_MUST_USE;
 
 /* ---- stopping, when no shard runs any more ---- */
+
+/* True if some value is known to be unreadable. */
+bool tier_restart_has_damage(const struct tier_restart *restart);
 
 /* Makes the records durable, and opens the temporary keys file. Call atomic_file_close whatever the result. */
 enum err tier_restart_begin_save(const struct tier_restart *restart,

@@ -45,6 +45,7 @@
 #include "shards/runtime/delivery.h"
 #include "shards/script_store/function_store.h"
 #include "shards/tier/tier.h"
+#include "shards/tier/tier_health.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -631,6 +632,7 @@ void replica_load_adopt_history(struct server *server, const char *id, int64_t o
 static void adopt_history(struct server *server, const struct replica_load *load) {
     const struct repl_handshake *h = &server->repl.replica->handshake;
     replica_load_adopt_history(server, h->id, h->offset, (int)load->stream_db);
+    tier_health_note_full_sync(server);
     if (!h->is_basalt)
         repl_version_inherit(&server->repl.history->versions, rdb_load_result(load->loader)->version);
     server->loading->rdb_keys_loaded = rdb_load_result(load->loader)->keys;

@@ -260,6 +260,17 @@ def test_a_bad_device_at_the_shutdown_leaves_the_aof(new_server, point, action):
     assert has(start(server, is_warm=False), 1)
 
 
+@pytest.mark.parametrize("args", [{}, AOF], ids=["none", "aof"])
+def test_a_restart_repairs_unreadable_values_if_it_can(new_server, args):
+    server, _ = filled(new_server, args)
+    server.terminate()
+    with open(server.data_dir / "basalt.flash", "r+b") as file:
+        file.seek(file.read().index(value(0, 0)))
+        file.write(b"damage")
+    assert start(server)("GET", 0).code == "IOERR"
+    assert has(restart(server, is_warm=not args), keys=KEYS if args else KEYS[1:])
+
+
 def test_nothing_is_served_unless_the_token_is_cleared(new_server, monkeypatch):
     server, _ = filled(new_server, AOF, program=failpoint_program())
     server.terminate()
