@@ -128,9 +128,9 @@ static enum err warm_write_rdb(struct warm_run *run, int fd) {
     for (unsigned i = 0; i < count; i++) {
         parts[i] = (struct warm_part){.run = run, .engine = &server->shards[i]->engine};
         parts[i].has_thread =
-            i != 0 && address_space_create_shard_thread(&parts[i].thread, warm_part_main, &parts[i]) == 0;
+            address_space_create_shard_thread(&parts[i].thread, warm_part_main, &parts[i]) == 0;
     }
-    enum err e = ERR_OK;
+    enum err e = tier_restart_sync(run->restart); /* meanwhile, because a device may have a large cache */
     for (unsigned i = 0; i < count; i++) {
         if (parts[i].has_thread)
             pthread_join(parts[i].thread, NULL);

@@ -327,8 +327,11 @@ enum err tier_restart_begin_save(const struct tier_restart *restart, struct atom
         if (!link_is_empty(&tier->write.blocks))
             return tier->write.fault != ERR_OK ? tier->write.fault : ERR_STALLED;
     }
-    enum err e = io_fs_fsync(file->fs, file->fd); /* I1 */
-    return e == ERR_OK ? atomic_file_open(keys_out) : e;
+    return atomic_file_open(keys_out);
+}
+
+enum err tier_restart_sync(const struct tier_restart *restart) {
+    return io_fs_fsync(restart->file->fs, restart->file->fd); /* I1 */
 }
 
 static bool restart_is_db_used(const struct tier_restart *restart, int db) {

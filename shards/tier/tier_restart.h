@@ -52,9 +52,12 @@ enum err tier_restart_finish(struct tier_restart *restart) ATTR_MUST_USE;
 /* True if some value is known to be unreadable. */
 bool tier_restart_has_damage(const struct tier_restart *restart);
 
-/* Makes the records durable, and opens the temporary keys file. Call atomic_file_close whatever the result. */
+/* Opens the temporary keys file, unless a record is unwritten. Call atomic_file_close whatever the result. */
 enum err tier_restart_begin_save(const struct tier_restart *restart,
                                  struct atomic_file *keys_out) ATTR_MUST_USE;
+
+/* Makes the records durable. It must succeed before tier_restart_end_save. */
+enum err tier_restart_sync(const struct tier_restart *restart) ATTR_MUST_USE;
 
 /* Completes and commits the keys file, whose RDB part has been written, and then stores the token. */
 enum err tier_restart_end_save(const struct tier_restart *restart, struct atomic_file *keys,
