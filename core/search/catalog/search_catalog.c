@@ -154,7 +154,8 @@ struct search_document search_catalog__find_document(struct engine *engine, stru
 }
 
 struct search_document search_catalog_find_document(void *engine, struct bytes key) {
-    struct search_document document = search_catalog__find_document(engine, key, keyhash_hash(key, ((const struct engine *)engine)->hash_seed));
+    struct search_document document = search_catalog__find_document(
+        engine, key, keyhash_hash(key, ((const struct engine *)engine)->hash_seed));
     if (document.entry != NULL && entry_is_stub(document.entry))
         document.entry = NULL;
     return document;

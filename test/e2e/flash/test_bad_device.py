@@ -291,7 +291,7 @@ def test_a_shutdown_closes_the_aof_and_leaves_a_hung_device(start, point):
     fail(client, point, "hang")
     assert client("SET", FAR, value(FAR)) == "OK"
     server.client().send("GET", BAD)
-    wait_until(lambda: int(info(client, "flash_buffer_bytes")) >= BLOCK_BYTES_MIN and (point == "write" or b"locked_keys=1" in client("INFO", "all")))
+    wait_until(lambda: int(info(client, "flash_buffer_bytes")) >= BLOCK_BYTES_MIN and (point == "write" or b"locked_key_count=1" in client("INFO", "all")))
     assert client("CONFIG", "SET", "disk-stall-timeout", 200) == "OK"
     client.send("SHUTDOWN", "NOSAVE") if point == "read" else server.process.terminate()
     assert server.wait_for_exit() == 1 and "without waiting for the stalled flash device" in server.log()
