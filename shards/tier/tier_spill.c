@@ -299,7 +299,7 @@ static bool spill_changed_key(struct spill_search *search, struct tier_changed_k
     if (db == search->engine->db_end)
         return true;
     struct evict_victim victim = evict_pool_find(&search->source, db, key.hash);
-    return victim.entry == NULL ||
+    return victim.entry == NULL || cold_is_lost(victim.entry) ||
            (!spill_is_locked(search, key.hash) && spill_value(search->tier, search->engine, &victim) != 0);
 }
 
