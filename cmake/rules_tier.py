@@ -9,6 +9,7 @@ STUB_READERS = [
     (r"shards/admin/cmd_debug\.c|core/handlers/(server/cmd_debug_reload|generic/cmd_object)\.c", "DEBUG walks the tables"),
     (r"shards/txn/txn_lend\.c|persist/aof/reshard\.c", "they move entries between threads"),
     (r"core/search/catalog/search_catalog\.c", "indexing reads documents outside a command"),
+    (r"core/search/index/search_index_update\.c", "an unreadable document is an indexing failure"),
     (r"shards/memory/eviction_model\.c", "an evicted stub frees flash too"),
 ]
 # The files that may take key locks directly.

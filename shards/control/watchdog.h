@@ -9,8 +9,8 @@
  *   - takes new connections itself if shard 0, which accepts them, is stuck (stand_in.h).
  *
  * A shard that waits for the disk is not stuck; see disk_stall.h. But a server that is stopping has nothing left to
- * save, so the watchdog ends it if a file operation is stalled. A blocking read from flash is part of its command, so it
- * does leave the shard stuck. */
+ * save, so the watchdog ends it if a file operation is stalled. A blocking read from flash is part of its command, so
+ * it does leave the shard stuck. */
 #pragma once
 
 #include "core/base/shard_set.h"

@@ -62,6 +62,6 @@ void tier_stop(struct shard *shard);
 /* Once no request is left: runs the event loop until tier_is_drained, or until the device is stalled. */
 void tier_drain(struct shard *shard);
 
-/* True if the kernel has none of the tier's buffers. Otherwise the shard's io cannot be closed, and the process must exit
- * without freeing the server. Also for the main thread, after the shard's has ended. */
+/* True if the kernel has none of the tier's buffers. Otherwise the shard's io cannot be closed, and the process must
+ * exit without freeing the server. Also for the main thread, after the shard's has ended. */
 bool tier_is_drained(const struct shard *shard);

@@ -1,8 +1,8 @@
 /* tier_health.c: finds stalls, and remembers the unreadable values.
  *
  * A count of errors cannot tell a dead device from one bad record that a client keeps asking for, and never says that
- * the damage is over. So each shard keeps a set of locations. One leaves the set when its key is deleted, overwritten or
- * evicted, or when a *probe* can read it again. Probes are needed because an unhealthy server may get no requests.
+ * the damage is over. So each shard keeps a set of locations. One leaves the set when its key is deleted, overwritten
+ * or evicted, or when a *probe* can read it again. Probes exist because an unhealthy server may get no requests.
  *
  *   I1  A location in the set is pinned. The set has at most UNREADABLE_MAX members; further values are only logged.
  *   I2  Nothing is added during a load, because another thread frees the engines of a failed one.

@@ -1,7 +1,7 @@
 /* tier_health.h: what is wrong with the flash device, for shards/health, INFO and replication.
  *
- * Each shard publishes its faults at its tick. The public functions read only atomics, and run on any thread unless they
- * say otherwise. Without a tier they find nothing. */
+ * Each shard publishes its faults at its tick. The public functions read only atomics, and run on any thread unless
+ * they say otherwise. Without a tier they find nothing. */
 #pragma once
 
 #include "core/base/err.h"

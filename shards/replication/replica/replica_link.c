@@ -652,8 +652,8 @@ static void limit_streams(struct shard *shard) {
     note_buffered(replica);
 }
 
-/* An unreadable value counts as a failed command, even if a client or a snapshot has met it. Without a link, this server
- * keeps its history, because it may have the best data that is left. */
+/* An unreadable value counts as a failed command, even if a client or a snapshot has met it. Without a link, this
+ * server keeps its history, because it may have the best data that is left. */
 static void check_flash(const struct server *server) {
     struct replica *replica = server->repl.replica;
     if (UNLIKELY(tier_health_get(server).needs_full_sync) && replica->state == REPLICA_LINK_UP &&
