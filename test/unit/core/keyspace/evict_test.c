@@ -30,7 +30,7 @@ static struct entry *put(struct keyspace *ks, size_t id, int64_t expire_ms) {
 
 static struct evict_victim evict_pick(struct keyspace *ks, struct evict_pool *pool,
                                       const struct evict_rules *rules, struct rng *rng) {
-    struct keyspace_totals totals = {keyspace_count(ks), keyspace_expiring_count(ks)};
+    struct keyspace_totals totals = {.count = keyspace_count(ks), .expiring = keyspace_expiring_count(ks)};
     struct evict_source source = {.dbs = &ks, .db_count = 1, .totals = &totals, .rules = rules, .rng = rng};
     struct evict_victim victim = evict_pool_peek(pool, &source);
     if (victim.entry != NULL)
