@@ -366,6 +366,9 @@ void *mem_realloc(void *block, size_t bytes) {
 static void *mem_malloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
 #if !MEM_LIBC
     mi_collect(false); /* unmaps this thread's regions that other threads have freed */
+    /* mimalloc 2.0.9 aligns blocks of up to 1 KiB to at most 128 bytes, whatever it is asked for. */
+    if (alignment > 128 && bytes <= 1024)
+        bytes = 1536;
 #endif
     void *block = NULL;
     return posix_memalign(&block, alignment, mem_padded(bytes)) == 0 ? mem_put_label(block, bytes, is_counted)
