@@ -7,7 +7,10 @@
  *   | RDB type | [seed, number of nodes] | RDB body |
  *
  * The part in brackets is two RDB lengths, and is present for a set or hash that is a packed table. The type and the
- * encoding are not stored, because the stub has them. Thread: the value's owner. */
+ * encoding are not stored, because the stub has them.
+ *
+ * The exception is ZSCAN of a sorted set that is no listpack: its batches may end elsewhere, and neighbours may change
+ * places. Its cursors stay valid, because they are positions in the order of the hashes. Thread: the value's owner. */
 #pragma once
 
 #include "core/rdb/rdb_value.h"

@@ -2,6 +2,7 @@
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/value/entry.h"
+#include "core/value/entry_length.h"
 #include "core/value/str.h"
 #include "test/unit/seed.h"
 
@@ -243,4 +244,41 @@ Test(entry, allocation_failure_leaves_entry_unchanged) {
     mem_fail_nth(1);
     cr_assert_null(entry_new_str(BYTES_LIT("k"), large, ENTRY_NO_EXPIRE));
     mem_fail_nth(0);
+}
+
+static void expect_stub(const struct entry *stub, const struct entry *e, uint64_t location,
+                        int64_t expire_ms) {
+    entry_check(stub);
+    cr_assert(entry_is_stub(stub) && !entry_is_bare(stub));
+    cr_assert(bytes_equal(entry_key(stub), entry_key(e)));
+    cr_assert_eq(entry_location(stub), location);
+    cr_assert_eq(entry_expire_ms(stub), expire_ms);
+    cr_assert_eq(entry_type(stub), entry_type(e));
+    cr_assert_eq(entry_length_bin(stub), entry_length_bin(e));
+    cr_assert_eq(entry_external_bytes(stub), 0);
+    cr_assert_eq(entry_size(stub), ENTRY_HEADER_BYTES + entry_key(e).len + (entry_has_expire(stub) ? 16 : 8));
+}
+
+Test(entry, a_stub_keeps_its_metadata_when_it_is_changed_or_copied) {
+    static const char zeros[100000];
+    for (size_t k = 0; key_lengths[k] < ENTRY_KEY_WIDE; k++) {
+        for (size_t v = 0; v < COUNT_OF(value_lengths); v++) {
+            struct entry *e =
+                entry_new_str(bytes_of(zeros, key_lengths[k]), bytes_of(zeros, value_lengths[v]), 77);
+            entry_set_lru(e, 0xabcdef);
+            struct entry *stub = entry_new_stub(e, UINT64_MAX);
+            cr_assert(!entry_is_stub(e));
+            expect_stub(stub, e, UINT64_MAX, 77);
+            stub = entry_set_expire(stub, ENTRY_NO_EXPIRE);
+            expect_stub(stub, e, UINT64_MAX, ENTRY_NO_EXPIRE);
+            entry_set_location(stub, 5);
+            stub = entry_set_expire(stub, 88);
+            cr_assert_eq(entry_lru(stub), 0xabcdef);
+            struct entry *copy = entry_dup(stub, entry_key(stub));
+            entry_free(stub);
+            expect_stub(copy, e, 5, 88);
+            entry_free(copy);
+            entry_free(e);
+        }
+    }
 }
