@@ -101,7 +101,7 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
     }
     undo->bytes += bytes;
     key->copy = entry_dup(kv->entry, kv->key);
-    key->pinned_location = cold_pin(undo->x->engine, key->copy);
+    key->pinned_location = INJECTED(UNDO_STUB_UNPINNED) ? 0 : cold_pin(undo->x->engine, key->copy);
     return key->copy != NULL;
 }
 

@@ -68,12 +68,16 @@ enum injected {
     INJECTED_EXPORT_UNCHECKED, /* 59: a source hands slots over without asking whether it is still the primary */
     INJECTED_CLAIM_UNREPLICATED, /* 60: a destination takes slots over before its replicas know of the claim */
     INJECTED_PAUSE_FORGOTTEN,    /* 61: the successor of a source accepts writes during the hand-over */
-    INJECTED_OPEN_SLOT_FORGOTTEN, /* 62: a replica does not learn of open slots */
-    INJECTED_LANE_OVERTAKES,      /* 63: a reply takes its lane although earlier messages are on the stack */
-    INJECTED_LANE_DURING_TAKE,    /* 64: the stack counts as drained before the lanes have been read */
-    INJECTED_JOURNAL_EARLY_REUSE, /* 65: the commit journal is overwritten before the segments are fsynced */
-    INJECTED_JOURNAL_IGNORED,     /* 66: recovery does not complete the segments from the commit journal */
-    INJECTED_NO_LOADING_RECORD,   /* 67: a loading node does not say that a failover needs a proof */
+    INJECTED_OPEN_SLOT_FORGOTTEN,  /* 62: a replica does not learn of open slots */
+    INJECTED_LANE_OVERTAKES,       /* 63: a reply takes its lane although earlier messages are on the stack */
+    INJECTED_LANE_DURING_TAKE,     /* 64: the stack counts as drained before the lanes have been read */
+    INJECTED_JOURNAL_EARLY_REUSE,  /* 65: the commit journal is overwritten before the segments are fsynced */
+    INJECTED_JOURNAL_IGNORED,      /* 66: recovery does not complete the segments from the commit journal */
+    INJECTED_NO_LOADING_RECORD,    /* 67: a loading node does not say that a failover needs a proof */
+    INJECTED_LENT_STUB_UNPINNED,   /* 68: a lent stub does not pin its record */
+    INJECTED_UNDO_STUB_UNPINNED,   /* 69: a stub in an undo log does not pin its record */
+    INJECTED_COLLECTION_KEEPS_PIN, /* 70: a collection does not unpin its region */
+    INJECTED_STUB_NOT_KEPT,        /* 71: a snapshot omits a cold value that changes before it is saved */
 };
 
 /* Defined only by the simulators, the server of the preset `injected`, and the benchmark that models many cores. */

@@ -16,6 +16,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "shards/memory/eviction_victim.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
 #include "shards/tier/tier_fetch.h"
 #include "shards/tier/tier_snapshot.h"
@@ -107,7 +108,8 @@ static void collect_pass_on(struct tier *tier, struct collection *c) {
     if (atomic_load(&c->region->collections) < COLLECT_DOUBLINGS_MAX)
         atomic_fetch_add(&c->region->collections, 1);
     atomic_store(&c->region->workers, 0); /* I1 */
-    tier_file_release(tier->file, c->region, TIER_PIN);
+    if (!INJECTED(COLLECTION_KEEPS_PIN))
+        tier_file_release(tier->file, c->region, TIER_PIN);
     atomic_fetch_sub(&tier->file->collections, 1);
     mem_free(c);
 }

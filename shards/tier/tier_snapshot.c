@@ -10,6 +10,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/slot_set.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/tier/tier_walk.h"
 
 enum {
@@ -60,6 +61,8 @@ static void kept_free(struct tier_snapshot *s, struct kept_stub *kept) {
 }
 
 void tier_snapshot_keep(struct tier_snapshot *s, int db, const struct entry *stub) {
+    if (INJECTED(STUB_NOT_KEPT))
+        return;
     struct kept_stub *kept = mem_alloc_uncounted(sizeof *kept + entry_size(stub));
     *kept = (struct kept_stub){.node.hash = tier_location_hash(entry_location(stub)), .db = db};
     memcpy(kept->stub, stub, entry_size(stub));

@@ -260,7 +260,7 @@ ATTR_NOINLINE static void txn_warm_key(struct engine *engine, const struct lend 
         else if (has_copy)
             cold_promote(&cold);
     }
-    key->pinned_location = cold_pin(engine, cold.entry);
+    key->pinned_location = INJECTED(LENT_STUB_UNPINNED) ? 0 : cold_pin(engine, cold.entry);
 }
 
 /* Frees the copy of a cold value, and records its use in the stub. */

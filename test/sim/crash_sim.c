@@ -21,6 +21,11 @@ enum {
 };
 
 static void add_workloads(struct harness *h) {
+    if (seeds_tier_of(h->seed) == SEEDS_TIER_FLASH) {
+        if (workload_flash_add(h, 500) && h->options.tier == NODE_TIER_SPILL_ALL)
+            harness_add_workload(h, &workload_walks, 500);
+        return;
+    }
     unsigned count = 0;
     while (harness_workloads[count])
         count++;
@@ -80,8 +85,11 @@ static bool restart(struct harness *h) {
         options.shards = 1 + (unsigned)rng_below(&h->rng, 5);
     if (!harness_restart(h, &options))
         return false;
-    if (rng_below(&h->rng, 4) != 0)
+    if (rng_below(&h->rng, 4) != 0) {
+        if (h->node.has_tier)
+            harness_check_node(h, &h->node);
         return true;
+    }
     uint64_t before = harness_digest(h);
     int64_t crashed_ns = h->crashed_ns;
     node_kill(&h->node, rng_below(&h->rng, 2));
@@ -133,6 +141,7 @@ static bool run_seed(uint64_t seed) {
         .appendfsync = rng_below(&rng, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC,
         .is_ticking_fast = rng_below(&rng, 3) == 0,
     };
+    options.tier = harness_choose_tier(seed, &rng);
     must(harness_open(&h, seed, &options));
     h.step_ns_max = step_ns[rng_below(&rng, COUNT_OF(step_ns))];
     add_workloads(&h);

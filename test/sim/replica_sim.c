@@ -73,6 +73,7 @@ static void set_up(struct run *run, bool has_aof) {
     struct harness *h = &run->h;
     struct buf push = {0};
     run->replica_options = draw_replica(run);
+    run->replica_options.tier = h->options.tier;
     run->replica_options.has_aof = has_aof;
     run->replica_options.appendfsync = one_in(run, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC;
     harness_add_replica(h, &run->replica_options);
@@ -240,6 +241,7 @@ static bool replica_one(uint64_t seed) {
     rng_init(&rng, seed ^ 0x4e911ca);
     struct node_options options = {.shards = 1 + (unsigned)rng_below(&rng, 5),
                                    .is_visiting_on = rng_below(&rng, 4) != 0};
+    options.tier = seeds_tier_of(seed) == SEEDS_TIER_USUAL ? NODE_TIER_SPILL_ALL : NODE_TIER_NONE;
     must(harness_open(&run.h, seed, &options));
     set_up(&run, has_aof);
     run_clients(&run, !has_aof && one_in(&run, 3));

@@ -5,6 +5,7 @@
  * cleanly, sometimes under load. See seeds.h for usage. */
 #include "shards/runtime/injected_bugs.h"
 #include "test/sim/harness/harness.h"
+#include "test/sim/harness/node_tier.h"
 #include "test/sim/harness/seeds.h"
 #include "test/workloads/traffic.h"
 
@@ -25,6 +26,7 @@ enum {
     SHARDS_ACKED_ONE_IN = 20,
     SHARDS_VECTORS_ONE_IN = 20,
     SHARDS_READERS_ONE_IN = 20,
+    SHARDS_FLASH_PIPELINES = 120,
     SHARDS_ACKED_STEP_NS = 20000
 };
 
@@ -143,13 +145,45 @@ static void add_reader_workloads(struct harness *h) {
 static void add_replica(struct harness *h, bool has_clients) {
     struct node_options options = {.shards = 1 + (unsigned)rng_below(&h->rng, 4), .is_replica = true};
     options.is_visiting_on = rng_below(&h->rng, 4) != 0;
+    options.tier = harness_choose_tier(h->seed, &h->rng);
+    options.disk = options.tier != NODE_TIER_NONE;
     harness_add_replica(h, &options);
     if (has_clients)
         harness_add_workload(h, &workload_replica, 15);
 }
 
+static void begin_usual_run(struct harness *h, struct rng *rng) {
+    uint64_t seed = h->seed;
+    bool is_admin = seed % SHARDS_ADMIN_ONE_IN == 0 && !h->options.is_cluster;
+    bool has_readers = seed % SHARDS_READERS_ONE_IN == 17 && !is_admin;
+    bool may_add_noise = !is_admin && !has_readers && add_workloads(h);
+    if (has_readers)
+        add_reader_workloads(h);
+    if (seed % SHARDS_REPLICA_ONE_IN == 0)
+        add_replica(h, !is_admin && !is_acked(seed));
+    if (is_admin)
+        add_admin_workload(h);
+    if (may_add_noise && rng_below(rng, SHARDS_NOISE_ONE_IN) == 0)
+        harness_add_traffic(h, &admin_noise, 10);
+}
+
+/* A replica joins late, so that its full sync has cold values. */
+static void begin_flash_run(struct harness *h) {
+    if (!workload_flash_add(h, SHARDS_FLASH_PIPELINES))
+        return;
+    harness_add_workload(h, rng_below(&h->rng, 2) ? &workload_walks : &workload_counters, 10);
+    if (rng_below(&h->rng, 2) == 0)
+        return;
+    while (h->clients[0].ops_left > SHARDS_FLASH_PIPELINES / 2 && !h->has_failed &&
+           h->step < SHARDS_STEPS_MAX)
+        harness_step(h);
+    add_replica(h, false);
+}
+
 /* Runs until the server is quiescent. */
 static void shards_quiesce(struct harness *h) {
+    if (h->node.has_tier)
+        node_tier_set_faults(&h->node, 0, 0);
     if (h->replica.is_up)
         harness_finish_replica(h);
     unsigned quiet = 0; /* consecutive idle steps; disconnected clients may still have data in transit */
@@ -160,7 +194,10 @@ static void shards_quiesce(struct harness *h) {
     if (quiet < SHARDS_QUIET_STEPS)
         harness_fail(h, "the server does not quiesce");
     else
-        node_check(&h->node);
+        harness_check_node(h, &h->node);
+    struct tier_counters tier = node_tier_status(&h->node).counters;
+    if (seeds_tier_of(h->seed) == SEEDS_TIER_FLASH && tier.reads == tier.blocking_reads)
+        harness_fail(h, "nothing has been fetched from the flash device");
 }
 
 static void shards_report_hang(struct harness *h) {
@@ -211,24 +248,19 @@ static bool shards_one(uint64_t seed) {
     struct rng rng;
     struct harness h;
     rng_init(&rng, seed ^ 0x09710115);
+    bool is_flash = seeds_tier_of(seed) == SEEDS_TIER_FLASH;
     struct node_options options = {
-        .shards = (is_walking(seed) ? 4 : 1) + (unsigned)rng_below(&rng, 5),
+        .shards = (is_walking(seed) && !is_flash ? 4 : 1) + (unsigned)rng_below(&rng, is_flash ? 3 : 5),
         .is_visiting_on = rng_below(&rng, 4) != 0,
         .is_ticking_fast = seed % SHARDS_MOVES_ONE_IN == 3,
-        .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1,
+        .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1 && !is_flash,
     };
+    options.tier = harness_choose_tier(seed, &rng);
     must(harness_open(&h, seed, &options));
-    bool is_admin = seed % SHARDS_ADMIN_ONE_IN == 0 && !options.is_cluster;
-    bool has_readers = seed % SHARDS_READERS_ONE_IN == 17 && !is_admin;
-    bool may_add_noise = !is_admin && !has_readers && add_workloads(&h);
-    if (has_readers)
-        add_reader_workloads(&h);
-    if (seed % SHARDS_REPLICA_ONE_IN == 0)
-        add_replica(&h, !is_admin && !is_acked(seed));
-    if (is_admin)
-        add_admin_workload(&h);
-    if (may_add_noise && rng_below(&rng, SHARDS_NOISE_ONE_IN) == 0)
-        harness_add_traffic(&h, &admin_noise, 10);
+    if (is_flash)
+        begin_flash_run(&h);
+    else
+        begin_usual_run(&h, &rng);
     h.disconnect_one_in = rng_below(&rng, 3) == 0 ? 3 + (unsigned)rng_below(&rng, 30) : 0;
     bool is_cut_short = rng_below(&rng, 6) == 0;
     uint64_t steps = is_cut_short ? rng_below(&rng, 20000) : SHARDS_STEPS_MAX;

@@ -5,8 +5,11 @@
 #include "core/value/str.h"
 #include "shards/recovery/recovery_internal.h"
 #include "shards/replication/primary/repl_wait.h"
+#include "test/sim/harness/node_tier.h"
+#include "test/sim/harness/seeds.h"
 #include "test/unit/content_digest.h"
 
+#include "core/base/heap.h" //XD
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +26,15 @@ void harness_fail(struct harness *h, const char *what, ...) {
     for (char *c = text; *c; c++)
         if (*c == '\r' || *c == '\n')
             *c = ' ';
+    if (!h->has_failed && h->node.server && getenv("XD")) {
+        struct server *s = h->node.server;
+        printf("used %ld base %lu\n", (long)s->used_bytes, s->base_bytes);
+        for (unsigned i = 0; i < s->shard_count; i++)
+            printf(" heap %ld movable %zu keys %zu waiters %d\n",
+                   (long)heap_counted_bytes(s->shards[i]->engine.heap),
+                   s->shards[i]->engine.totals.movable_bytes, s->shards[i]->engine.totals.count,
+                   (int)s->shards[i]->locks.waiters);
+    } //XD
     if (!h->has_failed)
         printf("seed %llu, step %llu, %u shards: %s\n", (unsigned long long)h->seed,
                (unsigned long long)h->step, h->options.shards, text);
@@ -52,6 +64,13 @@ static void harness_choose_keys(struct harness *h) {
     }
 }
 
+enum node_tier harness_choose_tier(uint64_t seed, struct rng *rng) {
+    if (seeds_tier_of(seed) == SEEDS_TIER_NONE)
+        return NODE_TIER_NONE;
+    return seeds_tier_of(seed) == SEEDS_TIER_FLASH && rng_below(rng, 3) != 0 ? NODE_TIER_SMALL_RAM
+                                                                             : NODE_TIER_SPILL_ALL;
+}
+
 bool harness_open(struct harness *h, uint64_t seed, const struct node_options *options) {
     static const size_t windows[] = {0, 0, 100, 700, 5000};
     static const int64_t delays[] = {1000, 10000, 200000};
@@ -59,6 +78,8 @@ bool harness_open(struct harness *h, uint64_t seed, const struct node_options *o
     *h = (struct harness){.seed = seed, .options = *options};
     rng_init(&h->rng, seed);
     size_t window = windows[rng_below(&h->rng, COUNT_OF(windows))];
+    if (options->tier != NODE_TIER_NONE && seeds_tier_of(seed) == SEEDS_TIER_FLASH)
+        window = 0; /* the workload sends megabytes */
     h->has_small_window = window > 0 && window < 5000;
     h->step_ns_max = step_ns[rng_below(&h->rng, COUNT_OF(step_ns))];
     h->sim = io_sim_new(&(struct io_sim_options){
@@ -127,6 +148,16 @@ bool harness_step_server(struct harness *h) {
     return harness_step_sched(h);
 }
 
+void harness_check_node(struct harness *h, const struct node *node) {
+    for (unsigned i = 0; !node_can_check(node) && !h->has_failed; i++) {
+        harness_step_server(h);
+        if (i == HARNESS_CATCH_UP_STEPS)
+            harness_fail(h, "the server on port %d does not become idle", node->port);
+    }
+    if (!h->has_failed)
+        node_check(node);
+}
+
 bool harness_is_done(const struct harness *h) {
     for (unsigned i = 0; i < h->client_count; i++)
         if (h->clients[i].ops_left > 0 || h->clients[i].due > 0)
@@ -171,8 +202,10 @@ bool harness_value(const struct harness *h, int db, const char *key, struct buf 
     const struct entry *e = keyspace_find(ks, bytes_cstr(key), keyspace_hash(ks, bytes_cstr(key)));
     if (!e || entry_is_expired(e, io_wall_ms(h->node.server->shards[0]->io)))
         return false;
+    struct entry *copy = node_tier_load(&h->node, &e);
     if (out)
         buf_put_bytes(out, str_view(e, scratch));
+    entry_free(copy);
     return true;
 }
 
@@ -195,11 +228,16 @@ int64_t harness_replica_number(const struct harness *h, const char *key) {
     int64_t number = 0;
     if (e == NULL)
         return server->shards[shard_of_key(server, bytes_cstr(key))]->locks.waiters ? INT64_MAX : 0;
+    struct entry *copy = node_tier_load(&h->replica, &e);
+    if (entry_is_stub(e))
+        return INT64_MAX;
     must(num_parse_int(str_view(e, scratch), &number));
+    entry_free(copy);
     return number;
 }
 
 struct harness_sum {
+    const struct node *node;
     uint64_t sum;
     uint64_t db;
 };
@@ -210,22 +248,28 @@ static uint64_t harness_hash(uint64_t h, struct bytes text) {
     return h * 0x9e3779b97f4a7c15u;
 }
 
-static void harness_add_entry(void *ctx, struct entry *e, uint64_t hash) {
+static void harness_add_entry(void *ctx, struct entry *entry, uint64_t hash) {
     struct harness_sum *s = ctx;
+    const struct entry *e = entry;
     char scratch[NUM_INT_TEXT_MAX];
     struct digest digest = {{0}};
     (void)hash;
     if (entry_has_expire(e))
+        return;
+    struct entry *copy = node_tier_load(s->node, &e);
+    if (entry_is_stub(e))
         return;
     bool is_string = entry_type(e) == VALUE_STRING;
     if (!is_string)
         digest = content_digest(e);
     s->sum += harness_hash(harness_hash(s->db + 1, entry_key(e)),
                            is_string ? str_view(e, scratch) : bytes_of(digest.of, sizeof digest.of));
+    entry_free(copy);
 }
 
-static uint64_t harness_digest_of(const struct server *server) {
-    struct harness_sum s = {0};
+static uint64_t harness_digest_of(const struct node *node) {
+    const struct server *server = node->server;
+    struct harness_sum s = {.node = node};
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct engine *engine = &server->shards[i]->engine;
         for (int db = 0; db < engine->db_count; db++) {
@@ -239,7 +283,7 @@ static uint64_t harness_digest_of(const struct server *server) {
 }
 
 uint64_t harness_digest(const struct harness *h) {
-    return harness_digest_of(h->node.server);
+    return harness_digest_of(&h->node);
 }
 
 void harness_await_sync(struct harness *h, const struct node *replica) {
@@ -260,8 +304,10 @@ void harness_finish_replica(struct harness *h) {
         harness_step_server(h);
         if (!node_is_quiet(&h->node) || !node_is_quiet(&h->replica) ||
             repl_wait__count_now(h->node.server, false) == 0 ||
-            harness_digest(h) != harness_digest_of(h->replica.server))
+            harness_digest(h) != harness_digest_of(&h->replica))
             continue;
+        if (h->replica.has_tier)
+            harness_check_node(h, &h->replica);
         h->replica.is_up = false;
         node_request_stop(&h->replica);
         return;

@@ -107,6 +107,10 @@ extern const struct workload workload_registers, workload_causal, workload_repli
     workload_events, workload_pause, workload_priority, workload_acked, workload_walks, workload_vectors,
     workload_series, workload_series_with_replica, workload_search;
 
+/* Adds the workload `flash`, as the first one of a server with a tier. Returns false if it must run alone, because the
+ * seed has chosen heavy faults or an eviction policy. */
+bool workload_flash_add(struct harness *harness, unsigned pipelines);
+
 /* ---- running (harness.c) ---- */
 
 /* Fails the run; prints the seed and message of the first failure. */
@@ -129,6 +133,9 @@ void harness_add_traffic(struct harness *harness, const struct traffic_workload 
 /* After harness_restart, steps the server until the workloads of test/workloads have read and checked their data. */
 void harness_check_traffic(struct harness *harness);
 
+/* The tier of a server in the run of this seed. It draws from `rng` only for the workload `flash`. */
+enum node_tier harness_choose_tier(uint64_t seed, struct rng *rng);
+
 /* Creates the simulator and the server; returns false if the server cannot start. */
 bool harness_open(struct harness *harness, uint64_t seed, const struct node_options *options);
 
@@ -140,6 +147,9 @@ void harness_await_sync(struct harness *harness, const struct node *replica);
 
 /* Waits until the replica has caught up, compares the data, and requests its shutdown. The clients must be done. */
 void harness_finish_replica(struct harness *harness);
+
+/* Steps only the servers until node_can_check, and checks the node. */
+void harness_check_node(struct harness *harness, const struct node *node);
 
 /* Steps a random client or the server. */
 void harness_step(struct harness *harness);

@@ -16,6 +16,7 @@
 #include "shards/acl/acl_enforce.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
@@ -26,7 +27,10 @@
 #include "shards/server/server_hooks.h"
 #include "shards/server/server_lifecycle.h"
 #include "shards/server/shard_lifecycle.h"
+#include "shards/tier/tier.h"
+#include "shards/tier/tier_check.h"
 #include "test/sim/harness/coro.h"
+#include "test/sim/harness/node_tier.h"
 
 #include <stdlib.h>
 #include <unistd.h>
@@ -40,6 +44,9 @@ struct crashed_server {
 
 static struct crashed_server *crashed_servers;
 
+/* The tasks that node_open waits for. */
+static unsigned node_loading_count;
+
 /* A server takes over the heaps of the previous one on its port, because a crashed server never frees its blocks.
  * Servers that run at the same time cannot share heaps, which hold their used_memory. */
 static struct heap *node_heap(const struct node *node, unsigned shard) {
@@ -51,11 +58,15 @@ static struct heap *node_heap(const struct node *node, unsigned shard) {
     return *heap;
 }
 
-/* A shard's main loop, entered after recovery. */
+/* A shard's main loop. */
 static void node_task(void *ctx) {
     struct shard *shard = ctx;
     baton_claim(&shard->baton);
     mem_use_heap(shard->engine.heap);
+    if (shard->tier != NULL && shard->server->recovery != NULL) {
+        must(recovery_run(shard->server->recovery, shard));
+        node_loading_count--;
+    }
     while (!atomic_load(&shard->server->is_stopping)) {
         event_loop_run_once(shard, true);
         replication_load(shard);
@@ -83,6 +94,8 @@ static void node_configure(struct config *config, const struct node_options *opt
         must(config_put(config, config_id_of("replicaof"), buf_bytes(&address), &error));
         buf_deinit(&address);
     }
+    if (options->tier != NODE_TIER_NONE)
+        node_tier_configure(config, options);
     if (!options->is_ticking_fast)
         return;
     config_process_mut(config)->hz = 500;
@@ -118,10 +131,22 @@ static void node_open_shards(struct node *node, unsigned tick_us) {
     }
 }
 
+/* A tier needs the event loops while it loads, so the tasks run the recovery, as the threads of a real server do. */
+static bool node_await_recovery(struct node *node) {
+    enum { STEPS_MAX = 2000000, STEP_NS = 5000 };
+    recovery_set_serving(node->server->recovery);
+    gate_close(node->server, GATE_LOADING);
+    node_loading_count = node->server->shard_count;
+    for (unsigned i = 0; node_loading_count != 0 && i < STEPS_MAX && sched_step(node->sched); i++)
+        io_sim_advance(node->sim, STEP_NS);
+    return node_loading_count == 0;
+}
+
 bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
                const struct node_options *options) {
     char why[256] = "";
-    *node = (struct node){.sim = sim, .sched = sched, .disk = options->disk};
+    *node = (struct node){
+        .sim = sim, .sched = sched, .disk = options->disk, .has_tier = options->tier != NODE_TIER_NONE};
     node->port = options->is_other ? NODE_OTHER_PORT : options->is_replica ? NODE_REPLICA_PORT : NODE_PORT;
     node_configure(&node->config, options);
     sched_use(sched);
@@ -130,10 +155,17 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     server_use_simulator(node->server, sim, node->disk);
     node->server->ticks_per_us = 1e9; /* real durations must not influence a run */
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
+    must(tier_open(node->server));
+    if (node->has_tier)
+        node_tier_set_faults(node, 0, 0);
+    if (options->tier == NODE_TIER_SMALL_RAM) {
+        config_memory_mut(node->server->config)->maxmemory += node->server->base_bytes;
+        config_memory_mut(node->server->snapshot)->maxmemory += node->server->base_bytes;
+    }
     node_open_shards(node, options->tick_us);
     if (options->has_aof) {
         node->server->recovery = recovery_new(node->server);
-        if (!recovery_run_single_thread(node->server->recovery))
+        if (!node->has_tier && !recovery_run_single_thread(node->server->recovery))
             return false;
     }
     node_listen(node);
@@ -141,8 +173,8 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
         struct shard *shard = node->server->shards[i];
         sched_add(sched, shard->io, &shard->thread, node_task, shard);
     }
-    node->is_up = true;
-    return true;
+    node->is_up = !(node->has_tier && options->has_aof) || node_await_recovery(node);
+    return node->is_up;
 }
 
 static bool node_is_asleep(const struct node *node) {
@@ -165,6 +197,8 @@ const char *node_find_lost_wakeup(const struct node *node) {
             return "all shards sleep, and one has replies to send";
         if (!link_is_empty(&shard->resume) || atomic_load(&shard->wants_owner) || turn_is_due(shard, false))
             return "all shards sleep, and one has work for its thread";
+        if (tier_has_work(shard))
+            return "all shards sleep, and one has flash I/O to submit or complete";
         if (!shard_set_is_empty(&shard->outbox.filled))
             return "all shards sleep in the middle of a flush";
     }
@@ -214,7 +248,18 @@ static void node_check_eviction(const struct server *server) {
     must(evictable == atomic_load(&server->eviction->evictable_shards));
 }
 
+bool node_can_check(const struct node *node) {
+    for (const struct sched_task *task = node->sched->tasks; task < node->sched->tasks + node->sched->count;
+         task++)
+        for (unsigned i = 0; node->has_tier && i < node->server->shard_count; i++)
+            if (task->thread == &node->server->shards[i]->thread && !task->is_asleep)
+                return false;
+    return node_is_quiet(node) && (!node->has_tier || tier_check_is_idle(node->server));
+}
+
 void node_check(const struct node *node) {
+    if (node->has_tier)
+        tier_check(node->server);
     node_check_eviction(node->server);
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
@@ -241,6 +286,7 @@ void node_check(const struct node *node) {
 }
 
 void node_request_stop(struct node *node) {
+    node_tier_report(node, "stops");
     server_stop(node->server);
 }
 
@@ -255,6 +301,7 @@ void node_close(struct node *node) {
 
 void node_kill(struct node *node, bool is_power_cut) {
     struct crashed_server *record = mem_zalloc(sizeof *record);
+    node_tier_report(node, is_power_cut ? "power_cuts" : "kills");
     record->server = node->server;
     record->config = node->config;
     record->next = crashed_servers;

@@ -7,14 +7,21 @@
 
 enum { NODE_PORT = 7000, NODE_REPLICA_PORT, NODE_OTHER_PORT };
 
+enum node_tier {
+    NODE_TIER_NONE,
+    NODE_TIER_SPILL_ALL,
+    NODE_TIER_SMALL_RAM, /* a maxmemory with room for a few dozen large values */
+};
+
 struct node_options {
     unsigned shards;
     bool is_visiting_on;
-    bool is_replica; /* of the server on NODE_PORT */
-    bool is_other;   /* a second replica, on NODE_OTHER_PORT */
-    bool is_chained; /* it replicates the first replica instead */
-    bool is_cluster; /* cluster-enabled, without a bus: the workload installs the views */
-    unsigned disk;   /* of io_sim_fs */
+    bool is_replica;     /* of the server on NODE_PORT */
+    bool is_other;       /* a second replica, on NODE_OTHER_PORT */
+    bool is_chained;     /* it replicates the first replica instead */
+    bool is_cluster;     /* cluster-enabled, without a bus: the workload installs the views */
+    unsigned disk;       /* of io_sim_fs */
+    enum node_tier tier; /* a server with a tier needs a disk of its own */
     bool has_aof;
     enum appendfsync appendfsync;
     bool is_ticking_fast; /* hz 500 and continuous AOF rewrites */
@@ -29,6 +36,7 @@ struct node {
     int port;
     unsigned disk;
     int listen_fd;
+    bool has_tier;
     bool is_up;
 };
 
@@ -42,7 +50,10 @@ bool node_is_quiet(const struct node *node);
 /* Detects pending work while all shards sleep. Returns a static description, or NULL. */
 const char *node_find_lost_wakeup(const struct node *node);
 
-/* Checks the invariants of a quiescent server; aborts on a violation. */
+/* True if the server is quiescent and, if it has a tier, that is idle and all shards sleep. */
+bool node_can_check(const struct node *node);
+
+/* Checks the invariants once node_can_check; aborts on a violation. */
 void node_check(const struct node *node);
 
 /* Requests shutdown; keep stepping until the tasks finish. */

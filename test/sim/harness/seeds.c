@@ -25,6 +25,19 @@ enum injected injected_bugs_current(void) {
     return seeds_injected;
 }
 
+enum seeds_tier seeds_tier_of(uint64_t seed) {
+    enum { PERIOD = 23 }; /* the simulators choose nothing else by this modulus */
+    static const enum seeds_tier shares[PERIOD] = {
+        [2] = SEEDS_TIER_USUAL, [6] = SEEDS_TIER_FLASH, [11] = SEEDS_TIER_USUAL, [19] = SEEDS_TIER_USUAL};
+    const char *name = getenv("SIM_TIER");
+    if (name == NULL)
+        return seeds_injected == INJECTED_NOTHING ? shares[seed % PERIOD] : SEEDS_TIER_NONE;
+    if (strcmp(name, "none") == 0)
+        return SEEDS_TIER_NONE;
+    must(strcmp(name, "usual") == 0 || strcmp(name, "flash") == 0);
+    return strcmp(name, "usual") == 0 ? SEEDS_TIER_USUAL : SEEDS_TIER_FLASH;
+}
+
 static void seeds_child(struct seeds_progress *progress, uint64_t end, const struct seeds_options *options) {
     while (progress->seed < end) {
         alarm(SEEDS_ALARM_S);

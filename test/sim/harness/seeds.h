@@ -16,3 +16,13 @@ struct seeds_options {
  * times out, then "N passed, M failed". Returns the exit status. A single seed runs in this process, for debugging.
  * With --inject (shards/runtime/injected_bugs.h), the first failure ends the run and counts as a pass. */
 int seeds_main(int argc, char **argv, const struct seeds_options *options);
+
+enum seeds_tier {
+    SEEDS_TIER_NONE,
+    SEEDS_TIER_USUAL, /* the usual run of the seed, with flash-spill-all */
+    SEEDS_TIER_FLASH, /* the workload `flash`, in the programs that have it */
+};
+
+/* Whether a seed runs with a flash tier. SIM_TIER=none, usual or flash decides that for all seeds. Without it, no seed
+ * has a tier while a bug is injected. */
+enum seeds_tier seeds_tier_of(uint64_t seed);

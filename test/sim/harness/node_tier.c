@@ -1,0 +1,88 @@
+/* node_tier.c: a small flash file, and a way to read it from outside the shards. */
+#include "test/sim/harness/node_tier.h"
+
+#include "core/base/mem.h"
+#include "core/config/sections/flash.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/replication.h"
+#include "shards/tier/tier_write.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    NODE_FLASH_MIB_MIN = 2, /* the data of a run fits after a restart with one shard */
+    NODE_MEMORY_BYTES = 300 << 10,
+    NODE_MEMORY_BYTES_PER_SHARD = 60 << 10,
+    NODE_BACKLOG_BYTES = 16 << 10,
+    NODE_RARE_FAULT_ONE_IN = 5000,
+};
+
+void node_tier_configure(struct config *config, const struct node_options *options) {
+    struct buf error = {0};
+    must(config_put(config, config_id_of("flash-dir"), BYTES_LIT("."), &error));
+    config_flash_mut(config)->flash_size = (uint64_t)MAX_OF(options->shards, NODE_FLASH_MIB_MIN) << 20;
+    config_flash_mut(config)->flash_spill_all = options->tier == NODE_TIER_SPILL_ALL;
+    if (options->tier == NODE_TIER_SPILL_ALL)
+        return;
+    config_memory_mut(config)->maxmemory = NODE_MEMORY_BYTES + NODE_MEMORY_BYTES_PER_SHARD * options->shards;
+    if (getenv("XM"))
+        config_memory_mut(config)->maxmemory =
+            (uint64_t)(atoi(getenv("XM")) + atoi(getenv("XS")) * (int)options->shards) << 10;
+    must(config_put(config, config_id_of("maxmemory-policy"), BYTES_LIT("noeviction"), &error));
+    config_replication_mut(config)->repl_backlog_size = NODE_BACKLOG_BYTES;
+}
+
+void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigned write_one_in) {
+    struct io_sim_faults *faults = io_sim_faults(node->sim, node->disk);
+    faults->direct_read_fails_one_in = faults->direct_read_short_one_in = faults->direct_read_flipped_one_in =
+        faults->direct_read_misplaced_one_in = faults->direct_read_zeros_one_in =
+            read_one_in != 0 ? read_one_in : NODE_RARE_FAULT_ONE_IN;
+    faults->direct_write_fails_one_in = write_one_in != 0 ? write_one_in : NODE_RARE_FAULT_ONE_IN;
+}
+
+struct entry *node_tier_load(const struct node *node, const struct entry **entry) {
+    const struct entry *e = *entry;
+    if (!entry_is_stub(e))
+        return NULL;
+    const struct shard *shard = node->server->shards[shard_of_key(node->server, entry_key(e))];
+    const struct tier_file *file = shard->tier->file;
+    uint64_t offset = tier_location_offset(entry_location(e)), skipped = offset % file->alignment;
+    size_t bytes = tier_location_bytes(entry_location(e)),
+           read_bytes = tier_round_up(skipped + bytes, file->alignment);
+    char *sectors = mem_zalloc_aligned(read_bytes, file->alignment);
+    struct io_sim_faults *faults = io_sim_faults(node->sim, node->disk), saved = *faults;
+    *faults = (struct io_sim_faults){0};
+    must(io_fs_read(file->fs, file->fd, sectors, read_bytes, TIER_PAGE_BYTES + offset - skipped,
+                    &read_bytes) == ERR_OK);
+    *faults = saved;
+    const char *unwritten = tier_write__find(shard->tier, entry_location(e));
+    struct tier_record record;
+    enum rdb_loaded result;
+    struct entry *copy = NULL;
+    if (tier_record_parse(bytes_of(unwritten != NULL ? unwritten : sectors + skipped, bytes),
+                          tier_file_seed(file, offset), &record))
+        copy = tier_record_decode(&record, e, &shard->engine, &result);
+    mem_free(sectors);
+    *entry = copy != NULL ? copy : e;
+    return copy;
+}
+
+struct tier_status node_tier_status(const struct node *node) {
+    struct tier_status sum = {0};
+    for (unsigned i = 0; i < node->server->shard_count; i++) {
+        struct tier_status status = tier_status_get(node->server->shards[i]);
+        tier_status_add(&sum, &status);
+    }
+    return sum;
+}
+
+void node_tier_report(const struct node *node, const char *end) {
+    if (!node->has_tier || getenv("SIM_COUNTERS") == NULL)
+        return;
+    struct tier_counters c = node_tier_status(node).counters;
+    printf("tier: %s 1 spills %" PRIu64 " hits %" PRIu64 " reads %" PRIu64 " blocking_reads %" PRIu64
+           " collections %" PRIu64 " read_errors %" PRIu64 " write_errors %" PRIu64 "\n",
+           end, c.spills, c.hits, c.reads, c.blocking_reads, c.collections, c.read_errors, c.write_errors);
+}

@@ -1,0 +1,21 @@
+/* node_tier.h: the flash tier of a simulated server. */
+#pragma once
+
+#include "shards/tier/tier_status.h"
+#include "test/sim/harness/node.h"
+
+/* Sets the directives, before the server is created. */
+void node_tier_configure(struct config *config, const struct node_options *options);
+
+/* Sets how often each kind of fault hits direct I/O. With 0, faults are so rare that the tier's retries hide them. */
+void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigned write_one_in);
+
+/* If *entry is a stub, points it to a copy of the value, and gives that copy. It disturbs no shard. Returns NULL for any
+ * other entry, and if the record is gone because its shard has been preempted while it replaces the stub. */
+struct entry *node_tier_load(const struct node *node, const struct entry **entry);
+
+/* The sum over all shards. */
+struct tier_status node_tier_status(const struct node *node);
+
+/* With SIM_COUNTERS in the environment, prints how a server with a tier has ended, and what its tier has done. */
+void node_tier_report(const struct node *node, const char *end);
