@@ -364,11 +364,14 @@ void *mem_realloc(void *block, size_t bytes) {
 }
 
 static void *mem_malloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
+    /* mimalloc 2.0.9 wrongly takes a small block as aligned if its size is a multiple of the alignment. */
+    enum { MISALIGNED_BYTES_MAX = 1024 };
+    if (alignment > CACHE_LINE_BYTES && bytes <= MISALIGNED_BYTES_MAX)
+        bytes |= 1;
 #if !MEM_LIBC
-    mi_collect(false); /* unmaps this thread's regions that other threads have freed */
-    /* mimalloc 2.0.9 aligns blocks of up to 1 KiB to at most 128 bytes, whatever it is asked for. */
-    if (alignment > 128 && bytes <= 1024)
-        bytes = 1536;
+    enum { COLLECT_BYTES_MIN = 4 << 20 };
+    if (bytes >= COLLECT_BYTES_MIN)
+        mi_collect(false); /* unmaps this thread's regions that other threads have freed */
 #endif
     void *block = NULL;
     return posix_memalign(&block, alignment, mem_padded(bytes)) == 0 ? mem_put_label(block, bytes, is_counted)
