@@ -252,7 +252,9 @@ static bool spill_reclaim(struct tier *tier) {
     (void)memory_reclaim_start(shard);
     if (!spill_is_possible(shard) || eviction_fits(shard, 0))
         return false;
-    spill_come_back(tier, shard->reclaim->state == RECLAIM_STUCK && spill_verdict(tier) != SPILL_WAIT);
+    /* More samples find nothing while all movable values are locked, which may last as long as a disk stall. */
+    spill_come_back(tier, shard->reclaim->state == RECLAIM_STUCK && spill_verdict(tier) != SPILL_WAIT &&
+                              key_locks_is_empty(&shard->locks));
     return eviction_is_behind(shard);
 }
 
