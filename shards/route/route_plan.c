@@ -140,6 +140,7 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
     struct multi_batch *batch = r->multi;
     struct key_list *keys = &batch->keys;
     int64_t db = batch->db, selected;
+    bool has_script = false;
     keys->count = 0;
     needs->split = PLAN_ONE_PHASE;
     for (const struct multi_batch_item *item = batch->items;
@@ -150,6 +151,7 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
             /* EXEC checks permissions again. If it denies SELECT, later commands use keys of another database. */
             needs->all_shards |= r->user != 0 || (batch->flags & CMD_NO_AUTH);
         }
+        has_script |= item->command->group == GROUP_SCRIPTING;
         unsigned first = keys->count;
         key_list_add_command(keys, shard->server, item->command, item->argc, item->argv, (int)db);
         for (unsigned k = first + 1; k < keys->count; k++)
@@ -158,6 +160,8 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
     }
     for (unsigned i = 0; i < batch->watched.count; i++)
         key_list_add(keys, shard->server, batch->watched.items[i].name, batch->watched.items[i].db);
+    for (unsigned k = 0; has_script && k < keys->count; k++)
+        keys->items[k].needs_value = true; /* a script can open every lent key */
     if (keys->count != 0)
         needs->has_other_owners = !key_list_has_one_owner(keys, &needs->owner);
     if (needs->has_other_owners)

@@ -1,0 +1,33 @@
+"""The flash tier under greedy clients and hurried operators: no crash, and no OOM or eviction while the file has room."""
+
+import random
+
+import pytest
+
+from support.failpoints import failpoint_program
+from support.resp import Error, info_dict
+from support.wait import wait_for_info, wait_until
+
+NOISE = random.Random(0).randbytes(100_000)
+
+
+@pytest.fixture
+def start(new_server):
+    return lambda args, shards=2, **options: new_server(tier={"flash-size": "520mb"}, args=args, shards=shards, **options).client()
+
+
+def stat(client, name):
+    return int(info_dict(client("INFO", "flash", "stats"))[name])
+
+
+def run(client, commands, depth=50):
+    commands = list(commands)
+    for i in range(0, len(commands), depth):
+        assert {reply for reply in client.pipeline(*commands[i:i + depth]) if isinstance(reply, Error)} == set()
+
+
+def test_a_script_reads_a_key_that_its_transaction_only_tests(start):
+    client = start({"flash-spill-all": "yes"}, shards=3)
+    run(client, (("SET", key, NOISE[:200]) for key in "abcd"))
+    wait_for_info(client, "flash", "flash_keys", 4)
+    assert client.pipeline("MULTI", "EXISTS a b c d", ("EVAL", "return redis.call('STRLEN', 'a')", 0), "EXEC")[-1] == [4, 200]
