@@ -108,6 +108,14 @@ static bool victim_is_spill(uint64_t score) {
     return score >= VICTIM_SPILL_SCORE && score != VICTIM_LAZY_FREE_SCORE;
 }
 
+bool eviction_victim_is_spill_offered(const struct shard *shard) {
+    const struct server *server = shard->server;
+    for (unsigned i = 0; shard->eviction->spill != NULL && i < server->shard_count; i++)
+        if (victim_is_spill(atomic_load_explicit(&server->shards[i]->eviction->offer.score, memory_order_relaxed)))
+            return true;
+    return false;
+}
+
 void eviction_victim_offer(struct shard *shard) {
     struct evict_source source = eviction_victim_source(shard);
     struct eviction *eviction = shard->eviction;
@@ -228,7 +236,8 @@ unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t
     if (victim_can_spill(shard))
         return shard->eviction->spill->spill(shard,
                                              victim_is_spill(score_min) ? score_min - VICTIM_SPILL_SCORE : 0);
-    if (victim_keeps_keys(shard))
+    /* Without score_min, the caller may not have compared the offers. */
+    if (victim_keeps_keys(shard) || (score_min == 0 && eviction_victim_is_spill_offered(shard)))
         return 0;
     struct evict_source source = eviction_victim_source(shard);
     struct evict_victim victim = evict_pool_peek(&shard->eviction->pool, &source);

@@ -28,6 +28,9 @@ struct eviction_spill_ops {
 /* True if the policy, the role and the gate let this shard evict keys. */
 bool eviction_victim_may_evict(const struct shard *shard);
 
+/* True if some shard can move values to flash, now or once its disk has caught up. */
+bool eviction_victim_is_spill_offered(const struct shard *shard);
+
 /* True if `e` is nearly as good a victim as the keys that this shard has evicted recently. */
 bool eviction_victim_is_due(const struct shard *shard, const struct entry *e);
 

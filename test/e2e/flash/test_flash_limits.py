@@ -31,3 +31,11 @@ def test_a_script_reads_a_key_that_its_transaction_only_tests(start):
     run(client, (("SET", key, NOISE[:200]) for key in "abcd"))
     wait_for_info(client, "flash", "flash_keys", 4)
     assert client.pipeline("MULTI", "EXISTS a b c d", ("EVAL", "return redis.call('STRLEN', 'a')", 0), "EXEC")[-1] == [4, 200]
+
+
+def test_a_shard_with_only_small_values_evicts_nothing_while_another_can_spill(start):
+    client = start({"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"}, shards=4, program=failpoint_program())
+    run(client, (("SET", f"{{a}}{i}", NOISE) for i in range(90)), depth=5)
+    client.do("DEBUG FAILPOINT direct_write delay=5")
+    run(client, (command for i in range(300) for command in (("SETRANGE", f"{{a}}x{i}", 20_000, "x"), ("SET", i, 1))), depth=200)
+    assert stat(client, "evicted_keys") == 0
