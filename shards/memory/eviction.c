@@ -221,7 +221,8 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
         return UINT64_MAX;
     uint64_t total = eviction_peek_total_bytes(shard), limit = config_memory(shard->engine.config)->maxmemory;
     /* The data can shrink to a lowered limit. */
-    bool may_shrink = shard->engine.evict.policy != EVICT_NOEVICTION;
+    bool may_shrink = shard->engine.evict.policy != EVICT_NOEVICTION ||
+ (shard->eviction->inherited_bytes > limit && eviction_victim_is_spill_offered(shard));
     if (eviction_is_possible(shard))
         limit = (may_shrink ? eviction_accepted_bytes(shard) : limit) + limit / EVICTION_ONE_COMMAND_DIVISOR;
     if (__builtin_add_overflow(limit, overdraft_bytes, &limit))

@@ -39,3 +39,9 @@ def test_a_shard_with_only_small_values_evicts_nothing_while_another_can_spill(s
     client.do("DEBUG FAILPOINT direct_write delay=5")
     run(client, (command for i in range(300) for command in (("SETRANGE", f"{{a}}x{i}", 20_000, "x"), ("SET", i, 1))), depth=200)
     assert stat(client, "evicted_keys") == 0
+
+
+def test_writes_go_on_while_values_spill_down_to_a_lowered_limit(start):
+    client = start({"maxmemory": "24mb", "enable-debug-command": "yes"}, program=failpoint_program())
+    run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
+    run(client, ("DEBUG FAILPOINT direct_write delay=20", "CONFIG SET maxmemory 4mb", "SETRANGE new 100000 x"), depth=1)
