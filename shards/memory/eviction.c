@@ -72,8 +72,13 @@ uint64_t eviction_peek_total_bytes(const struct shard *shard) {
 
 bool eviction_has_limit(const struct shard *shard) {
     return config_memory(shard->engine.config)->maxmemory != 0 &&
-           !(shard->engine.is_replica && config_replication(shard->engine.config)->replica_ignore_maxmemory &&
-             shard->eviction->spill == NULL);
+           !(shard->engine.is_replica && config_replication(shard->engine.config)->replica_ignore_maxmemory);
+}
+
+/* True if memory above maxmemory is to be freed, if only by spilling. */
+static bool eviction_has_target(const struct shard *shard) {
+    return config_memory(shard->engine.config)->maxmemory != 0 &&
+           (eviction_has_limit(shard) || shard->eviction->spill != NULL);
 }
 
 /* ---- publishing ---- */
@@ -129,7 +134,7 @@ uint64_t eviction_total_bytes(struct shard *shard) {
 
 void eviction_publish_change(struct shard *shard) {
     uint64_t total = eviction_total_bytes(shard);
-    if (LIKELY(!eviction_has_limit(shard)))
+    if (LIKELY(!eviction_has_target(shard)))
         return;
     /* If nothing can be evicted and memory is nearly full, every change is published, because all shards must agree on
      * whether to refuse writes. After a DEL, the next write must succeed on any shard. */
@@ -203,7 +208,7 @@ void eviction_tick(struct shard *shard) {
 /* ---- enforcing ---- */
 
 bool eviction_fits(struct shard *shard, uint64_t bytes) {
-    return !eviction_has_limit(shard) ||
+    return !eviction_has_target(shard) ||
            eviction_total_bytes(shard) + bytes <= config_memory(shard->engine.config)->maxmemory;
 }
 
@@ -238,7 +243,7 @@ static uint64_t eviction_margin_bytes(const struct shard *shard) {
 /* Returns by how many bytes the total exceeds both maxmemory and inherited_bytes. */
 static uint64_t eviction_excess_bytes(struct shard *shard) {
     uint64_t total = eviction_total_bytes(shard), accepted = eviction_accepted_bytes(shard);
-    return total > accepted && eviction_has_limit(shard) ? total - accepted : 0;
+    return total > accepted && eviction_has_target(shard) ? total - accepted : 0;
 }
 
 bool eviction_is_behind(struct shard *shard) {
@@ -250,7 +255,7 @@ bool eviction_is_possible(const struct shard *shard) {
 }
 
 bool eviction_is_allowed(const struct shard *shard) {
-    return eviction_has_limit(shard) && gate_check(shard, GATE_FOR_EXPIRY, CMD_WRITE, NULL) == GATE_RUN &&
+    return eviction_has_target(shard) && gate_check(shard, GATE_FOR_EXPIRY, CMD_WRITE, NULL) == GATE_RUN &&
            !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
@@ -298,7 +303,7 @@ bool eviction_free_memory(struct shard *shard) {
         return true;
     eviction_enforce(shard);
     eviction_publish_change(shard);
-    return eviction_is_possible(shard) || eviction_fits(shard, 0); /* in this order: I1 */
+    return !eviction_has_limit(shard) || eviction_is_possible(shard) || eviction_fits(shard, 0); /* in this order: I1 */
 }
 
 bool eviction_admit(struct shard *shard, uint32_t flags, struct buf *error) {

@@ -92,8 +92,8 @@ uint64_t eviction_peek_total_bytes(const struct shard *shard);
 
 /* The remaining functions may be called whether or not maxmemory is set. */
 
-/* True if maxmemory is set, and applies in the current role. With a flash tier it always applies, but a replica that
- * ignores maxmemory then only spills. */
+/* True if maxmemory is set, and applies in the current role. A replica that ignores maxmemory refuses and evicts
+ * nothing. With a flash tier it still spills, so eviction_fits can be false there. */
 bool eviction_has_limit(const struct shard *shard);
 
 /* True if the total plus `bytes` is within maxmemory, or no limit applies. */

@@ -45,3 +45,12 @@ def test_writes_go_on_while_values_spill_down_to_a_lowered_limit(start):
     client = start({"maxmemory": "24mb", "enable-debug-command": "yes"}, program=failpoint_program())
     run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
     run(client, ("DEBUG FAILPOINT direct_write delay=20", "CONFIG SET maxmemory 4mb", "SETRANGE new 100000 x"), depth=1)
+
+
+def test_a_replica_that_ignores_maxmemory_builds_its_indexes(start, new_server):
+    primary = new_server()
+    client = primary.client()
+    client.do("FT.CREATE i SCHEMA n NUMERIC")
+    run(client, (("HSET", i, "n", i, "v", NOISE[:20_000]) for i in range(400)))
+    replica = start({"maxmemory": "4mb", "replicaof": ["127.0.0.1", primary.port]})
+    wait_until(lambda: replica.do("FT.SEARCH i * LIMIT 0 0") == [400])
