@@ -8,7 +8,10 @@
  *       sampling keys, most of which are stubs, so this bounds the samples per spilled byte. It also leaves about a
  *       twentieth of the memory to the hottest values when stubs fill the rest.
  *   I2  While a shard can spill, or will be able to once the disk has caught up, no shard evicts. If memory then grows
- *       beyond the margin of eviction.c, the gate holds back all writes, including those from a primary. */
+ *       beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
+ *   I3  The documents of indexes count as movable but stay in RAM, so I1 does not bound their samples. indexed_left
+ *       does. It is raised while memory has room, and by each value that may move, in proportion to its size. At 0,
+ *       the shard only looks for such a value once per tick. */
 #include "shards/tier/tier_spill.h"
 
 #include "core/base/time_units.h"
@@ -21,7 +24,8 @@
 
 enum {
     SPILL_BYTES_PER_KEY = 2,   /* I1 */
-    SPILL_INDEXED_MAX = 2048,  /* see spill.indexed_count; the search then gives up until the next tick */
+    SPILL_INDEXED_MIN = 2048, /* I3 */
+    SPILL_INDEXED_MAX = 1 << 20,
     SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
     SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
@@ -62,14 +66,21 @@ struct spill_search {
     struct engine *engine;
 };
 
+static void spill_allow_indexed(struct tier *tier, size_t samples) { /* I3 */
+    samples = CLAMP(samples, SPILL_INDEXED_MIN, SPILL_INDEXED_MAX);
+    tier->spill.indexed_left = MAX_OF(tier->spill.indexed_left, samples);
+}
+
 static bool spill_is_wanted(void *ctx, int db, const struct entry *e) {
     const struct spill_search *search = ctx;
     if (entry_is_stub(e) || !keyspace_tier_is_movable(&search->tier->cold.keyspace, e))
         return false;
     const struct engine_indexes *indexes = &search->engine->indexes;
     bool is_indexed = db == 0 && indexes->count != 0 && indexes->ops->may_index(indexes->catalog, e);
-    unsigned *count = &search->tier->spill.indexed_count;
-    *count = is_indexed ? MIN_OF(*count + 1, SPILL_INDEXED_MAX) : 0;
+    if (is_indexed)
+        search->tier->spill.indexed_left -= search->tier->spill.indexed_left != 0;
+    else
+        spill_allow_indexed(search->tier, entry_bytes(e) / SPILL_BYTES_PER_KEY);
     return !is_indexed;
 }
 
@@ -100,7 +111,7 @@ static void spill_search_init(struct spill_search *search, struct tier *tier, st
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
     return engine->totals.movable_bytes > engine->totals.count * SPILL_BYTES_PER_KEY && /* I1 */
-           tier->spill.indexed_count < SPILL_INDEXED_MAX && tier->spill.refused_count < SPILL_REFUSED_MAX;
+           (engine->indexes.count == 0 || tier->spill.indexed_left != 0) && tier->spill.refused_count < SPILL_REFUSED_MAX;
 }
 
 static struct evict_victim spill_peek(struct tier *tier, struct spill_search *search_out) {
@@ -113,7 +124,7 @@ void tier_spill__tick(struct tier *tier) {
     evict_pool_advance(&tier->spill.pool, &tier->shard->engine.evict, EVICT_POOL_MAX);
     tier->spill.refused_count = 0;
     tier_encoder_deinit(&tier->spill.encoder);
-    if (tier->spill.indexed_count == SPILL_INDEXED_MAX && !tier->is_paused)
+    if (tier->shard->engine.indexes.count != 0 && tier->spill.indexed_left == 0 && !tier->is_paused)
         (void)spill_peek(tier, &search);
 }
 
@@ -262,6 +273,9 @@ void tier_spill__run(struct tier *tier) {
     struct shard *shard = tier->shard;
     bool is_over = !tier->is_paused && !eviction_fits(shard, 0);
     enum spill_verdict verdict = spill_verdict(tier);
+    if ((shard->engine.indexes.count != 0 || spill_is_loading(tier)) &&
+        eviction_fits(shard, config_memory(shard->engine.config)->maxmemory / SPILL_MARGIN_DIVISOR))
+        spill_allow_indexed(tier, shard->engine.totals.count);
     if (verdict != tier->spill.published_verdict) {
         tier->spill.published_verdict = verdict;
         eviction_publish(shard);

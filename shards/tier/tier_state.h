@@ -79,8 +79,7 @@ struct tier {
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
         struct evict_pool pool;
-        unsigned
-            indexed_count; /* documents of indexes that were sampled since the last value that may move */
+        size_t indexed_left; /* how many more documents of indexes the search for victims may sample */
         unsigned refused_count; /* victims in a row that did not fit into a record */
         unsigned published_verdict;
         bool holds_gate; /* this shard has closed GATE_BACKPRESSURE */

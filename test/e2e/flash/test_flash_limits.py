@@ -54,3 +54,10 @@ def test_a_replica_that_ignores_maxmemory_builds_its_indexes(start, new_server):
     run(client, (("HSET", i, "n", i, "v", NOISE[:20_000]) for i in range(400)))
     replica = start({"maxmemory": "4mb", "replicaof": ["127.0.0.1", primary.port]})
     wait_until(lambda: replica.do("FT.SEARCH i * LIMIT 0 0") == [400])
+
+
+def test_large_values_spill_from_among_many_indexed_documents(start):
+    client = start({"maxmemory": "10mb"}, shards=1)
+    client.do("FT.CREATE i PREFIX 1 doc SCHEMA n NUMERIC")
+    run(client, (("HSET", f"doc{i}", "n", i, "v", NOISE[:200]) for i in range(15_000)), depth=1000)
+    run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
