@@ -227,7 +227,7 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     uint64_t total = eviction_peek_total_bytes(shard), limit = config_memory(shard->engine.config)->maxmemory;
     /* The data can shrink to a lowered limit. */
     bool may_shrink = shard->engine.evict.policy != EVICT_NOEVICTION ||
- (shard->eviction->inherited_bytes > limit && eviction_victim_is_spill_offered(shard));
+                      (shard->eviction->inherited_bytes > limit && eviction_victim_is_spill_offered(shard));
     if (eviction_is_possible(shard))
         limit = (may_shrink ? eviction_accepted_bytes(shard) : limit) + limit / EVICTION_ONE_COMMAND_DIVISOR;
     if (__builtin_add_overflow(limit, overdraft_bytes, &limit))
@@ -307,7 +307,8 @@ bool eviction_free_memory(struct shard *shard) {
         return true;
     eviction_enforce(shard);
     eviction_publish_change(shard);
-    return !eviction_has_limit(shard) || eviction_is_possible(shard) || eviction_fits(shard, 0); /* in this order: I1 */
+    return !eviction_has_limit(shard) || eviction_is_possible(shard) ||
+           eviction_fits(shard, 0); /* in this order: I1 */
 }
 
 bool eviction_admit(struct shard *shard, uint32_t flags, struct buf *error) {

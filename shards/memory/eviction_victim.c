@@ -111,7 +111,8 @@ static bool victim_is_spill(uint64_t score) {
 bool eviction_victim_is_spill_offered(const struct shard *shard) {
     const struct server *server = shard->server;
     for (unsigned i = 0; shard->eviction->spill != NULL && i < server->shard_count; i++)
-        if (victim_is_spill(atomic_load_explicit(&server->shards[i]->eviction->offer.score, memory_order_relaxed)))
+        if (victim_is_spill(
+                atomic_load_explicit(&server->shards[i]->eviction->offer.score, memory_order_relaxed)))
             return true;
     return false;
 }

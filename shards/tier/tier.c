@@ -130,7 +130,8 @@ void tier__run_completions(struct tier *tier) {
         return;
     uint64_t begun = shard->ticks = cycles_now();
     do {
-        if (link_is_empty(&tier->read.done) && !link_is_empty(&tier->read.held) && tier_spill__admit_write(tier))
+        if (link_is_empty(&tier->read.done) && !link_is_empty(&tier->read.held) &&
+            tier_spill__admit_write(tier))
             tier_read__release(tier);
     } while (tier_read__complete(tier) && !turn_is_slice_over(shard, begun, shard->ticks));
 }

@@ -61,7 +61,8 @@ static void read_finish(struct tier_read *read, enum err result) {
     read->is_done = true;
     read->result = result;
     if (read->on_done != NULL)
-        link_push_back(read->queue == TIER_QUEUE_WRITES ? &read->tier->read.held : &read->tier->read.done, &read->link);
+        link_push_back(read->queue == TIER_QUEUE_WRITES ? &read->tier->read.held : &read->tier->read.done,
+                       &read->link);
 }
 
 static enum err read_verify(struct tier_read *read) {
@@ -155,7 +156,8 @@ static bool read_is_due(const struct tier *tier, enum tier_queue queue) {
 }
 
 static bool read_can_submit(const struct tier *tier) {
-    return (read_is_due(tier, TIER_QUEUE_SMALL) || read_is_due(tier, TIER_QUEUE_LARGE) || read_is_due(tier, TIER_QUEUE_WRITES)) &&
+    return (read_is_due(tier, TIER_QUEUE_SMALL) || read_is_due(tier, TIER_QUEUE_LARGE) ||
+            read_is_due(tier, TIER_QUEUE_WRITES)) &&
            (tier->read.in_flight_bytes < READ_IN_FLIGHT_BYTES_MAX || tier->is_stalled); /* I2 */
 }
 

@@ -23,13 +23,13 @@
 #include "shards/tier/tier_write.h"
 
 enum {
-    SPILL_BYTES_PER_KEY = 2,   /* I1 */
+    SPILL_BYTES_PER_KEY = 2,  /* I1 */
     SPILL_INDEXED_MIN = 2048, /* I3 */
     SPILL_INDEXED_MAX = 1 << 20,
-    SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
-    SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
+    SPILL_REFUSED_MAX = 64,            /* see spill.refused_count */
+    SPILL_MARGIN_DIVISOR = 32,         /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
-    SPILL_TRICKLE_MS = 10, /* see tier_spill__admit_write */
+    SPILL_TRICKLE_MS = 10,             /* see tier_spill__admit_write */
     SPILL_LOAD_WORK = 1024,            /* in keys, per event loop iteration of a load */
 };
 
@@ -112,7 +112,8 @@ static void spill_search_init(struct spill_search *search, struct tier *tier, st
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
     return engine->totals.movable_bytes > engine->totals.count * SPILL_BYTES_PER_KEY && /* I1 */
-           (engine->indexes.count == 0 || tier->spill.indexed_left != 0) && tier->spill.refused_count < SPILL_REFUSED_MAX;
+           (engine->indexes.count == 0 || tier->spill.indexed_left != 0) &&
+           tier->spill.refused_count < SPILL_REFUSED_MAX;
 }
 
 static struct evict_victim spill_peek(struct tier *tier, struct spill_search *search_out) {

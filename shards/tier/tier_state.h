@@ -15,7 +15,7 @@
 enum tier_stream_id { TIER_STREAM_NEW, TIER_STREAM_SURVIVORS, TIER_STREAM_COUNT };
 
 /* Reads of the queues take turns, so that a large request does not hold up the small ones. Those for requests that
- * may write have their own, because they may have to wait for memory (tier_spill__admit_write). */
+ * may write or lend have their own, because they may have to wait for memory (tier_spill__admit_write). */
 enum tier_queue { TIER_QUEUE_SMALL, TIER_QUEUE_LARGE, TIER_QUEUE_WRITES, TIER_QUEUE_COUNT };
 
 struct tier_stream {
@@ -81,11 +81,11 @@ struct tier {
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
         struct evict_pool pool;
-        size_t indexed_left; /* how many more documents of indexes the search for victims may sample */
+        size_t indexed_left;    /* how many more documents of indexes the search for victims may sample */
         unsigned refused_count; /* victims in a row that did not fit into a record */
         unsigned published_verdict;
         int64_t admitted_ns; /* when tier_spill__admit_write last let a write pass without room */
-        bool holds_gate; /* this shard has closed GATE_BACKPRESSURE */
+        bool holds_gate;     /* this shard has closed GATE_BACKPRESSURE */
         struct DYNARRAY(struct tier_changed_key) changed;
     } spill;
 

@@ -17,7 +17,7 @@ def start(new_server):
 
 
 def stat(client, name):
-    return int(info_dict(client("INFO", "flash", "stats"))[name])
+    return int(info_dict(client("INFO", "memory", "stats"))[name])
 
 
 def run(client, commands, depth=50):
@@ -68,3 +68,13 @@ def test_a_pipeline_of_writes_to_cold_values_waits_for_the_disk(start):
     run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
     client.do("DEBUG FAILPOINT direct_write delay=5")
     run(client, (("RENAME", i, f"new{i}") for i in range(300)), depth=300)
+
+
+def test_copies_that_are_lent_to_many_readers_do_not_pile_up(new_server):
+    server = new_server(tier={"flash-size": "520mb"}, args={"maxmemory": "16mb"}, shards=2)
+    client, readers = server.client(), [server.client() for _ in range(100)]
+    run(client, (("SETRANGE", i, 250_000, "x") for i in range(1200)), depth=4)
+    for i, reader in enumerate(readers):
+        reader.send("EVAL_RO", "return 1", 12, *range(12 * i, 12 * i + 12))
+    assert {reader.reply() for reader in readers} == {1}
+    assert stat(client, "used_memory_peak") < 30 << 20
