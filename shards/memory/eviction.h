@@ -92,8 +92,8 @@ uint64_t eviction_peek_total_bytes(const struct shard *shard);
 
 /* The remaining functions may be called whether or not maxmemory is set. */
 
-/* True if maxmemory is set, and applies in the current role. With a flash tier it always applies, but a replica that
- * ignores maxmemory then only spills. */
+/* True if maxmemory is set, and applies in the current role. A replica that ignores maxmemory refuses and evicts
+ * nothing. With a flash tier it still spills, so eviction_fits can be false there. */
 bool eviction_has_limit(const struct shard *shard);
 
 /* True if the total plus `bytes` is within maxmemory, or no limit applies. */
@@ -106,6 +106,9 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);
+
+/* True if it is twice as far, because of writes that had been admitted before. */
+bool eviction_is_far_behind(struct shard *shard);
 
 /* Implements engine_ops.note_expire. Other growth does not count, because one client's buffers could then keep the keys
  * of all others from getting a TTL. */

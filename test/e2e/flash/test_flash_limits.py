@@ -1,0 +1,80 @@
+"""The flash tier under greedy clients and hurried operators: no crash, and no OOM or eviction while the file has room."""
+
+import random
+
+import pytest
+
+from support.failpoints import failpoint_program
+from support.resp import Error, info_dict
+from support.wait import wait_for_info, wait_until
+
+NOISE = random.Random(0).randbytes(100_000)
+
+
+@pytest.fixture
+def start(new_server):
+    return lambda args, shards=2, **options: new_server(tier={"flash-size": "520mb"}, args=args, shards=shards, **options).client()
+
+
+def stat(client, name):
+    return int(info_dict(client("INFO", "memory", "stats"))[name])
+
+
+def run(client, commands, depth=50):
+    commands = list(commands)
+    for i in range(0, len(commands), depth):
+        assert {reply for reply in client.pipeline(*commands[i:i + depth]) if isinstance(reply, Error)} == set()
+
+
+def test_a_script_reads_a_key_that_its_transaction_only_tests(start):
+    client = start({"flash-spill-all": "yes"}, shards=3)
+    run(client, (("SET", key, NOISE[:200]) for key in "abcd"))
+    wait_for_info(client, "flash", "flash_keys", 4)
+    assert client.pipeline("MULTI", "EXISTS a b c d", ("EVAL", "return redis.call('STRLEN', 'a')", 0), "EXEC")[-1] == [4, 200]
+
+
+def test_a_shard_with_only_small_values_evicts_nothing_while_another_can_spill(start):
+    client = start({"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"}, shards=4, program=failpoint_program())
+    run(client, (("SET", f"{{a}}{i}", NOISE) for i in range(90)), depth=5)
+    client.do("DEBUG FAILPOINT direct_write delay=5")
+    run(client, (command for i in range(300) for command in (("SETRANGE", f"{{a}}x{i}", 20_000, "x"), ("SET", i, 1))), depth=200)
+    assert stat(client, "evicted_keys") == 0
+
+
+def test_writes_go_on_while_values_spill_down_to_a_lowered_limit(start):
+    client = start({"maxmemory": "24mb", "enable-debug-command": "yes"}, program=failpoint_program())
+    run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
+    run(client, ("DEBUG FAILPOINT direct_write delay=20", "CONFIG SET maxmemory 4mb", "SETRANGE new 100000 x"), depth=1)
+
+
+def test_a_replica_that_ignores_maxmemory_builds_its_indexes(start, new_server):
+    primary = new_server()
+    client = primary.client()
+    client.do("FT.CREATE i SCHEMA n NUMERIC")
+    run(client, (("HSET", i, "n", i, "v", NOISE[:20_000]) for i in range(400)))
+    replica = start({"maxmemory": "4mb", "replicaof": ["127.0.0.1", primary.port]})
+    wait_until(lambda: replica.do("FT.SEARCH i * LIMIT 0 0") == [400])
+
+
+def test_large_values_spill_from_among_many_indexed_documents(start):
+    client = start({"maxmemory": "10mb"}, shards=1)
+    client.do("FT.CREATE i PREFIX 1 doc SCHEMA n NUMERIC")
+    run(client, (("HSET", f"doc{i}", "n", i, "v", NOISE[:200]) for i in range(15_000)), depth=1000)
+    run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
+
+
+def test_a_pipeline_of_writes_to_cold_values_waits_for_the_disk(start):
+    client = start({"maxmemory": "8mb", "enable-debug-command": "yes"}, shards=1, program=failpoint_program())
+    run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
+    client.do("DEBUG FAILPOINT direct_write delay=5")
+    run(client, (("RENAME", i, f"new{i}") for i in range(300)), depth=300)
+
+
+def test_copies_that_are_lent_to_many_readers_do_not_pile_up(new_server):
+    server = new_server(tier={"flash-size": "520mb"}, args={"maxmemory": "16mb"}, shards=2)
+    client, readers = server.client(), [server.client() for _ in range(100)]
+    run(client, (("SETRANGE", i, 250_000, "x") for i in range(1200)), depth=4)
+    for i, reader in enumerate(readers):
+        reader.send("EVAL_RO", "return 1", 12, *range(12 * i, 12 * i + 12))
+    assert {reader.reply() for reader in readers} == {1}
+    assert stat(client, "used_memory_peak") < 30 << 20
