@@ -148,7 +148,11 @@ static void crash_replica(struct run *run) {
     if (!harness_restart(h, &options))
         return;
     bool may_lose = is_power_cut && options.appendfsync != APPENDFSYNC_ALWAYS;
-    workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_PREFIX : LEDGER_SEEN_PREFIX);
+    /* Only the recovery of a node with a tier runs the event loops, and so applies the unapplied writes. */
+    if (h->node.has_tier)
+        workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_ANY_WHOLE : LEDGER_WHOLE);
+    else
+        workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_PREFIX : LEDGER_SEEN_PREFIX);
 }
 
 /* ---- the primary fails ---- */

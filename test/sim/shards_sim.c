@@ -195,9 +195,6 @@ static void shards_quiesce(struct harness *h) {
         harness_fail(h, "the server does not quiesce");
     else
         harness_check_node(h, &h->node);
-    struct tier_counters tier = node_tier_status(&h->node).counters;
-    if (seeds_tier_of(h->seed) == SEEDS_TIER_FLASH && tier.reads == tier.blocking_reads)
-        harness_fail(h, "nothing has been fetched from the flash device");
 }
 
 static void shards_report_hang(struct harness *h) {

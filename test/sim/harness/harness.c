@@ -9,7 +9,6 @@
 #include "test/sim/harness/seeds.h"
 #include "test/unit/content_digest.h"
 
-#include "core/base/heap.h" //XD
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,15 +25,6 @@ void harness_fail(struct harness *h, const char *what, ...) {
     for (char *c = text; *c; c++)
         if (*c == '\r' || *c == '\n')
             *c = ' ';
-    if (!h->has_failed && h->node.server && getenv("XD")) {
-        struct server *s = h->node.server;
-        printf("used %ld base %lu\n", (long)s->used_bytes, s->base_bytes);
-        for (unsigned i = 0; i < s->shard_count; i++)
-            printf(" heap %ld movable %zu keys %zu waiters %d\n",
-                   (long)heap_counted_bytes(s->shards[i]->engine.heap),
-                   s->shards[i]->engine.totals.movable_bytes, s->shards[i]->engine.totals.count,
-                   (int)s->shards[i]->locks.waiters);
-    } //XD
     if (!h->has_failed)
         printf("seed %llu, step %llu, %u shards: %s\n", (unsigned long long)h->seed,
                (unsigned long long)h->step, h->options.shards, text);

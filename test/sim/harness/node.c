@@ -155,13 +155,8 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     server_use_simulator(node->server, sim, node->disk);
     node->server->ticks_per_us = 1e9; /* real durations must not influence a run */
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
-    must(tier_open(node->server));
     if (node->has_tier)
-        node_tier_set_faults(node, 0, 0);
-    if (options->tier == NODE_TIER_SMALL_RAM) {
-        config_memory_mut(node->server->config)->maxmemory += node->server->base_bytes;
-        config_memory_mut(node->server->snapshot)->maxmemory += node->server->base_bytes;
-    }
+        node_tier_open(node);
     node_open_shards(node, options->tick_us);
     if (options->has_aof) {
         node->server->recovery = recovery_new(node->server);

@@ -5,6 +5,8 @@
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
+#include "shards/commit/state/commit.h"
+#include "shards/tier/tier.h"
 #include "shards/tier/tier_write.h"
 
 #include <inttypes.h>
@@ -13,8 +15,8 @@
 
 enum {
     NODE_FLASH_MIB_MIN = 2, /* the data of a run fits after a restart with one shard */
-    NODE_MEMORY_BYTES = 300 << 10,
-    NODE_MEMORY_BYTES_PER_SHARD = 60 << 10,
+    NODE_MEMORY_BYTES = 420 << 10,
+    NODE_MEMORY_BYTES_PER_SHARD = 190 << 10, /* about what a busy shard needs besides its values */
     NODE_BACKLOG_BYTES = 16 << 10,
     NODE_RARE_FAULT_ONE_IN = 5000,
 };
@@ -27,11 +29,17 @@ void node_tier_configure(struct config *config, const struct node_options *optio
     if (options->tier == NODE_TIER_SPILL_ALL)
         return;
     config_memory_mut(config)->maxmemory = NODE_MEMORY_BYTES + NODE_MEMORY_BYTES_PER_SHARD * options->shards;
-    if (getenv("XM"))
-        config_memory_mut(config)->maxmemory =
-            (uint64_t)(atoi(getenv("XM")) + atoi(getenv("XS")) * (int)options->shards) << 10;
     must(config_put(config, config_id_of("maxmemory-policy"), BYTES_LIT("noeviction"), &error));
     config_replication_mut(config)->repl_backlog_size = NODE_BACKLOG_BYTES;
+}
+
+void node_tier_open(const struct node *node) {
+    struct server *server = node->server;
+    must(tier_open(server));
+    node_tier_set_faults(node, 0, 0);
+    /* These tables would otherwise be allocated at some write, and take most of a small maxmemory. */
+    for (unsigned i = 0; i < server->shard_count; i++)
+        server->shards[i]->commit->last_write = mem_zalloc(COMMIT_LAST_WRITES * sizeof(uint64_t));
 }
 
 void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigned write_one_in) {

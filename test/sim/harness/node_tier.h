@@ -7,6 +7,9 @@
 /* Sets the directives, before the server is created. */
 void node_tier_configure(struct config *config, const struct node_options *options);
 
+/* Opens the tier, before the shards are set up. */
+void node_tier_open(const struct node *node);
+
 /* Sets how often each kind of fault hits direct I/O. With 0, faults are so rare that the tier's retries hide them. */
 void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigned write_one_in);
 

@@ -4,7 +4,7 @@
  * determines its text and with which that begins, and a count of appended bytes. The version of a missing key is 0.
  *
  * With faults, a command may fail with IOERR or OOM, and has then changed nothing. With an eviction policy, a key may go
- * missing. Otherwise no command may fail, because the data takes less than half of the file. After a crash, the data
+ * missing. Otherwise no command may fail, because the data takes at most two thirds of the file. After a crash, the data
  * must be the result of all acknowledged commands and some of the others. */
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/node_tier.h"
@@ -15,9 +15,9 @@
 enum {
     FLASH_CLIENTS = 3,
     FLASH_FIRST_DB = 10,
-    FLASH_KEYS = 28,      /* per database */
+    FLASH_KEYS = 32,      /* per database */
     FLASH_KEYS_MAX = 160, /* with an eviction policy, so that the file can fill up */
-    FLASH_PIPELINE_MAX = 8,
+    FLASH_PIPELINE_MAX = 6,
     FLASH_DIGITS = 8,
     FLASH_VALUE_BYTES_MAX = 14000,
     FLASH_TAIL_BITS = 16, /* of a version: the appended bytes */
@@ -96,6 +96,7 @@ struct flash_client {
 struct flash {
     struct flash_client clients[FLASH_CLIENTS];
     uint64_t last_number;
+    unsigned done_count; /* clients */
     bool has_faults, may_evict;
 };
 
@@ -328,6 +329,9 @@ static void flash_check(struct client *c) {
                      reply.ptr);
     }
     own->op_count = 0;
+    if (c->ops_left == 0 && !f->has_faults && !c->harness->options.has_aof &&
+        ++f->done_count == FLASH_CLIENTS && node_tier_status(&c->harness->node).counters.reads == 0)
+        harness_fail(c->harness, "flash: nothing has been read from the device");
 }
 
 static void flash_lose_track(struct client *c) {
