@@ -250,6 +250,10 @@ bool eviction_is_behind(struct shard *shard) {
     return eviction_excess_bytes(shard) > eviction_margin_bytes(shard);
 }
 
+bool eviction_is_far_behind(struct shard *shard) {
+    return eviction_excess_bytes(shard) > 2 * eviction_margin_bytes(shard);
+}
+
 bool eviction_is_possible(const struct shard *shard) {
     return atomic_load_explicit(&shard->server->eviction->evictable_shards, memory_order_acquire) != 0;
 }

@@ -107,6 +107,9 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);
 
+/* True if it is twice as far, because of writes that had been admitted before. */
+bool eviction_is_far_behind(struct shard *shard);
+
 /* Implements engine_ops.note_expire. Other growth does not count, because one client's buffers could then keep the keys
  * of all others from getting a TTL. */
 uint64_t eviction_note_expire(struct shard *shard, uint64_t bytes);

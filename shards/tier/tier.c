@@ -126,11 +126,13 @@ void tier_deinit(struct shard *shard) {
 /* The requests share one slice, as the turns of connections do (turn.h). */
 void tier__run_completions(struct tier *tier) {
     struct shard *shard = tier->shard;
-    if (link_is_empty(&tier->read.done))
+    if (link_is_empty(&tier->read.done) && link_is_empty(&tier->read.held))
         return;
     uint64_t begun = shard->ticks = cycles_now();
-    while (tier_read__complete(tier) && !turn_is_slice_over(shard, begun, shard->ticks))
-        continue;
+    do {
+        if (link_is_empty(&tier->read.done) && !link_is_empty(&tier->read.held) && tier_spill__admit_write(tier))
+            tier_read__release(tier);
+    } while (tier_read__complete(tier) && !turn_is_slice_over(shard, begun, shard->ticks));
 }
 
 void tier__run_background(struct tier *tier) {
@@ -147,6 +149,8 @@ void tier__run_background(struct tier *tier) {
     tier_write__submit(tier);
     if (link_is_empty(&tier->read.done)) /* or finished reads could pile up */
         tier_read__submit(tier);
+    if (!link_is_empty(&tier->read.held))
+        tier_spill__await_room(tier);
 }
 
 ATTR_LINK_INLINE bool tier_has_work(const struct shard *shard) {

@@ -225,9 +225,11 @@ struct tier_fetch *tier_fetch_begin(struct shard *shard, const struct request *r
     *fetch = (struct tier_fetch){.on_done = on_done, .ctx = ctx};
     link_init_head(&fetch->values);
     (void)fetch_search(shard, request, fetch_add, fetch);
+    enum tier_queue queue = fetch->pending > FETCH_SMALL_COUNT ? TIER_QUEUE_LARGE
+                            : request_may_write(request) ? TIER_QUEUE_WRITES : TIER_QUEUE_SMALL;
     LINK_FOR_EACH (struct fetched_value, value, &fetch->values, in_fetch)
         tier_read__start(value->read,
-                         fetch->pending <= FETCH_SMALL_COUNT ? TIER_QUEUE_SMALL : TIER_QUEUE_LARGE,
+                         queue,
                          fetch_on_read, fetch);
     if (fetch->pending != 0)
         return fetch;

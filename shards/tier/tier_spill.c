@@ -29,6 +29,7 @@ enum {
     SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
     SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
+    SPILL_TRICKLE_MS = 10, /* see tier_spill__admit_write */
     SPILL_LOAD_WORK = 1024,            /* in keys, per event loop iteration of a load */
 };
 
@@ -291,6 +292,25 @@ void tier_spill__run(struct tier *tier) {
         if (tier->write.in_flight == 0)
             tier_write__flush(tier);
     }
+}
+
+static bool spill_lacks_room(struct shard *shard) {
+    return eviction_is_far_behind(shard) && eviction_is_allowed(shard) && eviction_is_possible(shard);
+}
+
+/* Unless the disk is what they wait for, writes still trickle, because they may have locked all that could spill. */
+bool tier_spill__admit_write(struct tier *tier) {
+    if (!spill_lacks_room(tier->shard))
+        return true;
+    int64_t now_ns = io_now_ns(tier->shard->io);
+    if (spill_verdict(tier) == SPILL_WAIT || now_ns - tier->spill.admitted_ns < SPILL_TRICKLE_MS * NS_PER_MS)
+        return false;
+    tier->spill.admitted_ns = now_ns;
+    return true;
+}
+
+void tier_spill__await_room(struct tier *tier) {
+    spill_come_back(tier, !spill_lacks_room(tier->shard));
 }
 
 bool tier_spill__needs_owner(struct tier *tier) {

@@ -10,6 +10,13 @@ extern const struct eviction_spill_ops tier_spill__ops;
  * loop iteration. */
 void tier_spill__run(struct tier *tier);
 
+/* True if a write whose cold value has been read may go on now. Such writes have passed the gate long ago, and a
+ * pipeline of them would promote values faster than others spill. */
+bool tier_spill__admit_write(struct tier *tier);
+
+/* Makes the event loop come back when it is worth calling tier_spill__admit_write. */
+void tier_spill__await_room(struct tier *tier);
+
 /* After a visit: true if tier_spill__run should not wait for the shard's next tick. */
 bool tier_spill__needs_owner(struct tier *tier);
 

@@ -14,8 +14,9 @@
 /* Records that have survived a collection will probably live on, so they get regions of their own. */
 enum tier_stream_id { TIER_STREAM_NEW, TIER_STREAM_SURVIVORS, TIER_STREAM_COUNT };
 
-/* Reads of the two queues take turns, so that a large request does not hold up the small ones. */
-enum tier_queue { TIER_QUEUE_SMALL, TIER_QUEUE_LARGE, TIER_QUEUE_COUNT };
+/* Reads of the queues take turns, so that a large request does not hold up the small ones. Those for requests that
+ * may write have their own, because they may have to wait for memory (tier_spill__admit_write). */
+enum tier_queue { TIER_QUEUE_SMALL, TIER_QUEUE_LARGE, TIER_QUEUE_WRITES, TIER_QUEUE_COUNT };
 
 struct tier_stream {
     struct tier_region *region; /* the region that is being filled, or NULL */
@@ -61,6 +62,7 @@ struct tier {
         struct link queues[TIER_QUEUE_COUNT];
         struct link in_flight;
         struct link done; /* reads whose on_done is due */
+        struct link held; /* reads of TIER_QUEUE_WRITES that have ended, and wait for tier_read__release */
         unsigned turn;    /* the queue that was served last */
         size_t in_flight_bytes;
         int64_t failed_ms;           /* Unix time of the last unreadable record; 0: none */
@@ -82,6 +84,7 @@ struct tier {
         size_t indexed_left; /* how many more documents of indexes the search for victims may sample */
         unsigned refused_count; /* victims in a row that did not fit into a record */
         unsigned published_verdict;
+        int64_t admitted_ns; /* when tier_spill__admit_write last let a write pass without room */
         bool holds_gate; /* this shard has closed GATE_BACKPRESSURE */
         struct DYNARRAY(struct tier_changed_key) changed;
     } spill;

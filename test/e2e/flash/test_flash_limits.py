@@ -61,3 +61,11 @@ def test_large_values_spill_from_among_many_indexed_documents(start):
     client.do("FT.CREATE i PREFIX 1 doc SCHEMA n NUMERIC")
     run(client, (("HSET", f"doc{i}", "n", i, "v", NOISE[:200]) for i in range(15_000)), depth=1000)
     run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
+
+
+def test_a_pipeline_of_writes_to_cold_values_waits_for_the_disk(start):
+    client = start({"maxmemory": "8mb", "enable-debug-command": "yes"}, program=failpoint_program())
+    run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
+    client.do("DEBUG FAILPOINT direct_write delay=2")
+    run(client, (("SETBIT", i, 0, 1) for i in range(300)), depth=300)
+    run(client, (("RENAME", i, f"new{i}") for i in range(300)), depth=300)
