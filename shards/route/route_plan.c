@@ -90,12 +90,12 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
             r->hash = keyhash_hash(r->argv[p->keys.index[0]], shard->engine.hash_seed);
         needs->owner = shard_of_key(shard->server, r->argv[p->keys.index[0]]);
     }
+    needs->all_shards = r->command->scope == SCOPE_NODE;
     if (needs->shard_count == 1)
         return;
     for (int k = 1; k < p->keys.count && !needs->has_other_owners; k++)
         needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
-    needs->all_shards =
-        r->command->scope == SCOPE_NODE || request_needs_all_shards(r->command, r->argc, r->argv);
+    needs->all_shards |= request_needs_all_shards(r->command, r->argc, r->argv);
     if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
         add_links(shard, p, r->command, r->argc, r->argv);
     if (r->command->merge != MERGE_NONE)
@@ -140,6 +140,7 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
     struct multi_batch *batch = r->multi;
     struct key_list *keys = &batch->keys;
     int64_t db = batch->db, selected;
+    bool has_script = false;
     keys->count = 0;
     needs->split = PLAN_ONE_PHASE;
     for (const struct multi_batch_item *item = batch->items;
@@ -150,6 +151,7 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
             /* EXEC checks permissions again. If it denies SELECT, later commands use keys of another database. */
             needs->all_shards |= r->user != 0 || (batch->flags & CMD_NO_AUTH);
         }
+        has_script |= item->command->group == GROUP_SCRIPTING;
         unsigned first = keys->count;
         key_list_add_command(keys, shard->server, item->command, item->argc, item->argv, (int)db);
         for (unsigned k = first + 1; k < keys->count; k++)
@@ -158,6 +160,8 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
     }
     for (unsigned i = 0; i < batch->watched.count; i++)
         key_list_add(keys, shard->server, batch->watched.items[i].name, batch->watched.items[i].db);
+    for (unsigned k = 0; has_script && k < keys->count; k++)
+        keys->items[k].needs_value = true; /* a script can open every lent key */
     if (keys->count != 0)
         needs->has_other_owners = !key_list_has_one_owner(keys, &needs->owner);
     if (needs->has_other_owners)
@@ -223,6 +227,7 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
     p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
                                    .coordinator = shard->index,
                                    .owner = shard->index,
+                                   .has_tier = shard->tier != NULL,
                                    .emits_events =
                                        shard->engine.ops.on_event != NULL && !INJECTED(ONE_PHASE_EVENTS)};
     command_keys_init(&p->keys);
