@@ -57,7 +57,7 @@ AREAS = {
                "compat/test_random_scripts e2e/scripts",
     "acl": "unit/core/acl compat/scripts/acl e2e/security/test_acc e2e/security/test_acl e2e/security/test_hidden_keys",
     "tls": "unit/core/io e2e/security/test_tls",
-    "flash": "e2e/flash",
+    "flash": "unit/shards/tier unit/core/handlers/rdb_exact stress/tier e2e/flash",
     "memory": "unit/shards/memory unit/core/handlers/cmd_memory unit/core/types/defrag e2e/memory",
     "monitoring": "unit/shards/admin unit/shards/stats stress/metrics e2e/monitoring",
 

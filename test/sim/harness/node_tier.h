@@ -13,8 +13,8 @@ void node_tier_open(const struct node *node);
 /* Sets how often each kind of fault hits direct I/O. With 0, faults are so rare that the tier's retries hide them. */
 void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigned write_one_in);
 
-/* If *entry is a stub, points it to a copy of the value, and gives that copy. It disturbs no shard. Returns NULL for any
- * other entry, and if the record is gone because its shard has been preempted while it replaces the stub. */
+/* If *entry is a stub, points it to a copy of the value, and gives that copy. It disturbs no shard. Returns NULL for
+ * any other entry, and if the record is gone because its shard is preempted while it replaces the stub. */
 struct entry *node_tier_load(const struct node *node, const struct entry **entry);
 
 /* The sum over all shards. */

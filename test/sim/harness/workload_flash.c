@@ -3,9 +3,9 @@
  * Each client has two databases of its own, so it knows every reply. A value follows from its *version*: a number that
  * determines its text and with which that begins, and a count of appended bytes. The version of a missing key is 0.
  *
- * With faults, a command may fail with IOERR or OOM, and has then changed nothing. With an eviction policy, a key may go
- * missing. Otherwise no command may fail, because the data takes at most two thirds of the file. After a crash, the data
- * must be the result of all acknowledged commands and some of the others. */
+ * With faults, a command may fail with IOERR or OOM, and has then changed nothing. With an eviction policy, a key may
+ * go missing. Otherwise no command may fail, because the data takes at most two thirds of the file. After a crash,
+ * the data must be the result of all acknowledged commands and some of the others. */
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/node_tier.h"
 
