@@ -49,8 +49,11 @@ static enum spill_verdict spill_verdict(const struct tier *tier) {
     if (tier->is_paused)
         return SPILL_NEVER;
     if (UNLIKELY(spill_is_broken(tier) || tier_write__is_over_limit(tier)) &&
-        eviction_victim_may_evict(tier->shard) && !evict_policy_is_volatile(policy))
-        return SPILL_DROP;
+        eviction_victim_may_evict(tier->shard) && !evict_policy_is_volatile(policy)) {
+        /* The shard lock protects every key from eviction, so the victim would have to be written. */
+        bool must_write = key_locks_has_shard_lock(&tier->shard->locks);
+        return must_write && !tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WAIT : SPILL_DROP;
+    }
     if (spill_is_broken(tier) ||
         tier__live_bytes(tier) >= atomic_load_explicit(&tier->file->ceiling_bytes, memory_order_relaxed))
         return SPILL_NEVER;
