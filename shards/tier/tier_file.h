@@ -66,6 +66,16 @@ struct tier_region {
     _Atomic uint16_t collections; /* those that have ended in this generation */
 };
 
+/* What tier_health.c counts: values for TIER_FAULT_UNREADABLE, and otherwise shards. */
+enum tier_fault {
+    TIER_FAULT_STALL,
+    TIER_FAULT_BLOCKED,
+    TIER_FAULT_WRITE,
+    TIER_FAULT_UNREADABLE,
+    TIER_FAULT_NEW_UNREADABLE,
+    TIER_FAULT_COUNT,
+};
+
 struct tier_file {
     /* Constant while the shards run. */
     struct io_fs *fs;
@@ -76,11 +86,17 @@ struct tier_file {
     uint32_t reserve_count;   /* free regions that only collections may take */
     uint32_t collections_max; /* at the same time */
     uint32_t record_bytes_max;
+    unsigned shard_count;
     int64_t capacity_bytes; /* the file is full with this many live bytes */
     struct tier_region *regions;
+    struct tier_restart *restart; /* from the options */
     int db_count;
     _Atomic int *next_db;       /* see tier_file_next_db */
     pthread_mutex_t swap_mutex; /* for writing next_db */
+
+    /* These change only with a bad device (tier_health.c), and publish no other data. */
+    atomic_int faults[TIER_FAULT_COUNT];
+    atomic_bool has_failed_since_sync; /* a value was unreadable after the last full sync */
 
     /* These change about once per region. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint free_count; /* I2 */
@@ -89,6 +105,7 @@ struct tier_file {
     atomic_uint collections;                           /* under way */
     _Atomic int64_t next_collection_ns; /* no search for a region to collect before this time */
     _Atomic int64_t ceiling_bytes; /* capacity_bytes, or less while no region is free or worth collecting */
+    _Atomic(struct tier_region *) spares[SHARDS_MAX]; /* see tier_file_put_spare; NULL: an empty slot */
 
     /* These change about once per block. They are hints, and publish no other data. */
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t live_bytes; /* as the shards have published them */
@@ -103,12 +120,23 @@ struct tier_file_options {
     uint64_t identity;
     unsigned shard_count;
     int db_count;
+    /* Optional. Called when the file is locked, and before its size changes. It may replace the file's identity and
+     * region_bytes. To refuse the file, it fills `why` and returns false. */
+    bool (*on_locked)(const struct tier_file_options *options, struct tier_file *file, char *why,
+                      size_t why_size);
+    struct tier_restart *restart;
 };
 
 /* Creates or reuses the file, locks it and reserves its space. Gives it with all regions free, or returns NULL after
  * writing the problem and its remedy to `why`. Blocks. */
 struct tier_file *tier_file_open(const struct tier_file_options *options, char *why, size_t why_size);
 void tier_file_close(struct tier_file *file);
+
+/* Returns false, after writing the remedy to `why`, if `dir` is NULL or the size is impossible. */
+bool tier_file_check_options(const struct tier_file_options *options, char *why, size_t why_size);
+
+/* The problem and its remedy, for an error of opening the file. */
+const char *tier_file_explain(enum err e);
 
 static inline struct tier_region *tier_file_region(const struct tier_file *file, uint64_t offset) {
     return &file->regions[offset >> __builtin_ctz(file->region_bytes)];
@@ -128,6 +156,11 @@ bool tier_file_has_free(const struct tier_file *file, bool may_use_reserve);
 
 /* Returns a free region with one pin and one worker, or NULL. */
 struct tier_region *tier_file_take(struct tier_file *file, bool may_use_reserve);
+
+/* A *spare* is a partly filled region in which any shard may continue. It passes on with its pin and worker. Putting
+ * returns false if there is a spare for each shard already, and taking returns NULL if there is none. */
+bool tier_file_put_spare(struct tier_file *file, struct tier_region *region) ATTR_MUST_USE;
+struct tier_region *tier_file_take_spare(struct tier_file *file);
 
 #define TIER_PIN (UINT64_C(1) << 32)
 

@@ -6,7 +6,6 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/replication.h"
 #include "core/resp/resp_write.h"
-#include "shards/durability/aof_rewrite.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/replication/history/repl_history.h"
@@ -249,7 +248,7 @@ void replication_stop(struct shard *shard) {
     SHARD_WAIT_UNTIL(shard, link_is_empty(&primary->rounds) && primary->sync_count == 0 &&
                                 primary->sender_count == 0);
     repl_acceptor__stop(shard);
-    primary->may_save_state = history->is_active && aof_rewrite_is_aof_loadable(shard->server);
+    primary->may_save_state = history->is_active;
     history->is_active = false; /* no more rounds; the logs stay on for replication_save_state */
 }
 
