@@ -93,6 +93,13 @@ WRAP(int, pthread_join, (pthread_t id, void **result), (id, result)) {
     return 0;
 }
 
+/* Blocking file operations take no time here, so the deadline never passes. */
+WRAP(int, pthread_timedjoin_np, (pthread_t thread, void **result, const struct timespec *deadline),
+     (thread, result, deadline)) {
+    (void)deadline;
+    return __wrap_pthread_join(thread, result);
+}
+
 WRAP(pthread_t, pthread_self, (void), ()) {
     return (pthread_t)simulation.current;
 }

@@ -35,7 +35,7 @@ void node_tier_configure(struct config *config, const struct node_options *optio
 
 void node_tier_open(const struct node *node) {
     struct server *server = node->server;
-    must(tier_open(server));
+    must(tier_open(server, NULL));
     node_tier_set_faults(node, 0, 0);
     /* These tables would otherwise be allocated at some write, and take most of a small maxmemory. */
     for (unsigned i = 0; i < server->shard_count; i++)
