@@ -6,6 +6,7 @@
  * Owner: shard 0. */
 #pragma once
 
+#include <limits.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -27,6 +28,9 @@ struct dir_watch {
      * background thread (snapshot_path.h). */
     struct stat last_snapshot;
     unsigned kept_snapshots;
+    /* Like last_snapshot, but only for the path of the start, to which CONFIG SET may return after a save elsewhere. */
+    struct stat home_snapshot;
+    char home_path[PATH_MAX + NAME_MAX + 1];
 };
 
 /* Starts the periodic check when it is due. Call at each tick. Returns true if the working directory has been

@@ -16,6 +16,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -48,14 +49,25 @@ enum err snapshot_path_open(struct snapshot_path *p, const char *id, struct atom
 }
 
 void snapshot_path_note_initial(struct server *server) {
-    (void)!lstat(config_snapshots(server->config)->dbfilename,
-                 &server->dir_watch->last_snapshot); /* all zeros without a file */
+    struct dir_watch *watch = server->dir_watch;
+    const char *name = config_snapshots(server->config)->dbfilename;
+    char dir[PATH_MAX];
+    (void)!lstat(name, &watch->last_snapshot); /* all zeros without a file */
+    watch->home_snapshot = watch->last_snapshot;
+    if (workdir_resolve(config_process(server->config)->dir, dir) == ERR_OK)
+        snprintf(watch->home_path, sizeof watch->home_path, "%s/%s", dir, name);
+}
+
+bool snapshot_path_is_latest(const struct server *server, const char *path) {
+    struct stat found;
+    return lstat(path, &found) == 0 && runtime_file_is_same(&found, &server->dir_watch->last_snapshot);
 }
 
 bool snapshot_path_is_foreign(const struct snapshot_path *p) {
     struct stat found;
     return !p->server->sim && lstat(p->path, &found) == 0 && !S_ISDIR(found.st_mode) &&
-           !runtime_file_is_same(&found, &p->server->dir_watch->last_snapshot);
+           !runtime_file_is_same(&found, &p->server->dir_watch->last_snapshot) &&
+           !runtime_file_is_same(&found, &p->server->dir_watch->home_snapshot);
 }
 
 enum err snapshot_path_keep_foreign(const struct snapshot_path *p, int fd) {
@@ -77,5 +89,9 @@ enum err snapshot_path_keep_foreign(const struct snapshot_path *p, int fd) {
                    "to %s while the server is stopped.",
                    kept, p->name);
     }
-    return fstat(fd, &watch->last_snapshot) == 0 ? ERR_OK : err_from_errno(errno);
+    if (fstat(fd, &watch->last_snapshot) != 0)
+        return err_from_errno(errno);
+    if (strcmp(p->path, watch->home_path) == 0)
+        watch->home_snapshot = watch->last_snapshot;
+    return ERR_OK;
 }

@@ -33,6 +33,9 @@ enum err snapshot_path_open(struct snapshot_path *p, const char *id,
 /* Records which file the server finds as dbfilename. Call in its directory, before its threads start. */
 void snapshot_path_note_initial(struct server *server);
 
+/* True if `path` is the file of the last save or, before any save, of the start. Call when no save can run. */
+bool snapshot_path_is_latest(const struct server *server, const char *path);
+
 /* True if p->path is a file that the server has neither found at its start nor written. On the background thread. */
 bool snapshot_path_is_foreign(const struct snapshot_path *p);
 

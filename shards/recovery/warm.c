@@ -165,8 +165,11 @@ static void *warm_main(void *ctx) {
     const struct config *config = run->server->config;
     struct tier_restart_note note = {.context = warm_context(run->server, run->options->node_id),
                                      .dirty = run->dirty};
-    note.is_only_copy = run->keys != 0 && !config_aof(config)->appendonly &&
-                        (run->dirty != 0 || access(config_snapshots(config)->dbfilename, F_OK) != 0);
+    note.is_only_copy =
+        run->keys != 0 && !config_aof(config)->appendonly &&
+        (run->dirty != 0 || !snapshot_path_is_latest(run->server, config_snapshots(config)->dbfilename));
+    if (note.is_only_copy != 0 && note.dirty == 0)
+        note.dirty = 1; /* or the next run would take an older snapshot for a copy */
     if ((run->failure = warm_find_objection(run, note.is_only_copy != 0)) != NULL)
         return NULL;
     struct atomic_file keys;

@@ -337,3 +337,19 @@ def test_a_cluster_node_keeps_its_keys_only_with_its_identity(new_server):
     (node.server.data_dir / "nodes.conf").unlink()
     node.start()
     assert node("DBSIZE") == 0
+
+
+def with_old_snapshot(new_server):
+    """The snapshot has version 0, and the server has version 1."""
+    server, client = filled(new_server, {"enable-protected-configs": "yes"})
+    assert client("SAVE") == "OK"
+    write(client, 1)
+    return server, client
+
+
+def test_a_save_under_another_name_is_no_restore(new_server):
+    server, client = with_old_snapshot(new_server)
+    assert client.pipeline("CONFIG SET dbfilename other.rdb", "SAVE", "CONFIG SET dbfilename dump.rdb") == ["OK"] * 3
+    assert has(restart(server), 1)
+    server.terminate()
+    assert "only copy" in refusal(server, {"flash-size": "8mb"})
