@@ -70,16 +70,16 @@ struct tier_restart_context warm_context(const struct server *server, const char
     char dir[PATH_MAX];
     uint64_t settings =
         keyhash_hash(bytes_cstr(getcwd(dir, sizeof dir) != NULL ? dir : ""), server->gossip != NULL);
-    uint64_t files = keyhash_hash(bytes_cstr(node_id), 0);
+    settings = keyhash_hash(bytes_cstr(node_id), settings);
     if (!config_aof(config)->appendonly) {
         const char *name = config_snapshots(config)->dbfilename;
         return (struct tier_restart_context){keyhash_hash(bytes_cstr(name), settings),
-                                             warm_hash_file(files, name)};
+                                             warm_hash_file(0, name)};
     }
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};
     settings = keyhash_hash(bytes_cstr(location.name), keyhash_hash(bytes_cstr(location.dir), settings));
-    return (struct tier_restart_context){settings, warm_hash_aof(files, &location)};
+    return (struct tier_restart_context){settings, warm_hash_aof(0, &location)};
 }
 
 /* ---- saving ---- */

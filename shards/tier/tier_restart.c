@@ -159,8 +159,9 @@ static void restart_try(struct tier_restart *restart, const struct tier_file_opt
     if (token->version != RESTART_VERSION)
         buf_printf(text, "it needs the version of Basalt that wrote it");
     else if (token->note.context.settings != restart->context.settings)
-        buf_printf(text, "it needs the previous values of dir, dbfilename, appendonly, appenddirname, "
-                         "appendfilename and cluster-enabled");
+        buf_printf(text,
+                   "it needs the previous values of dir, dbfilename, appendonly, appenddirname, "
+                   "appendfilename and cluster-enabled, and in a cluster the previous cluster-config-file");
     else if (options->bytes < MAX_OF(token->file_bytes, shards_bytes))
         buf_printf(text, "it needs a flash-size of at least %llumb%s",
                    (unsigned long long)tier_round_up(MAX_OF(token->file_bytes, shards_bytes), 1 << 20) >> 20,
@@ -183,7 +184,7 @@ static bool restart_choose(struct tier_restart *restart, const struct tier_file_
         buf_printf(&text, TIER_FILE_NAME " is not as a clean shutdown has left it");
     } else if (note->context.settings == restart->context.settings &&
                note->context.files != restart->context.files) {
-        buf_printf(&text, "the snapshot, the AOF or the cluster's node ID has changed since the shutdown");
+        buf_printf(&text, "the snapshot or the AOF has changed since the shutdown");
     } else {
         restart_try(restart, options, fd, &text);
         is_refused = restart->table == NULL && note->is_only_copy != 0; /* I3 */

@@ -17,8 +17,8 @@ struct tier_restart;
 
 /* Two hashes of what the server would load without the tier. A warm start requires those of the shutdown. */
 struct tier_restart_context {
-    uint64_t settings; /* of the directives that choose the files */
-    uint64_t files;    /* of the state of those files */
+    uint64_t settings; /* of the directives that choose the files, and the cluster's node ID */
+    uint64_t files;    /* of the state of those files; 0 if there is no snapshot */
 };
 
 /* The part of the token that shards/recovery provides. */

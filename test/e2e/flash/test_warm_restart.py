@@ -329,12 +329,15 @@ def test_a_cluster_node_keeps_its_keys_only_with_its_identity(new_server):
     node("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     wait_until(lambda: node("SET", "k", value(0, 0)) == "OK")
     node.server.terminate()
+    assert "only copy" in refusal(node.server, {"cluster-config-file": "typo.conf"})
     node.server.shards = 3
     node.start()
     assert node("CLUSTER", "GETKEYSINSLOT", node("CLUSTER", "KEYSLOT", "k"), 9) == [b"k"]
     assert info(node, "flash_keys") == "1"
     node.server.terminate()
     (node.server.data_dir / "nodes.conf").unlink()
+    assert "only copy" in refusal(node.server)
+    keys_file(node.server).unlink()
     node.start()
     assert node("DBSIZE") == 0
 
