@@ -180,10 +180,12 @@ static bool restart_choose(struct tier_restart *restart, const struct tier_file_
     const struct tier_restart_note *note = &restart->token.note;
     struct buf text = {0};
     bool is_refused = false;
+    /* Deleting an outdated snapshot, such as that of a full sync, restores nothing. */
+    bool has_no_alternative = note->is_only_copy != 0 && restart->context.files == 0;
     if (restart->token.version == 0) {
         buf_printf(&text, TIER_FILE_NAME " is not as a clean shutdown has left it");
     } else if (note->context.settings == restart->context.settings &&
-               note->context.files != restart->context.files) {
+               note->context.files != restart->context.files && !has_no_alternative) {
         buf_printf(&text, "the snapshot or the AOF has changed since the shutdown");
     } else {
         restart_try(restart, options, fd, &text);

@@ -356,3 +356,10 @@ def test_a_save_under_another_name_is_no_restore(new_server):
     assert has(restart(server), 1)
     server.terminate()
     assert "only copy" in refusal(server, {"flash-size": "8mb"})
+
+
+def test_deleting_an_outdated_snapshot_keeps_the_only_copy(new_server):
+    server, _ = with_old_snapshot(new_server)
+    server.terminate()
+    (server.data_dir / "dump.rdb").unlink()
+    assert has(start(server), 1)
