@@ -9,6 +9,7 @@
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/basalt.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/snapshots.h"
 #include "core/io/atomic_file.h"
 #include "core/io/io_worker.h"
@@ -17,6 +18,7 @@
 #include "shards/runtime/server.h"
 #include "shards/server/event_loop.h"
 #include "shards/server/server_hooks.h"
+#include "shards/tier/tier_restart.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -157,6 +159,14 @@ static int export_load_and_write(struct server *server, const char *path) {
 }
 
 int export_run(struct server *server, const char *path) {
+    const char *flash_dir = config_flash(server->config)->flash_dir;
+    if (flash_dir != NULL && tier_restart_has_only_copy(server->fs, flash_dir)) {
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "The latest data is only in %s (flash-dir), which an export cannot read. Start the "
+                   "server, and run SHUTDOWN SAVE first",
+                   flash_dir);
+        return 1;
+    }
     if (!recovery_is_needed(server)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",
                    config_snapshots(server->config)->dbfilename);

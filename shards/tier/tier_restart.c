@@ -87,10 +87,10 @@ static uint64_t restart_header_checksum(const char *page) {
 }
 
 /* Outputs a token of version 0 if the header has none. */
-static enum err restart_read_token(const struct tier_file *file, struct restart_token *token_out) {
+static enum err restart_read_token(struct io_fs *fs, int fd, struct restart_token *token_out) {
     _Alignas(TIER_PAGE_BYTES) char page[TIER_PAGE_BYTES] = {0};
     size_t got;
-    enum err e = io_fs_read(file->fs, file->fd, page, sizeof page, 0, &got);
+    enum err e = io_fs_read(fs, fd, page, sizeof page, 0, &got);
     memcpy(token_out, page, sizeof *token_out);
     if (e != ERR_OK || token_out->checksum != restart_header_checksum(page))
         *token_out = (struct restart_token){0};
@@ -115,6 +115,25 @@ static enum err restart_invalidate(const struct tier_restart *restart) {
     if (e == ERR_OK)
         (void)!io_fs_unlink(restart->file->fs, restart->path);
     return e;
+}
+
+static bool restart_open_to_read(struct io_fs *fs, const char *dir, const char *name, int *fd_out) {
+    char path[PATH_MAX];
+    return snprintf(path, sizeof path, "%s/%s", dir, name) < (int)sizeof path &&
+           io_fs_open(fs, path, O_RDONLY, 0, fd_out) == ERR_OK;
+}
+
+bool tier_restart_has_only_copy(struct io_fs *fs, const char *dir) {
+    struct restart_token token;
+    int fd;
+    if (!restart_open_to_read(fs, dir, RESTART_KEYS_NAME, &fd))
+        return false;
+    io_fs_close(fs, fd);
+    if (!restart_open_to_read(fs, dir, TIER_FILE_NAME, &fd))
+        return false;
+    enum err e = restart_read_token(fs, fd, &token);
+    io_fs_close(fs, fd);
+    return e == ERR_OK && token.note.is_only_copy != 0;
 }
 
 /* ---- the table ---- */
@@ -212,7 +231,7 @@ static bool restart_on_locked(const struct tier_file_options *options, struct ti
     restart->file = file;
     (void)!io_fs_unlink(file->fs, restart->temporary);
     bool has_keys = io_fs_open(file->fs, restart->path, O_RDONLY, 0, &fd) != ERR_NOTFOUND;
-    enum err e = restart_read_token(file, &restart->token);
+    enum err e = restart_read_token(file->fs, file->fd, &restart->token);
     bool may_start = e == ERR_OK && (!has_keys || restart_choose(restart, options, fd, why, why_size));
     if (fd >= 0)
         io_fs_close(file->fs, fd);

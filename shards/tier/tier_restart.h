@@ -35,6 +35,9 @@ struct tier_restart *tier_restart_find(const struct server *server);
 /* The absolute path of the keys file. */
 const char *tier_restart_path(const struct tier_restart *restart);
 
+/* True if the keys file in `dir` has data that no snapshot or AOF has. It locks and changes nothing. */
+bool tier_restart_has_only_copy(struct io_fs *fs, const char *dir);
+
 /* ---- starting ---- */
 
 /* The note of the shutdown, from tier_open until tier_restart_finish. Otherwise NULL, also for a NULL `restart`. */

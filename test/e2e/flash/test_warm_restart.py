@@ -363,3 +363,13 @@ def test_deleting_an_outdated_snapshot_keeps_the_only_copy(new_server):
     server.terminate()
     (server.data_dir / "dump.rdb").unlink()
     assert has(start(server), 1)
+
+
+def test_an_export_refuses_an_outdated_snapshot(new_server):
+    server, _ = with_old_snapshot(new_server)
+    server.terminate()
+    export = ("--export-rdb", server.data_dir / "out.rdb", "--dir", server.data_dir, "--flash-dir", ".")
+    assert "SHUTDOWN SAVE" in tool(*export, code=1)
+    start(server).send("SHUTDOWN", "SAVE")
+    server.wait_for_exit()
+    assert f"{len(KEYS)} keys exported" in tool(*export)
