@@ -37,6 +37,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
@@ -61,6 +62,7 @@
 #include "shards/scripting/script_busy.h"
 #include "shards/slots/slots.h"
 #include "shards/suspend/busy.h"
+#include "shards/tier/tier_health.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -185,7 +187,9 @@ bool shutdown_is_nosave(const struct command *command, int argc, const struct by
            (options & decisive) == CONFIG_SHUTDOWN_NOSAVE;
 }
 
-/* True if a shutdown with these options would only close the files. */
+enum shutdown_need { NEED_SAVE, NEED_KEYS_FILE, NEED_NOTHING };
+
+/* True if a shutdown with these options would write neither a snapshot nor a new AOF. */
 static bool has_nothing_to_save(const struct server *server, const struct config *config, unsigned options) {
     if (options & (CONFIG_SHUTDOWN_SAVE | CONFIG_SHUTDOWN_SAFE))
         return false;
@@ -193,15 +197,35 @@ static bool has_nothing_to_save(const struct server *server, const struct config
            (!config_aof(config)->appendonly || aof_rewrite_is_aof_loadable(server));
 }
 
+/* True if only the keys file of a warm restart would keep the writes. */
+static bool needs_keys_file(const struct config *config, unsigned options) {
+    return config_flash(config)->flash_dir != NULL && !config_aof(config)->appendonly &&
+           !(options & CONFIG_SHUTDOWN_NOSAVE);
+}
+
+bool shutdown_may_exit_on_signal(const struct server *server, int number) {
+    if (number == 0)
+        return false;
+    int need = atomic_load(number == SIGTERM ? &server->shutdown->need_on_sigterm
+                                             : &server->shutdown->need_on_sigint);
+    return need == NEED_NOTHING || (need == NEED_KEYS_FILE && tier_health_get(server).is_blocked);
+}
+
+static int find_need(const struct server *server, const struct config *config, unsigned options) {
+    if (!has_nothing_to_save(server, config, options))
+        return NEED_SAVE;
+    return needs_keys_file(config, options) ? NEED_KEYS_FILE : NEED_NOTHING;
+}
+
 void shutdown_publish(struct server *server, const struct config *config) {
     struct shutdown *shutdown = server->shutdown;
     atomic_store(&shutdown->busy_threshold_ms, config_scripts(config)->busy_reply_threshold);
     atomic_store(&shutdown->is_protected_mode, config_network(config)->protected_mode);
     atomic_store(&shutdown->certified_user_field, config_tls(config)->tls_auth_clients_user);
-    atomic_store(&shutdown->may_exit_on_sigint,
-                 has_nothing_to_save(server, config, config_process(config)->shutdown_on_sigint));
-    atomic_store(&shutdown->may_exit_on_sigterm,
-                 has_nothing_to_save(server, config, config_process(config)->shutdown_on_sigterm));
+    atomic_store(&shutdown->need_on_sigint,
+                 find_need(server, config, config_process(config)->shutdown_on_sigint));
+    atomic_store(&shutdown->need_on_sigterm,
+                 find_need(server, config, config_process(config)->shutdown_on_sigterm));
 }
 
 /* ---- start ---- */

@@ -25,8 +25,8 @@ struct shutdown {
     _Atomic int64_t busy_threshold_ms;
     atomic_bool is_protected_mode;
     atomic_uint certified_user_field; /* enum tls_user_field: tls-auth-clients-user */
-    atomic_bool may_exit_on_sigint;   /* the shutdown that the signal starts has nothing to save */
-    atomic_bool may_exit_on_sigterm;
+    atomic_int need_on_sigint;        /* enum shutdown_need: what the signal has to save */
+    atomic_int need_on_sigterm;
     atomic_bool has_nosave_request; /* a shard has admitted SHUTDOWN NOSAVE; the watchdog clears it */
     atomic_bool is_nosave;          /* the server is stopping because of a request with NOSAVE */
     struct link stops;              /* shard 0: the requests that wait for every shard to respond */
@@ -77,6 +77,9 @@ void shutdown_tick(struct shard *shard);
 
 /* Whether a stop with these options saves a snapshot first. On shard 0. */
 bool shutdown_must_save(const struct server *server, unsigned options);
+
+/* Whether this signal, or 0 for none, may end a stuck server, because waiting would save nothing. On any thread. */
+bool shutdown_may_exit_on_signal(const struct server *server, int number);
 
 /* Whether a server whose shards have ended should save for a warm restart. On the main thread. */
 bool shutdown_may_keep_data(const struct server *server);

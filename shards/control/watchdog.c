@@ -20,8 +20,6 @@
 #include "shards/suspend/busy.h"
 #include "shards/tier/tier_health.h"
 
-#include <signal.h>
-
 enum { THRESHOLD_MS_IF_OFF = 5000 }; /* busy-reply-threshold 0 does not turn the watchdog off */
 
 /* Takes a sample of the heartbeats. Returns the largest number of consecutive samples for which a shard has been
@@ -60,8 +58,7 @@ static bool is_exit_wanted(const struct watchdog *watchdog) {
     struct server *server = watchdog->server;
     int number = atomic_load(&server->stop_signal);
     return watchdog->request_samples != 0 || atomic_load(&server->is_stopping) ||
-           (number == SIGTERM && atomic_load(&server->shutdown->may_exit_on_sigterm)) ||
-           (number == SIGINT && atomic_load(&server->shutdown->may_exit_on_sigint));
+           shutdown_may_exit_on_signal(server, number);
 }
 
 void watchdog_sample(void *ctx) {

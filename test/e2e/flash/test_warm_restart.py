@@ -373,3 +373,11 @@ def test_an_export_refuses_an_outdated_snapshot(new_server):
     start(server).send("SHUTDOWN", "SAVE")
     server.wait_for_exit()
     assert f"{len(KEYS)} keys exported" in tool(*export)
+
+
+@pytest.mark.slow
+def test_sigterm_waits_for_a_long_command(new_server):
+    server, client = filled(new_server, {"busy-reply-threshold": 50})
+    client.send("DEBUG", "SLEEP", 5)
+    wait_until(lambda: "is stuck" in server.log())
+    assert has(restart(server))
