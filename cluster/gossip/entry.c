@@ -13,7 +13,9 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/cluster.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/network.h"
+#include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/tls.h"
 
@@ -107,7 +109,9 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     s->allows_migration = config_cluster(config)->cluster_allow_replica_migration;
     s->requires_coverage = config_cluster(config)->cluster_require_full_coverage;
     s->send_bytes_max = config_cluster(config)->cluster_link_sendbuf_limit;
-    s->is_persistent = config_is_persistent(config);
+    s->is_persistent = config_is_persistent(config) ||
+                       (config_flash(config)->flash_dir != NULL &&
+                        !(config_process(config)->shutdown_on_sigterm & CONFIG_SHUTDOWN_NOSAVE));
     s->good_replicas_needed = config_replication(config)->min_replicas_max_lag != 0
                                   ? (unsigned)config_replication(config)->min_replicas_to_write
                                   : 0;

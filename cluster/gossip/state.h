@@ -165,7 +165,7 @@ struct gossip_settings {
     bool allows_migration, requires_coverage, announces_ip;
     bool is_tls, replicates_with_tls;
     unsigned good_replicas_needed; /* min-replicas-to-write, if it is in effect */
-    bool is_persistent;            /* see config_is_persistent */
+    bool is_persistent;            /* config_is_persistent, or a flash tier restarts warm */
     bool needs_acks;               /* min-replicas-to-ack is set */
     uint64_t send_bytes_max;       /* 0: no limit */
     enum cluster_endpoint endpoint;

@@ -8,7 +8,7 @@ import tempfile
 
 import pytest
 
-from support.cluster import Node
+from support.cluster import Node, meet, replicate as replicate_node
 from support.failpoints import failpoint_program
 from support.replication import info
 from support.resp import Error
@@ -381,3 +381,14 @@ def test_sigterm_waits_for_a_long_command(new_server):
     client.send("DEBUG", "SLEEP", 5)
     wait_until(lambda: "is stuck" in server.log())
     assert has(restart(server))
+
+
+@pytest.mark.slow
+def test_no_handover_to_a_replica_that_would_restart_without_the_data(new_server):
+    primary, replica = nodes = [Node(new_server, args=ARGS), Node(new_server)]
+    primary("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    meet(nodes)
+    replicate_node(replica, primary)
+    wait_until(lambda: primary("SET", "k", 1) == "OK" and primary("WAIT", 1, 0) == 1)
+    primary.server.terminate()
+    assert "without a handover" in primary.server.log() and not replica.is_primary()
