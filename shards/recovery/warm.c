@@ -92,6 +92,7 @@ struct warm_run {
     struct rdb_write_file file;
     _Atomic uint64_t chunks; /* written so far */
     const char *failure;     /* NULL: saved */
+    bool is_lost;            /* an error has cost the only copy of the data */
 };
 
 struct warm_part {
@@ -181,6 +182,7 @@ static void *warm_main(void *ctx) {
     }
     atomic_file_close(&keys);
     run->failure = e != ERR_OK ? err_explain(e) : NULL;
+    run->is_lost = e != ERR_OK && note.is_only_copy != 0;
     return NULL;
 }
 
@@ -206,7 +208,7 @@ static void warm_await(struct warm_run *run, pthread_t thread) {
     }
 }
 
-void warm_save(struct server *server, const struct warm_save_options *options) {
+bool warm_save(struct server *server, const struct warm_save_options *options) {
     struct warm_run run = {.server = server, .options = options, .restart = tier_restart_find(server)};
     int64_t begun_ms = disk_stall_now_ms();
     pthread_t thread;
@@ -220,12 +222,14 @@ void warm_save(struct server *server, const struct warm_save_options *options) {
     else
         warm_main(&run);
     if (run.failure != NULL)
-        logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "%s is not saved: %s. The next start loads the snapshot or the AOF, if there is one",
-                   tier_restart_path(run.restart), run.failure);
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s is not saved: %s. %s",
+                   tier_restart_path(run.restart), run.failure,
+                   run.is_lost ? "All writes that no snapshot has are lost"
+                               : "The next start loads the snapshot or the AOF, if there is one");
     else
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Saved %s for a warm start: %.3f seconds (%" PRIu64 " key%s, %.1f MB)",
                    tier_restart_path(run.restart), (double)(disk_stall_now_ms() - begun_ms) / MS_PER_S,
                    run.keys, num_plural(run.keys), (double)run.file.bytes / 1e6);
+    return !run.is_lost;
 }

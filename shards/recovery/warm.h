@@ -20,5 +20,5 @@ struct warm_save_options {
 };
 
 /* Saves the data set, which must be complete, and logs the outcome. Requires a tier, and that the snapshot and the AOF
- * no longer change. */
-void warm_save(struct server *server, const struct warm_save_options *options);
+ * no longer change. Returns false if an error has lost data that neither of them has. */
+bool warm_save(struct server *server, const struct warm_save_options *options);

@@ -542,18 +542,19 @@ static bool server_open_tier(struct server *server) {
     return tier_open(server, &context);
 }
 
-/* Saves what the next start continues from, once all other threads have ended. */
-static void server_save_for_restart(struct server *server, bool has_failed) {
+/* Saves what the next start continues from, once all other threads have ended. Returns false if data is lost. */
+static bool server_save_for_restart(struct server *server, bool has_failed) {
     bool has_aof = server_progress_of(server)->has_aof;
     bool is_warm = tier_restart_find(server) != NULL && !has_failed &&
                    !recovery_has_failed(server->recovery) && shutdown_may_keep_data(server);
     struct buf state = {0};
     if (has_aof || is_warm)
         replication_save_state(server, has_aof, &state);
-    if (is_warm)
-        warm_save(server, &(struct warm_save_options){gossip_host_node_id(server), has_aof, buf_bytes(&state),
-                                                      shutdown_exit_stalled});
+    bool is_kept =
+        !is_warm || warm_save(server, &(struct warm_save_options){gossip_host_node_id(server), has_aof,
+                                                                  buf_bytes(&state), shutdown_exit_stalled});
     buf_deinit(&state);
+    return is_kept;
 }
 
 int server_run(struct server *server, int parent_fd) {
@@ -589,7 +590,8 @@ int server_run(struct server *server, int parent_fd) {
     bool is_drained = true;
     for (unsigned i = 0; i < thread_count; i++)
         is_drained &= tier_is_drained(server->shards[i]);
-    server_save_for_restart(server, has_failed || !is_drained);
+    if (!server_save_for_restart(server, has_failed || !is_drained))
+        has_failed = true;
     if (!is_drained)
         shutdown_exit_without_flash(server);
     return has_failed ? 1 : 0;

@@ -392,3 +392,9 @@ def test_no_handover_to_a_replica_that_would_restart_without_the_data(new_server
     wait_until(lambda: primary("SET", "k", 1) == "OK" and primary("WAIT", 1, 0) == 1)
     primary.server.terminate()
     assert "without a handover" in primary.server.log() and not replica.is_primary()
+
+
+def test_losing_the_only_copy_is_a_failure(new_server):
+    server, client = filled(new_server, program=failpoint_program())
+    assert client("DEBUG", "FAILPOINT", "keys_write", "enospc") == "OK"
+    assert server.terminate() == 1 and "are lost" in server.log()
