@@ -205,7 +205,8 @@ static bool restart_choose(struct tier_restart *restart, const struct tier_file_
         buf_printf(&text, TIER_FILE_NAME " is not as a clean shutdown has left it");
     } else if (note->context.settings == restart->context.settings &&
                note->context.files != restart->context.files && !has_no_alternative) {
-        buf_printf(&text, "the snapshot or the AOF has changed since the shutdown");
+        buf_printf(&text, "the snapshot or the AOF has changed since the shutdown%s",
+                   note->is_only_copy != 0 ? ". The writes that only this file had are lost" : "");
     } else {
         restart_try(restart, options, fd, &text);
         is_refused = restart->table == NULL && note->is_only_copy != 0; /* I3 */

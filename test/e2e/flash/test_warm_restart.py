@@ -191,7 +191,7 @@ def test_the_operators_snapshot_wins(new_server):
     server.terminate()
     dump.write_bytes(backup)
     client = start(server, is_warm=False)
-    assert has(client)
+    assert has(client) and "are lost" in server.log_since_start()
     write(client, 2)
     dump.write_bytes(backup)  # while it runs
     assert has(restart(server, is_warm=False))
