@@ -70,16 +70,16 @@ struct tier_restart_context warm_context(const struct server *server, const char
     char dir[PATH_MAX];
     uint64_t settings =
         keyhash_hash(bytes_cstr(getcwd(dir, sizeof dir) != NULL ? dir : ""), server->gossip != NULL);
-    uint64_t files = keyhash_hash(bytes_cstr(node_id), 0);
+    settings = keyhash_hash(bytes_cstr(node_id), settings);
     if (!config_aof(config)->appendonly) {
         const char *name = config_snapshots(config)->dbfilename;
         return (struct tier_restart_context){keyhash_hash(bytes_cstr(name), settings),
-                                             warm_hash_file(files, name)};
+                                             warm_hash_file(0, name)};
     }
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};
     settings = keyhash_hash(bytes_cstr(location.name), keyhash_hash(bytes_cstr(location.dir), settings));
-    return (struct tier_restart_context){settings, warm_hash_aof(files, &location)};
+    return (struct tier_restart_context){settings, warm_hash_aof(0, &location)};
 }
 
 /* ---- saving ---- */
@@ -92,6 +92,7 @@ struct warm_run {
     struct rdb_write_file file;
     _Atomic uint64_t chunks; /* written so far */
     const char *failure;     /* NULL: saved */
+    bool is_lost;            /* an error has cost the only copy of the data */
 };
 
 struct warm_part {
@@ -165,8 +166,11 @@ static void *warm_main(void *ctx) {
     const struct config *config = run->server->config;
     struct tier_restart_note note = {.context = warm_context(run->server, run->options->node_id),
                                      .dirty = run->dirty};
-    note.is_only_copy = run->keys != 0 && !config_aof(config)->appendonly &&
-                        (run->dirty != 0 || access(config_snapshots(config)->dbfilename, F_OK) != 0);
+    note.is_only_copy =
+        run->keys != 0 && !config_aof(config)->appendonly &&
+        (run->dirty != 0 || !snapshot_path_is_latest(run->server, config_snapshots(config)->dbfilename));
+    if (note.is_only_copy != 0 && note.dirty == 0)
+        note.dirty = 1; /* or the next run would take an older snapshot for a copy */
     if ((run->failure = warm_find_objection(run, note.is_only_copy != 0)) != NULL)
         return NULL;
     struct atomic_file keys;
@@ -178,6 +182,7 @@ static void *warm_main(void *ctx) {
     }
     atomic_file_close(&keys);
     run->failure = e != ERR_OK ? err_explain(e) : NULL;
+    run->is_lost = e != ERR_OK && note.is_only_copy != 0;
     return NULL;
 }
 
@@ -203,7 +208,7 @@ static void warm_await(struct warm_run *run, pthread_t thread) {
     }
 }
 
-void warm_save(struct server *server, const struct warm_save_options *options) {
+bool warm_save(struct server *server, const struct warm_save_options *options) {
     struct warm_run run = {.server = server, .options = options, .restart = tier_restart_find(server)};
     int64_t begun_ms = disk_stall_now_ms();
     pthread_t thread;
@@ -217,12 +222,14 @@ void warm_save(struct server *server, const struct warm_save_options *options) {
     else
         warm_main(&run);
     if (run.failure != NULL)
-        logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "%s is not saved: %s. The next start loads the snapshot or the AOF, if there is one",
-                   tier_restart_path(run.restart), run.failure);
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s is not saved: %s. %s",
+                   tier_restart_path(run.restart), run.failure,
+                   run.is_lost ? "All writes that no snapshot has are lost"
+                               : "The next start loads the snapshot or the AOF, if there is one");
     else
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Saved %s for a warm start: %.3f seconds (%" PRIu64 " key%s, %.1f MB)",
                    tier_restart_path(run.restart), (double)(disk_stall_now_ms() - begun_ms) / MS_PER_S,
                    run.keys, num_plural(run.keys), (double)run.file.bytes / 1e6);
+    return !run.is_lost;
 }

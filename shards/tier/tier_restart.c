@@ -87,10 +87,10 @@ static uint64_t restart_header_checksum(const char *page) {
 }
 
 /* Outputs a token of version 0 if the header has none. */
-static enum err restart_read_token(const struct tier_file *file, struct restart_token *token_out) {
+static enum err restart_read_token(struct io_fs *fs, int fd, struct restart_token *token_out) {
     _Alignas(TIER_PAGE_BYTES) char page[TIER_PAGE_BYTES] = {0};
     size_t got;
-    enum err e = io_fs_read(file->fs, file->fd, page, sizeof page, 0, &got);
+    enum err e = io_fs_read(fs, fd, page, sizeof page, 0, &got);
     memcpy(token_out, page, sizeof *token_out);
     if (e != ERR_OK || token_out->checksum != restart_header_checksum(page))
         *token_out = (struct restart_token){0};
@@ -115,6 +115,25 @@ static enum err restart_invalidate(const struct tier_restart *restart) {
     if (e == ERR_OK)
         (void)!io_fs_unlink(restart->file->fs, restart->path);
     return e;
+}
+
+static bool restart_open_to_read(struct io_fs *fs, const char *dir, const char *name, int *fd_out) {
+    char path[PATH_MAX];
+    return snprintf(path, sizeof path, "%s/%s", dir, name) < (int)sizeof path &&
+           io_fs_open(fs, path, O_RDONLY, 0, fd_out) == ERR_OK;
+}
+
+bool tier_restart_has_only_copy(struct io_fs *fs, const char *dir) {
+    struct restart_token token;
+    int fd;
+    if (!restart_open_to_read(fs, dir, RESTART_KEYS_NAME, &fd))
+        return false;
+    io_fs_close(fs, fd);
+    if (!restart_open_to_read(fs, dir, TIER_FILE_NAME, &fd))
+        return false;
+    enum err e = restart_read_token(fs, fd, &token);
+    io_fs_close(fs, fd);
+    return e == ERR_OK && token.note.is_only_copy != 0;
 }
 
 /* ---- the table ---- */
@@ -159,8 +178,9 @@ static void restart_try(struct tier_restart *restart, const struct tier_file_opt
     if (token->version != RESTART_VERSION)
         buf_printf(text, "it needs the version of Basalt that wrote it");
     else if (token->note.context.settings != restart->context.settings)
-        buf_printf(text, "it needs the previous values of dir, dbfilename, appendonly, appenddirname, "
-                         "appendfilename and cluster-enabled");
+        buf_printf(text,
+                   "it needs the previous values of dir, dbfilename, appendonly, appenddirname, "
+                   "appendfilename and cluster-enabled, and in a cluster the previous cluster-config-file");
     else if (options->bytes < MAX_OF(token->file_bytes, shards_bytes))
         buf_printf(text, "it needs a flash-size of at least %llumb%s",
                    (unsigned long long)tier_round_up(MAX_OF(token->file_bytes, shards_bytes), 1 << 20) >> 20,
@@ -179,11 +199,14 @@ static bool restart_choose(struct tier_restart *restart, const struct tier_file_
     const struct tier_restart_note *note = &restart->token.note;
     struct buf text = {0};
     bool is_refused = false;
+    /* Deleting an outdated snapshot, such as that of a full sync, restores nothing. */
+    bool has_no_alternative = note->is_only_copy != 0 && restart->context.files == 0;
     if (restart->token.version == 0) {
         buf_printf(&text, TIER_FILE_NAME " is not as a clean shutdown has left it");
     } else if (note->context.settings == restart->context.settings &&
-               note->context.files != restart->context.files) {
-        buf_printf(&text, "the snapshot, the AOF or the cluster's node ID has changed since the shutdown");
+               note->context.files != restart->context.files && !has_no_alternative) {
+        buf_printf(&text, "the snapshot or the AOF has changed since the shutdown%s",
+                   note->is_only_copy != 0 ? ". The writes that only this file had are lost" : "");
     } else {
         restart_try(restart, options, fd, &text);
         is_refused = restart->table == NULL && note->is_only_copy != 0; /* I3 */
@@ -209,7 +232,7 @@ static bool restart_on_locked(const struct tier_file_options *options, struct ti
     restart->file = file;
     (void)!io_fs_unlink(file->fs, restart->temporary);
     bool has_keys = io_fs_open(file->fs, restart->path, O_RDONLY, 0, &fd) != ERR_NOTFOUND;
-    enum err e = restart_read_token(file, &restart->token);
+    enum err e = restart_read_token(file->fs, file->fd, &restart->token);
     bool may_start = e == ERR_OK && (!has_keys || restart_choose(restart, options, fd, why, why_size));
     if (fd >= 0)
         io_fs_close(file->fs, fd);

@@ -8,7 +8,7 @@ import tempfile
 
 import pytest
 
-from support.cluster import Node
+from support.cluster import Node, meet, replicate as replicate_node
 from support.failpoints import failpoint_program
 from support.replication import info
 from support.resp import Error
@@ -191,7 +191,7 @@ def test_the_operators_snapshot_wins(new_server):
     server.terminate()
     dump.write_bytes(backup)
     client = start(server, is_warm=False)
-    assert has(client)
+    assert has(client) and "are lost" in server.log_since_start()
     write(client, 2)
     dump.write_bytes(backup)  # while it runs
     assert has(restart(server, is_warm=False))
@@ -329,11 +329,72 @@ def test_a_cluster_node_keeps_its_keys_only_with_its_identity(new_server):
     node("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     wait_until(lambda: node("SET", "k", value(0, 0)) == "OK")
     node.server.terminate()
+    assert "only copy" in refusal(node.server, {"cluster-config-file": "typo.conf"})
     node.server.shards = 3
     node.start()
     assert node("CLUSTER", "GETKEYSINSLOT", node("CLUSTER", "KEYSLOT", "k"), 9) == [b"k"]
     assert info(node, "flash_keys") == "1"
     node.server.terminate()
     (node.server.data_dir / "nodes.conf").unlink()
+    assert "only copy" in refusal(node.server)
+    keys_file(node.server).unlink()
     node.start()
     assert node("DBSIZE") == 0
+
+
+def with_old_snapshot(new_server):
+    """The snapshot has version 0, and the server has version 1."""
+    server, client = filled(new_server, {"enable-protected-configs": "yes"})
+    assert client("SAVE") == "OK"
+    write(client, 1)
+    return server, client
+
+
+def test_a_save_under_another_name_is_no_restore(new_server):
+    server, client = with_old_snapshot(new_server)
+    assert client.pipeline("CONFIG SET dbfilename other.rdb", "SAVE", "CONFIG SET dbfilename dump.rdb") == ["OK"] * 3
+    assert has(restart(server), 1)
+    server.terminate()
+    assert "only copy" in refusal(server, {"flash-size": "8mb"})
+
+
+def test_deleting_an_outdated_snapshot_keeps_the_only_copy(new_server):
+    server, _ = with_old_snapshot(new_server)
+    server.terminate()
+    (server.data_dir / "dump.rdb").unlink()
+    assert has(start(server), 1)
+
+
+def test_an_export_refuses_an_outdated_snapshot(new_server):
+    server, _ = with_old_snapshot(new_server)
+    server.terminate()
+    export = ("--export-rdb", server.data_dir / "out.rdb", "--dir", server.data_dir, "--flash-dir", ".")
+    assert "SHUTDOWN SAVE" in tool(*export, code=1)
+    start(server).send("SHUTDOWN", "SAVE")
+    server.wait_for_exit()
+    assert f"{len(KEYS)} keys exported" in tool(*export)
+
+
+@pytest.mark.slow
+def test_sigterm_waits_for_a_long_command(new_server):
+    server, client = filled(new_server, {"busy-reply-threshold": 50})
+    client.send("DEBUG", "SLEEP", 5)
+    wait_until(lambda: "is stuck" in server.log())
+    assert has(restart(server))
+
+
+@pytest.mark.slow
+def test_no_handover_to_a_replica_that_would_restart_without_the_data(new_server):
+    primary, replica = nodes = [Node(new_server, args=ARGS), Node(new_server)]
+    primary("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    meet(nodes)
+    replicate_node(replica, primary)
+    wait_until(lambda: primary("SET", "k", 1) == "OK" and primary("WAIT", 1, 0) == 1)
+    primary.server.terminate()
+    assert "without a handover" in primary.server.log() and not replica.is_primary()
+
+
+def test_losing_the_only_copy_is_a_failure(new_server):
+    server, client = filled(new_server, program=failpoint_program())
+    assert client("DEBUG", "FAILPOINT", "keys_write", "enospc") == "OK"
+    assert server.terminate() == 1 and "are lost" in server.log()
