@@ -205,12 +205,14 @@ if(BASALT_YIELD)
     # Seeds that have found rare faults.
     foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down
                 "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
+                "group_sim;1;8" # an older AOF is put back before a start that could be warm
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions
                 "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")
         add_test(NAME sim/${name} COMMAND sim_${run})
         set_tests_properties(sim/${name} PROPERTIES LABELS sim TIMEOUT 600)
     endforeach()
+    set_property(TEST sim/group_sim_8 PROPERTY ENVIRONMENT SIM_TIER=usual)
     set_property(TEST sim/shards_sim_128 PROPERTY ENVIRONMENT SIM_TIER=flash)
 endif()
 

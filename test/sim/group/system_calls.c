@@ -1,4 +1,5 @@
 /* system_calls.c: what a simulated process gets instead of threads, clocks, sockets and files. */
+#include "core/base/keyhash.h"
 #include "core/base/time_units.h"
 #include "core/io/io_sim_internal.h"
 #include "core/os/whole_file.h"
@@ -18,6 +19,7 @@
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { SAVE_NS_MIN = 50 * NS_PER_US, SAVE_NS_MAX = 2 * NS_PER_MS, LOADING_SLICE_MS = 5 };
@@ -280,6 +282,18 @@ WRAP(FILE *, fopen, (const char *path, const char *mode), (path, mode)) {
     must(file != NULL && fwrite(text.ptr, 1, text.len, file) == text.len && fseek(file, 0, SEEK_SET) == 0);
     buf_deinit(&text);
     return file;
+}
+
+/* A simulated file has no modification time, so a hash of its contents takes that place. Directories are real. */
+WRAP(int, stat, (const char *path, struct stat *status), (path, status)) {
+    struct buf text = {0};
+    if (__real_stat(path, status) == 0 && S_ISDIR(status->st_mode))
+        return 0;
+    bool is_found = machine_read_file(calling_machine(), path, &text);
+    *status = (struct stat){.st_mode = S_IFREG, .st_size = (off_t)text.len,
+                            .st_mtim.tv_sec = (time_t)(keyhash_hash(buf_bytes(&text), 0) >> 1)};
+    buf_deinit(&text);
+    return is_ok_or_set_errno(is_found ? ERR_OK : ERR_NOTFOUND) ? 0 : -1;
 }
 
 WRAP(enum err, workdir_resolve, (const char *dir, char *path_out), (dir, path_out)) {
