@@ -145,6 +145,12 @@ static enum err warm_write_rdb(struct warm_run *run, int fd) {
     return e;
 }
 
+static bool warm_has_foreign_snapshot(const struct server *server) {
+    struct snapshot_path names = {.server = server};
+    snprintf(names.path, sizeof names.path, "%s", config_snapshots(server->config)->dbfilename);
+    return snapshot_path_is_foreign(&names);
+}
+
 /* Returns why the next start must use the snapshot or the AOF, or NULL. */
 static const char *warm_find_objection(const struct warm_run *run, bool is_only_copy) {
     const struct server *server = run->server;
@@ -155,10 +161,9 @@ static const char *warm_find_objection(const struct warm_run *run, bool is_only_
                            !atomic_load(&server->unpropagated.has_writes);
         return is_complete ? NULL : "the AOF lacks some writes"; /* I1 */
     }
-    struct snapshot_path names = {.server = server};
-    snprintf(names.path, sizeof names.path, "%s", config_snapshots(server->config)->dbfilename);
-    return snapshot_path_is_foreign(&names) ? "a snapshot was put in place while this server ran"
-                                            : NULL; /* I2 */
+    return !is_only_copy && warm_has_foreign_snapshot(server)
+               ? "a snapshot was put in place while this server ran"
+               : NULL; /* I2 */
 }
 
 static void *warm_main(void *ctx) {
@@ -171,6 +176,8 @@ static void *warm_main(void *ctx) {
         (run->dirty != 0 || !snapshot_path_is_latest(run->server, config_snapshots(config)->dbfilename));
     if (note.is_only_copy != 0 && note.dirty == 0)
         note.dirty = 1; /* or the next run would take an older snapshot for a copy */
+    if (note.is_only_copy != 0 && warm_has_foreign_snapshot(run->server))
+        note.context.files = 0; /* I2: the next start finds the snapshot new, and lets the operator choose */
     if ((run->failure = warm_find_objection(run, note.is_only_copy != 0)) != NULL)
         return NULL;
     struct atomic_file keys;

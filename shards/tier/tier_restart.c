@@ -5,7 +5,7 @@
  *   I2  Until then, the start is a worker of each listed region and pins it. The region is neither collected while its
  *       stubs are missing, nor reused. Values that spill meanwhile go to other regions, so a start that fails or is
  *       killed leaves all that the next one needs.
- *   I3  A change of the configuration never destroys the only copy of the data. The start is refused instead. */
+ *   I3  Neither new settings nor a new snapshot destroy the only copy of the data. The start is refused instead. */
 #include "shards/tier/tier_restart.h"
 
 #include "core/base/keyhash.h"
@@ -205,8 +205,16 @@ static bool restart_choose(struct tier_restart *restart, const struct tier_file_
         buf_printf(&text, TIER_FILE_NAME " is not as a clean shutdown has left it");
     } else if (note->context.settings == restart->context.settings &&
                note->context.files != restart->context.files && !has_no_alternative) {
-        buf_printf(&text, "the snapshot or the AOF has changed since the shutdown%s",
-                   note->is_only_copy != 0 ? ". The writes that only this file had are lost" : "");
+        if (note->is_only_copy != 0) { /* I3 */
+            snprintf(
+                why, why_size,
+                "%.200s has the only copy of the data, but the snapshot is new or has changed. To keep the "
+                "data on flash, move the snapshot away. To load the snapshot instead, "
+                "delete " RESTART_KEYS_NAME,
+                restart->path);
+            return false;
+        }
+        buf_printf(&text, "the snapshot or the AOF has changed since the shutdown");
     } else {
         restart_try(restart, options, fd, &text);
         is_refused = restart->table == NULL && note->is_only_copy != 0; /* I3 */

@@ -181,20 +181,16 @@ def test_the_final_snapshot_is_still_written(new_server):
     assert "No warm start" in server.log_since_start()
 
 
-def test_the_operators_snapshot_wins(new_server):
+def test_the_operators_snapshot_replaces_saved_data(new_server):
     server, client = filled(new_server)
     dump = server.data_dir / "dump.rdb"
     client("SAVE")
     backup = dump.read_bytes()
     write(client, 1)
-    assert has(restart(server), 1)
+    client("SAVE")
     server.terminate()
     dump.write_bytes(backup)
-    client = start(server, is_warm=False)
-    assert has(client) and "are lost" in server.log_since_start()
-    write(client, 2)
-    dump.write_bytes(backup)  # while it runs
-    assert has(restart(server, is_warm=False))
+    assert has(start(server, is_warm=False))
     server.terminate()
     dump.unlink()
     assert start(server, is_warm=False)("DBSIZE") == 0
@@ -363,6 +359,22 @@ def test_deleting_an_outdated_snapshot_keeps_the_only_copy(new_server):
     server.terminate()
     (server.data_dir / "dump.rdb").unlink()
     assert has(start(server), 1)
+
+
+@pytest.mark.parametrize("is_running", [False, True], ids=["stopped", "running"])
+def test_the_operator_chooses_between_a_new_snapshot_and_the_only_copy(new_server, is_running):
+    server, _ = with_old_snapshot(new_server)
+    dump = server.data_dir / "dump.rdb"
+    backup = dump.read_bytes()
+    for unwanted, version in ((dump, 1), (keys_file(server), 0)):
+        if is_running:
+            dump.write_bytes(backup)
+        assert server.terminate() == 0
+        if not is_running:
+            dump.write_bytes(backup)
+        assert "move the snapshot away" in refusal(server)
+        unwanted.unlink()
+        assert has(start(server, is_warm=unwanted == dump), version)
 
 
 def test_an_export_refuses_an_outdated_snapshot(new_server):

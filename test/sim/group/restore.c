@@ -136,6 +136,8 @@ static void install_backup(const struct backup *backup, const struct machine *ma
         thread_sleep_ms(POLL_MS);
     simulation_log("%d gets the backup", machine->port);
     machine_delete_files(machine, AOF_DIR "/");
+    if (!deployment_has(TRAIT_AOF)) /* it may have the only copy, and the start would then be refused */
+        machine_delete_files(machine, "/basalt.keys");
     if (backup->snapshot.len != 0)
         machine_install_file(machine, "dump.rdb", buf_bytes(&backup->snapshot));
     else
