@@ -6,7 +6,8 @@
  *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
  *   drain_tick     also waits, within the same time, until a replica has replaced this primary (ADR 216);
- *                  waits for a promotion or a new AOF; and checks that its files are still in `dir`
+ *                  waits for a promotion or a new AOF; and checks that its files are still in `dir`,
+ *                  or that `flash-dir` has room for a keys file that will have the only copy of the data
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
  *
  * For example, SIGTERM reaches a primary that has `save 3600 1` and a replica that lags by 2 s. Writes pause, 2 s later
@@ -63,6 +64,7 @@
 #include "shards/slots/slots.h"
 #include "shards/suspend/busy.h"
 #include "shards/tier/tier_health.h"
+#include "shards/tier/tier_restart.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -272,12 +274,33 @@ static bool stop_check_safe(struct shard *shard, const struct stop *stop) {
     return false;
 }
 
+/* The keys file is written after the shards have ended, when it is too late to refuse the shutdown. */
+static bool stop_depends_on_keys_file(const struct server *server, const struct stop *stop) {
+    return tier_restart_find(server) != NULL && needs_keys_file(server->config, stop->options) &&
+           !(stop->options & CONFIG_SHUTDOWN_FORCE) && has_data_set(server) &&
+           !shutdown_must_save(server, stop->options);
+}
+
+/* Returns false and logs the reason if the data would be lost with the keys file. */
+static bool stop_check_keys_file(struct server *server, const struct stop *stop) {
+    if (server->shutdown->keys_fault == ERR_OK || !stop_depends_on_keys_file(server, stop))
+        return true;
+    logger_log(
+        &server->logger, LOGLEVEL_WARNING,
+        "%s (about %.1f MB) cannot be saved, can't exit: %s. Correct the error and stop the server again, "
+        "write a snapshot with SHUTDOWN SAVE, or give up the unsaved data with SHUTDOWN NOSAVE.",
+        tier_restart_path(tier_restart_find(server)), (double)eviction_published_bytes(server) / 1e6,
+        err_explain(server->shutdown->keys_fault));
+    return false;
+}
+
 static void stop_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     if (stop->caller != NULL)
         deferred_resume(stop->caller);
     server->shutdown->wants_failover = (stop->options & CONFIG_SHUTDOWN_FAILOVER) != 0;
-    if (!stop_check_safe(shard, stop) || !shutdown_may_begin(server, stop->options)) {
+    if (!stop_check_safe(shard, stop) || !shutdown_may_begin(server, stop->options) ||
+        !stop_check_keys_file(server, stop)) {
         stop_refuse(shard, stop);
     } else if (!shutdown_must_save(server, stop->options)) {
         if (stop->options & CONFIG_SHUTDOWN_NOSAVE)
@@ -393,26 +416,32 @@ static bool must_wait_for_promotion(const struct server *server, const struct st
 }
 
 /* A check that has begun is not awaited during a stall, because it may be queued behind the stalled operation. */
-static bool must_check_aof(const struct server *server, const struct stop *stop) {
-    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && dir_watch_can_check_aof(server) &&
+static bool must_check_files(const struct server *server, const struct stop *stop) {
+    bool has_files = dir_watch_can_check_aof(server) ||
+                     (dir_watch_can_check(server) && stop_depends_on_keys_file(server, stop));
+    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && has_files &&
            !(server->shutdown->is_checking && disk_stall_is_any(server));
 }
 
-static void drain_tick(struct shard *shard, bool is_aof_checked);
+static void drain_tick(struct shard *shard, bool is_checked);
 
-static void drain_on_checked(struct shard *shard) {
+static void drain_on_checked(struct shard *shard, enum err keys_fault) {
     struct server *server = shard->server;
     server->shutdown->is_checking = false;
+    server->shutdown->keys_fault = keys_fault;
     if (server->shutdown->draining != NULL && atomic_load(&server->busy_shards) == 0)
         drain_tick(shard, true);
+    server->shutdown->keys_fault = ERR_OK;
 }
 
-/* Starts a check that the AOF's files are still in place, unless one is running. It comes after all other waiting, so
- * that the files have no time to change again. */
-static void drain_check_aof(struct shard *shard) {
-    if (!shard->server->shutdown->is_checking)
-        dir_watch_check_aof(shard, drain_on_checked);
-    shard->server->shutdown->is_checking = true;
+/* Starts a check of the AOF's files or of the room for the keys file, unless one is running. It comes after all other
+ * waiting, so that the disk has no time to change again. Keys and values rarely take more in the file than in RAM. */
+static void drain_check_files(struct shard *shard) {
+    struct server *server = shard->server;
+    bool needs_room = stop_depends_on_keys_file(server, server->shutdown->draining);
+    if (!server->shutdown->is_checking)
+        dir_watch_check(shard, needs_room ? eviction_published_bytes(server) : 0, drain_on_checked);
+    server->shutdown->is_checking = true;
 }
 
 static void drain_begin(struct shard *shard, struct stop *stop) {
@@ -433,9 +462,9 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
         drain_join(shard->server, stop);
     } else if (must_wait_for_promotion(server, stop)) {
         drain_join(shard->server, stop);
-    } else if (must_check_aof(server, stop)) {
+    } else if (must_check_files(server, stop)) {
         drain_join(shard->server, stop);
-        drain_check_aof(shard);
+        drain_check_files(shard);
     } else {
         stop_begin(shard, stop);
     }
@@ -474,9 +503,9 @@ static const char *drain_find_shortfall(const struct server *server, bool *may_w
                : NULL;
 }
 
-/* Starts the shutdown if the waiting requests have nothing left to wait for. `is_aof_checked` is true directly after
- * the check of drain_check_aof. */
-static void drain_tick(struct shard *shard, bool is_aof_checked) {
+/* Starts the shutdown if the waiting requests have nothing left to wait for. `is_checked` is true directly after
+ * the check of drain_check_files. */
+static void drain_tick(struct shard *shard, bool is_checked) {
     struct server *server = shard->server;
     if (server->shutdown->is_rewriting)
         drain_tick_rewrite(shard);
@@ -487,8 +516,8 @@ static void drain_tick(struct shard *shard, bool is_aof_checked) {
     const char *shortfall = drain_find_shortfall(server, &may_wait_longer);
     if (may_wait_longer && io_fresh_ns(shard->io) < server->shutdown->drain_deadline_ns)
         return;
-    if (!is_aof_checked && must_check_aof(server, server->shutdown->draining)) {
-        drain_check_aof(shard);
+    if (!is_checked && must_check_files(server, server->shutdown->draining)) {
+        drain_check_files(shard);
         return;
     }
     if (shortfall != NULL)

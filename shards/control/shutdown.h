@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/base/bytes.h"
+#include "core/base/err.h"
 #include "core/base/link.h"
 #include "core/config/config.h"
 
@@ -34,7 +35,8 @@ struct shutdown {
     struct stop *draining;     /* shard 0: the requests that wait for replicas or the AOF, oldest first */
     int64_t drain_deadline_ns; /* shard 0: monotonic end of the wait for the rewrite or for replicas */
     bool is_rewriting;   /* shard 0: the requests in `draining` wait for the AOF rewrite of allkeys-auto */
-    bool is_checking;    /* shard 0: dir_watch_check_aof is running for the requests in `draining` */
+    bool is_checking;    /* shard 0: dir_watch_check is running for the requests in `draining` */
+    enum err keys_fault; /* shard 0: the result of that check while it is acted on; otherwise ERR_OK */
     bool wants_failover; /* shard 0: the last shutdown that began had FAILOVER */
 };
 

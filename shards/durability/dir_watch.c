@@ -19,6 +19,7 @@
 #include "shards/gate/gate.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
+#include "shards/tier/tier_restart.h"
 
 #include <fcntl.h>
 #include <limits.h>
@@ -30,10 +31,12 @@ enum { CHECK_PERIOD_NS = NS_PER_S, CHECK_AGAIN_NS = 250 * NS_PER_MS };
 struct dir_check {
     struct background_io bg_io;
     const struct server *server;
-    void (*done)(struct shard *shard); /* NULL: a periodic check */
+    dir_watch_done *done; /* NULL: a periodic check */
     char dir[PATH_MAX];
     bool has_aof;
+    uint64_t keys_bytes;
     /* Results. */
+    enum err keys_fault;
     enum workdir_state state;
     int new_dir; /* descriptor of the directory to enter, or -1 */
     bool is_displaced;
@@ -53,6 +56,8 @@ static void check_work(struct background_io *bg_io) {
     check->state = workdir_check(check->dir);
     check->new_dir =
         check->state == WORKDIR_OTHER ? open(check->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (check->keys_bytes != 0)
+        check->keys_fault = tier_restart_probe(tier_restart_find(server), check->keys_bytes);
     if (!check->has_aof)
         return;
     (void)!aof_rewrite_resolve(server, check->dir, path, &location); /* nothing is written */
@@ -93,22 +98,23 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     watch->next_ns = io_fresh_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);
     watch->pending--;
     if (check->done != NULL)
-        check->done(shard);
+        check->done(shard, check->keys_fault);
     mem_free(check);
 }
 
 /* An offline tool has no worker. In a simulation, nobody else touches the disk. */
-static bool can_check(const struct server *server) {
+bool dir_watch_can_check(const struct server *server) {
     return server->background_workers[BACKGROUND_FILES] != NULL && server->sim == NULL &&
            !atomic_load(&server->is_stopping);
 }
 
-static void check_start(struct shard *shard, void (*done)(struct shard *shard)) {
+void dir_watch_check(struct shard *shard, uint64_t keys_bytes, dir_watch_done *done) {
     struct server *server = shard->server;
     struct dir_check *check = mem_zalloc(sizeof *check);
     check->bg_io = (struct background_io){.work = check_work, .done = check_done};
     check->server = server;
     check->done = done;
+    check->keys_bytes = keys_bytes;
     check->has_aof = has_aof(server);
     snprintf(check->dir, sizeof check->dir, "%s", config_process(server->config)->dir);
     server->dir_watch->pending++;
@@ -121,19 +127,16 @@ bool dir_watch_tick(struct shard *shard) {
     bool uses_dir = config_aof(server->config)->appendonly ||
                     config_snapshots(server->config)->save.count > 0 || shard->engine.is_replica ||
                     server->gossip != NULL;
-    if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns && can_check(server))
-        check_start(shard, NULL);
+    if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns &&
+        dir_watch_can_check(server))
+        dir_watch_check(shard, 0, NULL);
     bool has_entered = watch->has_entered;
     watch->has_entered = false;
     return has_entered;
 }
 
 bool dir_watch_can_check_aof(const struct server *server) {
-    return can_check(server) && has_aof(server);
-}
-
-void dir_watch_check_aof(struct shard *shard, void (*done)(struct shard *shard)) {
-    check_start(shard, done);
+    return dir_watch_can_check(server) && has_aof(server);
 }
 
 void dir_watch_end(struct shard *shard) {

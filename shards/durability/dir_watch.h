@@ -6,6 +6,8 @@
  * Owner: shard 0. */
 #pragma once
 
+#include "core/base/err.h"
+
 #include <limits.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -37,11 +39,16 @@ struct dir_watch {
  * replaced since the last call. */
 bool dir_watch_tick(struct shard *shard);
 
-/* True if there is a complete AOF on a real disk, and the server is not stopping. */
+/* True if the server uses a real disk, and is not stopping. */
+bool dir_watch_can_check(const struct server *server);
+
+/* True if there also is a complete AOF. */
 bool dir_watch_can_check_aof(const struct server *server);
 
-/* Starts a check at once, and calls `done` on shard 0 after acting on it. Requires dir_watch_can_check_aof. */
-void dir_watch_check_aof(struct shard *shard, void (*done)(struct shard *shard));
+/* Starts a check at once, and calls `done` on shard 0 after acting on it. Requires dir_watch_can_check.
+ * Unless `keys_bytes` is 0, `keys_fault` tells whether the flash tier could save a keys file of that size. */
+typedef void dir_watch_done(struct shard *shard, enum err keys_fault);
+void dir_watch_check(struct shard *shard, uint64_t keys_bytes, dir_watch_done *done);
 
 /* Waits for the checks in progress. Call when shard 0's thread exits. */
 void dir_watch_end(struct shard *shard);

@@ -342,6 +342,21 @@ enum err tier_restart_finish(struct tier_restart *restart) {
 
 /* ---- stopping ---- */
 
+/* Unlike a query of the free space, an allocation also meets quotas, permissions and a read-only mount. */
+enum err tier_restart_probe(const struct tier_restart *restart, uint64_t bytes) {
+    const struct tier_file *file = restart->file;
+    if (atomic_load(&file->faults[TIER_FAULT_WRITE]) != 0)
+        return ERR_IO;
+    struct atomic_file keys = {.fs = file->fs, .path = restart->path, .temporary = restart->temporary};
+    enum err e = atomic_file_open(&keys);
+    if (e == ERR_OK)
+        e = io_fs_write(file->fs, keys.fd, BYTES_LIT("\n"), 0);
+    if (e == ERR_OK)
+        e = io_fs_allocate(file->fs, keys.fd, bytes);
+    atomic_file_close(&keys);
+    return e;
+}
+
 bool tier_restart_has_damage(const struct tier_restart *restart) {
     for (unsigned i = 0; i < restart->server->shard_count; i++)
         if (restart->server->shards[i]->tier->health.unreadable.count != 0)

@@ -50,6 +50,11 @@ const struct rdb_stub_check *tier_restart_check(const struct tier_restart *resta
  * stubs are in their tables, and before any key can change. After an error, the server must not serve. */
 enum err tier_restart_finish(struct tier_restart *restart) ATTR_MUST_USE;
 
+/* ---- before a shutdown, while the shards run ---- */
+
+/* Returns the error that would now prevent the saving of a keys file of this size. It leaves no file. */
+enum err tier_restart_probe(const struct tier_restart *restart, uint64_t bytes) ATTR_MUST_USE;
+
 /* ---- stopping, when no shard runs any more ---- */
 
 /* True if some value is known to be unreadable. */

@@ -409,4 +409,24 @@ def test_no_handover_to_a_replica_that_would_restart_without_the_data(new_server
 def test_losing_the_only_copy_is_a_failure(new_server):
     server, client = filled(new_server, program=failpoint_program())
     assert client("DEBUG", "FAILPOINT", "keys_write", "enospc") == "OK"
-    assert server.terminate() == 1 and "are lost" in server.log()
+    client.send("SHUTDOWN", "FORCE")
+    assert server.wait_for_exit() == 1 and "are lost" in server.log()
+
+
+@pytest.mark.parametrize("point, remedy", [("keys_write", "room"), ("keys_write", "NOSAVE"), ("direct_write", "SAVE")])
+def test_a_shutdown_that_would_lose_the_only_copy_is_refused(new_server, point, remedy):
+    server, client = filled(new_server, {"hz": 100}, program=failpoint_program())
+    assert client("DEBUG", "FAILPOINT", point, "enospc") == "OK"
+    write(client, 1)
+    wait_for_info(client, "server", "health_status", "ok" if point == "keys_write" else "flash-write-error")
+    assert client("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
+    server.process.terminate()
+    wait_until(lambda: "SIGTERM received but errors" in server.log())
+    assert has(client, 1) and not list(server.data_dir.glob("basalt.keys*"))
+    if remedy == "room":
+        assert client("DEBUG", "FAILPOINT", point, "off") == "OK"
+        assert has(restart(server), 1)
+        return
+    client.send("SHUTDOWN", remedy)
+    assert server.wait_for_exit() == 0
+    assert has(start(server, is_warm=False), 1) == (remedy == "SAVE")
