@@ -40,7 +40,7 @@ bool cold_is_lost(const struct entry *e) {
 bool cold_try_evict(struct cold_key *key) {
     const struct engine *engine = key->engine;
     if (engine->evict.policy == EVICT_NOEVICTION || !evict_is_eligible(key->entry, &engine->evict) ||
-        engine->is_replica || engine->is_replaying)
+        engine->is_replica || engine->is_replaying || !engine->tier->ops->admit_loss(engine->tier))
         return false;
     key->entry = entry_new_int(entry_key(key->entry), COLD_LOST_VALUE, 0);
     keyspace_put(key->ks, key->hash, key->entry);

@@ -36,6 +36,8 @@ struct cold_tier_ops {
     void (*pin)(struct cold_tier *tier, uint64_t location, bool is_pinned);
     /* Two databases are about to be swapped. */
     void (*on_swap)(struct cold_tier *tier, int a, int b);
+    /* Counts an unreadable value whose key the policy may evict. Returns false if the key must stay. */
+    bool (*admit_loss)(struct cold_tier *tier);
 };
 
 struct cold_tier {

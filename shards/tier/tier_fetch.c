@@ -349,5 +349,9 @@ static void ops_on_swap(struct cold_tier *cold, int a, int b) {
     tier_file_note_swap(tier_of(cold)->file, a, b);
 }
 
-const struct cold_tier_ops tier_fetch__ops = {ops_read,     ops_take, ops_trim,
-                                              ops_note_hit, ops_pin,  ops_on_swap};
+static bool ops_admit_loss(struct cold_tier *cold) {
+    return tier_health__admit_loss(tier_of(cold));
+}
+
+const struct cold_tier_ops tier_fetch__ops = {ops_read, ops_take,    ops_trim,      ops_note_hit,
+                                              ops_pin,  ops_on_swap, ops_admit_loss};

@@ -96,6 +96,7 @@ struct tier_file {
 
     /* These change only with a bad device (tier_health.c), and publish no other data. */
     atomic_int faults[TIER_FAULT_COUNT];
+    _Atomic uint64_t losses_in_row;    /* calls of tier_health__admit_loss since a record was last read */
     atomic_bool has_failed_since_sync; /* a value was unreadable after the last full sync */
 
     /* These change about once per region. */

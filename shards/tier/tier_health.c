@@ -6,7 +6,9 @@
  *
  *   I1  A location in the set is pinned. The set has at most UNREADABLE_MAX members; further values are only logged.
  *   I2  Nothing is added during a load, because another thread frees the engines of a failed one.
- *   I3  Each of file->faults is the sum of the shards' health.published. */
+ *   I3  Each of file->faults is the sum of the shards' health.published.
+ *   I4  At most UNREADABLE_MANY keys are evicted between two successful reads, because replicas would delete their
+ *       intact copies. Further ones stay in the set, where even one then means a failed device. */
 #include "shards/tier/tier_health.h"
 
 #include "core/base/mem.h"
@@ -98,6 +100,15 @@ void tier_health__note_unreadable(struct tier *tier, const struct entry *stub, e
     hashtable_add(&tier->health.unreadable, &value->node);
     link_push_back(&tier->health.probe_order, &value->link);
     tier__pin(tier, location); /* I1 */
+}
+
+bool tier_health__admit_loss(struct tier *tier) {
+    return atomic_fetch_add(&tier->file->losses_in_row, 1) < UNREADABLE_MANY; /* I4 */
+}
+
+void tier_health__note_readable(struct tier *tier) {
+    if (UNLIKELY(atomic_load_explicit(&tier->file->losses_in_row, memory_order_relaxed) != 0))
+        atomic_store(&tier->file->losses_in_row, 0);
 }
 
 ATTR_NOINLINE void tier_health__note_stub(struct tier *tier, uint64_t location, bool has_entered) {
@@ -203,13 +214,14 @@ struct tier_health tier_health_get(const struct server *server) {
         return (struct tier_health){0};
     const struct tier_file *file = server->shards[0]->tier->file;
     unsigned count = (unsigned)atomic_load(&file->faults[TIER_FAULT_UNREADABLE]);
+    bool has_stopped_evicting = atomic_load(&file->losses_in_row) > UNREADABLE_MANY; /* I4 */
     bool is_blocked = atomic_load(&file->faults[TIER_FAULT_BLOCKED]) != 0;
     return (struct tier_health){
         .is_stalled = is_blocked || atomic_load(&file->faults[TIER_FAULT_STALL]) != 0,
         .is_blocked = is_blocked,
         .has_write_error = atomic_load(&file->faults[TIER_FAULT_WRITE]) != 0,
         .has_new_unreadable = atomic_load(&file->faults[TIER_FAULT_NEW_UNREADABLE]) != 0,
-        .has_many_unreadable = count >= UNREADABLE_MANY,
+        .has_many_unreadable = count >= UNREADABLE_MANY || (count != 0 && has_stopped_evicting),
         .needs_full_sync = count != 0 && atomic_load(&file->has_failed_since_sync),
         .unreadable_count = count,
     };

@@ -43,5 +43,11 @@ void tier_health__tick(struct tier *tier);
 /* Logs and remembers an unreadable value, whose stub is in its table. `why` is the result of the read. */
 void tier_health__note_unreadable(struct tier *tier, const struct entry *stub, enum err why);
 
+/* Returns true if the key of an unreadable value may be evicted, and false if the whole device seems to have failed. */
+bool tier_health__admit_loss(struct tier *tier);
+
+/* Call when the device has returned an intact record. */
+void tier_health__note_readable(struct tier *tier);
+
 /* Call when a stub enters or leaves its table, if health.unreadable is not empty. */
 void tier_health__note_stub(struct tier *tier, uint64_t location, bool has_entered);

@@ -10,6 +10,7 @@
 #include "core/base/time_units.h"
 #include "core/io/failpoint.h"
 #include "shards/runtime/server.h"
+#include "shards/tier/tier_health.h"
 #include "shards/tier/tier_write.h"
 
 enum {
@@ -76,6 +77,8 @@ static bool read_end_attempt(struct tier_read *read, enum err result, size_t byt
         result = bytes == read->op.data.len ? read_verify(read) : ERR_TRUNCATED;
     if (result != ERR_OK && ++read->tries < READ_TRIES)
         return false;
+    if (result == ERR_OK && !read->is_range) /* a range has not been verified */
+        tier_health__note_readable(read->tier);
     read_finish(read, result);
     return true;
 }

@@ -208,6 +208,24 @@ def test_a_policy_evicts_unreadable_keys_everywhere(start, new_server):
         assert other("MGET", *keys, FAR) == [None, b"x", None, None, None, b"last"]
 
 
+@pytest.mark.parametrize("reader", ["GET", "BGSAVE"])
+def test_a_cache_stops_evicting_when_every_read_fails(start, reader):
+    _, client = start({"maxmemory-policy": "allkeys-lru"}, failpoints=True)
+    store(client, *(keys := range(120)))
+    fail(client, "read", "eio")
+    if reader == "GET":
+        assert sum(map(is_ioerr, client.pipeline(*[("GET", key) for key in keys]))) == 20
+    else:
+        assert run_in_background(client, reader) == "err"
+    wait_for_health(client, "flash-read-error")
+    assert client("PING").code == "MISCONF"
+    fail(client, "read", "off")
+    wait_for_health(client, "ok")  # without any request for the keys
+    assert len(kept := [key for key in keys if client("GET", key) == value(key)]) == 20
+    fail(client, "read", "eio")
+    assert client("GET", kept[0]) is None
+
+
 def test_a_volatile_policy_evicts_only_keys_with_a_ttl(start):
     server, client = start({"maxmemory-policy": "volatile-lru"})
     store(client, BAD)
