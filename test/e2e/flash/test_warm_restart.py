@@ -366,12 +366,17 @@ def test_the_operator_chooses_between_a_new_snapshot_and_the_only_copy(new_serve
     server, _ = with_old_snapshot(new_server)
     dump = server.data_dir / "dump.rdb"
     backup = dump.read_bytes()
+
+    def restore():
+        dump.with_suffix(".new").write_bytes(backup)
+        dump.with_suffix(".new").rename(dump)
+
     for unwanted, version in ((dump, 1), (keys_file(server), 0)):
         if is_running:
-            dump.write_bytes(backup)
+            restore()
         assert server.terminate() == 0
         if not is_running:
-            dump.write_bytes(backup)
+            restore()
         assert "move the snapshot away" in refusal(server)
         unwanted.unlink()
         assert has(start(server, is_warm=unwanted == dump), version)
