@@ -62,10 +62,11 @@ static inline bool wait_queue_is_due(const struct wait_queue *queue) {
  * reservation of its transaction. */
 void wait_queue_serve(struct shard *shard);
 
-/* True if a request that must wait may wake a client on the key with this hash, and could serve it at once only under
- * the shard lock, as for BLMOVE. Only the first few clients in the request's own database are examined. With a flash
- * tier, where commands on one shard wait too, such a request takes the shard lock. */
-bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *request, uint64_t hash);
+/* True if a request that must wait may wake a client, and could serve it at once only under the shard lock, as for
+ * BLMOVE. `hashes` are those of the request's keys. With a flash tier, where commands on one shard wait too, such a
+ * request takes the shard lock. */
+bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *request,
+                                 const uint64_t *hashes, unsigned count);
 
 /* Sends the replies of the served clients, given the LSN of the command that woke them. */
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn);

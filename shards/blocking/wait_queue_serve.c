@@ -26,6 +26,7 @@
 #include "shards/commit/command/effect_reservation.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
+#include "shards/request/multi_batch.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
@@ -119,19 +120,33 @@ static bool has_free_keys(const struct shard *shard, const struct blocked_client
     return true;
 }
 
-bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r, uint64_t hash) {
-    struct hashtable_node *node = hashtable_find(&shard->wait_queue->keys, keyhash_in_db(hash, r->db));
-    if (node == NULL || !request_may_write(r))
+/* False if each client that waits for the key can be served with that key alone. A long queue is not examined. */
+static bool may_need_other_keys(const struct shard *shard, int db, uint64_t hash) {
+    struct hashtable_node *node = hashtable_find(&shard->wait_queue->keys, keyhash_in_db(hash, db));
+    if (node == NULL)
         return false;
     const struct wait_queue_key *key = CONTAINER_OF(node, struct wait_queue_key, node);
     unsigned count = 0;
     LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
         const struct blocked_client *w = entry->part->client;
-        if (w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key)
+        if (++count > WAIT_QUEUE_LOOKAHEAD || (w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key))
             return true;
-        if (++count == WAIT_QUEUE_LOOKAHEAD)
-            break;
     }
+    return false;
+}
+
+bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r, const uint64_t *hashes,
+                                 unsigned count) {
+    if (shard->wait_queue->keys.count == 0 || !request_may_write(r))
+        return false;
+    for (unsigned i = 0; r->multi != NULL && i < r->multi->keys.count; i++) {
+        const struct key_ref *key = &r->multi->keys.items[i];
+        if (may_need_other_keys(shard, key->db, keyhash_hash(key->name, shard->engine.hash_seed)))
+            return true;
+    }
+    for (unsigned i = 0; r->multi == NULL && i < count; i++)
+        if (may_need_other_keys(shard, r->db, hashes[i]))
+            return true;
     return false;
 }
 

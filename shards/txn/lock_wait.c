@@ -205,8 +205,8 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
         hashes = mem_alloc(count * sizeof *hashes);
         request_key_hashes(shard, &p->request, hashes, count);
     }
-    for (unsigned i = 0; shard->tier != NULL && use == LOCK_USE_ANY && i < count && !is_shard_lock; i++)
-        is_shard_lock = wait_queue_needs_shard_lock(shard, &p->request, hashes[i]);
+    if (shard->tier != NULL && use == LOCK_USE_ANY && !is_shard_lock)
+        is_shard_lock = wait_queue_needs_shard_lock(shard, &p->request, hashes, count);
     p->claim.request = &p->request;
     p->claim.on_ready = lock_wait_ready;
     p->claim.waiter.use = use;

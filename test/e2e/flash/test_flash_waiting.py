@@ -91,3 +91,20 @@ def test_a_blocked_move_is_served_before_the_next_command(cold, push, destinatio
     before, _, after, popped = client.pipeline(("LLEN", destination), push, ("LLEN", destination), "LPOP {a}from")
     assert (after, popped) == (before + 1, None)
     assert blocked.reply() == b"x"
+
+
+@pytest.mark.parametrize("shards", [1])
+@pytest.mark.parametrize("db, pops", [(0, 9), (1, 0)], ids=["behind-many-clients", "in-another-database"])
+def test_a_waiting_transaction_serves_a_blocked_move_before_the_next_command(cold, db, pops):
+    """With several shards, a transaction with SELECT may borrow its keys. The move then comes later, also without a tier."""
+    blocked = [cold.client() for _ in range(pops + 1)]
+    for i, client in enumerate(blocked):
+        client("SELECT", db)
+        client.send(*("BLPOP {a}from 0" if i < pops else "BLMOVE {a}from {a}to LEFT LEFT 0").split())
+        wait_for_blocked(cold, i + 1)
+    admin, pusher = cold.client(), cold.client()
+    admin("SELECT", db)
+    pusher.pipeline("DEBUG FAILPOINT direct_read delay=100 1", "MULTI", "GET {a}s", ("SELECT", db), "RPUSH {a}from" + " x" * len(blocked))
+    send_and_confirm(admin, pusher, "EXEC")
+    assert admin("LLEN", "{a}from") == 0
+    assert blocked[-1].reply() == b"x"
