@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/clients.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "net/conn_describe.h"
 #include "shards/memory/output_limit.h"
@@ -19,6 +20,8 @@
 
 enum {
     CLIENT_EVICTION_SLACK_DIVISOR = 128,
+    CLIENT_EVICTION_TIER_DIVISOR = 4,
+    CLIENT_EVICTION_TIER_MIN_BYTES = 8 << 20,
     CLIENT_EVICTION_MIN_BYTES = 128 * 1024, /* as in Redis; with less, no client could correct the setting */
 };
 
@@ -26,12 +29,17 @@ struct client_eviction_call {
     struct message message;
 };
 
-/* Returns maxmemory-clients in bytes, or 0 if there is no limit. A negative setting is a percentage of maxmemory. */
+/* Returns maxmemory-clients in bytes, or 0 if there is no limit. A negative setting is a percentage of maxmemory.
+ *
+ * A cache with a flash tier always has a limit. Its replies can be many times as large as its RAM, and evicting a cold
+ * key frees only a few bytes, so one client that does not read could cost it every key. */
 static size_t client_eviction_bytes(const struct config *config) {
-    size_t bytes = config_clients(config)->maxmemory_clients >= 0
-                       ? (size_t)config_clients(config)->maxmemory_clients
-                       : (size_t)((uint64_t)-config_clients(config)->maxmemory_clients *
-                                  (uint64_t)config_memory(config)->maxmemory / 100);
+    int64_t setting = config_clients(config)->maxmemory_clients;
+    uint64_t maxmemory = config_memory(config)->maxmemory;
+    if (setting == 0 && maxmemory != 0 && config_flash(config)->flash_dir != NULL &&
+        config_memory(config)->maxmemory_policy != MAXMEMORY_NOEVICTION)
+        return MAX_OF(maxmemory / CLIENT_EVICTION_TIER_DIVISOR, CLIENT_EVICTION_TIER_MIN_BYTES);
+    size_t bytes = setting >= 0 ? (size_t)setting : (uint64_t)-setting * maxmemory / 100;
     return bytes == 0 ? 0 : MAX_OF(bytes, CLIENT_EVICTION_MIN_BYTES);
 }
 

@@ -9,7 +9,8 @@
  *
  *   I1  The location of a value in the table is pinned, so it cannot come to mean another record.
  *   I2  Beyond FETCH_FREE_BYTES, the records of a fetch and the decoded values of a shard count in large_read_bytes.
- *       Fetching stops at half the limit of that sum, and commands fail at the limit. */
+ *       Fetching stops at half the limit of that sum. Commands fail at the limit, or at half of it if they would have
+ *       to block for the rest. */
 #include "shards/tier/tier_fetch.h"
 
 #include "core/base/keyhash.h"
@@ -288,8 +289,8 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
     *copy_out = NULL;
     if (value->copy == NULL) {
         value_drop_copy(tier, value);
-        bool is_refused =
-            is_limited && tier->fetch.decoded_bytes > FETCH_FREE_BYTES && fetch_is_at_limit(tier, 1);
+        bool is_refused = is_limited && tier->fetch.decoded_bytes > FETCH_FREE_BYTES &&
+                          fetch_is_at_limit(tier, value->read != NULL ? 1 : 2);
         const struct reply_err *error =
             is_refused ? REPLY_ERR_FLASH_TOO_MUCH : value_decode(tier, value, stub);
         if (error != NULL) {

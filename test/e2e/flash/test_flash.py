@@ -4,14 +4,13 @@ other suites, which also run with every value on flash."""
 import hashlib
 import random
 import shutil
-import tempfile
 
 import pytest
 
 from support.cluster import Node, meet, wait_for_agreement
 from support.failpoints import failpoint_program
 from support.resp import Error, info_dict
-from support.server import REDIS, ROOT
+from support.server import REDIS
 from support.wait import wait_for_info, wait_until
 
 MB = 1 << 20
@@ -19,13 +18,6 @@ VALUE_BYTES = 4000
 KEYS = 4000  # 16 MB
 SMALL = {"maxmemory": "4mb", "flash-size": "32mb"}
 ALL_COLD = {"flash-spill-all": "yes", "flash-size": "32mb", "enable-debug-command": "yes"}
-
-
-@pytest.fixture
-def flash_dir():
-    root = tempfile.mkdtemp(prefix="flash-", dir=ROOT / "build")
-    yield lambda: {"flash-dir": tempfile.mkdtemp(dir=root)}
-    shutil.rmtree(root)
 
 
 @pytest.fixture

@@ -78,3 +78,21 @@ def test_copies_that_are_lent_to_many_readers_do_not_pile_up(new_server):
         reader.send("EVAL_RO", "return 1", 12, *range(12 * i, 12 * i + 12))
     assert {reader.reply() for reader in readers} == {1}
     assert stat(client, "used_memory_peak") < 30 << 20
+
+
+@pytest.mark.parametrize("is_transaction", [False, True], ids=["pipeline", "transaction"])
+def test_unread_replies_close_their_client_and_evict_nothing(new_server, is_transaction):
+    server = new_server(tier={"flash-size": "520mb"}, args={"maxmemory": "32mb", "maxmemory-policy": "allkeys-lru"}, shards=2)
+    client, greedy = server.client(), server.client()
+    run(client, (("SETRANGE", f"{{a}}{i}", 100_000, "x") for i in range(800)), depth=5)
+    reads = b"".join(b"GET {a}%d\r\n" % i for i in range(800))
+    greedy.send_raw(b"MULTI\r\n%bEXEC\r\n" % reads if is_transaction else reads)
+    wait_until(lambda: stat(client, "evicted_clients") + stat(client, "evicted_keys"))
+    assert (stat(client, "evicted_keys"), client("DBSIZE")) == (0, 800)
+
+
+def test_a_command_with_too_many_cold_values_fails_without_blocking_its_shard(start):
+    client = start({"maxmemory": "4mb"}, shards=1)
+    run(client, (("SET", i, NOISE[:1000]) for i in range(12_000)), depth=200)
+    assert "Use fewer keys" in str(client("MGET", *range(12_000)))[:200]
+    assert info_dict(client("INFO", "flash"))["flash_blocking_reads"] == "0"
