@@ -134,14 +134,18 @@ void tier_deinit(struct shard *shard) {
 /* The requests share one slice, as the turns of connections do (turn.h). */
 void tier__run_completions(struct tier *tier) {
     struct shard *shard = tier->shard;
-    if (link_is_empty(&tier->read.done) && link_is_empty(&tier->read.held))
+    if (link_is_empty(&tier->read.done) && link_is_empty(&tier->read.held) &&
+        link_is_empty(&tier->fetch.postponed))
         return;
-    uint64_t begun = shard->ticks = cycles_now();
+    uint64_t begun = tier->fetch.slice_ticks = shard->ticks = cycles_now();
     do {
         if (link_is_empty(&tier->read.done) && !link_is_empty(&tier->read.held) &&
             tier_spill__admit_write(tier))
             tier_read__release(tier);
     } while (tier_read__complete(tier) && !turn_is_slice_over(shard, begun, shard->ticks));
+    while (tier_fetch__resume(tier) && !turn_is_slice_over(shard, begun, shard->ticks)) {
+    }
+    tier->fetch.slice_ticks = 0;
 }
 
 void tier__run_background(struct tier *tier) {
@@ -164,8 +168,8 @@ void tier__run_background(struct tier *tier) {
 
 ATTR_LINK_INLINE bool tier_has_work(const struct shard *shard) {
     const struct tier *tier = shard->tier;
-    return UNLIKELY(tier != NULL) &&
-           (tier_read__has_work(tier) || !link_is_empty(&tier->write.queue) || tier->has_progress);
+    return UNLIKELY(tier != NULL) && (tier_read__has_work(tier) || !link_is_empty(&tier->write.queue) ||
+                                      tier->has_progress || !link_is_empty(&tier->fetch.postponed));
 }
 
 bool tier_end_visit(struct shard *shard) {
@@ -234,8 +238,8 @@ void tier_stop(struct shard *shard) {
 
 bool tier_is_drained(const struct shard *shard) {
     const struct tier *tier = shard->tier;
-    return tier == NULL ||
-           (tier->write.in_flight == 0 && link_is_empty(&tier->read.in_flight) && !tier_read__has_work(tier));
+    return tier == NULL || (tier->write.in_flight == 0 && link_is_empty(&tier->read.in_flight) &&
+                            !tier_read__has_work(tier) && link_is_empty(&tier->fetch.postponed));
 }
 
 /* A simulated server cannot exit, and its stalls end. */

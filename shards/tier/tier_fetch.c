@@ -45,6 +45,7 @@ struct fetched_value {
 
 struct tier_fetch {
     struct link values;
+    struct link in_postponed;
     unsigned pending; /* reads that have not ended */
     size_t bytes, large_bytes;
     void (*on_done)(struct shard *shard, void *ctx);
@@ -54,6 +55,7 @@ struct tier_fetch {
 void tier_fetch__init(struct tier *tier) {
     hashtable_init(&tier->fetch.values);
     link_init_head(&tier->fetch.decoded);
+    link_init_head(&tier->fetch.postponed);
 }
 
 void tier_fetch__deinit(struct tier *tier) {
@@ -236,8 +238,22 @@ struct tier_fetch *tier_fetch_begin(struct shard *shard, const struct request *r
         tier_read__start(value->read, queue, fetch_on_read, fetch);
     if (fetch->pending != 0)
         return fetch;
+    uint64_t begun = shard->tier->fetch.slice_ticks;
+    if (begun != 0 && turn_is_slice_over(shard, begun, shard->ticks)) {
+        fetch->pending = 1;
+        link_push_back(&shard->tier->fetch.postponed, &fetch->in_postponed);
+        return fetch;
+    }
     mem_free(fetch);
     return NULL;
+}
+
+bool tier_fetch__resume(struct tier *tier) {
+    struct tier_fetch *fetch = LINK_POP(struct tier_fetch, &tier->fetch.postponed, in_postponed);
+    if (fetch == NULL)
+        return false;
+    fetch_on_read(tier, fetch);
+    return true;
 }
 
 void tier_fetch_end(struct shard *shard, struct tier_fetch *fetch) {

@@ -76,6 +76,8 @@ struct tier {
         size_t decoded_bytes;
         uint16_t *recent; /* fingerprints of recently read locations */
         size_t recent_count;
+        uint64_t slice_ticks;  /* when the running tier__run_completions began; else 0 */
+        struct link postponed; /* fetches without reads, which wait for the next slice */
     } fetch;
 
     struct { /* tier_spill.c */

@@ -12,7 +12,7 @@ static void keys_on_fetched(struct shard *shard, void *ctx) {
 
 static void keys_on_locked(struct shard *shard, struct lock_waiter *waiter) {
     struct key_claim *claim = CONTAINER_OF(waiter, struct key_claim, waiter);
-    if (UNLIKELY(shard->engine.totals.stubs != 0))
+    if (UNLIKELY(shard->tier != NULL))
         claim->fetch = tier_fetch_begin(shard, claim->request, keys_on_fetched, claim);
     if (LIKELY(claim->fetch == NULL))
         keys_on_fetched(shard, claim);

@@ -1,5 +1,7 @@
 """What happens around a request that waits for the flash device."""
 
+import random
+
 import pytest
 
 from support.barrier import send_and_confirm
@@ -7,7 +9,7 @@ from support.failpoints import failpoint_program
 from support.flash import SPILL_ALL
 from support.placement import client_on, owner
 from support.resp import info_dict
-from support.wait import wait_for_blocked, wait_until
+from support.wait import wait_for_blocked, wait_for_info, wait_until
 
 
 @pytest.fixture(params=[1, 3])
@@ -108,3 +110,21 @@ def test_a_waiting_transaction_serves_a_blocked_move_before_the_next_command(col
     send_and_confirm(admin, pusher, "EXEC")
     assert admin("LLEN", "{a}from") == 0
     assert blocked[-1].reply() == b"x"
+
+
+def test_a_pipeline_behind_a_cold_read_runs_in_slices(new_server):
+    server = new_server(program=failpoint_program(), shards=1, tier={"flash-size": "64mb"},
+                        args={"enable-debug-command": "yes", "client-turn-us": 1})
+    streamer, admin = server.client(), server.client()
+    fillers = [("SET", i, random.Random(i).randbytes(20_000)) for i in range(50)]  # push the list's block to the device
+    for writes, cold_keys in ([("RPUSH", "l", *range(500))], 1), (fillers, 51):
+        admin.pipeline(*writes, "CONFIG SET maxmemory 1")
+        wait_for_info(admin, "flash", "flash_keys", cold_keys)
+        admin.do("CONFIG SET maxmemory 0")
+    wait_until(lambda: int(info_dict(admin("INFO", "flash"))["flash_written_bytes"]) > 500_000)
+    admin.do("DEBUG FAILPOINT direct_read hang")
+    streamer.send_raw(b"SORT l LIMIT 250 1\r\n" * 60 + b"SET queued 1\r\n")
+    wait_until(lambda: admin("GET", "queued"))
+    admin.pipeline("CONFIG RESETSTAT", "DEBUG FAILPOINT direct_read off")
+    assert [streamer.reply() for _ in range(60)] == [[b"250"]] * 60
+    assert int(info_dict(admin("INFO", "stats"))["eventloop_cycles"]) >= 30
