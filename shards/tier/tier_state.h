@@ -1,7 +1,7 @@
 /* tier_state.h: one shard's part of the flash tier. Private to shards/tier.
  *
  * It belongs to the holder of the shard's baton. A visitor only queues reads and writes, and the shard's own thread
- * submits them. A completion may arrive inside a long command, so it only changes lists, and tier_run does the rest. */
+ * submits them. A completion may arrive inside a long command, so it only changes lists, and tier.c does the rest. */
 #pragma once
 
 #include "core/exec/cold.h"
