@@ -130,7 +130,7 @@ static bool parse(struct shard *shard, struct search_owner *owner) {
         .argv = input->request->argv,
         .argc = input->request->argc,
         .index = search_catalog_index(owner->handle),
-        .filter = {owner->has_filter ? accepts_key : NULL, owner},
+        .filter = {owner->has_filter ? accepts_key : NULL, owner, NULL},
         .find = search_catalog_find_document,
         .ctx = &shard->engine,
         .limits = input->limits,

@@ -239,8 +239,7 @@ ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, struc
     const struct search_key_filter *filter = &match->options.filter;
     const struct search_record *record = search_index__record(match->index, number);
     budget_charge(budget, HIT_WORK + (filter->accepts ? SEARCH_KEY_FILTER_WORK : 0));
-    if (filter->accepts != NULL &&
-        (record == NULL || !filter->accepts(filter->ctx, search_record_key(record))))
+    if (search_match__is_filtered(match) && (record == NULL || !search_match__is_visible(match, record)))
         return false; /* I4 */
     if (UNLIKELY(match->post_filter_left != 0 || search_bitmap_has(&match->watch.changed, number)) &&
         (record == NULL || search_bitmap_has(&match->watch.added, number) || /* I3 */

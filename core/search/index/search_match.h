@@ -9,6 +9,7 @@
  * Thread: the one that runs the index. */
 #pragma once
 
+#include "core/base/slot_set.h"
 #include "core/search/index/search_index.h"
 #include "core/search/query/search_query.h"
 
@@ -33,6 +34,9 @@ const struct search_scorer *search_scorer_find(struct bytes name);
 struct search_key_filter {
     bool (*accepts)(void *ctx, struct bytes key); /* NULL: every key */
     void *ctx;
+    /* The query behaves as if the index had only the documents of these hash slots, and `accepts` is asked only about
+     * those. The set must not change while the query runs. NULL: all slots. */
+    const struct slot_set *slots;
 };
 
 /* The matcher borrows everything that the options point to, until it is freed. */

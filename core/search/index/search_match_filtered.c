@@ -7,9 +7,11 @@
 
 bool search_match__select(struct search_match *match, struct budget *budget) {
     const struct search_key_filter *filter = &match->options.filter;
+    if (filter->slots != NULL && slot_set_next(filter->slots, 0) == KEYHASH_SLOT_COUNT)
+        return true;
     while (match->selected_end < match->watch.end) {
         const struct search_record *record = search_index__record(match->index, match->selected_end++);
-        if (record != NULL && filter->accepts(filter->ctx, search_record_key(record)))
+        if (record != NULL && search_match__is_visible(match, record))
             search_bitmap_put(&match->visible, record->number);
         if (!budget_spend(budget, SEARCH_RECORD_WORK + SEARCH_KEY_FILTER_WORK))
             return false;

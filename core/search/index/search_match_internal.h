@@ -203,7 +203,15 @@ bool search_match__plan(struct search_match *match, struct budget *budget);
 bool search_match__collect(struct search_match *match, struct budget *budget);
 
 static inline bool search_match__is_filtered(const struct search_match *match) {
-    return match->options.filter.accepts != NULL;
+    return match->options.filter.accepts != NULL || match->options.filter.slots != NULL;
+}
+
+static inline bool search_match__is_visible(const struct search_match *match,
+                                            const struct search_record *record) {
+    const struct search_key_filter *filter = &match->options.filter;
+    struct bytes key = search_record_key(record);
+    return (filter->slots == NULL || slot_set_has(filter->slots, keyhash_slot(key))) &&
+           (filter->accepts == NULL || filter->accepts(filter->ctx, key));
 }
 
 /* The steps of a query with a key filter, which return true when they are done. search_match__select fills

@@ -372,7 +372,8 @@ enum search_progress search_part_step(struct search_part *part, struct budget *b
             return SEARCH_NEEDS_STATISTICS;
     }
     enum search_progress progress = SEARCH_PAUSED;
-    if (part->options.command == SEARCH_COMMAND_TAGVALS && part->options.filter.accepts == NULL)
+    if (part->options.command == SEARCH_COMMAND_TAGVALS && part->options.filter.accepts == NULL &&
+        part->options.filter.slots == NULL)
         progress = add_all_tags(part, budget);
     else if (part->is_prepared)
         progress = add_hits(part, budget, why);

@@ -572,7 +572,7 @@ static bool is_visible(void *ctx ATTR_UNUSED, struct bytes key) {
 static void check_query(struct model *m, const struct search_query *query, struct bytes text) {
     struct search_match_options options = {query,
                                            search_scorer_find(bytes_cstr(below(m, 4) ? "BM25STD" : "TFIDF")),
-                                           {is_visible, NULL},
+                                           {.accepts = is_visible},
                                            below(m, 2),
                                            false};
     struct search_match *match = search_match_new(m->f.index, &options);
