@@ -29,6 +29,10 @@ def data(name):
     return json.loads((report.DIRECTORY / f"{name}.json").read_text(encoding="utf-8"))
 
 
+def is_measured(name):
+    return (report.DIRECTORY / f"{name}.json").exists()
+
+
 def server_of(label):
     return SERVERS.get(label.split()[0].lower()) if label and "/" not in label else None
 
@@ -212,7 +216,18 @@ def block_search():
     cpu = {"HSET, µs": "Indexed HSET"} | {f"{kind}, µs": kind.capitalize() for kind in ("tag", "range", "word", "phrase", "prefix")}
     knn = {"HSET, µs": "HSET of a vector"} | {f"KNN among {share}%, µs": f"KNN among {share}%" for share in (50, 10, 1)}
     others = {"index, allocated B per document": "Index, B per document", "longest wait of a GET, worst, ms": "Worst GET during a 50 ms query, ms"}
-    return comparison("CPU per command, µs", by_column("search_text", cpu) | by_column("search_knn", knn) | by_column("search_text", others))
+    rows = by_column("search_text", cpu)
+    if is_measured("search_groups"):
+        rows |= by_column("search_groups", {title: title.removesuffix(", µs") for title, *_ in data("search_groups")["rows"]})
+    table = comparison("CPU per command, µs", rows | by_column("search_knn", knn) | by_column("search_text", others))
+    return f"{table}\n\n{search_cluster_table()}" if is_measured("search_cluster") else table
+
+
+def search_cluster_table():
+    lines = [[title[0].upper() + title[1:].removesuffix(", µs"), *(report.number(value_of(cell)) for cell in cells), ratio.removesuffix(" x")]
+             for title, *cells, ratio in data("search_cluster")["rows"]]  # fmt: skip
+    method = "In a cluster, every primary works on each query. Here *Ratio* is the CPU time of three primaries together, divided by a standalone server's."
+    return method + "\n\n" + report.table(["CPU per query, µs", "Standalone", "Three primaries", RATIO], lines)
 
 
 def block_eviction():
@@ -228,7 +243,7 @@ def block_eviction():
 def flash_table(parts, columns):
     """Joins the tables of those parts that have been measured. `columns` maps the saved titles to those shown."""
     lines = []
-    for table in (data(f"flash_{part}") for part in parts if (report.DIRECTORY / f"flash_{part}.json").exists()):
+    for table in (data(f"flash_{part}") for part in parts if is_measured(f"flash_{part}")):
         for title, *cells, ratio in table["rows"]:
             row = dict(zip(table["header"][1:], cells))
             lines.append([title, *(row.get(column, "") for column in columns), ratio and ratio_cell(float(ratio), title.endswith("/s"))])

@@ -7,8 +7,12 @@ The documents are hashes that describe products. CPU time is that of all threads
 includes the HSET. The servers take turns, and must report the same totals. Index memory is the difference from a server that has
 the same keys and no index. Queries return their first ten documents, and KNN its ten keys with their distances.
 
-For KNN, the first server gets the smallest EF_RUNTIME that has a recall of 0.95, and the others the smallest that equals its recall."""
+For KNN, the first server gets the smallest EF_RUNTIME that has a recall of 0.95, and the others the smallest that equals its recall.
 
+The part `groups` aggregates all documents. The part `cluster` needs only Basalt: it compares the CPU time of three primaries
+together with that of a standalone server. All four share one core. In both parts the whole replies must be equal."""
+
+import binascii
 import contextlib
 import itertools
 import os
@@ -23,8 +27,9 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from lib import launch, report  # noqa: E402
 from lib.resp import Client, info  # noqa: E402
 
-from data_types import PIPELINE, TIMEOUT_SECONDS, programs_with_module, row, send, started, used_bytes  # noqa: E402
+from data_types import PIPELINE, TIMEOUT_SECONDS, flush, programs_with_module, row, send, started, used_bytes  # noqa: E402
 from families.vectorset import vector  # noqa: E402
+from slot_migration import start_node, wait_until  # noqa: E402
 
 TURNS = 10  # while loading
 PRICE_MAX = 1000
@@ -35,6 +40,10 @@ RECALL_MIN = 0.95
 RECALL_TOLERANCE = 0.002
 BREADTHS = (10, 12, 14, 16, 20, 24, 28, 32, 40, 48, 56, 64, 80, 96, 128, 160, 200, 256, 384, 512, 1024)
 SHARES = {"half": 2, "tenth": 10, "hundredth": 100}  # tag fields, and the number of their values
+BRANDS = 20_000
+SLOW_DIVISOR = 40  # a query that reads all documents is sent this many times less often
+PRIMARIES = 3
+SLOTS = 16384
 
 
 def vocabulary(size):
@@ -120,14 +129,21 @@ def indexed(programs, documents, schema):
         yield servers, rows
 
 
-def ask(server, queries):
-    """Returns the CPU time per query in µs, and the replies."""
-    commands = [("FT.SEARCH", "products", *query, *QUERY_OPTIONS) for query in queries]
-    with Client(server.port, TIMEOUT_SECONDS) as client:
-        before = server.cpu_seconds()
+def timed(servers, commands):
+    """Sends the commands to the first server. Returns the CPU time of all servers per command in µs, and the replies."""
+    with Client(servers[0].port, TIMEOUT_SECONDS) as client:
+        before = sum(server.cpu_seconds() for server in servers)
         replies = [reply for at in range(0, len(commands), PIPELINE) for reply in client.pipeline(commands[at : at + PIPELINE])]
         time.sleep(0.002)  # the clock of a running process lags
-        return (server.cpu_seconds() - before) / len(commands) * 1e6, replies
+        return (sum(server.cpu_seconds() for server in servers) - before) / len(commands) * 1e6, replies
+
+
+def search(query):
+    return ("FT.SEARCH", "products", *query, *QUERY_OPTIONS)
+
+
+def ask(server, queries):
+    return timed([server], list(map(search, queries)))
 
 
 def draw(make, seed, options):
@@ -225,12 +241,106 @@ def knn_rows(programs, options):
             yield query_row(title, {server: knn(field, f"EF_RUNTIME {breadth}", options) for server, breadth in zip(servers, breadths)}, options)
 
 
-PARTS = {"text": text_rows, "knn": knn_rows}
+def equal_replies_row(title, deployments, make, requests, options):
+    """Each deployment is a list of servers, which take turns at receiving the commands of a round."""
+    rounds = []
+    for seed in range(options.rounds):
+        rng = random.Random(seed)
+        commands = [make(rng) for _ in range(max(requests, 1))]
+        costs, replies = zip(*(timed(servers[seed % len(servers) :] + servers[: seed % len(servers)], commands) for servers in deployments))
+        for command, first, *others in zip(commands, *replies):
+            if any(other != first for other in others):
+                raise SystemExit(f"the replies to {command[:3]} differ: {[first, *others]}")
+        rounds.append(costs)
+    return row(f"{title}, µs", [statistics.median(column) for column in zip(*rounds)])
+
+
+def top_groups(field, reducers, load=""):
+    """The ten groups with the greatest result of the last reducer."""
+    steps = f"{load} GROUPBY 1 @{field} {reducers} AS result SORTBY 4 @result DESC @{field} ASC MAX 10"
+    return lambda _: ("FT.AGGREGATE", "products", "*", *steps.split(), *QUERY_OPTIONS)
+
+
+TOTALS = "REDUCE SUM 1 @stock AS total REDUCE COUNT 0"
+GROUPINGS = {
+    "GROUPBY, few groups": top_groups("category", TOTALS),
+    "GROUPBY, many groups": top_groups("brand", TOTALS),
+    "GROUPBY after LOAD": top_groups("shop", TOTALS, "LOAD 1 @shop"),
+    "COUNT_DISTINCT": top_groups("category", "REDUCE COUNT_DISTINCT 1 @brand"),
+}
+GROUPED_SCHEMA = "category TAG SORTABLE brand TAG SORTABLE stock NUMERIC SORTABLE"
+
+
+def stocked(rng, number):
+    return ("HSET", f"product:{number}", "category", zipf(rng, CATEGORIES), "brand", f"brand{rng.randrange(BRANDS)}",
+            "stock", rng.randrange(100), "shop", rng.choice(CATEGORIES))  # fmt: skip
+
+
+def grouping_rows(deployments, options):
+    for title, make in GROUPINGS.items():
+        yield equal_replies_row(title, deployments, make, options.requests // SLOW_DIVISOR, options)
+
+
+def groups_rows(programs, options):
+    rng = random.Random("documents")
+    documents = [stocked(rng, number) for number in range(options.count)]
+    with loaded(programs, documents, GROUPED_SCHEMA) as (servers, _):
+        yield from grouping_rows([[server] for server in servers], options)
+
+
+def start_cluster(stack, name, program):
+    """Returns primaries with equal ranges of slots."""
+    nodes, bus_port = [], launch.free_port()
+    for nth in range(PRIMARIES):
+        nodes.append(node := stack.enter_context(start_node(name, program, 0, launch.free_port() if nth else bus_port)))
+        node.wait_ready()
+        node.call("CLUSTER", "ADDSLOTS", *(slot for slot in range(SLOTS) if slot * PRIMARIES // SLOTS == nth))
+    for node in nodes[1:]:
+        node.call("CLUSTER", "MEET", "127.0.0.1", nodes[0].port, bus_port)
+    wait_until(lambda: all("cluster_state:ok" in node.call("CLUSTER", "INFO") for node in nodes))
+    return nodes
+
+
+def distribute(servers, documents, schema):
+    """Creates the index, and sends each document to the server that has its slot."""
+    servers[0].call("FT.CREATE", "products", "PREFIX", 1, "product:", "SCHEMA", *schema.split())
+    wait_until(lambda: all(server.call("FT._LIST") for server in servers))
+    for nth, server in enumerate(servers):
+        send(server, (document for document in documents if binascii.crc_hqx(document[1].encode(), 0) % SLOTS * len(servers) // SLOTS == nth))
+        idle_cpu_seconds(server)
+
+
+def cluster_rows(programs, options):
+    def nearest(rng):
+        return search(["*=>[KNN 10 @embedding $v AS distance]", "PARAMS", 2, "v", vector(rng, options.dimension), "SORTBY", "distance", "RETURN", 1, "distance"])
+
+    def fill(documents, schema):
+        for servers in deployments:
+            if servers[0].call("FT._LIST"):
+                servers[0].call("FT.DROPINDEX", "products")
+            for server in servers:
+                flush(server)
+            distribute(servers, documents, schema)
+
+    rng, (name, program) = random.Random("documents"), list(programs.items())[-1]
+    with contextlib.ExitStack() as stack:
+        deployments = [stack.enter_context(started(name, program, None))], start_cluster(stack, name, program)
+        fill([product(rng, number) for number in range(options.count)], SCHEMA)
+        for title in "word", "tag", "range":
+            yield equal_replies_row(title, deployments, lambda rng, title=title: search(QUERIES[title](rng)), options.requests, options)
+        fill([stocked(rng, number) for number in range(options.count)], GROUPED_SCHEMA)
+        yield from grouping_rows(deployments, options)
+        fill([("HSET", f"product:{number}", "embedding", vector(rng, options.dimension)) for number in range(options.count)],
+             f"embedding VECTOR FLAT 6 TYPE FLOAT32 DIM {options.dimension} DISTANCE_METRIC COSINE")  # fmt: skip
+        yield equal_replies_row("exact KNN", deployments, nearest, options.requests // SLOW_DIVISOR, options)
+
+
+PARTS = {"text": text_rows, "knn": knn_rows, "groups": groups_rows, "cluster": cluster_rows}
 
 
 def main():
     parser = launch.argument_parser(__doc__)
-    parser.add_argument("--only", choices=PARTS, help="default: both; text includes tags and ranges")
+    parser.add_argument("--only", choices=PARTS, help="default: all; text includes tags and ranges")
     parser.add_argument("--count", type=launch.count, default=200_000, help="of documents")
     parser.add_argument("--requests", type=launch.count, default=200, help="of a round")
     parser.add_argument("--rounds", type=launch.count, default=3)
@@ -244,7 +354,8 @@ def main():
         for cells in PARTS[part](programs, options):
             print(*cells, sep="  ", file=sys.stderr)
             rows.append(cells)
-        report.publish_table(f"search_{part}", ["measurement", *programs, f"{list(programs)[-1]} / {list(programs)[0]}"], rows, programs, options)
+        columns = ["standalone", f"{PRIMARIES} primaries"] if part == "cluster" else list(programs)
+        report.publish_table(f"search_{part}", ["measurement", *columns, f"{columns[-1]} / {columns[0]}"], rows, programs, options)
 
 
 if __name__ == "__main__":
