@@ -23,7 +23,10 @@ struct exec_query_shard {
     /* Returns false for a key that the query must treat as absent, because the user may not read it. If the callback is
      * NULL, all keys are visible. */
     bool (*is_visible)(void *ctx, struct bytes key);
-    void *ctx;
+    void *ctx; /* for both callbacks */
+    /* Returns true for a key that this shard lacks while its slot is migrating, so that another node may have it. The
+     * callback may be NULL. */
+    bool (*may_be_elsewhere)(void *ctx, struct bytes key);
 };
 
 /* The operations of one kind of query. `query` is the result of `begin`. Each step works until it is done or its budget
@@ -37,6 +40,13 @@ struct exec_query_ops {
     size_t (*shard_bytes)(const void *query, unsigned index);
     /* Called after each pass. Returns true if the query needs another pass. */
     bool (*end_pass)(void *query);
+    /* Used instead of step_reply on a node that another one has asked: appends what the passes have copied to `out`.
+     * If the query has failed on this node, step_reply fails on the other. */
+    bool (*step_export)(void *query, struct buf *out, struct budget *budget);
+    /* Takes what another node has exported for the same command, and leaves the buffer empty. Called any number of times
+     * between the last end_pass and the first step_reply, which fails if the bytes are malformed. The caller accounts
+     * for their memory. */
+    void (*add_exported)(void *query, struct buf *exported);
     /* Appends to the same reply in each step. On failure it puts the error line in `why` and returns true; the caller
      * then discards what has been written. */
     bool (*step_reply)(void *query, struct resp_out *out, struct budget *budget, struct buf *why);

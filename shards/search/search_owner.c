@@ -196,6 +196,10 @@ static enum step_result step_index(struct shard *shard, struct search_owner *own
     return end_with(owner, SEARCH_OUTCOME_FAILED);
 }
 
+static bool may_be_elsewhere(void *ctx, struct bytes key) {
+    return slot_check_may_be_elsewhere(((const struct search_owner *)ctx)->shard, key);
+}
+
 /* Takes one step of a data type's query. A step is outside the serial order of commands, so it must not delete the
  * expired keys that it meets. */
 static enum step_result step_keys(struct shard *shard, struct search_owner *owner) {
@@ -206,7 +210,8 @@ static enum step_result step_keys(struct shard *shard, struct search_owner *owne
                      .is_no_touch = (input->request->flags & REQUEST_NO_TOUCH) != 0,
                      .is_lazy_expiry_paused = true};
     bool has_filter = input->user != NULL || shard->engine.hidden_slots != NULL;
-    struct exec_query_shard view = {&x, shard->index, has_filter ? accepts_key : NULL, owner};
+    struct exec_query_shard view = {&x, shard->index, has_filter ? accepts_key : NULL, owner,
+                                    may_be_elsewhere};
     bool is_done = input->ops->step_shard(input->query, &view, BUDGET_FIXED(shard->engine.allowance));
     size_t bytes = input->ops->shard_bytes(input->query, shard->index);
     if (!search_check_memory(shard, &owner->counted_bytes, bytes, &owner->why))

@@ -5,10 +5,11 @@
  *
  *   H key field value ...   sets a hash            S index query ...   FT.SEARCH
  *   J key text              sets JSON, or deletes  A index query ...   FT.AGGREGATE
- *                                                  T index field       FT.TAGVALS
+ *   D statistics rows       sets the damage        T index field       FT.TAGVALS
  *
  * A schema survives a copy and an RDB record unchanged. Indexes keep their invariants. A command gives valid replies:
- * the same on one shard in long steps as on two in short ones, unless it is approximate or random. */
+ * the same on one shard in long steps as on two shards or two nodes in short ones, unless it is approximate or random.
+ * If the messages between the nodes are damaged, a command gives an error or any valid reply. */
 #include "core/base/keyhash.h"
 #include "core/rdb/rdb_module.h"
 #include "core/resp/resp_read.h"
@@ -29,7 +30,13 @@ enum {
     WORK_MAX = 20 * LONG_STEP
 };
 
+/* Changes to the two kinds of messages between nodes, as the argument `edits` of apply_damage. */
+struct damage {
+    struct bytes statistics, rows;
+};
+
 struct world {
+    struct damage damage;
     struct search_index *indexes[3]; /* of all keys, the even ones, and the odd ones */
     struct entry *entries[KEY_COUNT];
     bool is_approximate;
@@ -121,8 +128,8 @@ static void set_document(struct world *world, const struct bytes *argv, int argc
         bytes_is_word(argv[0], "H") ? new_hash(key, argv + 2, argc - 2) : new_json(key, argv[2]);
     search_index_update(world->indexes[0], key, keyhash_hash(key, SEED), find_document(world, key),
                         BUDGET_UNLIMITED);
-    search_index_update(world->indexes[1 + nth % 2], key, keyhash_hash(key, SEED), find_document(world, key),
-                        BUDGET_UNLIMITED);
+    search_index_update(world->indexes[1 + nth % 2], key, keyhash_hash(key, SEED + 1 + nth % 2),
+                        find_document(world, key), BUDGET_UNLIMITED);
     search_index_link_step(world->indexes[0], BUDGET_FIXED(LONG_STEP));
 }
 
@@ -133,7 +140,54 @@ struct run {
     int shard_count;
     int64_t step_work, spent_work;
     struct buf why, replies;
+    bool has_nodes; /* the second shard is on another node */
+    struct damage damage;
 };
+
+/* Each pair of bytes moves a position forwards, and replaces or appends a byte there. A last single byte cuts as many
+ * off the end. */
+static void apply_damage(struct buf *message, struct bytes edits) {
+    for (size_t i = 0, at = 0; i + 1 < edits.len; i += 2) {
+        at += (uint8_t)edits.ptr[i];
+        if (at < message->len)
+            message->ptr[at] = edits.ptr[i + 1];
+        else
+            buf_put_char(message, edits.ptr[i + 1]);
+    }
+    if (edits.len % 2 != 0)
+        message->len -= MIN_OF(message->len, (size_t)(uint8_t)edits.ptr[edits.len - 1]);
+}
+
+/* Takes statistics, and gives them as the other shard receives them. Refused ones stay as they are. */
+static struct search_statistics *send_statistics(const struct run *run,
+                                                 struct search_statistics *statistics) {
+    if (!run->has_nodes)
+        return statistics;
+    struct buf message = {0};
+    search_statistics_export(statistics, &message);
+    apply_damage(&message, run->damage.statistics);
+    struct search_statistics *received = search_statistics_import(buf_bytes(&message));
+    must(received != NULL || run->damage.statistics.len != 0);
+    buf_deinit(&message);
+    if (received == NULL)
+        return statistics;
+    search_statistics_free(statistics);
+    return received;
+}
+
+/* Takes `other`, and adds it to `rows`. */
+static void send_rows(struct run *run, struct search_rows *rows, struct search_rows *other) {
+    if (!run->has_nodes) {
+        search_rows_add(rows, other);
+        return;
+    }
+    struct buf message = {0};
+    while (search_rows_export_step(other, &message, BUDGET_FIXED(run->step_work), &run->why) == SEARCH_PAUSED)
+        continue;
+    search_rows_free(other);
+    apply_damage(&message, run->damage.rows);
+    search_rows_add_exported(rows, &message);
+}
 
 /* Steps the part, or else merges the rows. Gives up like a timeout. */
 static enum search_progress advance(struct run *run, struct search_part *part, struct search_rows *rows) {
@@ -164,7 +218,9 @@ static struct search_rows *run_parts(struct run *run, struct search_part_options
     struct search_statistics *sum = NULL;
     if (progress[0] == SEARCH_NEEDS_STATISTICS && progress[1] == SEARCH_NEEDS_STATISTICS) {
         sum = search_match_statistics(search_part_match(parts[0]));
-        search_statistics_merge(sum, search_match_statistics(search_part_match(parts[1])));
+        search_statistics_merge(sum,
+                                send_statistics(run, search_match_statistics(search_part_match(parts[1]))));
+        sum = send_statistics(run, sum);
         for (int i = 0; i < 2; i++) {
             search_match_use_statistics(search_part_match(parts[i]), sum);
             progress[i] = advance(run, parts[i], NULL);
@@ -174,7 +230,7 @@ static struct search_rows *run_parts(struct run *run, struct search_part_options
     if (progress[0] == SEARCH_DONE && progress[1] == SEARCH_DONE) {
         rows = search_part_take_rows(parts[0]);
         if (parts[1] != NULL)
-            search_rows_add(rows, search_part_take_rows(parts[1]));
+            send_rows(run, rows, search_part_take_rows(parts[1]));
     }
     for (int i = 0; i < 2 && parts[i] != NULL; i++)
         search_part_free(parts[i]);
@@ -220,12 +276,23 @@ static void check_command(struct world *world, enum search_command command, cons
     struct run runs[] = {
         {.indexes = world->indexes, .shard_count = 1, .step_work = LONG_STEP},
         {.indexes = world->indexes + 1, .shard_count = 2, .step_work = 1},
+        {.indexes = world->indexes + 1,
+         .shard_count = 2,
+         .step_work = 1,
+         .has_nodes = true,
+         .damage = world->damage},
     };
     bool may_differ = world->is_approximate;
     for (int i = 0; i < argc; i++)
         may_differ |= bytes_is_word(argv[i], "RANDOM_SAMPLE");
-    if (run_command(&runs[0], &options) && run_command(&runs[1], &options) && !may_differ)
-        must(bytes_equal(buf_bytes(&runs[0].replies), buf_bytes(&runs[1].replies)));
+    bool is_valid = run_command(&runs[0], &options);
+    for (struct run *run = runs + 1; is_valid && run < runs + COUNT_OF(runs); run++) {
+        bool is_damaged = run->damage.statistics.len + run->damage.rows.len != 0;
+        if (run_command(run, &options) && !may_differ && !is_damaged)
+            must(bytes_equal(buf_bytes(&runs[0].replies), buf_bytes(&run->replies)));
+        must(is_damaged || run->why.len == 0 ||
+             memmem(run->why.ptr, run->why.len, "Another node", 12) == NULL);
+    }
     for (size_t i = 0; i < COUNT_OF(runs); i++) {
         buf_deinit(&runs[i].why);
         buf_deinit(&runs[i].replies);
@@ -243,6 +310,8 @@ static void run_line(struct world *world, struct bytes line) {
         check_command(world, SEARCH_COMMAND_AGGREGATE, argv, argc);
     else if (bytes_is_word(argv[0], "T"))
         check_command(world, SEARCH_COMMAND_TAGVALS, argv, 3);
+    else if (bytes_is_word(argv[0], "D"))
+        world->damage = (struct damage){argv[1], argv[2]};
     else
         set_document(world, argv, argc);
 }
@@ -252,7 +321,7 @@ static void run_lines(const struct search_schema *schema, const struct bytes *li
     for (unsigned i = 0; i < schema->field_count; i++)
         world.is_approximate |= schema->fields[i].vector.is_hnsw;
     for (size_t i = 0; i < COUNT_OF(world.indexes); i++)
-        world.indexes[i] = search_index_new(schema, SEED);
+        world.indexes[i] = search_index_new(schema, SEED + i);
     for (int i = 0; i < count; i++)
         run_line(&world, lines[i]);
     for (size_t i = 0; i < COUNT_OF(world.indexes); i++) {

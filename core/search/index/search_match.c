@@ -91,7 +91,7 @@ size_t search_match_bytes(const struct search_match *match) {
              match->occurrences.capacity * sizeof *match->occurrences.items +
              match->chains.capacity * sizeof *match->chains.items;
     if (match->own != NULL)
-        bytes += sizeof *match->own + match->own->arena.bytes + hashtable_bytes(&match->own->terms);
+        bytes += sizeof *match->own + match->own->term_bytes;
     for (unsigned i = 0; i < match->options.query->vector_count && match->probes[i] != NULL; i++)
         bytes += search_probe_bytes(match->probes[i]);
     return bytes;
@@ -134,7 +134,7 @@ static void begin(struct search_match *match) {
     if (is_plain_knn(match) || (!(scorer->flags & SEARCH_SCORER_COUNTS_FILTERS) && !has_terms(query->root))) {
         match->options.scorer = NULL;
     } else if (scorer->idf != NULL) {
-        match->statistics = match->own = mem_zalloc(sizeof *match->own);
+        match->statistics = match->own = search_statistics_new();
         match->own->documents = index->documents.by_hash.count;
         match->own->length = index->length;
     }

@@ -265,3 +265,14 @@ static inline void search_match__allow(struct search_match *match, size_t bytes)
     match->work = 0;
     match->work_max = WORK_MIN + (int64_t)bytes * WORK_PER_BYTE;
 }
+
+/* The ID of a term of a leaf in the statistics. Unlike the term's hash, it is the same on all nodes of a cluster. */
+static inline uint64_t search_match__term_id(const struct search_match *match,
+                                             const struct search_clause *clause, struct bytes text) {
+    enum { OF_WORDS, OF_STEMS, OF_FIRST_FIELD };
+    uint64_t dictionary = clause->leaf.terms == &match->index->words ? OF_WORDS
+                          : clause->leaf.terms == &match->index->stems
+                              ? OF_STEMS
+                              : OF_FIRST_FIELD + (uint64_t)clause->node->field;
+    return keyhash_digest(text) + dictionary;
+}

@@ -90,7 +90,8 @@ static void add_term(struct search_match *match, struct search_clause *clause, c
                      struct budget *budget) {
     budget_charge(budget, 2 * PLAN_TERM_WORK);
     if (match->own != NULL)
-        search_statistics_put(match->own, term->node.hash, term->document_count);
+        search_statistics_put(match->own, search_match__term_id(match, clause, search_term_text(term)),
+                              term->document_count);
     if (clause->leaf.terms != &match->index->stems) {
         add_expansion(match, clause, term);
         return;

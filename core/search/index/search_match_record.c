@@ -163,7 +163,8 @@ static inline void note(struct search_match *match, struct search_clause *clause
     bool is_pattern = leaf->pattern != SEARCH_EXACT;
     if (UNLIKELY(match->phase == SEARCH_TESTING_VISIBLE) && match->own != NULL &&
         (leaf->terms != &match->index->stems || field->stem_frequency > 0))
-        search_statistics_add(match->own, term->node.hash, match->record->number);
+        search_statistics_add(match->own, search_match__term_id(match, clause, search_term_text(term)),
+                              match->record->number);
     if (is_pattern && !has_field)
         return;
     if (leaf->visit != match->visit || (is_pattern && is_less(match, term, leaf->term))) {
@@ -223,11 +224,11 @@ static void mark_active(struct search_match *match) {
 
 /* ---- the scores of terms ---- */
 
-static double idf_of(struct search_match *match, uint64_t hash) {
+static double idf_of(struct search_match *match, const struct search_clause *clause, struct bytes text) {
     if (match->statistics == NULL)
         return 1;
     /* The counts were taken at different times, and a term may be newer than all of them. */
-    uint64_t count = search_statistics_count(match->statistics, hash);
+    uint64_t count = search_statistics_count(match->statistics, search_match__term_id(match, clause, text));
     uint64_t documents = match->statistics->documents;
     count += count == 0;
     match->work += 4 * LEAF_LOOKUP_WORK;
@@ -259,11 +260,11 @@ static double score_leaf(struct search_match *match, struct search_clause *claus
         uint64_t hash = leaf->term->node.hash;
         struct search_cached_score *cached = cache_slot(match, &match->idf_cache, hash);
         if (cached->key != hash)
-            *cached = (struct search_cached_score){hash, idf_of(match, hash)};
+            *cached = (struct search_cached_score){hash, idf_of(match, clause, search_term_text(leaf->term))};
         leaf->idf = cached->value;
         leaf->frequency = clause_frequency(match, clause);
     } else if (isnan(leaf->idf)) {
-        leaf->idf = idf_of(match, leaf->node.hash);
+        leaf->idf = idf_of(match, clause, leaf->text);
     }
     bool is_counted = clause->kind == SEARCH_NODE_WORD && !(match->index->schema->flags & SEARCH_NOFREQS);
     return score_term(match, clause, leaf->idf, is_counted ? leaf->frequency : 1);

@@ -2,44 +2,80 @@
  *
  * Some constants and quotients are floats and not doubles, because clients compare scores with those of RediSearch
  * to the last digit. Statistics are integers, so that their sum does not depend on the shard count. Merging only
- * puts them in a list: a prefix may have many terms, and only the counts of those that a hit has are ever added up. */
+ * puts them in a list: a prefix may have many terms, and only the counts of those that a hit has are ever added up.
+ *
+ * The ID of a term is a hash without a secret, because all nodes must agree on it. A client could therefore flood a
+ * hash table of IDs, so they are kept in order instead. Exported statistics consist of u64 fields (core/base/pack.h):
+ *
+ *   documents, length, and for each term by ascending ID: the ID, its documents */
 #include "core/search/index/search_score.h"
 
 #include "core/base/mem.h"
+#include "core/base/pack.h"
 
 #include <math.h>
+#include <stdlib.h>
 
 #define BM25_K1      1.2f
 #define BM25_B       0.75f
 #define TANH_STRETCH 4
 
+/* No imported count is greater, so that sums over all nodes cannot overflow. */
+#define IMPORTED_COUNT_MAX (UINT64_C(1) << 48)
+
 struct term_count {
-    struct hashtable_node node;
+    uint64_t id;
     uint32_t document_count;
     uint32_t last_number; /* of the document that search_statistics_add has counted last */
 };
 
-void search_statistics_put(struct search_statistics *statistics, uint64_t hash, uint32_t document_count) {
-    if (hashtable_find(&statistics->terms, hash) != NULL)
-        return;
-    struct term_count *term = arena_alloc(&statistics->arena, sizeof *term);
-    *term = (struct term_count){.node.hash = hash, .document_count = document_count};
-    hashtable_add(&statistics->terms, &term->node);
+struct exported_term {
+    uint64_t id, document_count;
+};
+
+static int compare_term_ids(const void *a, const void *b) {
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+    return (x > y) - (x < y);
 }
 
-void search_statistics_add(struct search_statistics *statistics, uint64_t hash, uint32_t document_number) {
-    search_statistics_put(statistics, hash, 0);
-    struct term_count *term = (struct term_count *)hashtable_find(&statistics->terms, hash);
+struct search_statistics *search_statistics_new(void) {
+    static const struct ordset_type type = {sizeof(struct term_count), sizeof(uint64_t), compare_term_ids,
+                                            compare_term_ids};
+    struct search_statistics *statistics = mem_zalloc(sizeof *statistics);
+    ordset_init(&statistics->terms, &type, &statistics->term_bytes);
+    return statistics;
+}
+
+static struct term_count *open_term_count(struct search_statistics *statistics, uint64_t id,
+                                          uint32_t initial) {
+    struct term_count *term = ordset_find(&statistics->terms, &id);
+    return term != NULL ? term : ordset_add(&statistics->terms, &id, &(struct term_count){id, initial, 0});
+}
+
+void search_statistics_put(struct search_statistics *statistics, uint64_t id, uint32_t document_count) {
+    (void)open_term_count(statistics, id, document_count);
+}
+
+void search_statistics_add(struct search_statistics *statistics, uint64_t id, uint32_t document_number) {
+    struct term_count *term = open_term_count(statistics, id, 0);
     term->document_count += term->document_count == 0 || term->last_number != document_number;
     term->last_number = document_number;
 }
 
-uint64_t search_statistics_count(const struct search_statistics *statistics, uint64_t hash) {
-    uint64_t count = 0;
-    for (; statistics != NULL; statistics = statistics->next) {
-        const struct term_count *term = (struct term_count *)hashtable_find(&statistics->terms, hash);
-        count += term ? term->document_count : 0;
+static uint64_t count_in_part(const struct search_statistics *part, uint64_t id) {
+    if (part->imported.len == 0) {
+        const struct term_count *term = ordset_find(&part->terms, &id);
+        return term != NULL ? term->document_count : 0;
     }
+    const struct exported_term *term =
+        bsearch(&id, part->imported.ptr, part->imported.len / sizeof *term, sizeof *term, compare_term_ids);
+    return term != NULL ? term->document_count : 0;
+}
+
+uint64_t search_statistics_count(const struct search_statistics *statistics, uint64_t id) {
+    uint64_t count = 0;
+    for (; statistics != NULL; statistics = statistics->next)
+        count += count_in_part(statistics, id);
     return count;
 }
 
@@ -56,11 +92,74 @@ void search_statistics_merge(struct search_statistics *sum, struct search_statis
 void search_statistics_free(struct search_statistics *statistics) {
     while (statistics != NULL) {
         struct search_statistics *next = statistics->next;
-        hashtable_deinit(&statistics->terms);
-        arena_deinit(&statistics->arena);
+        (void)ordset_clear_step(&statistics->terms, SIZE_MAX);
+        buf_deinit(&statistics->imported);
         mem_free(statistics);
         statistics = next;
     }
+}
+
+/* ---- other nodes ---- */
+
+/* Appends the union of two sorted arrays of struct exported_term, with the sums of their counts. */
+static void put_term_union(const struct buf *first, const struct buf *second, struct buf *out) {
+    const struct exported_term *a = (const void *)first->ptr, *b = (const void *)second->ptr;
+    size_t a_count = first->len / sizeof *a, b_count = second->len / sizeof *b;
+    for (size_t i = 0, k = 0; i < a_count || k < b_count;) {
+        struct exported_term term = k == b_count || (i < a_count && a[i].id <= b[k].id) ? a[i++] : b[k++];
+        if (k < b_count && b[k].id == term.id)
+            term.document_count += b[k++].document_count;
+        buf_put(out, &term, sizeof term);
+    }
+}
+
+/* Appends the terms of `count` parts of a list, and returns the part after them. */
+static const struct search_statistics *put_part_terms(const struct search_statistics *part, size_t count,
+                                                      struct buf *out) {
+    if (count == 1) {
+        struct ordset_iter iter;
+        buf_put_bytes(out, buf_bytes(&part->imported));
+        for (const struct term_count *term = ordset_seek_first(&part->terms, &iter); term != NULL;
+             term = ordset_next(&iter)) {
+            pack_put_u64(out, term->id);
+            pack_put_u64(out, term->document_count);
+        }
+        return part->next;
+    }
+    struct buf first = {0}, second = {0};
+    part = put_part_terms(put_part_terms(part, count / 2, &first), count - count / 2, &second);
+    put_term_union(&first, &second, out);
+    buf_deinit(&first);
+    buf_deinit(&second);
+    return part;
+}
+
+void search_statistics_export(const struct search_statistics *statistics, struct buf *out) {
+    size_t count = 1;
+    for (const struct search_statistics *part = statistics->next; part != NULL; part = part->next)
+        count++;
+    pack_put_u64(out, statistics->documents);
+    pack_put_u64(out, statistics->length);
+    (void)put_part_terms(statistics, count, out);
+}
+
+struct search_statistics *search_statistics_import(struct bytes exported) {
+    struct pack_reader reader = {.rest = exported};
+    uint64_t documents = pack_take_up_to(&reader, IMPORTED_COUNT_MAX), length = pack_take_u64(&reader);
+    struct bytes terms = reader.rest;
+    for (uint64_t nth = 0, previous = 0; reader.rest.len != 0; nth++) {
+        uint64_t id = pack_take_u64(&reader);
+        pack_require(&reader, nth == 0 || id > previous);
+        (void)pack_take_up_to(&reader, IMPORTED_COUNT_MAX);
+        previous = id;
+    }
+    if (reader.has_failed)
+        return NULL;
+    struct search_statistics *statistics = search_statistics_new();
+    statistics->documents = documents;
+    statistics->length = length;
+    buf_put_bytes(&statistics->imported, terms);
+    return statistics;
 }
 
 /* ---- scorers ---- */

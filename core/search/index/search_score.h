@@ -1,26 +1,29 @@
 /* search_score.h: the formulas of the scorers, and the statistics that they use. Thread: any. */
 #pragma once
 
-#include "core/ds/hashtable.h"
+#include "core/ds/ordset.h"
 #include "core/search/index/search_match.h"
 
 /* The statistics of one shard. After merging, the first of a list stands for all shards. */
 struct search_statistics {
     uint64_t documents, length;     /* totals that include all statistics merged into this one */
     struct search_statistics *next; /* the statistics that have been merged into this one */
-    struct hashtable terms;         /* this shard's document count for each term of the query */
-    struct arena arena;
+    struct ordset terms;            /* this shard's document count for each term of the query */
+    size_t term_bytes;              /* allocated by `terms` */
+    struct buf imported; /* in place of `terms`: the counts of other nodes, as they were exported */
 };
 
-/* Records how many documents have a term, unless a count for it exists already. A term is identified by its hash,
- * which is the same on all shards. */
-void search_statistics_put(struct search_statistics *statistics, uint64_t hash, uint32_t document_count);
+/* Gives statistics without documents. */
+struct search_statistics *search_statistics_new(void);
 
-/* Counts one more document with a term, unless the last call for that hash was for the same document. */
-void search_statistics_add(struct search_statistics *statistics, uint64_t hash, uint32_t document_number);
+/* Records how many documents have a term, unless a count for it exists already. `id` is from search_match__term_id. */
+void search_statistics_put(struct search_statistics *statistics, uint64_t id, uint32_t document_count);
+
+/* Counts one more document with a term, unless the last call for that term was for the same document. */
+void search_statistics_add(struct search_statistics *statistics, uint64_t id, uint32_t document_number);
 
 /* The number of documents with a term, summed over all merged statistics. */
-uint64_t search_statistics_count(const struct search_statistics *statistics, uint64_t hash);
+uint64_t search_statistics_count(const struct search_statistics *statistics, uint64_t id);
 
 /* The inputs for scoring one term in one document. */
 struct search_score_term {

@@ -7,7 +7,13 @@
  *   COUNT_DISTINCT, TOLIST   the value                                 all
  *   QUANTILE                 the number, with its frequency            all
  *   FIRST_VALUE              the value, BY, the order of the input     one
- *   RANDOM_SAMPLE            the value, a random rank                  the size of the sample */
+ *   RANDOM_SAMPLE            the value, a random rank                  the size of the sample
+ *
+ * An exported state has these fields (core/base/pack.h):
+ *
+ *   for each row of the tree   a u8 of ROW_TAG, the values (search_pack.h), and for QUANTILE the frequency as a u64
+ *   u8                         the function's kind
+ *   without a tree             the count as a u64, and then the extreme as a double or the sums, if it has any */
 #include "core/search/results/search_reducer.h"
 
 #include "core/search/results/search_sum.h"
@@ -17,6 +23,9 @@
 enum { SAMPLE_MAX = 1000, ADD_WORK = 20, FINISH_WORK = 100 };
 enum { WIDTH_MAX = 2 + SEARCH_SORT_KEYS_MAX + SEARCH_GROUP_KEYS_MAX };
 
+enum { ROW_TAG = 0xff };
+
+/* The functions from QUANTILE on keep rows. */
 enum kind { COUNT, MINIMUM, MAXIMUM, SUM, AVERAGE, DEVIATION, QUANTILE, DISTINCT, LIST, FIRST, SAMPLE };
 
 struct function {
@@ -251,6 +260,74 @@ bool search_reducer_merge_step(const struct search_reducer *reducer, void *state
     for (unsigned i = 0; i < reducer->function->sum_count; i++)
         search_sum_merge(&own->sums[i], &from->sums[i]);
     own->count += from->count;
+    return true;
+}
+
+/* ---- other nodes ---- */
+
+bool search_reducer_export_step(const struct search_reducer *reducer, void *state, struct search_pool *pool,
+                                struct buf *out) {
+    struct state *own = state;
+    enum kind kind = reducer->function->kind;
+    budget_charge(pool->budget, ADD_WORK);
+    while (own->tree.count != 0) {
+        const struct search_row *row = search_tree_take_first(&own->tree, pool);
+        pack_put_u8(out, ROW_TAG);
+        search_pack_put(row->values, reducer->layout.width, pool, out);
+        if (kind == QUANTILE)
+            pack_put_u64(out, row->count);
+        if (!budget_has_left(pool->budget))
+            return false;
+    }
+    pack_put_u8(out, (uint8_t)kind);
+    if (kind < QUANTILE)
+        pack_put_u64(out, own->count);
+    if (kind == MINIMUM || kind == MAXIMUM)
+        pack_put_double(out, own->extreme);
+    for (unsigned i = 0; i < reducer->function->sum_count; i++)
+        search_sum_export(&own->sums[i], out);
+    return true;
+}
+
+static void import_kept_row(const struct search_reducer *reducer, struct state *state,
+                            struct search_pool *pool, struct search_pack_input *input) {
+    struct search_value values[WIDTH_MAX];
+    struct pack_reader *reader = &input->reader;
+    bool is_quantile = reducer->function->kind == QUANTILE;
+    if (!search_pack_take(input, reducer->layout.width, pool, values))
+        return;
+    uint64_t count = is_quantile ? pack_take_up_to(reader, SEARCH_PACK_COUNT_MAX - state->count) : 1;
+    bool is_valid =
+        is_quantile ? values[0].kind == SEARCH_VALUE_NUMBER : values[0].kind != SEARCH_VALUE_ABSENT;
+    if (!pack_require(reader, is_valid && count != 0))
+        return;
+    search_tree_add(&state->tree, &reducer->layout, pool, values, count);
+    state->count += count;
+}
+
+bool search_reducer_import_step(const struct search_reducer *reducer, void *state, struct search_pool *pool,
+                                struct search_pack_input *input) {
+    struct state *own = state;
+    struct pack_reader *reader = &input->reader;
+    enum kind kind = reducer->function->kind;
+    uint8_t tag;
+    budget_charge(pool->budget, ADD_WORK);
+    while ((tag = pack_take_u8(reader)) == ROW_TAG && kind >= QUANTILE) {
+        import_kept_row(reducer, own, pool, input);
+        if (!budget_has_left(pool->budget))
+            return false;
+    }
+    if (!pack_require(reader, tag == kind && (kind != FIRST || own->count != 0)) || kind >= QUANTILE)
+        return true;
+    uint64_t count = pack_take_up_to(reader, SEARCH_PACK_COUNT_MAX - own->count);
+    if (kind == MINIMUM || kind == MAXIMUM) {
+        double extreme = pack_take_double(reader);
+        if (count != 0)
+            add_extreme(kind, own, extreme);
+    }
+    for (unsigned i = 0; i < reducer->function->sum_count; i++)
+        search_sum_import(&own->sums[i], reader);
+    own->count += count;
     return true;
 }
 

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "core/search/expr/search_expr.h"
-#include "core/search/results/search_tree.h"
+#include "core/search/results/search_pack.h"
 #include "core/search/schema/search_args.h"
 
 struct search_reducer;
@@ -33,6 +33,15 @@ bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
  * arguments until it returns true. */
 bool search_reducer_merge_step(const struct search_reducer *reducer, void *state, void *other,
                                struct search_pool *pool);
+
+/* Appends a state for another node, and uses it up. Call it with the same arguments until it returns true. */
+bool search_reducer_export_step(const struct search_reducer *reducer, void *state, struct search_pool *pool,
+                                struct buf *out);
+
+/* Adds an exported state to `state`. The pool must have is_sharing. Call it with the same arguments until it returns
+ * true. If the input has failed then, the state is unusable. */
+bool search_reducer_import_step(const struct search_reducer *reducer, void *state, struct search_pool *pool,
+                                struct search_pack_input *input);
 
 /* Computes the result, and uses up `state`. *result must initially be absent; a list is built in the pool, which
  * must have is_sharing. Call it with the same arguments until it returns true. */

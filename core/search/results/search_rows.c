@@ -50,6 +50,8 @@ void search_rows_free(struct search_rows *rows) {
         rows->others = other->next;
         search_rows_free(other);
     }
+    for (struct search_import *import = rows->imports; import != NULL; import = import->next)
+        buf_deinit(&import->exported);
     arena_deinit(&rows->pool.arena);
     mem_free(rows);
 }
@@ -69,10 +71,6 @@ struct search_cursor_options search_rows_cursor_options(const struct search_rows
 }
 
 /* ---- one row ---- */
-
-static void *state_of(struct search_row *group, const struct search_stage *stage, unsigned nth) {
-    return (char *)(group->values + stage->layout.width) + stage->reductions[nth].state_at;
-}
 
 /* Sets groups_left to the number of groups that the current row joins: one for each combination of the items of its
  * arrays. */
@@ -129,8 +127,8 @@ void search_rows__join_group(struct search_rows *rows) {
     }
     struct search_row *group = open_group(rows, &stage->layout, keys);
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count;) {
-        if (!search_reducer_add_step(stage->reductions[i].reducer, state_of(group, stage, i), rows->values,
-                                     &rows->pool))
+        if (!search_reducer_add_step(stage->reductions[i].reducer, search_rows__state(group, stage, i),
+                                     rows->values, &rows->pool))
             return;
         if (++rows->reduction_at < stage->reduction_count && !budget_has_left(rows->pool.budget))
             return; /* each reducer may copy a large value */
@@ -178,6 +176,7 @@ bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf
 
 void search_rows_add(struct search_rows *rows, struct search_rows *other) {
     must(other->others == NULL);
+    must(other->imports == NULL);
     other->next = rows->others;
     rows->others = rows->unmerged = other;
     rows->others_bytes += search_rows_bytes(other);
@@ -207,8 +206,9 @@ static void merge_row(struct search_rows *rows) {
         rows->taken = row;
     }
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
-        if (!search_reducer_merge_step(stage->reductions[i].reducer, state_of(rows->target, stage, i),
-                                       state_of(rows->taken, stage, i), &rows->pool))
+        if (!search_reducer_merge_step(stage->reductions[i].reducer,
+                                       search_rows__state(rows->target, stage, i),
+                                       search_rows__state(rows->taken, stage, i), &rows->pool))
             return;
     release_taken(rows, stage);
 }
@@ -225,8 +225,9 @@ static bool read_row(struct search_rows *rows) {
         budget_charge(rows->pool.budget, rows->plan.width_max);
     }
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
-        if (!search_reducer_finish_step(stage->reductions[i].reducer, state_of(rows->taken, stage, i),
-                                        &rows->pool, &rows->values[width + i]))
+        if (!search_reducer_finish_step(stage->reductions[i].reducer,
+                                        search_rows__state(rows->taken, stage, i), &rows->pool,
+                                        &rows->values[width + i]))
             return false;
     release_taken(rows, stage);
     return true;
@@ -255,11 +256,16 @@ static enum search_progress end_stage(struct search_rows *rows, struct buf *why)
     return SEARCH_PAUSED;
 }
 
-static enum search_progress advance(struct search_rows *rows, struct buf *why) {
+/* Does one piece of the merge. If `out` is not NULL, the first sink is exported to it instead of being passed on. */
+static enum search_progress advance(struct search_rows *rows, struct buf *out, struct buf *why) {
     const struct search_stage *sink = &rows->plan.stages[rows->sink];
     struct search_row *kept;
     if (rows->unmerged != NULL) {
         merge_row(rows);
+    } else if (rows->unread != NULL) {
+        return search_rows__import_next(rows, why) ? SEARCH_PAUSED : SEARCH_FAILED;
+    } else if (out != NULL) {
+        return search_rows__export_next(rows, out);
     } else if (rows->groups_left != 0) {
         search_rows__join_group(rows);
     } else if (rows->taken != NULL || rows->input.count != 0) {
@@ -274,15 +280,25 @@ static enum search_progress advance(struct search_rows *rows, struct buf *why) {
     return SEARCH_PAUSED;
 }
 
-enum search_progress search_rows_merge_step(struct search_rows *rows, struct budget *budget,
-                                            struct buf *why) {
+static enum search_progress advance_all(struct search_rows *rows, struct buf *out, struct budget *budget,
+                                        struct buf *why) {
     enum search_progress progress;
     rows->pool.budget = budget;
     rows->pool.is_sharing = true;
     do {
         if (!search_rows__check_bytes(rows, search_rows_bytes(rows) + rows->pool.shared_bytes, why))
             return SEARCH_FAILED;
-        progress = advance(rows, why);
+        progress = advance(rows, out, why);
     } while (progress == SEARCH_PAUSED && budget_has_left(budget));
     return progress;
+}
+
+enum search_progress search_rows_merge_step(struct search_rows *rows, struct budget *budget,
+                                            struct buf *why) {
+    return advance_all(rows, NULL, budget, why);
+}
+
+enum search_progress search_rows_export_step(struct search_rows *rows, struct buf *out, struct budget *budget,
+                                             struct buf *why) {
+    return advance_all(rows, out, budget, why);
 }

@@ -24,6 +24,16 @@ void search_rows_add(struct search_rows *rows, struct search_rows *other);
  * SEARCH_FAILED, even if nothing was added. On failure, `why` has the error. */
 enum search_progress search_rows_merge_step(struct search_rows *rows, struct budget *budget, struct buf *why);
 
+/* Used instead of search_rows_merge_step on a node that another one has asked. Merges the added results up to the
+ * first stage that needs all rows, and appends what that stage holds to `out`. Call it until it returns SEARCH_DONE or
+ * SEARCH_FAILED, after which the result can only be freed. The caller accounts for the memory of `out`. */
+enum search_progress search_rows_export_step(struct search_rows *rows, struct buf *out, struct budget *budget,
+                                             struct buf *why);
+
+/* Takes what another node has exported for the same command, and leaves the buffer empty. O(1). Call it any number of
+ * times before the merge. The bytes are not trusted: the merge fails if they are malformed or do not fit the command. */
+void search_rows_add_exported(struct search_rows *rows, struct buf *exported);
+
 /* The options of WITHCURSOR. */
 struct search_cursor_options {
     bool is_wanted;

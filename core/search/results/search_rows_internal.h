@@ -4,6 +4,16 @@
 
 #include "core/search/results/search_plan.h"
 
+/* The result of another node. It is kept after its merge, because rows point to its texts. */
+struct search_import {
+    struct search_import *next;
+    struct buf exported;
+    struct search_pack_input input;
+    bool is_begun; /* the header has been read */
+    uint64_t rows_left;
+    struct search_row *group; /* the row of the output whose states are being read, or NULL */
+};
+
 struct search_rows {
     struct search_plan plan;
     struct search_pool pool;
@@ -25,11 +35,14 @@ struct search_rows {
     struct search_rows *others;
     struct search_rows *next;
     struct search_rows *unmerged; /* the part of `others` that has not been merged yet */
-    size_t others_bytes;
-    struct search_row *taken;  /* the row that is being merged, finished or written; may be NULL */
-    struct search_row *target; /* the row of `output` into which `taken` is merged */
-    unsigned reduction_at;     /* the reducer at which a paused step continues */
-    uint64_t skipped;          /* rows that have been dropped for the sink's offset */
+    struct search_import *imports;
+    struct search_import *unread; /* the part of `imports` that has not been merged yet */
+    size_t others_bytes;          /* of `others` and `imports` */
+    bool is_exporting;            /* the header of the export has been written */
+    struct search_row *taken;     /* the row that is being merged, finished or written; may be NULL */
+    struct search_row *target;    /* the row of `output` into which `taken` is merged */
+    unsigned reduction_at;        /* the reducer at which a paused step continues */
+    uint64_t skipped;             /* rows that have been dropped for the sink's offset */
 
     struct {
         bool is_begun;
@@ -56,3 +69,15 @@ void search_rows__join_group(struct search_rows *rows);
 
 /* Fails with false if `bytes` is over the query's memory limit. */
 bool search_rows__check_bytes(const struct search_rows *rows, size_t bytes, struct buf *why);
+
+/* The state of a stage's nth reducer in one of its groups. */
+static inline void *search_rows__state(struct search_row *group, const struct search_stage *stage,
+                                       unsigned nth) {
+    return (char *)(group->values + stage->layout.width) + stage->reductions[nth].state_at;
+}
+
+/* Appends the next piece of the output to `out`. Returns SEARCH_PAUSED, or SEARCH_DONE after the last. */
+enum search_progress search_rows__export_next(struct search_rows *rows, struct buf *out);
+
+/* Merges the next piece of `unread` into the output. Fails with false. */
+bool search_rows__import_next(struct search_rows *rows, struct buf *why);

@@ -17,8 +17,9 @@ static void add_digit(struct search_sum *sum, int position, int64_t digit) {
             sum->digits[i] = i >= rise ? sum->digits[i - rise] : 0;
         sum->top = position;
     }
-    if (sum->top - position < SEARCH_SUM_DIGITS)
-        sum->digits[sum->top - position] += digit;
+    int at = sum->top - position;
+    if (at < SEARCH_SUM_DIGITS) /* an imported digit may have any value, so the addition must wrap around */
+        sum->digits[at] = (int64_t)((uint64_t)sum->digits[at] + (uint64_t)digit);
 }
 
 void search_sum_add(struct search_sum *sum, double term) {
@@ -51,6 +52,24 @@ void search_sum_merge(struct search_sum *sum, const struct search_sum *other) {
     for (int i = 0; i < SEARCH_SUM_DIGITS; i++)
         add_digit(sum, other->top - i, other->digits[i]);
     sum->not_finite += other->not_finite;
+}
+
+void search_sum_export(const struct search_sum *sum, struct buf *out) {
+    pack_put_u8(out, (uint8_t)sum->top);
+    pack_put_double(out, (double)sum->not_finite);
+    buf_put(out, sum->digits, sizeof sum->digits);
+}
+
+void search_sum_import(struct search_sum *sum, struct pack_reader *reader) {
+    enum { EXPONENT_MAX = 1023, TOP_MAX = (EXPONENT_MAX - EXPONENT_MIN) / DIGIT_BITS };
+    struct search_sum other = {.top = pack_take_u8(reader)};
+    double not_finite = pack_take_double(reader);
+    for (int i = 0; i < SEARCH_SUM_DIGITS; i++)
+        other.digits[i] = (int64_t)pack_take_u64(reader);
+    if (!pack_require(reader, other.top <= TOP_MAX && (not_finite == 0 || !isfinite(not_finite))))
+        return;
+    other.not_finite = (float)not_finite;
+    search_sum_merge(sum, &other);
 }
 
 double search_sum_value(const struct search_sum *sum) {

@@ -4,7 +4,7 @@
  * to 140 bits below the largest term, for up to 2^34 terms. A zeroed sum is 0. Thread: any. */
 #pragma once
 
-#include <stdint.h>
+#include "core/base/pack.h"
 
 enum { SEARCH_SUM_DIGITS = 6 };
 
@@ -24,3 +24,9 @@ double search_sum_value(const struct search_sum *sum);
 
 /* The sample standard deviation of `count` numbers, from their sum and the sum of their squares. */
 double search_sum_deviation(struct search_sum sum, struct search_sum squares, uint64_t count);
+
+/* Appends the sum for another node: `top` as a u8, `not_finite` as a double, and each digit as a u64. */
+void search_sum_export(const struct search_sum *sum, struct buf *out);
+
+/* Adds an exported sum to `sum`, or makes the reader fail. */
+void search_sum_import(struct search_sum *sum, struct pack_reader *reader);

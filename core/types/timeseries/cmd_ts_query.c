@@ -7,6 +7,7 @@
 
 #include "core/command/command_id.h"
 #include "core/types/timeseries/cmd_ts_report.h"
+#include "core/types/timeseries/ts_exchange.h"
 
 #include "core/types/timeseries/errors.def"
 
@@ -100,7 +101,8 @@ struct label_query {
     struct ts_lookup_request request;
     uint64_t empty_values_max;
     struct ts_lookup *lookup;     /* NULL if the request is invalid */
-    struct cmd_ts_report *report; /* NULL until the last pass has ended */
+    struct ts_exchange exchange;  /* has the matches from the end of the last pass until the report begins */
+    struct cmd_ts_report *report; /* may be NULL */
 };
 
 static void query_free(void *query) {
@@ -109,6 +111,7 @@ static void query_free(void *query) {
         cmd_ts_report_free(q->report);
     if (q->lookup != NULL)
         ts_lookup_free(q->lookup);
+    ts_exchange_deinit(&q->exchange);
     ts_filter_deinit(&q->request.filter);
     mem_free(q->request.query.times);
     mem_free(q);
@@ -137,12 +140,29 @@ static bool query_end_pass(void *query) {
     struct label_query *q = query;
     if (ts_lookup_end_pass(q->lookup))
         return true;
-    q->report = cmd_ts_report_new(&q->request, q->lookup, q->empty_values_max);
+    ts_exchange_init(&q->exchange, &q->request, q->lookup);
     return false;
 }
 
+static bool query_step_export(void *query, struct buf *out, struct budget *budget) {
+    return ts_exchange_export_step(&((struct label_query *)query)->exchange, out, budget);
+}
+
+static void query_add_exported(void *query, struct buf *exported) {
+    ts_exchange_add(&((struct label_query *)query)->exchange, exported);
+}
+
 static bool query_step_reply(void *query, struct resp_out *out, struct budget *budget, struct buf *why) {
-    return cmd_ts_report_step(((struct label_query *)query)->report, out, budget, why);
+    struct label_query *q = query;
+    if (!ts_exchange_import_step(&q->exchange, budget))
+        return false;
+    if (q->exchange.error != NULL) {
+        buf_put_bytes(why, reply_err_text(q->exchange.error));
+        return true;
+    }
+    if (q->report == NULL)
+        q->report = cmd_ts_report_new(&q->request, &q->exchange.matches, q->empty_values_max);
+    return cmd_ts_report_step(q->report, out, budget, why);
 }
 
 /* The handler of all four commands. */
@@ -152,6 +172,8 @@ void cmd_ts_query(struct exec *x) {
         .step_shard = query_step_shard,
         .shard_bytes = query_shard_bytes,
         .end_pass = query_end_pass,
+        .step_export = query_step_export,
+        .add_exported = query_add_exported,
         .step_reply = query_step_reply,
         .free = query_free,
         .cluster_error = REPLY_ERR_TS_CLUSTER,

@@ -80,15 +80,14 @@ struct cmd_ts_report {
     struct budget *budget;
 };
 
-struct cmd_ts_report *cmd_ts_report_new(const struct ts_lookup_request *request, struct ts_lookup *lookup,
+struct cmd_ts_report *cmd_ts_report_new(const struct ts_lookup_request *request, struct ts_matches *matches,
                                         uint64_t empty_values_max) {
     struct cmd_ts_report *r = mem_zalloc(sizeof *r);
-    struct ts_matches matches = {0};
-    ts_lookup_take_matches(lookup, &matches);
     r->request = request;
-    r->matches = matches.items;
-    r->match_count = matches.count;
-    r->sort = (struct sort){.sorted = mem_alloc(matches.count * sizeof *matches.items + 1), .width = 1};
+    r->matches = matches->items;
+    r->match_count = matches->count;
+    *matches = (struct ts_matches){0};
+    r->sort = (struct sort){.sorted = mem_alloc(r->match_count * sizeof *r->matches + 1), .width = 1};
     if (request->reducer != TS_AGGREGATOR_NONE)
         r->group_ends = mem_alloc((r->match_count + 1) * sizeof(size_t));
     r->empty_values_left = empty_values_max;

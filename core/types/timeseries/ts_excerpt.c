@@ -30,6 +30,7 @@ struct ts_excerpt {
     /* The copies, each a struct ts_chunk: in the query's direction while copying, and oldest first afterwards. */
     struct DYNARRAY(void *) chunks;
     size_t chunk_bytes;
+    size_t exported_chunks;
     int64_t kept_from;
     struct ts_sample latest;
     uint64_t proven_rows; /* the copies are certain to yield this many rows */
@@ -257,4 +258,122 @@ bool ts_excerpt_shrink(struct ts_excerpt *excerpt, const struct ts_query *query,
         buf_deinit(&excerpt->rows);
     }
     return step != TS_STEP_PAUSED;
+}
+
+/* ---- other nodes ---- */
+
+/* An exported excerpt is a sequence of pieces. Each is its kind as a u8, and these fields (core/base/pack.h): */
+enum piece {
+    PIECE_ROWS,       /* a text of up to PIECE_ROWS_MAX rows, each a u64 time and its doubles */
+    PIECE_ROWS_END,   /* nothing */
+    PIECE_CHUNK,      /* the first sample, the bits of the codes as a u32, and their words */
+    PIECE_CHUNKS_END, /* `kept_from` as a u64, and the sample `latest` */
+};
+
+enum { PIECE_ROWS_MAX = 1024, CHUNK_BITS_MAX = 1 << 30 };
+
+void ts_excerpt_put_sample(struct buf *out, struct ts_sample sample) {
+    pack_put_u64(out, (uint64_t)sample.time);
+    pack_put_double(out, sample.value);
+}
+
+struct ts_sample ts_excerpt_take_sample(struct pack_reader *reader) {
+    int64_t time = (int64_t)pack_take_u64(reader);
+    pack_require(reader, time >= -1);
+    return (struct ts_sample){time, pack_take_double(reader)};
+}
+
+bool ts_excerpt_export_next(struct ts_excerpt *excerpt, const struct ts_query *query, struct buf *out) {
+    if (excerpt->read_bytes != excerpt->rows.len) {
+        size_t bytes = MIN_OF(excerpt->rows.len - excerpt->read_bytes, PIECE_ROWS_MAX * row_size(query));
+        pack_put_u8(out, PIECE_ROWS);
+        pack_put_text(out, bytes_of(excerpt->rows.ptr + excerpt->read_bytes, bytes));
+        excerpt->read_bytes += bytes;
+        return false;
+    }
+    if (excerpt->exported_chunks != excerpt->chunks.count) {
+        const struct ts_chunk *chunk = excerpt->chunks.items[excerpt->exported_chunks++];
+        pack_put_u8(out, PIECE_CHUNK);
+        ts_excerpt_put_sample(out, chunk->first);
+        pack_put_u32(out, chunk->last.bits);
+        buf_put(out, chunk->words, ts_chunk_word_bytes(chunk->last.bits));
+        return false;
+    }
+    pack_put_u8(out, excerpt->has_rows ? PIECE_ROWS_END : PIECE_CHUNKS_END);
+    if (!excerpt->has_rows) {
+        pack_put_u64(out, (uint64_t)excerpt->kept_from);
+        ts_excerpt_put_sample(out, excerpt->latest);
+    }
+    return true;
+}
+
+static void import_rows(struct ts_excerpt_import *import, struct pack_reader *reader, struct budget *budget) {
+    struct buf *rows = &import->excerpt->rows;
+    struct bytes piece = pack_take_text(reader);
+    size_t size = row_size(import->query);
+    if (!pack_require(reader, piece.len % size == 0 && piece.len / size <= PIECE_ROWS_MAX &&
+                                  (rows->len + piece.len) / size <= import->query->count_max))
+        return;
+    for (size_t at = 0; at < piece.len; at += size) {
+        int64_t time;
+        memcpy(&time, piece.ptr + at, sizeof time);
+        bool is_in_order = import->query->is_reverse ? time <= import->row_time : time >= import->row_time;
+        pack_require(reader, time >= 0 && (is_in_order || rows->len + at == 0));
+        import->row_time = time;
+        budget_charge(budget, ROW_WORK);
+    }
+    buf_put_bytes(rows, piece);
+}
+
+/* Adds a chunk that has all its words, but counts only its first sample so far. */
+static void import_chunk(struct ts_excerpt_import *import, int64_t previous_time, struct pack_reader *reader,
+                         struct budget *budget) {
+    struct ts_sample first = ts_excerpt_take_sample(reader);
+    import->bits = pack_take_u32(reader);
+    struct bytes words = pack_take_bytes(reader, ts_chunk_word_bytes(import->bits));
+    if (!pack_require(reader, first.time > previous_time && import->bits <= CHUNK_BITS_MAX))
+        return;
+    /* An invalid code may reach beyond the words. */
+    struct ts_chunk *chunk = mem_zalloc(sizeof *chunk + words.len + TS_CODE_WORDS * sizeof(uint64_t));
+    *chunk = (struct ts_chunk){.count = 1, .first = first, .last = ts_chunk_first_coder(first)};
+    memcpy(chunk->words, words.ptr, words.len);
+    DYNARRAY_PUSH(&import->excerpt->chunks, chunk);
+    import->excerpt->chunk_bytes += sizeof *chunk + words.len;
+    budget_charge(budget, (int64_t)words.len / CHUNK_BYTES_PER_WORK);
+}
+
+/* Decodes further codes of an imported chunk, to check them and to complete its header. */
+static void import_codes(struct ts_chunk *chunk, uint32_t bits, struct pack_reader *reader,
+                         struct budget *budget) {
+    struct ts_coder *coder = &chunk->last;
+    do {
+        int64_t previous_time = coder->time;
+        ts_chunk_decode(chunk->words, coder);
+        chunk->count++;
+        pack_require(reader, coder->time > previous_time && coder->bits <= bits &&
+                                 coder->length + coder->trailing <= 64);
+    } while (budget_spend(budget, ROW_WORK) && coder->bits < bits && !reader->has_failed);
+}
+
+bool ts_excerpt_import_next(struct ts_excerpt_import *import, struct pack_reader *reader,
+                            struct budget *budget) {
+    struct ts_excerpt *excerpt = import->excerpt;
+    struct ts_chunk *last = excerpt->chunks.count != 0 ? DYNARRAY_LAST(&excerpt->chunks) : NULL;
+    if (last != NULL && last->last.bits < import->bits) {
+        import_codes(last, import->bits, reader, budget);
+        return false;
+    }
+    int64_t last_time = last != NULL ? last->last.time : -1;
+    budget_charge(budget, CHUNK_WORK);
+    switch ((enum piece)pack_take_u8(reader)) {
+    case PIECE_ROWS: import_rows(import, reader, budget); return false;
+    case PIECE_ROWS_END: excerpt->has_rows = true; return pack_require(reader, last == NULL);
+    case PIECE_CHUNK: import_chunk(import, last_time, reader, budget); return false;
+    case PIECE_CHUNKS_END:
+        excerpt->kept_from = (int64_t)pack_take_up_to(reader, INT64_MAX);
+        excerpt->latest = ts_excerpt_take_sample(reader);
+        return pack_require(reader, excerpt->rows.len == 0 &&
+                                        (excerpt->latest.time < 0 || excerpt->latest.time > last_time));
+    }
+    return pack_require(reader, false);
 }

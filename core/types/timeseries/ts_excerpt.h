@@ -9,6 +9,7 @@
  * get the same query. Both stages return true when they are done, and false if their budget has ended first. */
 #pragma once
 
+#include "core/base/pack.h"
 #include "core/types/timeseries/ts_range.h"
 
 /* If the chunks that a query needs have at most this many bytes, they are copied without a pause, so the excerpt shows
@@ -40,3 +41,25 @@ bool ts_excerpt_shrink(struct ts_excerpt *excerpt, const struct ts_query *query,
  * variable in each call. */
 enum ts_step ts_excerpt_next(struct ts_excerpt *excerpt, const struct ts_query *query,
                              uint64_t *empty_values_left, struct budget *budget, struct ts_row *row_out);
+
+/* ---- other nodes ---- */
+
+/* Write and read a sample whose time may be -1: the time as a u64, and the value as a double. */
+void ts_excerpt_put_sample(struct buf *out, struct ts_sample sample);
+struct ts_sample ts_excerpt_take_sample(struct pack_reader *reader);
+
+/* Used instead of ts_excerpt_next: appends one chunk or some rows to `out`. Call it until it returns true. */
+bool ts_excerpt_export_next(struct ts_excerpt *excerpt, const struct ts_query *query, struct buf *out);
+
+/* Borrows an empty excerpt and its query. The other fields are private, and initially zero. */
+struct ts_excerpt_import {
+    struct ts_excerpt *excerpt;
+    const struct ts_query *query;
+    uint32_t bits;    /* of all codes of the last chunk, which is valid up to its last.bits */
+    int64_t row_time; /* of the last row */
+};
+
+/* Reads and checks a further piece of an exported excerpt. Call it until it returns true or the reader has failed, after
+ * which the excerpt can only be freed. */
+bool ts_excerpt_import_next(struct ts_excerpt_import *import, struct pack_reader *reader,
+                            struct budget *budget);

@@ -37,6 +37,7 @@ struct part {
     struct ts_matches matches;
     struct destinations destinations;
     size_t bytes; /* of all that `matches` and `destinations` point to */
+    bool has_missed_source;
 
     struct ts_match *unfinished;           /* the match whose excerpt is being made, or NULL */
     const struct destination *destination; /* the put-aside destination that `unfinished` is, or NULL */
@@ -63,14 +64,24 @@ struct step {
 };
 
 /* Gives a block of `size` bytes that is followed by copies of two strings, and points the strings to these copies. */
-static void *alloc_with_strings(const struct step *s, size_t size, struct bytes *a, struct bytes *b) {
+static void *alloc_with_strings(size_t size, struct bytes *a, struct bytes *b) {
     char *block = mem_alloc(size + a->len + b->len), *second = bytes_copy_short(block + size, *a);
     (void)bytes_copy_short(second, *b);
     *a = bytes_of(block + size, a->len);
     *b = bytes_of(second, b->len);
-    s->part->bytes += mem_usable(block);
-    budget_charge(s->budget, MATCH_WORK + (int64_t)(a->len + b->len) / LABEL_BYTES_PER_WORK);
     return block;
+}
+
+static void count_block(const struct step *s, const void *block) {
+    size_t bytes = mem_usable(block);
+    s->part->bytes += bytes;
+    budget_charge(s->budget, MATCH_WORK + (int64_t)bytes / LABEL_BYTES_PER_WORK);
+}
+
+struct ts_match *ts_lookup_new_match(struct bytes key, struct bytes group) {
+    struct ts_match *match = alloc_with_strings(sizeof *match, &key, &group);
+    *match = (struct ts_match){.key = key, .group = group};
+    return match;
 }
 
 /* ---- copying one series ---- */
@@ -122,6 +133,8 @@ static struct ts_open_bucket read_source(const struct step *s, struct bytes sour
     bool is_series = key_links_can_join(s->shard->x, key, source) &&
                      key_open_no_effects(s->shard->x, source, &kv) &&
                      entry_type(kv.entry) == VALUE_TIMESERIES;
+    if (!is_series && s->shard->may_be_elsewhere != NULL && key_links_can_join(s->shard->x, key, source))
+        s->part->has_missed_source |= s->shard->may_be_elsewhere(s->shard->ctx, source);
     return ts_rule_find_open(is_series ? entry_object(kv.entry) : NULL, key);
 }
 
@@ -181,8 +194,9 @@ static bool begin_match(const struct step *s, const struct entry *e, const struc
     struct key_view kv;
     if (s->request->kind != TS_LOOKUP_KEYS)
         must(key_open_read(s->shard->x, key, &kv)); /* counts a hit, and a use for eviction */
-    struct ts_match *match = alloc_with_strings(s, sizeof *match, &key, &group);
-    *match = (struct ts_match){.key = key, .group = group, .labels = copy_labels(s->request, series->labels)};
+    struct ts_match *match = ts_lookup_new_match(key, group);
+    count_block(s, match);
+    match->labels = copy_labels(s->request, series->labels);
     size_t label_bytes = match->labels != NULL ? mem_usable(match->labels) : 0;
     size_t compared = ts_labels_count(series->labels) * (1 + s->request->selected_count);
     s->part->bytes += label_bytes;
@@ -205,7 +219,8 @@ static bool begin_match(const struct step *s, const struct entry *e, const struc
 
 static void put_aside(const struct step *s, const struct entry *e, unsigned source_shard) {
     struct bytes key = entry_key(e), source = ts_series_link_key(ts_series_link(entry_object(e), 0));
-    struct destination *destination = alloc_with_strings(s, sizeof *destination, &key, &source);
+    struct destination *destination = alloc_with_strings(sizeof *destination, &key, &source);
+    count_block(s, destination);
     *destination = (struct destination){.key = key, .source = source, .source_shard = source_shard};
     DYNARRAY_PUSH(&s->part->destinations, destination);
 }
@@ -297,6 +312,13 @@ size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index) {
     const struct part *part = &lookup->parts[index];
     return part->bytes + (part->matches.capacity + part->destinations.capacity) * sizeof(void *) +
            (part->unfinished != NULL ? ts_excerpt_bytes(part->unfinished->excerpt) : 0);
+}
+
+bool ts_lookup_has_missed_source(const struct ts_lookup *lookup) {
+    for (unsigned i = 0; i < lookup->part_count; i++)
+        if (lookup->parts[i].has_missed_source)
+            return true;
+    return false;
 }
 
 void ts_lookup_take_matches(struct ts_lookup *lookup, struct ts_matches *matches) {

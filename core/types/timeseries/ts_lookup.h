@@ -39,6 +39,9 @@ struct ts_match {
     struct ts_excerpt *excerpt; /* with TS_LOOKUP_RANGES */
 };
 
+/* Gives a match that has only copies of these two strings. */
+struct ts_match *ts_lookup_new_match(struct bytes key, struct bytes group);
+
 /* NULL is allowed. */
 void ts_lookup_free_match(struct ts_match *match);
 
@@ -54,6 +57,10 @@ void ts_lookup_free(struct ts_lookup *lookup);
 bool ts_lookup_step(struct ts_lookup *lookup, const struct exec_query_shard *shard, struct budget *budget);
 size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index);
 bool ts_lookup_end_pass(struct ts_lookup *lookup);
+
+/* After the last pass: true if LATEST needed a source that a migration may have put on another node. The matches may
+ * then lack their open buckets. */
+bool ts_lookup_has_missed_source(const struct ts_lookup *lookup);
 
 /* After the last pass: appends the matches of all shards to `matches`, and gives them to the caller. */
 void ts_lookup_take_matches(struct ts_lookup *lookup, struct ts_matches *matches);

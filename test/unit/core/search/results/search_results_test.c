@@ -16,6 +16,8 @@ struct world {
     unsigned shard_count;
     struct entry *entries[DOCUMENTS];
     int64_t step_work;
+    bool has_nodes;   /* after the first shard, each two are another node */
+    size_t cut_bytes; /* are missing at the end of each node's message */
     bool has_changes;
     struct rng rng;
 };
@@ -92,7 +94,20 @@ static struct search_rows *run_part(struct world *world, const struct search_par
     return rows;
 }
 
-/* Gives the reply as a C string. The documents are gone before the merge. */
+/* Takes `other`, and adds it to `rows` as the result of another node. */
+static void send_rows(const struct world *world, struct search_rows *rows, struct search_rows *other) {
+    struct buf message = {0}, why = {0};
+    while (search_rows_export_step(other, &message, BUDGET_FIXED(world->step_work), &why) == SEARCH_PAUSED)
+        continue;
+    must(why.len == 0);
+    search_rows_free(other);
+    message.len -= MIN_OF(message.len, world->cut_bytes);
+    size_t bytes = search_rows_bytes(rows) + message.len;
+    search_rows_add_exported(rows, &message);
+    must(search_rows_bytes(rows) >= bytes);
+}
+
+/* Gives the reply, or the error of the merge, as a C string. The documents are gone before the merge. */
 static struct buf run(struct world world, enum search_command command, const char *text) {
     struct bytes words[2 + WORDS_MAX] = {0};
     struct search_part_options options = {.command = command,
@@ -102,14 +117,22 @@ static struct buf run(struct world world, enum search_command command, const cha
                                           .ctx = &world,
                                           .limits = {1000, 10000, 16 << 20, 0, 2},
                                           .is_alone = true};
-    struct search_rows *rows = NULL;
+    struct search_rows *rows = NULL, *node = NULL;
     world_init(&world);
     for (unsigned i = 0; i < world.shard_count; i++) {
         options.index = world.indexes[i];
-        if (i == 0)
-            rows = run_part(&world, &options);
-        else
-            search_rows_add(rows, run_part(&world, &options));
+        options.random_seed = i;
+        struct search_rows *part = run_part(&world, &options);
+        if (i == 0) {
+            rows = part;
+        } else if (!world.has_nodes) {
+            search_rows_add(rows, part);
+        } else if (i % 2 != 0) {
+            node = part;
+        } else {
+            search_rows_add(node, part);
+            send_rows(&world, rows, node);
+        }
     }
     world_deinit(&world);
 
@@ -117,16 +140,16 @@ static struct buf run(struct world world, enum search_command command, const cha
     struct resp_out out;
     while (search_rows_merge_step(rows, BUDGET_FIXED(world.step_work), &reply) == SEARCH_PAUSED)
         continue;
-    cr_assert_eq(reply.len, 0, "%.*s", (int)reply.len, reply.ptr);
+    bool has_failed = reply.len != 0;
     resp_out_init(&out, &reply, 2);
-    while (!search_rows_reply_step(rows, UINT64_MAX, &out, BUDGET_FIXED(world.step_work)))
+    while (!has_failed && !search_rows_reply_step(rows, UINT64_MAX, &out, BUDGET_FIXED(world.step_work)))
         continue;
     search_rows_free(rows);
     buf_put_char(&reply, '\0');
     return reply;
 }
 
-Test(search_results, replies_depend_on_neither_shards_nor_steps) {
+Test(search_results, replies_depend_on_neither_shards_nor_nodes_nor_steps) {
     static const struct {
         enum search_command command;
         const char *text;
@@ -143,14 +166,28 @@ Test(search_results, replies_depend_on_neither_shards_nor_steps) {
         {SEARCH_COMMAND_AGGREGATE,
          "* SORTBY 1 @g LIMIT 5 99 GROUPBY 1 @g REDUCE TOLIST 1 n AS l GROUPBY 1 @l "
          "REDUCE COUNT 0 AS c REDUCE TOLIST 1 l SORTBY 2 @c DESC LIMIT 2 20"},
+        {SEARCH_COMMAND_AGGREGATE, "* APPLY @n%3 AS m GROUPBY 1 @m REDUCE COUNT 0 REDUCE SUM 1 n REDUCE AVG "
+                                   "1 n REDUCE MAX 1 n REDUCE MIN 1 g "
+                                   "REDUCE COUNT_DISTINCT 1 g REDUCE COUNT_DISTINCTISH 1 n REDUCE "
+                                   "FIRST_VALUE 4 g BY n DESC REDUCE RANDOM_SAMPLE 2 m 70"},
+        {SEARCH_COMMAND_AGGREGATE, "* GROUPBY 0"},
+        {SEARCH_COMMAND_SEARCH, "* LIMIT 0 0"},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct buf expected =
             run((struct world){.shard_count = 1, .step_work = INT32_MAX}, cases[i].command, cases[i].text);
-        for (int64_t work = 1; work <= 10000; work *= 100) {
-            struct buf reply = run((struct world){.shard_count = SHARDS_MAX, .step_work = work},
-                                   cases[i].command, cases[i].text);
+        cr_assert_eq(expected.ptr[0], '*', "%s", expected.ptr);
+        for (unsigned k = 0; k < 6; k++) {
+            static const int64_t works[] = {1, 100, 10000};
+            struct world world = {.shard_count = SHARDS_MAX, .step_work = works[k / 2], .has_nodes = k % 2};
+            struct buf reply = run(world, cases[i].command, cases[i].text);
             cr_assert_str_eq(reply.ptr, expected.ptr, "%s", cases[i].text);
+            buf_deinit(&reply);
+        }
+        for (size_t cut = 1; cut < 100000; cut *= 10) {
+            struct world world = {.shard_count = 3, .step_work = 100, .has_nodes = true, .cut_bytes = cut};
+            struct buf reply = run(world, cases[i].command, cases[i].text);
+            cr_assert_not_null(strstr(reply.ptr, "does not fit the query"), "%s", cases[i].text);
             buf_deinit(&reply);
         }
         buf_deinit(&expected);

@@ -38,6 +38,21 @@ static struct ts_query random_query(int64_t *times) {
     return q;
 }
 
+/* Takes an excerpt, and gives it as another node receives it. */
+static struct ts_excerpt *send_excerpt(struct ts_excerpt *excerpt, const struct ts_query *q) {
+    struct buf message = {0};
+    while (!ts_excerpt_export_next(excerpt, q, &message))
+        continue;
+    ts_excerpt_free(excerpt);
+    struct pack_reader reader = {.rest = buf_bytes(&message)};
+    struct ts_excerpt_import import = {.excerpt = ts_excerpt_new(), .query = q};
+    while (!ts_excerpt_import_next(&import, &reader, BUDGET_FIXED(1)))
+        must(!reader.has_failed);
+    must(reader.rest.len == 0);
+    buf_deinit(&message);
+    return import.excerpt;
+}
+
 static void assert_same_rows(const struct ts_query *q, const struct ts_series *series,
                              struct ts_sample latest) {
     struct ts_excerpt *excerpt = ts_excerpt_new();
@@ -45,6 +60,8 @@ static void assert_same_rows(const struct ts_query *q, const struct ts_series *s
         continue;
     while (!ts_excerpt_shrink(excerpt, q, BUDGET_FIXED(1)))
         continue;
+    if (below(2))
+        excerpt = send_excerpt(excerpt, q);
     uint64_t whole_left = 300, sliced_left = 300;
     struct ts_range range;
     ts_range_init(&range, q, (struct ts_range_input){.series = series, .latest = latest}, &whole_left);
