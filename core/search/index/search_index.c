@@ -28,6 +28,7 @@
 #include "core/base/min_max.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"
+#include "core/search/index/search_summary.h"
 
 enum { FREE_DOCUMENT_WORK = 150, FREQUENCY_MAX = 1 << 20, STEM_WEIGHT_DIVISOR = 5 };
 
@@ -68,6 +69,7 @@ struct search_index *search_index_new(const struct search_schema *schema, uint64
     index->schema = index->reader.schema = schema;
     index->seed = hash_seed;
     index->documents.bytes = &index->document_bytes;
+    index->documents.extra_bytes = sizeof(struct search_summary);
     index->stemmer = search_stemmer_new(schema->language);
     index->due_slot = schema->field_count;
     link_init_head(&index->watches);
@@ -107,6 +109,7 @@ bool search_index_free_step(struct search_index *index, struct budget *budget) {
         if (!budget_spend(budget, FREE_DOCUMENT_WORK))
             return false;
     }
+    search_memory_free(&index->document_bytes, index->slot_totals);
     dcheck(index->document_bytes + index->posting_bytes == 0); /* I3 */
     struct buf *bufs[] = {&index->error_key, &index->reader.error, &index->reader.values,
                           &index->draft,     &index->slot,         &index->word};
@@ -185,13 +188,6 @@ void search_index_visit_tags(const struct search_index *index, uint32_t number, 
         visit(ctx, search_term_text(search_terms_at(index->fields[field].terms, tag)));
 }
 
-struct bytes search_index_find_tag(const struct search_index *index, unsigned field, struct bytes from) {
-    struct ordset_iter iter;
-    const struct search_terms *tags = index->fields[field].terms;
-    const struct search_term *tag = tags ? search_terms_seek(tags, from, &iter) : NULL;
-    return tag ? search_term_text(tag) : BYTES_NONE;
-}
-
 /* ---- defragmentation ---- */
 
 /* A pass goes through these four parts, and then through two parts for each field: its contents and its `missing`. */
@@ -206,6 +202,7 @@ static bool defrag_documents(struct search_index *index, struct search_defrag *d
             return false;
     }
     if (defrag->stage == 0) {
+        index->slot_totals = mem_defrag(defrag->mem, index->slot_totals);
         defrag->stage = 1;
         defrag->item = 0;
     }
@@ -343,5 +340,5 @@ void search_index_check(const struct search_index *index) {
     must(postings == index->posting_count);
     must(length == index->length); /* I3 */
     must(bytes == index->posting_bytes);
-    must(search_table_check(&index->documents) == index->document_bytes);
+    must(search_table_check(&index->documents) + search_summary_check(index) == index->document_bytes);
 }

@@ -74,10 +74,6 @@ struct search_value search_index_sort_value(const struct search_index *index, ui
 void search_index_visit_tags(const struct search_index *index, uint32_t number, unsigned field,
                              void (*visit)(void *ctx, struct bytes tag), void *ctx);
 
-/* Finds the least tag of a TAG field that is not less than `from`, and borrows it until the index changes. Its
- * pointer is NULL if there is none. */
-struct bytes search_index_find_tag(const struct search_index *index, unsigned field, struct bytes from);
-
 /* Passes the blocks of the documents, terms, postings and vectors to mem_defrag. Returns false if the budget has
  * ended first. Returns true at the end of a pass, and also if an update or a vector search is in the way. The next
  * call continues where this one has stopped. Matchers are not affected, but borrowed texts become invalid. */

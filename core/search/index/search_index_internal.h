@@ -33,6 +33,7 @@ struct search_watch {
 struct search_word_counts {
     uint32_t length;        /* the sum of the frequencies of all words */
     uint32_t frequency_max; /* the greatest frequency of a word or a stem */
+    uint32_t repeats;       /* as in struct search_summary */
 };
 
 /* The state of one pass that counts the words of a document. */
@@ -63,7 +64,9 @@ struct search_update {
 struct search_index {
     const struct search_schema *schema;
     uint64_t seed;
-    struct search_table documents; /* the forward records, by key and by number */
+    struct search_table documents;          /* the forward records, by key and by number */
+    struct search_slot_totals *slot_totals; /* NULL until a query needs them (search_summary.c) */
+    uint64_t additions;                     /* counts the documents that have been added */
     struct search_terms words, stems;
     struct search_stemmer *stemmer;
     struct search_postings due; /* pairs of an expiry time in ms and a document */

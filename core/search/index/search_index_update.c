@@ -12,6 +12,7 @@
 #include "core/base/min_max.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"
+#include "core/search/index/search_summary.h"
 
 #include <ctype.h>
 
@@ -78,13 +79,15 @@ static uint32_t saturating_add(uint32_t a, uint32_t b) {
     return a > UINT32_MAX - b ? UINT32_MAX : a + b;
 }
 
-static inline void count_term(struct search_word_counter *counter, struct search_term *term,
+/* Returns true if the pass has met the term before. */
+static inline bool count_term(struct search_word_counter *counter, struct search_term *term,
                               uint32_t frequency) {
     bool is_first = term->visit != counter->visit;
     term->visit = counter->visit;
     term->document_count += is_first ? (uint32_t)counter->change : 0;
     term->frequency = saturating_add(is_first ? 0 : term->frequency, frequency);
     counter->counts.frequency_max = MAX_OF(counter->counts.frequency_max, term->frequency);
+    return !is_first;
 }
 
 /* Counts the words in `rest`, which is a part of the slot of a TEXT field, and removes them from it. */
@@ -93,9 +96,11 @@ static bool count_slot(struct search_index *index, struct search_word_counter *c
     for (uint32_t number; search_record_take_term(rest, &number);) {
         struct search_term *word = search_terms_at(&index->words, number);
         counter->counts.length = saturating_add(counter->counts.length, field->frequency);
-        count_term(counter, word, field->frequency);
+        bool is_repeated = count_term(counter, word, field->frequency);
         if (word->stem != SEARCH_NO_STEM && field->stem_frequency > 0)
-            count_term(counter, search_terms_at(&index->stems, word->stem), field->stem_frequency);
+            is_repeated |=
+                count_term(counter, search_terms_at(&index->stems, word->stem), field->stem_frequency);
+        counter->counts.repeats |= is_repeated * search_summary_bit(word);
         if (!budget_spend(budget, VISIT_WORK))
             return false;
     }
@@ -570,6 +575,8 @@ static void tell_watches(struct search_index *index, uint32_t number, bool is_ad
 
 static bool replace_record(struct search_index *index, ATTR_UNUSED struct budget *budget) {
     const struct search_update *update = &index->update;
+    search_summary_update(index);
+    index->additions += update->old == NULL;
     if (update->record == NULL)
         search_table_remove(&index->documents, update->number);
     else if (update->old != NULL)

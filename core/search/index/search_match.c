@@ -20,6 +20,10 @@
  * scores, its work or its memory. Dictionaries, postings and graphs mix all documents, so such a query uses none of
  * them. It *selects* the visible documents by their keys, and tests each by its record (search_match_filtered.c).
  *
+ * The documents outside a query's hash slots are no secret, so a query with a set of slots runs as usual. Collecting
+ * skips those documents by their summaries (search_summary.h). The dictionary's counts include them, so the documents
+ * of each term are counted from its postings. Neither is needed on a shard whose documents are all in the set.
+ *
  *   I1  `found` is exact for unchanged documents. Their postings stay, and so do the numbers of their terms. If a
  *       term is freed or created meanwhile, only changed documents have its number.
  *   I2  A document that has changed before collecting ends is a candidate, whatever the postings have said. Any
@@ -70,6 +74,7 @@ void search_match_free(struct search_match *match) {
     search_bitmap_clear(&match->watch.added);
     buf_deinit(&match->resume);
     DYNARRAY_DEINIT(&match->expansions);
+    DYNARRAY_DEINIT(&match->uncounted);
     DYNARRAY_DEINIT(&match->always);
     DYNARRAY_DEINIT(&match->sightings);
     DYNARRAY_DEINIT(&match->occurrences);
@@ -86,6 +91,7 @@ size_t search_match_bytes(const struct search_match *match) {
     size_t bytes = sizeof *match + match->arena.bytes + match->bitmap_bytes +
                    hashtable_bytes(&match->leaves) + match->resume.cap;
     bytes += match->expansions.capacity * sizeof *match->expansions.items +
+             match->uncounted.capacity * sizeof *match->uncounted.items +
              match->always.capacity * sizeof *match->always.items +
              match->sightings.capacity * sizeof *match->sightings.items +
              match->occurrences.capacity * sizeof *match->occurrences.items +
@@ -103,6 +109,11 @@ static bool is_plain_knn(const struct search_match *match) {
     return match->options.query->has_knn && match->options.query->root->kind == SEARCH_NODE_ALL;
 }
 
+/* True if every vector is a candidate, so that KNN needs no filter. */
+static bool is_knn_of_all(const struct search_match *match) {
+    return is_plain_knn(match) && !search_match__is_filtered(match) && match->hash_slots == NULL;
+}
+
 static double average(uint64_t length, uint64_t documents) {
     return documents ? (double)length / (double)documents : 0;
 }
@@ -116,13 +127,27 @@ static bool has_terms(const struct search_node *node) {
     return node->kind == SEARCH_NODE_WORD || node->kind == SEARCH_NODE_TAG || node->kind == SEARCH_NODE_ALL;
 }
 
+/* Finds out how many documents the query's hash slots have. Returns false if the budget has ended first. */
+static bool apply_hash_slots(struct search_match *match, struct budget *budget) {
+    struct search_index *index = match->index;
+    const struct search_key_filter *filter = &match->options.filter;
+    match->totals = (struct search_totals){index->documents.by_hash.count, index->length};
+    if (filter->slots != NULL && !search_summary_count(index, filter->slots, budget, &match->totals))
+        return false;
+    match->hash_slots = match->totals.documents < index->documents.by_hash.count ? filter->slots : NULL;
+    match->additions = index->additions;
+    match->is_filtered = filter->accepts != NULL || (filter->slots != NULL && match->totals.documents == 0);
+    return true;
+}
+
 static void begin(struct search_match *match) {
     struct search_index *index = match->index;
     const struct search_query *query = match->options.query;
     const struct search_scorer *scorer = match->options.scorer;
-    match->watch.end = index->documents.end;
+    match->watch.end = match->totals.documents != 0 ? index->documents.end : 0;
     link_push_back(&index->watches, &match->watch.link);
-    match->average_length = average(index->length, index->documents.by_hash.count);
+    if (match->statistics == NULL)
+        match->average_length = average(match->totals.length, match->totals.documents);
     for (unsigned i = 0; i < query->vector_count; i++) {
         struct search_vector_query *vector = arena_alloc(&match->arena, sizeof *vector);
         *vector = query->vectors[i];
@@ -133,10 +158,12 @@ static void begin(struct search_match *match) {
         return;
     if (is_plain_knn(match) || (!(scorer->flags & SEARCH_SCORER_COUNTS_FILTERS) && !has_terms(query->root))) {
         match->options.scorer = NULL;
-    } else if (scorer->idf != NULL) {
+    } else if (scorer->idf == NULL) {
+        match->statistics = NULL;
+    } else if (match->statistics == NULL) {
         match->statistics = match->own = search_statistics_new();
-        match->own->documents = index->documents.by_hash.count;
-        match->own->length = index->length;
+        match->own->documents = match->totals.documents;
+        match->own->length = match->totals.length;
     }
 }
 
@@ -180,6 +207,8 @@ static void try_post_filter(struct search_match *match) {
         return;
     double documents = fmax((double)match->index->documents.by_hash.count, 1);
     double share = share_of(&match->root, documents);
+    if (match->hash_slots != NULL)
+        share *= fmin((double)match->totals.documents / documents, 1);
     double matches_min = fmax(POST_FILTER_MATCHES_MIN, POST_FILTER_MATCHES_PER_HIT_MIN * (double)knn->count);
     if (share * documents < matches_min || share * OVERSAMPLING_MAX < 1)
         return;
@@ -188,12 +217,28 @@ static void try_post_filter(struct search_match *match) {
 }
 
 bool search_match_select(struct search_match *match, struct budget *budget) {
-    if (!link_is_linked(&match->watch.link))
+    if (!link_is_linked(&match->watch.link)) {
+        if (!apply_hash_slots(match, budget))
+            return false;
         begin(match);
+    }
     return !search_match__is_filtered(match) || search_match__select(match, budget);
 }
 
+/* Completes the statistics, and chooses how to find the matches. */
+static bool finish_preparing(struct search_match *match, struct budget *budget) {
+    match->phase = SEARCH_COUNTING;
+    if (!match->has_failed && !search_match__count(match, budget))
+        return false;
+    match->phase = is_knn_of_all(match) ? SEARCH_FILTERING : SEARCH_COLLECTING;
+    if (match->options.query->has_knn && !is_knn_of_all(match))
+        try_post_filter(match);
+    return true;
+}
+
 bool search_match_prepare(struct search_match *match, struct budget *budget) {
+    if (match->phase == SEARCH_COUNTING)
+        return finish_preparing(match, budget);
     if (match->phase == SEARCH_TESTING_VISIBLE)
         return search_match__test_visible(match, budget);
     if (match->phase != SEARCH_PREPARING)
@@ -209,10 +254,7 @@ bool search_match_prepare(struct search_match *match, struct budget *budget) {
         match->phase = SEARCH_TESTING_VISIBLE;
         return search_match__test_visible(match, budget);
     }
-    match->phase = is_plain_knn(match) ? SEARCH_FILTERING : SEARCH_COLLECTING;
-    if (match->options.query->has_knn && !is_plain_knn(match))
-        try_post_filter(match);
-    return true;
+    return finish_preparing(match, budget);
 }
 
 struct search_statistics *search_match_statistics(struct search_match *match) {
@@ -239,11 +281,13 @@ ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, struc
     const struct search_key_filter *filter = &match->options.filter;
     const struct search_record *record = search_index__record(match->index, number);
     budget_charge(budget, HIT_WORK + (filter->accepts ? SEARCH_KEY_FILTER_WORK : 0));
-    if (search_match__is_filtered(match) && (record == NULL || !search_match__is_visible(match, record)))
-        return false; /* I4 */
-    if (UNLIKELY(match->post_filter_left != 0 || search_bitmap_has(&match->watch.changed, number)) &&
-        (record == NULL || search_bitmap_has(&match->watch.added, number) || /* I3 */
-         !search_match__test(match, &match->root, record, budget)))          /* I2 */
+    bool needs_test = match->post_filter_left != 0 || search_bitmap_has(&match->watch.changed, number);
+    if (UNLIKELY(needs_test) && (record == NULL || search_bitmap_has(&match->watch.added, number) || /* I3 */
+                                 !search_summary_is_in(match->index, number, match->hash_slots)))
+        return false;
+    if (filter->accepts != NULL && !filter->accepts(filter->ctx, search_record_key(record))) /* I4 */
+        return false;
+    if (UNLIKELY(needs_test) && !search_match__test(match, &match->root, record, budget)) /* I2 */
         return false;
     for (unsigned i = 0; i < query->vector_count - query->has_knn; i++) {
         double distance = search_probe_distance(match->probes[i], number, budget);
@@ -286,7 +330,15 @@ static enum search_match_result next_by_number(struct search_match *match, struc
     do {
         if (match->batch_at == match->batch_count && !fill_batch(match))
             return SEARCH_MATCH_END;
-        if (make_hit(match, match->batch[match->batch_at++], budget, hit_out))
+        uint32_t number = match->batch[match->batch_at++], origin = search_match__origin(match, number);
+        if (origin != SEARCH_ORIGIN_UNKNOWN) {
+            budget_charge(budget, HIT_WORK);
+            *hit_out = (struct search_hit){.number = number,
+                                           .score = search_match__score_origin(match, number, origin, budget),
+                                           .distances = match->distances};
+            return match->has_failed ? SEARCH_MATCH_END : SEARCH_MATCH_HIT;
+        }
+        if (make_hit(match, number, budget, hit_out))
             return SEARCH_MATCH_HIT;
     } while (budget_has_left(budget));
     return SEARCH_MATCH_PAUSED;
@@ -336,14 +388,23 @@ static bool complete_candidates(struct search_match *match, struct budget *budge
     return true;
 }
 
+/* True if the query is one word or pattern, whose score depends only on frequencies and the length. */
+static bool can_use_origins(const struct search_match *match) {
+    const struct search_scorer *scorer = match->options.scorer;
+    return match->root.node->kind == SEARCH_NODE_WORD && match->options.query->vector_count == 0 &&
+           scorer != NULL && scorer->term != NULL && !(scorer->flags & SEARCH_SCORER_BY_DISTANCE);
+}
+
 ATTR_NOINLINE static bool find_candidates(struct search_match *match, struct budget *budget) {
     const struct search_query *query = match->options.query;
     must(match->phase >= SEARCH_COLLECTING);
     must(match->statistics != NULL || !search_match_needs_statistics(match));
+    if (match->phase == SEARCH_COLLECTING && match->origins.entries == NULL && can_use_origins(match))
+        search_origins_init(&match->origins, &match->arena, match->root.estimate);
     if (match->phase == SEARCH_COLLECTING && !search_match__collect(match, budget))
         return false;
     match->phase = SEARCH_FILTERING;
-    if ((!is_plain_knn(match) || search_match__is_filtered(match)) && !complete_candidates(match, budget))
+    if (!is_knn_of_all(match) && !complete_candidates(match, budget))
         return false;
     if (query->has_knn)
         (void)begin_knn(match, 1);

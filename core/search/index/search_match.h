@@ -35,14 +35,15 @@ struct search_scorer;
 /* Finds the scorer that the argument of SCORER names. Returns a static row, or NULL if it is not supported. */
 const struct search_scorer *search_scorer_find(struct bytes name);
 
-/* Hides the documents that the client may not read. Hidden documents affect neither the hits, nor the scores, nor
- * whether the query fails. A query with a key filter tests every visible document, and its vector searches are
- * exact. */
+/* Restricts a query to some of the documents. */
 struct search_key_filter {
-    bool (*accepts)(void *ctx, struct bytes key); /* NULL: every key */
+    /* The *key filter* hides the documents that the client may not read. Hidden documents affect neither the hits, nor
+     * the scores, nor whether the query fails. A query with a key filter tests every visible document, and its vector
+     * searches are exact. NULL: every key. */
+    bool (*accepts)(void *ctx, struct bytes key);
     void *ctx;
     /* The query behaves as if the index had only the documents of these hash slots, and `accepts` is asked only about
-     * those. The set must not change while the query runs. NULL: all slots. */
+     * those. It still uses postings and graphs. The set must not change while the query runs. NULL: all slots. */
     const struct slot_set *slots;
 };
 
@@ -76,7 +77,8 @@ bool search_match_needs_statistics(const struct search_match *match);
  * search_match_use_statistics before the next step. */
 struct search_statistics *search_match_statistics(struct search_match *match);
 
-/* Makes the matcher score with the sum of all shards' statistics. Borrows `sum` for all later steps. */
+/* Makes the matcher score with the sum of all shards' statistics. Borrows `sum` for all later steps. If the sum is
+ * known before the first step, call it then: the matcher will not count statistics of its own. */
 void search_match_use_statistics(struct search_match *match, const struct search_statistics *sum);
 
 /* A matching document. It is valid until the next call of search_match_next, or a change of the index. */
@@ -91,6 +93,11 @@ enum search_match_result { SEARCH_MATCH_HIT, SEARCH_MATCH_PAUSED, SEARCH_MATCH_E
 /* Finds the next hit. Returns SEARCH_MATCH_PAUSED if the budget has ended first; call it again with a new one. */
 enum search_match_result search_match_next(struct search_match *match, struct budget *budget,
                                            struct search_hit *hit_out);
+
+/* Replaces search_match_next to list the tags of a TAG field in byte order, whatever the query is. It reads the
+ * dictionary, so there must be no key filter. The tag is borrowed until the index changes. */
+enum search_match_result search_match_next_tag(struct search_match *match, unsigned field,
+                                               struct budget *budget, struct bytes *tag_out);
 
 /* Call it after SEARCH_MATCH_END. Returns true, with an error in `why`, if hits are missing because the work on a
  * single document or term would have delayed the shard for too long. */

@@ -11,14 +11,14 @@
 #include "core/base/min_max.h"
 #include "core/search/index/search_match_internal.h"
 
-enum { PAGE_WORK = 400, PREFETCH_COUNT = 32, WORD_WORK = 4 };
+enum { PAGE_WORK = 400, PREFETCH_COUNT = 32, WORD_WORK = 4, TAG_SEEK_WORK = 150 };
 
 /* The arguments for collecting one clause. */
 struct task {
     struct search_match *match;
     struct search_clause *clause;
     struct search_frame *frame;
-    const struct search_bitmap *within; /* NULL: all documents */
+    const struct search_bitmap *within; /* NULL: all documents of the query's hash slots */
     struct search_bitmap *into;
     struct budget *budget;
 };
@@ -27,8 +27,12 @@ static bool collect(const struct task *task);
 
 /* ---- postings ---- */
 
-/* Collects the postings from the frame's cursor on, while their values are below `end`. */
-static bool collect_postings(const struct task *task, const struct search_postings *set, uint64_t end) {
+/* Collects the postings from the frame's cursor on, while their values are below `end`. Records `origin` for their
+ * documents, unless it is SEARCH_ORIGIN_EMPTY. */
+static bool collect_postings(const struct task *task, const struct search_postings *set, uint64_t end,
+                             uint32_t origin) {
+    const struct slot_set *slots = task->match->hash_slots;
+    struct search_origins origins = task->match->origins;
     struct search_posting postings[SEARCH_POSTINGS_READ_MAX];
     const struct search_bitmap *within = task->within;
     const struct geohash_shape *circle =
@@ -37,12 +41,15 @@ static bool collect_postings(const struct task *task, const struct search_postin
     for (size_t count, reads = 0; (count = search_postings_read(set, &task->frame->cursor, postings)) > 0;) {
         budget_charge(task->budget,
                       SEARCH_LIST_WORK + (int64_t)count * (circle ? SEARCH_POINT_WORK : SEARCH_POSTING_WORK));
+        for (size_t i = 0; origin != SEARCH_ORIGIN_EMPTY && i < count; i++)
+            search_origins_add(origins, postings[i].number, origin);
         for (size_t i = 0; i < count; i++) {
             uint32_t number = postings[i].number;
             double distance;
             if (postings[i].value >= end)
                 return true;
-            if ((within ? search_bitmap_has(within, number) : number < number_end) &&
+            if ((within ? search_bitmap_has(within, number)
+                        : number < number_end && search_summary_is_in(task->match->index, number, slots)) &&
                 (circle == NULL || geohash_is_inside(circle, geohash_decode(postings[i].value), &distance)))
                 search_bitmap_put(task->into, number);
         }
@@ -51,6 +58,20 @@ static bool collect_postings(const struct task *task, const struct search_postin
             return false;
     }
     return true;
+}
+
+/* The origin for a posting list of a word. The clause's fields with equal weights score alike, so the first of them
+ * stands for all, which avoids collisions. */
+static uint32_t origin_of(const struct task *task, const struct search_term *word, unsigned field) {
+    if (task->match->origins.entries == NULL)
+        return SEARCH_ORIGIN_EMPTY;
+    const struct search_index_field *fields = task->match->index->fields;
+    const struct search_list *alike = &word->list;
+    while (fields[alike->field].frequency != fields[field].frequency ||
+           fields[alike->field].stem_frequency != fields[field].stem_frequency ||
+           !search_match__has_field(task->match, task->clause, alike->field))
+        alike = alike->next;
+    return search_origins_encode(word->number, alike->field);
 }
 
 static bool collect_leaf(const struct task *task) {
@@ -68,7 +89,7 @@ static bool collect_leaf(const struct task *task) {
             if (list->field > frame->field)
                 frame->cursor.number = 0;
             frame->field = list->field;
-            if (!collect_postings(task, &list->postings, 1))
+            if (!collect_postings(task, &list->postings, 1, origin_of(task, term, list->field)))
                 return false;
         }
         frame->part++;
@@ -84,7 +105,7 @@ static bool collect_ranges(const struct task *task) {
     for (; frame->part < task->clause->range_count; frame->part++) {
         struct geohash_range range = task->clause->ranges[frame->part];
         frame->cursor.value = MAX_OF(frame->cursor.value, range.from);
-        if (!collect_postings(task, task->clause->postings, range.to))
+        if (!collect_postings(task, task->clause->postings, range.to, SEARCH_ORIGIN_EMPTY))
             return false;
         frame->cursor = (struct search_posting){0};
     }
@@ -95,7 +116,12 @@ static bool collect_ranges(const struct task *task) {
 
 void search_match__prefetch(const struct search_match *match, const uint32_t *batch, unsigned count) {
     bool reads_slots = match->phase != SEARCH_YIELDING || !match->is_scored_by_length;
+    for (unsigned i = 0; match->origins.entries != NULL && i < count; i++)
+        if (!search_bitmap_has(&match->watch.changed, batch[i]))
+            prefetch_line(search_summary_get(match->index, batch[i]));
     for (unsigned i = 0; i < count; i++) {
+        if (search_match__origin(match, batch[i]) != SEARCH_ORIGIN_UNKNOWN)
+            continue;
         const char *record = (const char *)search_index__record(match->index, batch[i]);
         if (record == NULL)
             continue;
@@ -169,7 +195,11 @@ static bool collect_masked(const struct task *task, struct search_bitmap *into) 
              word++) {
             uint64_t bits = task->within ? search_bitmap_word(task->within, word)
                                          : search_table_used(&task->match->index->documents, word);
-            search_bitmap_put_word(into, word, bits ? bits & mask_of(task, word) : 0);
+            bits = bits ? bits & mask_of(task, word) : 0;
+            if (task->within == NULL)
+                bits = search_summary_select(task->match->index, word, bits, task->match->hash_slots,
+                                             task->budget);
+            search_bitmap_put_word(into, word, bits);
         }
         if (!budget_spend(task->budget, PAGE_WORK))
             return false;
@@ -255,4 +285,75 @@ static bool collect(const struct task *task) {
 
 bool search_match__collect(struct search_match *match, struct budget *budget) {
     return collect(&(struct task){match, &match->root, match->frames, NULL, &match->found, budget});
+}
+
+/* ---- the dictionary, as some hash slots see it ---- */
+
+/* A term's documents are counted by collecting a leaf that has only that term, in all fields. */
+bool search_match__count(struct search_match *match, struct budget *budget) {
+    struct search_node all_fields = {0};
+    memset(&all_fields.term.fields, UINT8_MAX, sizeof all_fields.term.fields);
+    while (match->uncounted.count != 0) {
+        struct search_uncounted term = DYNARRAY_LAST(&match->uncounted);
+        struct search_clause clause = *term.clause;
+        bool is_stem = clause.leaf.terms == &match->index->stems;
+        clause.node = &all_fields;
+        clause.leaf.first = term.first;
+        clause.leaf.count = is_stem ? clause.leaf.count : 1;
+        clause.leaf.skips_nostem = is_stem;
+        if (!collect(&(struct task){match, &clause, match->frames, NULL, &match->found, budget}))
+            return false;
+        if (match->found.count != 0)
+            search_statistics_put(match->own, term.id, match->found.count);
+        budget_charge(budget,
+                      BUDGET_BLOCK_WORK *
+                          (int64_t)MIN_OF(match->found.count, match->watch.end / SEARCH_BITMAP_PAGE_BITS));
+        search_bitmap_clear(&match->found);
+        match->uncounted.count--;
+    }
+    return true;
+}
+
+/* Looks for a posting in the query's hash slots, from the document match->cursor on. */
+static enum search_match_result find_in_slots(struct search_match *match, const struct search_postings *set,
+                                              struct budget *budget) {
+    const struct slot_set *slots = search_match__hash_slots_now(match);
+    if (slots == NULL)
+        return SEARCH_MATCH_HIT;
+    struct search_posting postings[SEARCH_POSTINGS_READ_MAX], cursor = {0, match->cursor};
+    size_t count = cursor.number < match->watch.end ? search_postings_read(set, &cursor, postings) : 0;
+    budget_charge(budget, (int64_t)count * SEARCH_POSTING_WORK);
+    match->cursor = cursor.number;
+    for (size_t i = 0; i < count; i++)
+        if (search_summary_is_in(match->index, postings[i].number, slots))
+            return SEARCH_MATCH_HIT;
+    return count == 0 || count == set->count ? SEARCH_MATCH_END : SEARCH_MATCH_PAUSED;
+}
+
+enum search_match_result search_match_next_tag(struct search_match *match, unsigned field,
+                                               struct budget *budget, struct bytes *tag_out) {
+    const struct search_terms *tags = match->watch.end != 0 ? match->index->fields[field].terms : NULL;
+    must(match->options.filter.accepts == NULL);
+    *tag_out = BYTES_NONE;
+    do {
+        struct ordset_iter iter;
+        const struct search_term *tag =
+            tags ? search_terms_seek(tags, buf_bytes(&match->resume), &iter) : NULL;
+        if (tag == NULL)
+            return SEARCH_MATCH_END;
+        *tag_out = search_term_text(tag);
+        if (!bytes_equal(*tag_out, buf_bytes(&match->resume)))
+            match->cursor = 0;
+        enum search_match_result result = find_in_slots(match, &tag->list.postings, budget);
+        budget_charge(budget, TAG_SEEK_WORK);
+        match->resume.len = 0;
+        buf_put_bytes(&match->resume, *tag_out);
+        if (result != SEARCH_MATCH_PAUSED) { /* continue at the least text that follows the tag */
+            buf_put_char(&match->resume, '\0');
+            match->cursor = 0;
+        }
+        if (result == SEARCH_MATCH_HIT)
+            return result;
+    } while (budget_has_left(budget));
+    return SEARCH_MATCH_PAUSED;
 }

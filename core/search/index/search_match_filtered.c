@@ -7,13 +7,23 @@
 
 bool search_match__select(struct search_match *match, struct budget *budget) {
     const struct search_key_filter *filter = &match->options.filter;
-    if (filter->slots != NULL && slot_set_next(filter->slots, 0) == KEYHASH_SLOT_COUNT)
-        return true;
+    const struct slot_set *slots = search_match__hash_slots_now(match);
     while (match->selected_end < match->watch.end) {
-        const struct search_record *record = search_index__record(match->index, match->selected_end++);
-        if (record != NULL && search_match__is_visible(match, record))
-            search_bitmap_put(&match->visible, record->number);
-        if (!budget_spend(budget, SEARCH_RECORD_WORK + SEARCH_KEY_FILTER_WORK))
+        uint32_t word = match->selected_end / 64;
+        uint64_t bits = search_table_used(&match->index->documents, word) & UINT64_MAX
+                                                                                << match->selected_end % 64;
+        for (bits = search_summary_select(match->index, word, bits, slots, budget); bits != 0;
+             bits &= bits - 1) {
+            uint32_t number = word * 64 + (uint32_t)__builtin_ctzll(bits);
+            match->selected_end = number + 1;
+            if (number < match->watch.end &&
+                filter->accepts(filter->ctx, search_index_key(match->index, number)))
+                search_bitmap_put(&match->visible, number);
+            if (!budget_spend(budget, SEARCH_RECORD_WORK + SEARCH_KEY_FILTER_WORK))
+                return false;
+        }
+        match->selected_end = (word + 1) * 64;
+        if (!budget_spend(budget, SEARCH_CLAUSE_WORK))
             return false;
     }
     return true;
@@ -21,8 +31,9 @@ bool search_match__select(struct search_match *match, struct budget *budget) {
 
 /* Makes the scores use the number and the length of the visible documents, instead of those of the whole index. */
 static void put_totals(struct search_match *match) {
-    match->average_length =
-        match->visible.count != 0 ? (double)match->visible_length / match->visible.count : 0;
+    if (match->statistics == match->own) /* and not a sum from the caller */
+        match->average_length =
+            match->visible.count != 0 ? (double)match->visible_length / match->visible.count : 0;
     if (match->own != NULL) {
         match->own->documents = match->visible.count;
         match->own->length = match->visible_length;

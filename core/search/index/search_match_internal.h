@@ -7,6 +7,7 @@
 #include "core/base/dynarray.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_needle.h"
+#include "core/search/index/search_origins.h"
 #include "core/search/index/search_score.h"
 
 enum {
@@ -121,9 +122,17 @@ struct search_score_cache {
     unsigned bits;
 };
 
+/* A term whose documents in the query's hash slots have yet to be counted for the statistics. */
+struct search_uncounted {
+    const struct search_clause *clause; /* its leaf */
+    uint64_t id;                        /* in the statistics */
+    size_t first; /* the term in search_match.expansions; a stem has all expansions of its leaf */
+};
+
 enum search_phase {
     SEARCH_PREPARING,       /* selecting the visible documents, and planning */
     SEARCH_TESTING_VISIBLE, /* replaces SEARCH_COLLECTING if the query has a key filter */
+    SEARCH_COUNTING,        /* emptying `uncounted` */
     SEARCH_COLLECTING,      /* filling `found` from the postings */
     SEARCH_FILTERING,       /* adding the changed documents to `found` */
     SEARCH_YIELDING,        /* returning hits */
@@ -141,7 +150,14 @@ struct search_match {
     size_t bitmap_bytes;
     struct search_probe **probes; /* one for each vector of the query */
 
+    /* with a set of hash slots */
+    const struct slot_set *hash_slots; /* that set; NULL while it is known to have all documents */
+    struct search_totals totals; /* of the documents in the set, or of all without a set, at the start */
+    uint64_t additions;          /* search_index.additions at the start */
+    struct DYNARRAY(struct search_uncounted) uncounted;
+
     /* with a key filter */
+    bool is_filtered; /* also set if the hash slots have no document, which spares the query all lookups */
     struct search_bitmap visible; /* the documents below `selected_end` that the key filter accepts */
     uint32_t selected_end;
     uint64_t visible_length; /* the sum of the lengths of the visible documents */
@@ -170,6 +186,7 @@ struct search_match {
     const struct search_statistics *statistics; /* the statistics that scores use; may be NULL */
     double average_length;
     struct search_score_cache score_cache, idf_cache;
+    struct search_origins origins;
 
     /* the current document */
     const struct search_record *record;
@@ -202,16 +219,25 @@ struct search_match {
 bool search_match__plan(struct search_match *match, struct budget *budget);
 bool search_match__collect(struct search_match *match, struct budget *budget);
 
+/* Adds the terms in `uncounted` to the statistics. Returns true when that is done. */
+bool search_match__count(struct search_match *match, struct budget *budget);
+
 static inline bool search_match__is_filtered(const struct search_match *match) {
-    return match->options.filter.accepts != NULL || match->options.filter.slots != NULL;
+    return match->is_filtered;
 }
 
-static inline bool search_match__is_visible(const struct search_match *match,
-                                            const struct search_record *record) {
-    const struct search_key_filter *filter = &match->options.filter;
-    struct bytes key = search_record_key(record);
-    return (filter->slots == NULL || slot_set_has(filter->slots, keyhash_slot(key))) &&
-           (filter->accepts == NULL || filter->accepts(filter->ctx, key));
+/* Returns the hash slots of the query, or NULL if they have all documents that the index has now. */
+static inline const struct slot_set *search_match__hash_slots_now(struct search_match *match) {
+    if (match->additions != match->index->additions)
+        match->hash_slots = match->options.filter.slots;
+    return match->hash_slots;
+}
+
+/* The origin of a candidate, or SEARCH_ORIGIN_UNKNOWN if its record must be read. */
+static inline uint32_t search_match__origin(const struct search_match *match, uint32_t number) {
+    if (match->origins.entries == NULL || search_bitmap_has(&match->watch.changed, number))
+        return SEARCH_ORIGIN_UNKNOWN;
+    return search_origins_find(match->origins, match->index, number);
 }
 
 /* The steps of a query with a key filter, which return true when they are done. search_match__select fills
@@ -240,6 +266,10 @@ bool search_match__test(struct search_match *match, struct search_clause *clause
 /* The score of a document that matches the query. */
 double search_match__score(struct search_match *match, const struct search_record *record,
                            struct budget *budget);
+
+/* The score of a match whose origin is known. It does not read the record. */
+double search_match__score_origin(struct search_match *match, uint32_t number, uint32_t origin,
+                                  struct budget *budget);
 
 /* True if the words of the clause's children are as close as the phrase demands. The children must have been
  * evaluated for the current document with wants_positions, as for search_match__distance. */

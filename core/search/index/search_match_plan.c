@@ -89,9 +89,13 @@ static void add_expansion(struct search_match *match, struct search_clause *clau
 static void add_term(struct search_match *match, struct search_clause *clause, const struct search_term *term,
                      struct budget *budget) {
     budget_charge(budget, 2 * PLAN_TERM_WORK);
-    if (match->own != NULL)
-        search_statistics_put(match->own, search_match__term_id(match, clause, search_term_text(term)),
-                              term->document_count);
+    if (match->own != NULL) {
+        uint64_t id = search_match__term_id(match, clause, search_term_text(term));
+        if (search_match__hash_slots_now(match) != NULL)
+            DYNARRAY_PUSH(&match->uncounted, (struct search_uncounted){clause, id, match->term_count});
+        else
+            search_statistics_put(match->own, id, term->document_count);
+    }
     if (clause->leaf.terms != &match->index->stems) {
         add_expansion(match, clause, term);
         return;

@@ -26,6 +26,8 @@ enum {
     COMPARED_BYTES_PER_WORK = 32,
 };
 
+#define SCORE_KEY_MULTIPLIER UINT64_C(0x9e3779b97f4a7c15) /* odd, so different integers give different keys */
+
 struct search_cached_score {
     uint64_t key; /* 0: empty */
     double value;
@@ -413,7 +415,7 @@ static double sum_clauses(struct search_match *match) {
 }
 
 static inline double cached_sum(struct search_match *match, const struct search_record *record) {
-    uint64_t key = (record->length + UINT64_C(1)) * UINT64_C(0x9e3779b97f4a7c15);
+    uint64_t key = (record->length + UINT64_C(1)) * SCORE_KEY_MULTIPLIER;
     if (!match->is_scored_by_length) {
         scan_to_score(match, record);
         if (!match->is_scored_by_terms || match->is_read_by_text)
@@ -444,6 +446,39 @@ static double normalize(struct search_match *match, double score) {
     return score;
 }
 
+static double finish_score(const struct search_scorer *scorer, double score) {
+    return isnan(score) ? 0 : scorer->finish ? scorer->finish(score) : score;
+}
+
+/* Scores a document of that length whose scan would find only the origin's term, once. */
+ATTR_NOINLINE static double score_single_sighting(struct search_match *match, uint32_t origin,
+                                                  uint32_t length, struct budget *budget) {
+    uint32_t term = search_origins_term(origin), field = origin % SEARCH_ORIGIN_FIELDS;
+    struct search_record record = {.length = length};
+    match->record = &record;
+    match->wants_score = true;
+    match->wants_positions = match->is_read_by_text = false;
+    match->sightings.count = 0;
+    search_match__allow(match, 0);
+    put_sighting(match, (struct search_sighting){term, field, 0}, !has_few_terms(match));
+    for (uint32_t i = 0; has_few_terms(match) && i < match->term_count; i++)
+        put_sighting(match, (struct search_sighting){i, field, 1}, match->few[i].number == term);
+    double score = finish_score(match->options.scorer, sum_clauses(match));
+    match->record = NULL;
+    budget_charge(budget, match->work);
+    return score;
+}
+
+double search_match__score_origin(struct search_match *match, uint32_t number, uint32_t origin,
+                                  struct budget *budget) {
+    uint32_t length = search_summary_get(match->index, number)->length;
+    uint64_t key = ((uint64_t)origin << 16 | length) * SCORE_KEY_MULTIPLIER;
+    struct search_cached_score *cached = cache_slot(match, &match->score_cache, key);
+    if (cached->key != key)
+        *cached = (struct search_cached_score){key, score_single_sighting(match, origin, length, budget)};
+    return cached->value;
+}
+
 double search_match__score(struct search_match *match, const struct search_record *record,
                            struct budget *budget) {
     const struct search_scorer *scorer = match->options.scorer;
@@ -458,5 +493,5 @@ double search_match__score(struct search_match *match, const struct search_recor
         score *= cached_sum(match, record);
     }
     budget_charge(budget, match->work);
-    return isnan(score) ? 0 : scorer->finish ? scorer->finish(score) : score;
+    return finish_score(scorer, score);
 }

@@ -43,7 +43,8 @@ uint32_t search_table_add(struct search_table *table, struct hashtable_node *nod
     struct search_posting open = search_postings_first(&table->open_pages);
     struct search_table_page *page = table->pages[open.number];
     if (page == NULL)
-        page = table->pages[open.number] = search_memory_count(table->bytes, mem_zalloc(sizeof *page));
+        page = table->pages[open.number] = search_memory_count(
+            table->bytes, mem_zalloc(sizeof *page + (size_t)SEARCH_TABLE_PAGE_SLOTS * table->extra_bytes));
     unsigned word = 0;
     while (page->used[word] == UINT64_MAX)
         word++;
@@ -67,7 +68,7 @@ static void lower_end(struct search_table *table) {
         return;
     search_postings_clear_step(&table->open_pages, table->bytes, BUDGET_UNLIMITED);
     search_memory_free(table->bytes, table->pages);
-    *table = (struct search_table){.bytes = table->bytes};
+    *table = (struct search_table){.bytes = table->bytes, .extra_bytes = table->extra_bytes};
 }
 
 void search_table_remove(struct search_table *table, uint32_t number) {

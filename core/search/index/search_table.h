@@ -12,11 +12,13 @@ enum { SEARCH_TABLE_PAGE_SLOTS = 256, SEARCH_TABLE_PAGE_WORDS = SEARCH_TABLE_PAG
 struct search_table_page {
     uint64_t used[SEARCH_TABLE_PAGE_WORDS];
     struct hashtable_node *slots[SEARCH_TABLE_PAGE_SLOTS];
+    uint64_t extra[]; /* search_table.extra_bytes for each number */
 };
 
 struct search_table {
-    size_t *bytes; /* borrowed counter, to which the table adds its allocations */
-    uint32_t end;  /* the greatest number + 1 */
+    size_t *bytes;        /* borrowed counter, to which the table adds its allocations */
+    uint32_t end;         /* the greatest number + 1 */
+    uint32_t extra_bytes; /* room for the caller with each number; set it while the table is empty */
     /* private */
     uint32_t page_count;
     struct search_table_page **pages;
@@ -36,6 +38,11 @@ static inline void *search_table_find(const struct search_table *table, uint32_t
     const struct search_table_page *page =
         number < table->end ? table->pages[number / SEARCH_TABLE_PAGE_SLOTS] : NULL;
     return page ? page->slots[number % SEARCH_TABLE_PAGE_SLOTS] : NULL;
+}
+
+/* The caller's room for all numbers of the page that has `number`, as an array. One of them must be in use. */
+static inline void *search_table_extra(const struct search_table *table, uint32_t number) {
+    return table->pages[number / SEARCH_TABLE_PAGE_SLOTS]->extra;
 }
 
 /* One bit for each of the 64 numbers that begin at 64 * word, set if the number is in use. */

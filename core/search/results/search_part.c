@@ -47,7 +47,7 @@ struct search_part {
     struct search_hit hit;
     struct search_loader loader; /* has a NULL entry until a column needs the key */
     struct arena scratch;
-    struct buf list; /* the content of a hash; in add_all_tags, the tag at which to continue */
+    struct buf list;                           /* the content of a hash */
     struct DYNARRAY(struct search_value) tags; /* the items of a SEARCH_SOURCE_TAGS column */
 };
 
@@ -351,16 +351,14 @@ static enum search_progress add_all_tags(struct search_part *part, struct budget
     struct search_rows *rows = part->rows;
     const struct search_stage *group = &rows->plan.stages[0];
     do {
-        struct bytes tag = search_index_find_tag(part->options.index, part->sources[group->inputs[0]].nth,
-                                                 buf_bytes(&part->list));
-        if (tag.ptr == NULL)
-            return SEARCH_DONE;
+        struct bytes tag;
+        enum search_match_result result =
+            search_match_next_tag(part->match, part->sources[group->inputs[0]].nth, budget, &tag);
+        if (result != SEARCH_MATCH_HIT)
+            return result == SEARCH_MATCH_END ? SEARCH_DONE : SEARCH_PAUSED;
         struct search_value value = search_value_of_string(tag);
         search_tree_add(&rows->output, &group->layout, &rows->pool, &value, 1);
-        part->list.len = 0; /* continue at the least text that follows the tag */
-        buf_put_bytes(&part->list, tag);
-        buf_put_char(&part->list, '\0');
-    } while (budget_spend(budget, 2 * FIND_WORK));
+    } while (budget_spend(budget, FIND_WORK));
     return SEARCH_PAUSED;
 }
 
@@ -372,11 +370,10 @@ enum search_progress search_part_step(struct search_part *part, struct budget *b
             return SEARCH_NEEDS_STATISTICS;
     }
     enum search_progress progress = SEARCH_PAUSED;
-    if (part->options.command == SEARCH_COMMAND_TAGVALS && part->options.filter.accepts == NULL &&
-        part->options.filter.slots == NULL)
-        progress = add_all_tags(part, budget);
-    else if (part->is_prepared)
-        progress = add_hits(part, budget, why);
+    bool reads_dictionary =
+        part->options.command == SEARCH_COMMAND_TAGVALS && part->options.filter.accepts == NULL;
+    if (part->is_prepared)
+        progress = reads_dictionary ? add_all_tags(part, budget) : add_hits(part, budget, why);
     bool is_ok = progress != SEARCH_FAILED && load_pending(part, budget, why) && check_paths(part, why) &&
                  search_rows__check_bytes(part->rows, search_part_bytes(part), why);
     return is_ok ? progress : SEARCH_FAILED;

@@ -7,148 +7,11 @@
 #include "core/search/index/search_postings.h"
 #include "core/types/json/json.h"
 #include "core/value/hash.h"
+#include "test/unit/core/search/index/search_fixture.h"
 #include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <math.h>
-
-enum { SEED = 99, KEYS_MAX = 4500, ARGS_MAX = 64, WORDS_MAX = 24, SHARDS = 3 };
-
-static const struct hash_limits limits = {.fields_max = 128, .string_bytes_max = 1024};
-
-struct fixture {
-    struct search_schema *schema;
-    struct search_index *index;
-    struct arena arena;
-    int64_t now_ms;
-};
-
-static int split(const char *text, const char *separator, struct bytes *argv) {
-    for (int argc = 0;; text++) {
-        argv[argc] = bytes_of(text, strcspn(text, separator));
-        text += argv[argc++].len;
-        if (*text == 0)
-            return argc;
-    }
-}
-
-static struct fixture open_index(const char *definition) {
-    struct bytes argv[ARGS_MAX];
-    struct buf why = {0};
-    struct search_schema *schema = search_schema_new(argv, split(definition, " ", argv), &why);
-    cr_assert(schema, "%.*s", (int)why.len, why.ptr);
-    return (struct fixture){.schema = schema, .index = search_index_new(schema, SEED), .now_ms = 1};
-}
-
-static void close_index(struct fixture *f) {
-    search_index_check(f->index);
-    while (!search_index_free_step(f->index, BUDGET_FIXED(1)))
-        must(search_index_bytes(f->index) > 0);
-    search_schema_free(f->schema);
-    arena_deinit(&f->arena);
-}
-
-static int64_t update(struct fixture *f, unsigned id, const struct entry *entry) {
-    char text[NUM_INT_TEXT_MAX];
-    struct bytes key = bytes_of(text, num_from_uint(text, id));
-    /* The update pauses wherever it can. */
-    struct budget budget = budget_fixed(1);
-    bool is_done = search_index_update(f->index, key, keyhash_hash(key, SEED),
-                                       (struct search_document){entry, f->now_ms}, &budget);
-    while (!is_done) {
-        struct budget step = budget_fixed(1);
-        is_done = search_index_continue_update(f->index, &step);
-        must(budget_spent(&step) < 20000);
-        budget_charge(&budget, budget_spent(&step));
-    }
-    return budget_spent(&budget);
-}
-
-static unsigned id_of(struct bytes key) {
-    uint64_t id;
-    must(num_parse_uint(key, &id));
-    return (unsigned)id;
-}
-
-/* JSON text, or the fields and values of a hash between bars. */
-static struct entry *entry_of(const char *text) {
-    if (*text == '{') {
-        struct json_build build;
-        json_build_init(&build, SEED, 0);
-        must(json_parse(bytes_cstr(text), json_build_add, &build, NULL) == JSON_PARSED);
-        struct entry *entry = json_new(BYTES_LIT("k"), json_build_take(&build));
-        json_build_deinit(&build);
-        return entry;
-    }
-    struct bytes argv[ARGS_MAX];
-    struct entry *entry = hash_new_entry(BYTES_LIT("k"));
-    for (int i = 0, argc = split(text, "|", argv); i + 1 < argc; i += 2)
-        must(hash_put(entry, &limits, argv[i], argv[i + 1], HASH_NO_EXPIRE) == HASH_ADDED);
-    return entry;
-}
-
-static int64_t put(struct fixture *f, unsigned id, const char *text) {
-    struct entry *entry = entry_of(text);
-    int64_t work = update(f, id, entry);
-    entry_free(entry);
-    return work;
-}
-
-/* $v is a vector of zeros. */
-static const struct search_query *parse(struct fixture *f, struct bytes text, const char *option) {
-    struct bytes parameters[] = {BYTES_LIT("PARAMS"), BYTES_LIT("2"), BYTES_LIT("v"), BYTES_LIT("\0\0")};
-    struct bytes argv[ARGS_MAX];
-    struct search_query_options options;
-    struct buf why = {0};
-    search_query_options_init(&options, 2);
-    must(search_query_options_add(&options, parameters, 4, &why) == 4);
-    must(search_query_options_add(&options, argv, split(option, " ", argv), &why) >= 0);
-    const struct search_query *query = search_query_parse(text, f->schema, &options, &f->arena, &why);
-    cr_assert(query, "%.*s: %.*s", (int)text.len, text.ptr, (int)why.len, why.ptr);
-    return query;
-}
-
-static struct search_match *prepare(struct fixture *f, const struct search_query *query, const char *scorer) {
-    struct search_match_options options = {.query = query, .scorer = search_scorer_find(bytes_cstr(scorer))};
-    struct search_match *match = search_match_new(f->index, &options);
-    for (struct budget budget = budget_fixed(1); !search_match_prepare(match, &budget);
-         budget = budget_fixed(1))
-        must(budget_allowance(&budget) > -20000);
-    return match;
-}
-
-struct outcome {
-    char ids[16]; /* the last digits of the first hits */
-    unsigned count;
-    int64_t work, step_work_max;
-    bool has_failed;
-};
-
-/* Takes the matcher. */
-static struct outcome run(struct fixture *f, struct search_match *match, double *scores) {
-    struct outcome outcome = {0};
-    for (enum search_match_result result = SEARCH_MATCH_PAUSED; result != SEARCH_MATCH_END;) {
-        struct search_hit hit;
-        struct budget budget = budget_fixed(0);
-        result = search_match_next(match, &budget, &hit);
-        outcome.work += budget_spent(&budget);
-        outcome.step_work_max =
-            budget_spent(&budget) > outcome.step_work_max ? budget_spent(&budget) : outcome.step_work_max;
-        if (result != SEARCH_MATCH_HIT)
-            continue;
-        unsigned id = id_of(search_index_key(f->index, hit.number));
-        if (++outcome.count < sizeof outcome.ids)
-            outcome.ids[outcome.count - 1] = (char)('0' + id % 10);
-        if (scores != NULL)
-            scores[id] = hit.score;
-    }
-    struct buf why = {0};
-    outcome.has_failed = search_match_has_failed(match, &why);
-    must(search_match_bytes(match) > 0);
-    buf_deinit(&why);
-    search_match_free(match);
-    return outcome;
-}
 
 static struct outcome search(struct fixture *f, const char *text) {
     return run(f, prepare(f, parse(f, bytes_cstr(text), ""), "BM25STD"), NULL);
@@ -565,22 +428,44 @@ static bool matches(const struct model *m, const struct search_query *query, con
     return any;
 }
 
-static bool is_visible(void *ctx ATTR_UNUSED, struct bytes key) {
+/* A key filter that hides the key 7. `slots` may be NULL. */
+static bool is_visible(void *slots, struct bytes key) {
+    must(slots == NULL || slot_set_has(slots, keyhash_slot(key)));
     return id_of(key) != 7;
 }
 
+static bool accepts_any(void *ctx ATTR_UNUSED, struct bytes key ATTR_UNUSED) {
+    return true;
+}
+
+static bool passes(struct search_key_filter filter, unsigned id) {
+    return (filter.accepts == NULL || id != 7) &&
+           (filter.slots == NULL || slot_set_has(filter.slots, slot_of(id)));
+}
+
+/* No slot, half of them or all, and often with the slot of one key toggled. */
+static void random_slots(struct model *m, struct slot_set *slots_out) {
+    unsigned kind = below(m, 4), slot = slot_of(below(m, m->key_count));
+    for (size_t i = 0; i < COUNT_OF(slots_out->words); i++)
+        slots_out->words[i] = kind == 0 ? 0 : kind == 1 ? UINT64_MAX : rng_next(&m->rng);
+    slots_out->words[slot / 64] ^= (uint64_t)(below(m, 4) != 0) << slot % 64;
+}
+
 static void check_query(struct model *m, const struct search_query *query, struct bytes text) {
-    struct search_match_options options = {query,
-                                           search_scorer_find(bytes_cstr(below(m, 4) ? "BM25STD" : "TFIDF")),
-                                           {.accepts = is_visible},
-                                           below(m, 2),
-                                           false};
+    struct slot_set set, *slots = below(m, 2) ? &set : NULL;
+    random_slots(m, &set);
+    struct search_key_filter filter = {below(m, 3) ? NULL : is_visible, slots, slots};
+    struct search_match_options options = {
+        .query = query,
+        .scorer = search_scorer_find(bytes_cstr(below(m, 4) ? "BM25STD" : "TFIDF")),
+        .filter = filter,
+        .is_reversed = below(m, 2)};
     struct search_match *match = search_match_new(m->f.index, &options);
     unsigned calm = 1u << below(m, 7);
     unsigned count = 0;
     double farthest = 0;
     for (unsigned id = 0; id < m->key_count; id++) {
-        m->twins[id].must_appear = id != 7 && matches(m, query, query->root, id);
+        m->twins[id].must_appear = passes(filter, id) && matches(m, query, query->root, id);
         m->twins[id].has_appeared = false;
     }
     for (enum search_match_result result = SEARCH_MATCH_PAUSED; result != SEARCH_MATCH_END;) {
@@ -590,7 +475,7 @@ static void check_query(struct model *m, const struct search_query *query, struc
             result = search_match_next(match, &budget, &hit);
         if (result == SEARCH_MATCH_HIT) {
             unsigned id = id_of(search_index_key(m->f.index, hit.number));
-            if (id == 7 || m->twins[id].has_appeared || !matches(m, query, query->root, id))
+            if (!passes(filter, id) || m->twins[id].has_appeared || !matches(m, query, query->root, id))
                 cr_assert_fail("%.*s returns %u", (int)text.len, text.ptr, id);
             must(hit.score >= 0);
             must(!query->has_knn || hit.distances[query->vector_count - 1] == distance_of(&m->twins[id]));
@@ -614,6 +499,32 @@ static void check_query(struct model *m, const struct search_query *query, struc
     search_match_free(match);
 }
 
+/* Two queries for complementary slots, which exchange their statistics, must score like one query for all. A key
+ * filter makes a query read every record, so this also checks the scores that come from summaries. */
+static void check_split_scores(struct model *m, const struct search_query *query, const char *scorer,
+                               const double *expected) {
+    struct slot_set slots[2];
+    struct search_match *parts[2];
+    double scores[KEYS_MAX] = {0};
+    random_slots(m, &slots[0]);
+    for (size_t i = 0; i < COUNT_OF(slots[0].words); i++)
+        slots[1].words[i] = ~slots[0].words[i];
+    for (unsigned i = 0; i < 2; i++)
+        parts[i] =
+            prepare_filtered(&m->f, query, scorer,
+                             (struct search_key_filter){below(m, 3) ? NULL : accepts_any, NULL, &slots[i]});
+    struct search_statistics *sum = search_match_statistics(parts[0]);
+    if (sum != NULL)
+        search_statistics_merge(sum, search_match_statistics(parts[1]));
+    for (unsigned i = 0; i < 2; i++) {
+        if (sum != NULL)
+            search_match_use_statistics(parts[i], sum);
+        run(&m->f, parts[i], scores);
+    }
+    search_statistics_free(sum);
+    cr_assert_arr_eq(expected, scores, sizeof scores);
+}
+
 /* The model's index, with its history, must score like new indexes that share its documents. */
 static void check_scores(struct model *m, struct fixture *shards, const struct search_query *query) {
     static const char *const scorers[] = {"BM25STD", "BM25STD", "TFIDF", "DISMAX"};
@@ -622,6 +533,7 @@ static void check_scores(struct model *m, struct fixture *shards, const struct s
     struct search_match *parts[SHARDS];
     struct search_statistics *sum = NULL;
     run(&m->f, prepare(&m->f, query, scorer), alone);
+    check_split_scores(m, query, scorer, alone);
     for (unsigned i = 0; i < SHARDS; i++) {
         parts[i] = prepare(&shards[i], query, scorer);
         if (sum == NULL)
@@ -715,6 +627,37 @@ Test(search_index, a_pattern_pauses_after_a_costly_term) {
         put(&f, id, text);
     }
     expect(&f, "@g:{w'*0?0?15*'}", "5"); /* prepare checks the work of each step */
+    close_index(&f);
+}
+
+/* A query with a key filter scores every match by its record. */
+Test(search_index, summaries_give_the_scores_of_records) {
+    static const char *const words[] = {"walk", "walks", "walked", "walking", "wall", "tea", "", "", ""};
+    static const char *const queries[] = {"walk", "walks",    "@t:walks", "@u:walked", "@w|x:walk",
+                                          "wa*",  "@x:walk*", "%walk%",   "tea"};
+    struct fixture f =
+        open_index("i SCORE_FIELD s SCHEMA t TEXT u TEXT NOSTEM w TEXT WEIGHT 10 x TEXT y TEXT WEIGHT 70000");
+    struct buf text = {0};
+    struct rng rng;
+    rng_init(&rng, test_seed());
+    for (unsigned i = 0; i < 900; i++, text.len = 0) {
+        buf_printf(&text, "s|%s", i % 7 ? "1" : "0.5");
+        for (const char *field = "tuwxy"; *field != 0; field++)
+            if (rng_below(&rng, 3) == 0)
+                buf_printf(&text, "|%c|%s %s", *field, words[rng_below(&rng, COUNT_OF(words))],
+                           words[rng_below(&rng, COUNT_OF(words))]);
+        put(&f, i % 600, text.ptr);
+    }
+    for (size_t i = 0; i < 2 * COUNT_OF(queries); i++) {
+        const struct search_query *query = parse(&f, bytes_cstr(queries[i / 2]), "");
+        const char *scorer = i % 2 ? "BM25STD.TANH" : "DISMAX";
+        double scores[600] = {0}, expected[600] = {0};
+        cr_assert_gt(run(&f, prepare(&f, query, scorer), scores).count, 20);
+        run(&f, prepare_filtered(&f, query, scorer, (struct search_key_filter){.accepts = accepts_any}),
+            expected);
+        cr_assert_arr_eq(scores, expected, sizeof scores, "%s", queries[i / 2]);
+    }
+    buf_deinit(&text);
     close_index(&f);
 }
 
