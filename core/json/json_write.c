@@ -7,6 +7,7 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/ds/cow.h"
+#include "core/json/json_path.h"
 #include "core/json/json_string.h"
 
 #include <math.h>
@@ -277,4 +278,15 @@ static uint64_t container_bound(const struct json_value *v) {
 
 uint64_t json_write_bound(const struct json_value *v) {
     return bound(v);
+}
+
+bool json_write_matches(struct json_writer *w, const struct json_matches *matches) {
+    json_write_open(w, '[');
+    for (size_t i = 0; i < matches->count; i++) {
+        json_write_item(w, i == 0, NULL);
+        if (!json_write(w, matches->at[i].value))
+            return false;
+    }
+    json_write_close(w, ']', matches->count == 0);
+    return true;
 }

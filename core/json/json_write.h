@@ -25,6 +25,11 @@ struct json_writer {
 /* Appends the text of `v`. Returns false if it has stopped early at len_max. */
 bool json_write(struct json_writer *w, const struct json_value *v);
 
+struct json_matches;
+
+/* Appends the matches of a path as an array. Returns false if it has stopped early at len_max. */
+bool json_write_matches(struct json_writer *w, const struct json_matches *matches);
+
 /* These write a container that is not a stored value, such as the array of a path's matches. Call json_write_item
  * before each item; `name` is NULL in an array. */
 void json_write_open(struct json_writer *w, char bracket);

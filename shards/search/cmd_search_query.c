@@ -62,6 +62,13 @@ void cmd_ft_cursor_read(struct exec *x) {
     }
 }
 
+/* As in Redis, the cursor's ID is ignored. */
+void cmd_ft_cursor_gc(struct exec *x) {
+    struct search_cursor cursor;
+    if (parse_cursor(x, &cursor))
+        resp_int(x->out, (int64_t)search_cursor_collect(x->host, &cursor));
+}
+
 void cmd_ft_cursor_del(struct exec *x) {
     struct search_cursor cursor;
     if (!parse_cursor(x, &cursor))

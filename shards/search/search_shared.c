@@ -178,18 +178,25 @@ bool search_cursor_take(const struct shard *shard, struct search_cursor *cursor)
 
 /* Shard 0 can tell whether a cursor's index is gone. All shards take part in a query, so shard 0 has had the index
  * before any cursor of it existed. */
-void search_shared_tick(struct shard *shard) {
+size_t search_cursor_collect(const struct shard *shard, const struct search_cursor *like) {
     struct search_shared *shared = shard->server->search;
-    if (shard->index != 0 || atomic_load(&shared->cursor_bytes) == 0 || gate_is_loading(shard->server))
-        return;
     struct search_cursor_array ended = {0};
     pthread_mutex_lock(&shared->mutex);
     for (size_t i = shared->cursors.count; i-- > 0;) {
         const struct search_cursor *idle = &shared->cursors.items[i];
-        if (!is_expired(idle, io_now_ns(shard->io)) && search_catalog_has_id(&shard->engine, idle->index_id))
-            continue;
-        DYNARRAY_PUSH(&ended, take_at(shared, i));
+        bool is_old = is_expired(idle, io_now_ns(shard->io));
+        if (like != NULL ? is_old && acl_version_is_same(idle->user, like->user)
+                         : is_old || !search_catalog_has_id(&shard->engine, idle->index_id))
+            DYNARRAY_PUSH(&ended, take_at(shared, i));
     }
     pthread_mutex_unlock(&shared->mutex);
+    size_t count = ended.count;
     free_cursors(&ended); /* I1 */
+    return count;
+}
+
+void search_shared_tick(struct shard *shard) {
+    if (shard->index == 0 && atomic_load(&shard->server->search->cursor_bytes) != 0 &&
+        !gate_is_loading(shard->server))
+        (void)search_cursor_collect(shard, NULL);
 }

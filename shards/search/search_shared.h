@@ -60,6 +60,10 @@ bool search_cursor_put(const struct shard *shard, struct search_cursor *cursor, 
  * there is none. */
 bool search_cursor_take(const struct shard *shard, struct search_cursor *cursor);
 
+/* Frees the cursors of the user of `like` that have been idle for too long, and returns their number. Only shard 0 may
+ * pass NULL, which stands for all users, and also frees the cursors that have lost their index. */
+size_t search_cursor_collect(const struct shard *shard, const struct search_cursor *like);
+
 /* search_catalog_ops.count_cursors; `ctx` is a shard. */
 struct search_cursor_counts search_cursor_count(void *ctx, uint64_t index_id);
 

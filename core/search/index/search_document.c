@@ -45,7 +45,11 @@ static bool is_live(struct search_reader *reader, struct search_document documen
 
 static bool find_in_hash(struct search_reader *reader, struct search_document document, struct bytes name,
                          struct hash_item *item_out) {
-    return hash_find(document.entry, name, item_out) && is_live(reader, document, item_out);
+    if (!hash_find(document.entry, name, item_out) || !is_live(reader, document, item_out))
+        return false;
+    if (item_out->expire_ms != HASH_NO_EXPIRE)
+        reader->field_due_ms = MIN_OF(reader->field_due_ms, item_out->expire_ms);
+    return true;
 }
 
 static uint64_t steps_max_of(struct search_document document) {
@@ -84,30 +88,73 @@ static struct search_value value_of_json(const struct json_value *value, struct 
     return search_value_of_string(copy);
 }
 
-static struct search_value get(struct search_reader *reader, struct search_document document,
-                               const struct search_field *field, struct arena *arena) {
+static struct bytes tag_of_boolean(const struct json_value *value) {
+    return bytes_cstr(value->tag == JSON_TAG_TRUE ? "true" : "false");
+}
+
+/* Returns the matches as the text of a JSON array. Each byte counts as a step of the paths, because a path can match
+ * the same value many times. */
+static struct search_value text_of_matches(struct search_reader *reader, const struct json_matches *matches,
+                                           struct arena *arena) {
+    struct buf text = {0};
+    struct json_writer writer = {.out = &text,
+                                 .len_max = MIN_OF(reader->path_steps_max - reader->path_steps, INT32_MAX)};
+    reader->is_over_limit = !json_write_matches(&writer, matches) || text.len > writer.len_max;
+    struct bytes copy = reader->is_over_limit ? BYTES_LIT("") : arena_copy(arena, buf_bytes(&text));
+    reader->path_steps += copy.len;
+    buf_deinit(&text);
+    return search_value_of_string(copy);
+}
+
+/* Converts one or more matches to a form of dialect 3. */
+static struct search_value value_of_matches(struct search_reader *reader, const struct json_matches *matches,
+                                            enum search_json_form form, struct arena *arena) {
+    const struct json_value *first = matches->at[0].value;
+    enum json_kind kind = json_value_kind(first);
+    struct json_iter item = {.value = first};
+    if (kind == JSON_ARRAY && !json_value_find_index(first, 0, &item))
+        return (struct search_value){.kind = SEARCH_VALUE_ABSENT};
+    if (form == SEARCH_JSON_FIRST_ITEM)
+        return value_of_json(item.value, arena);
+    if (form == SEARCH_JSON_ALL_MATCHES || matches->count > 1 || kind == JSON_ARRAY)
+        return text_of_matches(reader, matches, arena);
+    return kind == JSON_BOOLEAN ? search_value_of_string(tag_of_boolean(first)) : value_of_json(first, arena);
+}
+
+static struct search_value get_in_form(struct search_reader *reader, struct search_document document,
+                                       struct json_path *path, enum search_json_form form,
+                                       struct arena *arena) {
     struct search_value value = {.kind = SEARCH_VALUE_ABSENT};
-    if (entry_type(document.entry) == VALUE_HASH) {
-        struct hash_item item;
-        /* A short value is copied, because it may point into `item`. */
-        if (find_in_hash(reader, document, field->identifier, &item))
-            value = search_value_of_string(item.value.len <= NUM_INT_TEXT_MAX ? arena_copy(arena, item.value)
-                                                                              : item.value);
-    } else if (field->path != NULL) {
-        struct json_matches matches = {.wants_one = true};
-        if (find_in_json(reader, document, field->path, &matches) && matches.count > 0)
-            value = value_of_json(matches.at[0].value, arena);
-        json_matches_deinit(&matches);
-    }
+    struct json_matches matches = {.wants_one =
+                                       form == SEARCH_JSON_FIRST_MATCH || form == SEARCH_JSON_FIRST_ITEM};
+    if (find_in_json(reader, document, path, &matches) && matches.count > 0)
+        value = form == SEARCH_JSON_FIRST_MATCH ? value_of_json(matches.at[0].value, arena)
+                                                : value_of_matches(reader, &matches, form, arena);
+    json_matches_deinit(&matches);
     return value;
 }
 
+static struct search_value get(struct search_reader *reader, struct search_document document,
+                               const struct search_field *field, enum search_json_form form,
+                               struct arena *arena) {
+    struct hash_item item;
+    if (field->path != NULL)
+        return get_in_form(reader, document, field->path, form, arena);
+    if (entry_type(document.entry) != VALUE_HASH || !find_in_hash(reader, document, field->identifier, &item))
+        return (struct search_value){.kind = SEARCH_VALUE_ABSENT};
+    /* A short value is copied, because it may point into `item`. */
+    return search_value_of_string(item.value.len <= NUM_INT_TEXT_MAX ? arena_copy(arena, item.value)
+                                                                     : item.value);
+}
+
 struct search_value search_document_get(struct search_loader *loader, struct bytes identifier,
-                                        struct json_path *path, struct arena *arena, struct budget *budget) {
+                                        struct json_path *path, enum search_json_form form,
+                                        struct arena *arena, struct budget *budget) {
     struct search_reader reader = {
         .work = FIELD_WORK, .path_steps = loader->path_steps, .is_over_limit = loader->is_over_limit};
     struct search_value value =
-        get(&reader, loader->document, &(struct search_field){.identifier = identifier, .path = path}, arena);
+        get(&reader, loader->document, &(struct search_field){.identifier = identifier, .path = path}, form,
+            arena);
     loader->path_steps = reader.path_steps;
     loader->is_over_limit = reader.is_over_limit;
     budget_charge(budget, reader.work + (path != NULL ? (int64_t)value.len * JSON_BYTE_WORK : 0));
@@ -249,7 +296,7 @@ static bool put_json(struct search_reader *reader, const struct search_field *fi
         return has_room(reader, sizeof(uint64_t)) &&
                put_code(reader, search_reader_encode(json_value_double(value)));
     if (kind == JSON_BOOLEAN)
-        return put_string(reader, field, bytes_cstr(value->tag == JSON_TAG_TRUE ? "true" : "false"));
+        return put_string(reader, field, tag_of_boolean(value));
     return put_string(reader, field, json_value_string(value));
 }
 
@@ -299,7 +346,8 @@ static struct search_value get_column(struct search_reader *reader, struct searc
                                       struct bytes name) {
     const struct search_field *field = search_schema_find_field(reader->schema, name);
     struct search_value value =
-        get(reader, document, field ? field : &(struct search_field){.identifier = name}, &reader->arena);
+        get(reader, document, field ? field : &(struct search_field){.identifier = name},
+            SEARCH_JSON_FIRST_MATCH, &reader->arena);
     double number;
     if (field != NULL && field->kind == SEARCH_NUMERIC && search_value_to_number(value, &number))
         return search_value_of_number(number);
@@ -330,7 +378,8 @@ static float read_score(struct search_reader *reader, struct search_document doc
     const struct search_field *field = &reader->schema->score_field;
     double score;
     if (field->identifier.len > 0 &&
-        search_value_to_number(get(reader, document, field, &reader->arena), &score) &&
+        search_value_to_number(get(reader, document, field, SEARCH_JSON_FIRST_MATCH, &reader->arena),
+                               &score) &&
         fabs(score) <= FLT_MAX)
         return (float)score;
     return (float)reader->schema->score;

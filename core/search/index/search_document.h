@@ -29,7 +29,17 @@ struct search_loader {
     bool is_over_limit;  /* the limit was hit, so values may be wrongly absent; it stays set */
 };
 
-/* Reads a field as replies show it. For a hash, that is the field `identifier`. For JSON, it is the first match of
- * `path`, and an array or object becomes JSON text. The value points into the entry or the arena. */
+/* What is read of the matches of a JSON path. An array or object becomes JSON text. The examples are for two
+ * matches, [1,2] and 3. In the forms of dialect 3, the value is absent if the first match is an empty array. */
+enum search_json_form {
+    SEARCH_JSON_FIRST_MATCH, /* "[1,2]": dialects 1 and 2 */
+    SEARCH_JSON_FIRST_ITEM,  /* 1: what dialect 3 computes with */
+    SEARCH_JSON_ALL_MATCHES, /* "[[1,2],3]": what dialect 3 shows */
+    SEARCH_JSON_SORTABLE,    /* all matches, but a single scalar without brackets */
+};
+
+/* Reads a field for a query. For a hash, that is the field `identifier`, and for JSON the matches of `path`. The value
+ * points into the entry or the arena. */
 struct search_value search_document_get(struct search_loader *loader, struct bytes identifier,
-                                        struct json_path *path, struct arena *arena, struct budget *budget);
+                                        struct json_path *path, enum search_json_form form,
+                                        struct arena *arena, struct budget *budget);

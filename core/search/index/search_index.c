@@ -70,6 +70,7 @@ struct search_index *search_index_new(const struct search_schema *schema, uint64
     index->seed = hash_seed;
     index->documents.bytes = &index->document_bytes;
     index->documents.extra_bytes = sizeof(struct search_summary);
+    index->excluded.keys.bytes = &index->posting_bytes;
     index->stemmer = search_stemmer_new(schema->language);
     index->due_slot = schema->field_count;
     link_init_head(&index->watches);
@@ -100,6 +101,7 @@ bool search_index_free_step(struct search_index *index, struct budget *budget) {
         if (!clear_field_step(index, &index->fields[i], budget))
             return false;
     if (!search_terms_clear_step(&index->stems, budget) ||
+        !search_excluded_clear_step(&index->excluded, budget) ||
         !search_postings_clear_step(&index->due, &index->posting_bytes, budget))
         return false;
     while (index->documents.end > 0) {
@@ -152,7 +154,8 @@ struct search_record *search_index__find(const struct search_index *index, struc
 }
 
 bool search_index_find_due(const struct search_index *index, int64_t now_ms, struct bytes *key_out) {
-    *key_out = BYTES_NONE;
+    if (search_excluded_find_due(&index->excluded, now_ms, key_out))
+        return true;
     if (index->due.count == 0)
         return false;
     struct search_posting first = search_postings_first(&index->due);
@@ -315,7 +318,8 @@ void search_index_check(const struct search_index *index) {
     uint64_t postings = index->due.count;
     uint64_t length = 0;
     size_t bytes = search_postings_check(&index->due) + search_terms_check(&index->words, &postings) +
-                   search_terms_check(&index->stems, &(uint64_t){0});
+                   search_terms_check(&index->stems, &(uint64_t){0}) +
+                   search_excluded_check(&index->excluded);
     for (unsigned i = 0; i < index->schema->field_count; i++) {
         const struct search_index_field *field = &index->fields[i];
         bytes += search_postings_check(&field->values) + search_postings_check(&field->missing);

@@ -48,7 +48,8 @@ bool search_index_accepts(const struct search_index *index, struct bytes key,
                           struct search_document document);
 
 /* Finds a key that is *due*: it needs search_index_update because the key, or one of its indexed fields, has expired
- * since its last update. Returns false if there is none. The key is borrowed until the index changes. */
+ * since its last update. That includes a hash that was left out. Returns false if there is none.
+ * The key is borrowed until the index changes. */
 bool search_index_find_due(const struct search_index *index, int64_t now_ms, struct bytes *key_out);
 
 /* The number of vectors that wait to enter or leave an HNSW graph. Searches compare such vectors one by one, so

@@ -4,6 +4,7 @@
 #include "core/base/link.h"
 #include "core/search/index/search_bitmap.h"
 #include "core/search/index/search_defrag.h"
+#include "core/search/index/search_excluded.h"
 #include "core/search/index/search_index.h"
 #include "core/search/index/search_reader.h"
 #include "core/search/index/search_record.h"
@@ -67,6 +68,7 @@ struct search_index {
     struct search_table documents;          /* the forward records, by key and by number */
     struct search_slot_totals *slot_totals; /* NULL until a query needs them (search_summary.c) */
     uint64_t additions;                     /* counts the documents that have been added */
+    struct search_excluded excluded;
     struct search_terms words, stems;
     struct search_stemmer *stemmer;
     struct search_postings due; /* pairs of an expiry time in ms and a document */

@@ -296,7 +296,7 @@ static struct search_record *finish_draft(struct search_index *index) {
         struct bytes first = index->reader.inputs[i].first;
         bool is_folded = first.len > 0 && !(index->schema->fields[i].flags & SEARCH_UNF);
         if (index->fields[i].sort_slot != 0)
-            put_slot(index, is_folded ? search_text_fold(first, &index->word) : first);
+            put_slot(index, is_folded ? search_text_fold_fully(first, &index->word) : first);
         if (index->fields[i].digest_slot != 0)
             put_slot(index, digest_of(index, i, &(uint64_t){0}));
     }
@@ -559,6 +559,7 @@ static bool discard_large_draft(struct search_index *index, struct budget *budge
     if (!free_unused_terms(index, index->new_slots, budget))
         return false;
     note_failure(index, key);
+    search_excluded_add(&index->excluded, key, index->update.hash, index->reader.field_due_ms);
     index->update.has_document = false;
     return true;
 }
@@ -633,6 +634,7 @@ void search_index__abandon_update(struct search_index *index) {
 
 static enum search_reading read_document(struct search_reader *reader, struct bytes key,
                                          struct search_document document) {
+    reader->field_due_ms = INT64_MAX;
     if (document.entry == NULL || entry_is_expired(document.entry, document.now_ms) ||
         entry_type(document.entry) != (reader->schema->is_json ? VALUE_JSON : VALUE_HASH))
         return SEARCH_READ_FILTERED;
@@ -653,6 +655,9 @@ bool search_index_update(struct search_index *index, struct bytes key, uint64_t 
     budget_charge(budget, index->reader.work);
     if (reading == SEARCH_READ_FAILED)
         note_failure(index, key);
+    search_excluded_remove(&index->excluded, key, hash);
+    if (reading != SEARCH_READ)
+        search_excluded_add(&index->excluded, key, hash, index->reader.field_due_ms);
     if (old == NULL && reading != SEARCH_READ) {
         end_update(index);
         return true;

@@ -52,6 +52,7 @@ struct search_match *search_match_new(struct search_index *index,
     match->is_scanned = arena_zalloc(&match->arena, index->schema->field_count * sizeof *match->is_scanned);
     match->slots = arena_alloc(&match->arena, index->schema->field_count * sizeof *match->slots);
     match->distances = arena_alloc(&match->arena, query->vector_count * sizeof *match->distances);
+    match->range_clauses = arena_zalloc(&match->arena, query->vector_count * sizeof *match->range_clauses);
     match->probes = arena_zalloc(&match->arena, query->vector_count * sizeof *match->probes);
     return match;
 }
@@ -274,6 +275,28 @@ void search_match_use_statistics(struct search_match *match, const struct search
 
 /* ---- hits ---- */
 
+/* Sets the distances of a hit to the vectors of the ranges that yield them. A range has a distance only if it is a
+ * part of the match. In `(range a)|b`, a document that has only `b` gets none, however near it is. */
+static void measure_ranges(struct search_match *match, const struct search_record *record,
+                           struct budget *budget) {
+    const struct search_query *query = match->options.query;
+    bool is_tested = false;
+    for (unsigned i = 0; i < query->vector_count - query->has_knn; i++) {
+        const struct search_clause *clause = match->range_clauses[i];
+        match->distances[i] = NAN;
+        if (clause == NULL || query->vectors[i].distance_name.len == 0)
+            continue;
+        if (!clause->is_required && !is_tested) {
+            (void)search_match__test(match, &match->root, record, budget);
+            is_tested = true;
+        }
+        while (!clause->is_required && clause->matched_visit == match->visit)
+            clause = clause->parent;
+        if (clause->is_required)
+            match->distances[i] = search_probe_distance(match->probes[i], record->number, budget);
+    }
+}
+
 /* Checks that a candidate still matches, and computes its score and distances. Returns false if it is not a hit. */
 ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, struct budget *budget,
                               struct search_hit *hit_out) {
@@ -289,10 +312,8 @@ ATTR_HOT_INLINE bool make_hit(struct search_match *match, uint32_t number, struc
         return false;
     if (UNLIKELY(needs_test) && !search_match__test(match, &match->root, record, budget)) /* I2 */
         return false;
-    for (unsigned i = 0; i < query->vector_count - query->has_knn; i++) {
-        double distance = search_probe_distance(match->probes[i], number, budget);
-        match->distances[i] = distance <= query->vectors[i].radius ? distance : NAN;
-    }
+    if (query->vector_count > (unsigned)query->has_knn)
+        measure_ranges(match, record, budget);
     double score = match->options.scorer ? search_match__score(match, record, budget) : 0;
     *hit_out = (struct search_hit){.number = number, .score = score, .distances = match->distances};
     return !match->has_failed;

@@ -148,7 +148,8 @@ struct search_match {
     struct search_watch watch;
     struct arena arena;
     size_t bitmap_bytes;
-    struct search_probe **probes; /* one for each vector of the query */
+    const struct search_clause **range_clauses; /* for each vector of a range: its clause, or NULL */
+    struct search_probe **probes;               /* one for each vector of the query */
 
     /* with a set of hash slots */
     const struct slot_set *hash_slots; /* that set; NULL while it is known to have all documents */

@@ -335,6 +335,7 @@ static void init_clause(struct search_match *match, struct search_clause *clause
     case SEARCH_NODE_GEO:
     case SEARCH_NODE_MISSING: prepare_ranges(match, clause, budget); break;
     case SEARCH_NODE_VECTOR_RANGE:
+        match->range_clauses[node->vector] = clause;
         clause->estimate = match->watch.end + 1u; /* so that other children of an AND are collected first */
         clause->test_work += SEARCH_RECORD_WORK + match->options.query->vectors[node->vector].blob.len / 16;
         clause->collect_work = clause->test_work * GRAPH_DISTANCES;

@@ -23,8 +23,9 @@ struct search_reader {
     struct buf error; /* why the last document that failed could not be indexed */
     struct arena arena;
     float score;
-    int64_t due_ms; /* when the key, or a field that was read, expires; INT64_MAX: never */
-    int64_t work;   /* estimated nanoseconds, which the caller charges to its budget */
+    int64_t due_ms;       /* when the key, or a field that was read, expires; INT64_MAX: never */
+    int64_t field_due_ms; /* when a hash field that was read expires; INT64_MAX: never */
+    int64_t work;         /* estimated nanoseconds, which the caller charges to its budget */
     uint64_t path_steps, path_steps_max; /* the steps of JSON paths on this document, and their limit */
     bool is_over_limit;                  /* the JSON paths have exceeded path_steps_max */
     struct search_growth_limit growth;

@@ -1,6 +1,6 @@
 /* search_score.c: the scorers, and the statistics that they use.
  *
- * Some constants and quotients are floats and not doubles, because clients compare scores with those of RediSearch
+ * Some constants are floats and not doubles, because clients compare scores with those of RediSearch
  * to the last digit. Statistics are integers, so that their sum does not depend on the shard count. Merging only
  * puts them in a list: a prefix may have many terms, and only the counts of those that a hit has are ever added up.
  *
@@ -165,7 +165,7 @@ struct search_statistics *search_statistics_import(struct bytes exported) {
 /* ---- scorers ---- */
 
 static double bm25_idf(uint64_t documents, uint64_t with_term) {
-    return log(1 + ((float)(documents - with_term) + 0.5f) / ((float)with_term + 0.5f));
+    return log(1 + ((double)(documents - with_term) + 0.5) / ((double)with_term + 0.5));
 }
 
 static double whole_idf(uint64_t documents, uint64_t with_term) {
@@ -173,7 +173,9 @@ static double whole_idf(uint64_t documents, uint64_t with_term) {
 }
 
 static double bm25(const struct search_score_term *t) {
-    double relative_length = t->average_length > 0 ? BM25_B * t->length / t->average_length : BM25_B;
+    if (t->average_length == 0) /* no document has a word; Redis gets NaN, which orders nothing either */
+        return 0;
+    double relative_length = BM25_B * t->length / t->average_length;
     return t->weight * t->idf * t->frequency * (BM25_K1 + 1) /
            (t->frequency + BM25_K1 * (1 - BM25_B + relative_length));
 }

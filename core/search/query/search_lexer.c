@@ -109,6 +109,18 @@ static bool take_wildcard(struct search_lexer *lexer) {
     return true;
 }
 
+static size_t blanks_end(struct bytes text, size_t at) {
+    while (is_one_of(text, at, " \t\r\n"))
+        at++;
+    return at;
+}
+
+/* True if a number or a parameter follows, with nothing but blanks and one sign before it. */
+static bool has_operand_at(const struct search_lexer *lexer, size_t at) {
+    at = blanks_end(lexer->text, at);
+    return number_end(lexer, at) > at || is_one_of(lexer->text, at + is_one_of(lexer->text, at, "+-"), "$");
+}
+
 static bool take_field(struct search_lexer *lexer) {
     static const struct {
         const char *text;
@@ -124,10 +136,10 @@ static bool take_field(struct search_lexer *lexer) {
     size_t at = lexer->at;
     if (lexer->text.ptr[at] != '@' || !take(lexer, TOKEN_FIELD, at + 1, word_end(lexer->text, at + 1)))
         return false;
-    while (is_one_of(lexer->text, lexer->at, " \t\r\n"))
-        lexer->at++;
+    lexer->at = blanks_end(lexer->text, lexer->at);
     for (size_t i = 0; i < COUNT_OF(operators) && lexer->dialect != 1; i++) {
-        if (has_at(lexer->text, lexer->at, operators[i].text)) {
+        if (has_at(lexer->text, lexer->at, operators[i].text) &&
+            has_operand_at(lexer, lexer->at + strlen(operators[i].text))) {
             lexer->token.comparison = operators[i].comparison;
             lexer->at += strlen(operators[i].text);
             break;

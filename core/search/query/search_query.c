@@ -32,10 +32,11 @@
  *   I1  After the first error, every token is TOKEN_END. So all loops end without testing for errors.
  *   I2  A query that was parsed without an error has a root, and at most SEARCH_QUERY_DEPTH_MAX levels. So the code
  *       that evaluates it may use recursion. */
+#include "core/base/min_max.h"
 #include "core/search/query/search_parser.h"
 
 enum {
-    DIALECT_MAX = 2,
+    SYNTAX_MAX = 2,   /* later dialects have the syntax of this one */
     AND_STRENGTH = 4, /* the strength with which AND takes its right operand */
     /* Query builders nest parentheses that add no level to the tree, so more of those are allowed. */
     NESTING_MAX = 4 * SEARCH_QUERY_DEPTH_MAX,
@@ -43,7 +44,7 @@ enum {
 
 /* The strength of each token in dialects 1 and 2. An operand continues while the next token is stronger than the
  * operator that it belongs to. A token of strength 0 ends every operand. */
-static const uint8_t strengths[TOKEN_KIND_END][DIALECT_MAX] = {
+static const uint8_t strengths[TOKEN_KIND_END][SYNTAX_MAX] = {
     ['~'] = {1, 2},
     ['"'] = {2, 2},
     ['-'] = {3, 2},
@@ -246,12 +247,8 @@ static void parse_query(struct search_parser *p, struct search_query *query) {
 const struct search_query *search_query_parse(struct bytes text, const struct search_schema *schema,
                                               const struct search_query_options *options, struct arena *arena,
                                               struct buf *why) {
-    if (options->dialect > DIALECT_MAX) {
-        search_fail(why, "SEARCH_UNSUPPORTED DIALECT %u is not supported", options->dialect);
-        return NULL;
-    }
     struct search_parser p = {
-        .lexer = {.text = text, .dialect = options->dialect},
+        .lexer = {.text = text, .dialect = MIN_OF(options->dialect, SYNTAX_MAX)},
         .schema = schema,
         .options = options,
         .arena = arena,

@@ -1,4 +1,4 @@
-/* search_query.h: the query language of RediSearch 8, dialects 1 and 2, parsed into a tree.
+/* search_query.h: the query language of RediSearch 8, dialects 1 to 4, parsed into a tree.
  *
  * The parser substitutes parameters, resolves field names, converts words and tags to lower case, and removes stop
  * words. So the code that evaluates the tree never meets a client's mistake. The tree is immutable, and points only

@@ -79,6 +79,8 @@ static struct clause *new_word(struct search_parser *p, struct bytes word) {
         query__new(p, is_any_in_scope(p, &p->scope) ? SEARCH_NODE_WORD : SEARCH_NODE_NONE);
     clause->node.term.text = arena_copy(p->arena, word);
     clause->node.term.fields = p->scope;
+    if (p->schema->flags & SEARCH_NOFIELDS) /* Redis then does not know which field a word is in */
+        memset(&clause->node.term.fields, 0xff, sizeof clause->node.term.fields);
     return clause;
 }
 

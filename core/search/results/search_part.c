@@ -140,7 +140,7 @@ static bool check_paths(const struct search_part *part, struct buf *why) {
 static struct search_value read_field(struct search_part *part, const struct search_source *source) {
     double number;
     struct search_value value = search_document_get(open_document(part), source->identifier, source->path,
-                                                    &part->scratch, part->rows->pool.budget);
+                                                    source->form, &part->scratch, part->rows->pool.budget);
     bool is_number = source->kind == SEARCH_SOURCE_NUMBER && search_value_to_number(value, &number);
     return is_number ? search_value_of_number(number) : value;
 }
@@ -149,10 +149,11 @@ static bool is_shown(const struct search_plan *plan, struct bytes name) {
     return search_plan_find_name(plan->shown_names, plan->shown_count, name, &(size_t){0});
 }
 
-/* Reads the fields of a hash that are not shown as properties, in the form of SEARCH_SOURCE_CONTENT. Stops at the
- * memory limit, which the caller checks. */
+/* Reads the fields of a hash that are not shown as properties, in the form of SEARCH_SOURCE_CONTENT. As in Redis, it
+ * leaves out the SCORE_FIELD. Stops at the memory limit, which the caller checks. */
 static struct search_value read_content(struct search_part *part) {
     struct search_document document = open_document(part)->document;
+    struct bytes score_field = search_index_schema(part->options.index)->score_field.identifier;
     struct resp_out out;
     struct hash_item item;
     uint32_t count = 0;
@@ -163,7 +164,8 @@ static struct search_value read_content(struct search_part *part) {
          part->list.len <= part->options.limits.bytes_max && hash_iter_next(&iter, &item);) {
         spend(part, FIELD_WORK);
         bool is_expired = item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= document.now_ms;
-        if (is_expired || is_shown(&part->rows->plan, item.field))
+        bool is_score = score_field.len != 0 && bytes_equal(item.field, score_field);
+        if (is_expired || is_score || is_shown(&part->rows->plan, item.field))
             continue;
         resp_bulk(&out, item.field);
         resp_bulk(&out, item.value);
@@ -231,6 +233,8 @@ static bool load_row(struct search_part *part, struct pending pending, struct bu
         if (!is_late(&part->sources[i]))
             continue;
         struct search_value value = read_column(part, &part->sources[i]);
+        if (value.kind == SEARCH_VALUE_ABSENT && part->sources[i].fallback != 0)
+            value = read_column(part, &part->sources[part->sources[i].fallback]);
         if (!search_rows__check_bytes(part->rows, current_row_bytes(part) + value.len, why))
             return false;
         if (part->list.len > UINT32_MAX)

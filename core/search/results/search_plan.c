@@ -8,6 +8,9 @@
  * LOAD is not a stage. A column is never overwritten, so the shard can read it from the document wherever the clause
  * stands.
  *
+ * From dialect 3 on, the stages see the first item that a JSON path matches, but the reply shows all matches. Such a
+ * property has two columns. A GROUP stage passes the second one on through an extra reducer.
+ *
  *   I1  Every order ends with the columns that identify a row: its key, or its group's properties. So there are no
  *       ties, and results do not depend on the shard count. */
 #include "core/search/results/search_plan.h"
@@ -25,6 +28,7 @@ struct builder {
     struct arena *arena;
     struct buf *why;
     bool has_blocking, has_group, loads_all;
+    bool shows_all_matches; /* JSON in dialect 3 or 4 */
     /* These fields describe the current rows: the documents, or the groups of the last GROUP stage. */
     struct DYNARRAY(struct search_property) properties;
     struct DYNARRAY(struct search_name) names; /* one for each property, sorted */
@@ -42,6 +46,8 @@ static struct search_source *source_of(const struct builder *b, unsigned column)
 }
 
 static unsigned add_column(struct builder *b, struct search_source source) {
+    if (b->shows_all_matches && source.form == SEARCH_JSON_FIRST_MATCH)
+        source.form = SEARCH_JSON_FIRST_ITEM;
     if (!b->has_group)
         DYNARRAY_PUSH(&b->input->sources, source);
     return b->width++;
@@ -54,6 +60,8 @@ static bool check_width(const struct builder *b) {
 
 /* Notes that the next stage reads the column. */
 static unsigned use_column(struct builder *b, unsigned column) {
+    if (!b->has_group)
+        source_of(b, column)->is_used = true;
     if (!b->has_blocking)
         source_of(b, column)->is_early = true;
     return column;
@@ -73,7 +81,7 @@ static struct search_property *find_property(const struct builder *b, struct byt
 }
 
 static unsigned put_property(struct builder *b, struct bytes name, unsigned column) {
-    struct search_property property = {arena_copy(b->arena, name), column, true};
+    struct search_property property = {arena_copy(b->arena, name), column, true, 0};
     size_t count = b->properties.count, at;
     if (search_plan_find_name(b->names.items, count, name, &at)) {
         b->properties.items[b->names.items[at].nth] = property;
@@ -102,9 +110,10 @@ static struct search_source field_source(const struct builder *b, const struct s
     bool is_number = field->kind == SEARCH_NUMERIC;
     bool is_in_index = (field->flags & SEARCH_SORTABLE) || (is_number && !(field->flags & SEARCH_NOINDEX));
     bool is_unchanged = is_number && !b->schema->is_json;
-    struct search_source source = {is_number ? SEARCH_SOURCE_NUMBER : SEARCH_SOURCE_FIELD,
-                                   (unsigned)(field - b->schema->fields), field->identifier, field->path,
-                                   false};
+    struct search_source source = {.kind = is_number ? SEARCH_SOURCE_NUMBER : SEARCH_SOURCE_FIELD,
+                                   .nth = (unsigned)(field - b->schema->fields),
+                                   .identifier = field->identifier,
+                                   .path = field->path};
     if (is_in_index && (is_unchanged || !is_verbatim))
         source.kind = SEARCH_SOURCE_SORT_VALUE;
     return source;
@@ -127,6 +136,34 @@ static int resolve_operand(void *ctx, struct bytes name, struct buf *why) {
         search_fail(why, "SEARCH_PROP_NOT_FOUND Property not loaded nor in pipeline: `%.*s`",
                     SEARCH_SHOWN(name));
     return column;
+}
+
+/* Returns the matches_column of a property, which it adds if need be. */
+static unsigned matches_column(struct builder *b, struct search_property *property) {
+    if (!b->shows_all_matches || b->has_group || property->matches_column != 0)
+        return property->matches_column;
+    const struct search_source *source = source_of(b, property->column);
+    if (source->path == NULL)
+        return 0;
+    const struct search_field *field = &b->schema->fields[source->nth];
+    bool is_sortable = field->path == source->path && (field->flags & SEARCH_SORTABLE);
+    struct search_source all = {.kind = SEARCH_SOURCE_FIELD,
+                                .path = source->path,
+                                .form = is_sortable ? SEARCH_JSON_SORTABLE : SEARCH_JSON_ALL_MATCHES};
+    return property->matches_column = add_column(b, all);
+}
+
+/* Makes the reply show all matches of each JSON path. Call it after the last stage has been added. */
+static bool show_all_matches(struct builder *b) {
+    for (size_t i = 0; i < b->properties.count; i++) {
+        struct search_property *property = &b->properties.items[i];
+        if (!property->is_shown || matches_column(b, property) == 0)
+            continue;
+        if (!b->has_group && !source_of(b, property->column)->is_used)
+            source_of(b, property->column)->kind = SEARCH_SOURCE_STAGE; /* so that it is not read */
+        property->column = property->matches_column;
+    }
+    return check_width(b);
 }
 
 /* ---- LOAD and RETURN ---- */
@@ -155,29 +192,32 @@ static unsigned load_column(struct builder *b, struct bytes identifier) {
     return add_column(b, source);
 }
 
-/* True if the property holds the index's value for the field of its own name. */
-static bool is_from_index(const struct builder *b, const struct search_property *property) {
+/* True if loading `identifier` under the name of an existing property replaces its value. That needs the index's value
+ * for the field of that name. As in Redis, another field replaces only a value whose case has been folded. */
+static bool is_replaced(const struct builder *b, const struct search_property *property,
+                        struct bytes identifier) {
     const struct search_source *source = source_of(b, property->column);
-    return source->kind == SEARCH_SOURCE_SORT_VALUE &&
-           bytes_equal(b->schema->fields[source->nth].name, property->name);
+    if (source->kind != SEARCH_SOURCE_SORT_VALUE)
+        return false;
+    const struct search_field *field = &b->schema->fields[source->nth];
+    bool is_folded = (field->flags & (SEARCH_SORTABLE | SEARCH_UNF)) == SEARCH_SORTABLE;
+    return bytes_equal(field->name, property->name) && (is_folded || bytes_equal(identifier, field->name));
 }
 
-/* Shows the field `identifier` as the property `name`. If that property exists, it keeps its column, unless it holds
- * the index's value of the same field. The document's value then replaces it. */
+/* Shows the field `identifier` as the property `name`. */
 static void load(struct builder *b, struct bytes identifier, struct bytes name) {
     struct search_property *property = find_property(b, name);
-    if (property == NULL || (is_from_index(b, property) && bytes_equal(identifier, name)))
+    if (property == NULL || is_replaced(b, property, identifier))
         put_property(b, name, load_column(b, identifier));
     else
         property->is_shown = true;
 }
 
-static bool load_list(struct builder *b, struct search_args list) {
-    bool is_search = b->plan->command == SEARCH_COMMAND_SEARCH;
-    const char *keyword = is_search ? "RETURN" : "LOAD";
+static bool load_list(struct builder *b, struct search_args list, bool is_return) {
+    const char *keyword = is_return ? "RETURN" : "LOAD";
     while (list.count != 0) {
         struct bytes given = search_args_take(&list);
-        struct bytes identifier = is_search ? given : search_args_property(given), name = identifier;
+        struct bytes identifier = is_return ? given : search_args_property(given), name = identifier;
         if (search_args_accept(&list, "AS")) {
             if (list.count == 0)
                 return search_fail(
@@ -193,7 +233,8 @@ static bool load_list(struct builder *b, struct search_args list) {
     return true;
 }
 
-/* Makes the reply show the whole document. A field of a hash that is also a property is shown as it is stored. */
+/* Makes the reply show the whole document. A field of a hash that is also a property is shown as it is stored. In
+ * FT.SEARCH, that also holds if the schema has given its name to another field with AS. */
 static void load_content(struct builder *b) {
     if (b->schema->is_json) {
         load(b, BYTES_LIT("$"), BYTES_LIT("$"));
@@ -202,10 +243,14 @@ static void load_content(struct builder *b) {
     for (size_t i = 0; i < b->properties.count; i++) {
         struct search_property *property = &b->properties.items[i];
         const struct search_source *source = source_of(b, property->column);
-        if ((source->kind == SEARCH_SOURCE_SORT_VALUE || source->kind == SEARCH_SOURCE_NUMBER) &&
-            bytes_equal(source->identifier, property->name))
-            property->column = add_column(
-                b, (struct search_source){.kind = SEARCH_SOURCE_FIELD, .identifier = property->name});
+        bool is_converted = source->kind == SEARCH_SOURCE_SORT_VALUE || source->kind == SEARCH_SOURCE_NUMBER;
+        bool is_alias = (is_converted || source->kind == SEARCH_SOURCE_FIELD) &&
+                        !bytes_equal(source->identifier, property->name);
+        struct search_source stored = {.kind = SEARCH_SOURCE_FIELD,
+                                       .identifier = property->name,
+                                       .fallback = is_alias ? property->column : 0};
+        if (is_alias ? b->plan->command == SEARCH_COMMAND_SEARCH : is_converted)
+            property->column = add_column(b, stored);
     }
     b->plan->content_column = (int)add_column(b, (struct search_source){.kind = SEARCH_SOURCE_CONTENT});
 }
@@ -338,6 +383,23 @@ static bool resolve_group_key(struct builder *b, struct bytes given, unsigned *c
            search_fail(b->why, "SEARCH_PROP_NOT_FOUND No such property `%.*s`", SEARCH_SHOWN(name));
 }
 
+/* Returns a reducer like `reducer` that reads the matches_column of the property `given`. Returns NULL if there is no
+ * such column, or if the reducer computes new values. */
+static const struct search_reducer *reduce_matches(struct builder *b, const struct search_reducer *reducer,
+                                                   struct bytes given) {
+    unsigned column = search_reducer_picks_values(reducer)
+                          ? matches_column(b, find_property(b, search_args_property(given)))
+                          : 0;
+    return column != 0 ? search_reducer_copy(reducer, use_column(b, column), b->arena) : NULL;
+}
+
+/* Appends a reducer to `reductions`, which belongs to the stage and has room for it. */
+static void add_reduction(struct search_stage *stage, struct search_reduction *reductions,
+                          const struct search_reducer *reducer) {
+    reductions[stage->reduction_count++] = (struct search_reduction){reducer, stage->layout.extra_bytes};
+    stage->layout.extra_bytes += search_reducer_state_bytes(reducer);
+}
+
 /* Builds a GROUPBY together with the REDUCE clauses that follow it. */
 static bool build_group(struct builder *b, const struct search_clause *clause) {
     unsigned key_count = (unsigned)clause->list.count, count = 0;
@@ -353,28 +415,40 @@ static bool build_group(struct builder *b, const struct search_clause *clause) {
     for (const struct search_clause *c = clause->next; c != NULL && c->kind == SEARCH_CLAUSE_REDUCE;
          c = c->next)
         clauses[count++] = c;
-    struct search_reduction *reductions = arena_alloc(b->arena, count * sizeof *reductions);
     struct search_reducer_input input = {{resolve_operand, b}, b->order, b->order_count};
-    size_t state_bytes = 0;
+    const struct search_reducer *reducers[SEARCH_CLAUSES_MAX];
+    /* For each property of a group, the reducer of its matches_column, or NULL. */
+    const struct search_reducer *of_matches[SEARCH_GROUP_KEYS_MAX + SEARCH_CLAUSES_MAX] = {0};
     for (unsigned i = 0; i < count; i++) {
-        const struct search_reducer *reducer =
-            search_reducer_parse(clauses[i]->text, clauses[i]->list, &input, b->arena);
-        if (reducer == NULL)
+        reducers[i] = search_reducer_parse(clauses[i]->text, clauses[i]->list, &input, b->arena);
+        if (reducers[i] == NULL)
             return false;
-        reductions[i] = (struct search_reduction){reducer, state_bytes};
-        state_bytes += search_reducer_state_bytes(reducer);
+        if (clauses[i]->list.count != 0)
+            of_matches[key_count + i] = reduce_matches(b, reducers[i], clauses[i]->list.at[0]);
+    }
+    for (unsigned i = 0; b->shows_all_matches && i < key_count; i++) {
+        struct search_args key = {&clause->list.at[i], 1, b->why};
+        of_matches[i] = reduce_matches(
+            b, search_reducer_parse(BYTES_LIT("FIRST_VALUE"), key, &input, b->arena), key.at[0]);
     }
 
     struct search_stage *stage = add_group(b, inputs, key_count);
+    struct search_reduction *reductions = arena_alloc(b->arena, (key_count + 2 * count) * sizeof *reductions);
     stage->reductions = reductions;
-    stage->reduction_count = count;
-    stage->layout.extra_bytes = state_bytes;
     for (unsigned i = 0; i < key_count; i++)
         if (!add_property(b, search_args_property(clause->list.at[i]), i))
             return false;
-    for (unsigned i = 0; i < count; i++)
+    for (unsigned i = 0; i < count; i++) {
+        add_reduction(stage, reductions, reducers[i]);
         if (!name_reduction(b, clauses[i]))
             return false;
+    }
+    for (unsigned i = 0; i < key_count + count; i++) {
+        if (of_matches[i] == NULL)
+            continue;
+        add_reduction(stage, reductions, of_matches[i]);
+        b->properties.items[i].matches_column = b->width++;
+    }
     return true;
 }
 
@@ -386,7 +460,7 @@ static bool build_clause(struct builder *b, const struct search_clause *clause) 
             return search_fail(b->why,
                                "SEARCH_QUERY_BAD LOAD cannot be applied after projectors or reducers");
         b->loads_all |= clause->kind == SEARCH_CLAUSE_LOAD_ALL;
-        return load_list(b, clause->list);
+        return load_list(b, clause->list, false);
     case SEARCH_CLAUSE_APPLY: return build_expression(b, clause, SEARCH_STAGE_APPLY);
     case SEARCH_CLAUSE_FILTER: return build_expression(b, clause, SEARCH_STAGE_FILTER);
     case SEARCH_CLAUSE_SORT: return build_sort(b, clause);
@@ -433,7 +507,7 @@ static bool build_query(struct builder *b, const struct search_request *request)
     if (!has_content || request->returned.count != 0) {
         for (size_t i = 0; i < b->properties.count; i++)
             b->properties.items[i].is_shown = false;
-        return !has_content || load_list(b, request->returned);
+        return !has_content || load_list(b, request->returned, true);
     }
     if (b->loads_all || b->plan->command == SEARCH_COMMAND_SEARCH)
         load_content(b);
@@ -503,10 +577,12 @@ bool search_plan_build(const struct search_part_options *options, struct arena *
                         .schema = schema,
                         .arena = arena,
                         .why = why,
+                        .shows_all_matches = schema->is_json && request.query.dialect >= 3,
                         .identity_count = 1};
     add_column(&b, (struct search_source){.kind = SEARCH_SOURCE_KEY, .is_early = true});
     set_order(&b, NULL, 0, false);
     bool is_built = is_tag_values ? build_tag_values(&b, options->argv[2]) : build_query(&b, &request);
+    is_built = is_built && show_all_matches(&b);
     if (is_built)
         finish(&b);
     DYNARRAY_DEINIT(&b.properties);

@@ -35,6 +35,9 @@ struct search_source {
     /* A stage up to the first blocking one needs the column. The other columns are *late*: they are read only for the
      * rows that this stage keeps. */
     bool is_early;
+    bool is_used; /* some stage reads the column */
+    enum search_json_form form;
+    unsigned fallback; /* of a late column: the column whose source is read if the value is absent; 0: none */
 };
 
 enum search_stage_kind { SEARCH_STAGE_APPLY, SEARCH_STAGE_FILTER, SEARCH_STAGE_SORT, SEARCH_STAGE_GROUP };
@@ -61,6 +64,8 @@ struct search_property {
     struct bytes name;
     unsigned column;
     bool is_shown; /* the reply includes it */
+    /* While the plan is built: the column that the reply shows instead, with all matches of a JSON path; 0: none. */
+    unsigned matches_column;
 };
 
 /* An item of an array that is sorted by text, for a binary search. A command or a hash may have any number of names

@@ -162,6 +162,19 @@ const struct search_reducer *search_reducer_parse(struct bytes function, struct 
     return NULL;
 }
 
+bool search_reducer_picks_values(const struct search_reducer *reducer) {
+    enum kind kind = reducer->function->kind;
+    return kind == LIST || kind == FIRST || kind == SAMPLE;
+}
+
+const struct search_reducer *search_reducer_copy(const struct search_reducer *reducer, unsigned column,
+                                                 struct arena *arena) {
+    size_t bytes = sizeof *reducer + reducer->layout.width * sizeof *reducer->columns;
+    struct search_reducer *copy = memcpy(arena_alloc(arena, bytes), reducer, bytes);
+    copy->columns[0] = column;
+    return copy;
+}
+
 size_t search_reducer_state_bytes(const struct search_reducer *reducer) {
     return sizeof(struct state) + reducer->function->sum_count * sizeof(struct search_sum);
 }

@@ -50,3 +50,10 @@ bool search_reducer_finish_step(const struct search_reducer *reducer, void *stat
 
 /* The most properties of a GROUPBY and of a SORTBY. Their sum bounds order_count. */
 enum { SEARCH_GROUP_KEYS_MAX = 64, SEARCH_SORT_KEYS_MAX = 8 };
+
+/* True if the reducer's result consists of unchanged values of its input, as that of TOLIST does. */
+bool search_reducer_picks_values(const struct search_reducer *reducer);
+
+/* Copies a reducer within its arena. The copy takes its values from `column`. */
+const struct search_reducer *search_reducer_copy(const struct search_reducer *reducer, unsigned column,
+                                                 struct arena *arena);

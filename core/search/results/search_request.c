@@ -32,8 +32,10 @@ static bool take_count(struct parser *parser, int64_t *count_out) {
 static struct search_clause *add_clause(struct parser *parser, enum search_clause_kind kind) {
     struct search_clause *clause = arena_alloc(parser->arena, sizeof *clause);
     *clause = (struct search_clause){.kind = kind, .count = SEARCH_DEFAULT_LIMIT};
+    clause->next = *parser->end;
     *parser->end = clause;
-    parser->end = &clause->next;
+    if (!parser->is_search || kind != SEARCH_CLAUSE_SORT) /* the SORT of FT.SEARCH stays last */
+        parser->end = &clause->next;
     parser->request->clause_count++;
     return clause;
 }
@@ -83,14 +85,14 @@ static bool parse_sort_field(struct parser *parser) {
 static bool parse_sort_list(struct parser *parser) {
     struct search_args *args = &parser->args;
     struct search_clause *sort = sort_clause(parser);
-    int64_t max = 0;
+    int64_t max = -1;
     if (sort->list.at != NULL)
         return refuse(parser, "Multiple SORTBY steps are not allowed. Sort multiple fields in a single step");
     if (!search_args_list(args, "SORTBY", &sort->list) ||
         (search_args_accept(args, "MAX") && !search_args_int(args, "MAX", 0, INT64_MAX, &max)))
         return false;
-    if (max != 0)
-        sort->count = (uint64_t)max;
+    if (max >= 0 && sort->count != 0) /* MAX replaces an earlier LIMIT, except LIMIT 0 0 */
+        sort->count = max != 0 ? (uint64_t)max : SEARCH_DEFAULT_LIMIT;
     return true;
 }
 
@@ -203,7 +205,7 @@ static const struct keyword {
     {"WITHSCORES", IN_BOTH, SEARCH_WITHSCORES, NULL},
     {"WITHSORTKEYS", IN_BOTH, SEARCH_WITHSORTKEYS, NULL},
     {"ADDSCORES", IN_BOTH, SEARCH_ADDSCORES, NULL},
-    {"LOAD", IN_AGGREGATE, 0, parse_load},
+    {"LOAD", IN_BOTH, 0, parse_load},
     {"APPLY", IN_AGGREGATE, 0, parse_apply},
     {"FILTER", IN_AGGREGATE, 0, parse_filter},
     {"GROUPBY", IN_AGGREGATE, 0, parse_group},

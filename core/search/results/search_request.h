@@ -38,7 +38,7 @@ struct search_clause {
 
 struct search_request {
     unsigned flags;                /* enum search_request_flag */
-    struct search_clause *clauses; /* FT.SEARCH has exactly one, which sorts */
+    struct search_clause *clauses; /* FT.SEARCH has its LOADs, and then one SORT */
     unsigned clause_count;
     struct search_args returned; /* the arguments of RETURN; empty without it */
     struct search_query_options query;

@@ -12,13 +12,18 @@ bool search_text_is_letter(char c);
  * bytes and no capital. Otherwise the result replaces the contents of `scratch`. */
 struct bytes search_text_fold(struct bytes text, struct buf *scratch);
 
+/* Like search_text_fold, but with the full case folding of Unicode, in which a sharp s becomes "ss". Redis uses it
+ * only for SORTABLE values. The result has up to three times as many bytes. */
+struct bytes search_text_fold_fully(struct bytes text, struct buf *scratch);
+
 /* Removes the next word from *rest, and returns it in lower case and without escapes. The word points into the
  * original text or into `scratch`. Returns an empty word when no word is left. */
 struct bytes search_text_next_word(struct bytes *rest, struct buf *scratch);
 
-/* True if at most `edits` insertions, deletions or replacements of a character turn one word into the other (the
- * Levenshtein distance). Reads the words up to 3^edits times. */
-bool search_text_is_near(struct bytes a, struct bytes b, unsigned edits);
+/* True if the fuzzy word `query` finds `word`: at most `edits` insertions, deletions or replacements of a character
+ * turn one into the other (the Levenshtein distance). As in Redis, the last character of `word` is free if `word` is
+ * also that close to a prefix of `query`. So with one edit, "form" finds "fomr". Reads the words about 3^edits times. */
+bool search_text_is_near(struct bytes query, struct bytes word, unsigned edits);
 
 /* ---- stems ---- */
 

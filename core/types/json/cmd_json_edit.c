@@ -39,8 +39,9 @@ struct edit {
     struct bytes effect_operand;
 
     struct json_change change;
-    struct json_doc *results; /* for each match; the block may be NULL */
-    size_t current;           /* the index of the match that is being changed */
+    struct known_parent *parents; /* for each depth; NULL until needed */
+    struct json_doc *results;     /* for each match; the block may be NULL */
+    size_t current;               /* the index of the match that is being changed */
 };
 
 static void set_result(struct edit *e, const struct json_value *value) {
@@ -165,6 +166,7 @@ static void run_edit(struct exec *x, struct edit *e, bool is_ok) {
         }
         edit_matches(e);
         free_docs(e->results, count);
+        mem_free(e->parents);
     }
     json_change_close(&e->change);
     free_docs(e->values, e->value_count);
@@ -346,34 +348,80 @@ void cmd_json_toggle(struct exec *x) {
 
 /* ---- numbers ---- */
 
+__extension__ typedef __int128 int128;
+
 /* Returns false on overflow. As in Redis, that includes an exponent that is negative or has more than 32 bits. */
-static bool power(int64_t base, int64_t exponent, int64_t *result_out) {
+static bool power(int128 base, int128 exponent, int128 *result_out) {
     *result_out = 1;
     if (exponent < 0 || exponent > UINT32_MAX)
         return false;
     for (; exponent != 0; exponent /= 2)
-        if ((exponent % 2 != 0 && !num_mul(*result_out, base, result_out)) ||
-            (exponent > 1 && !num_mul(base, base, &base)))
+        if ((exponent % 2 != 0 && __builtin_mul_overflow(*result_out, base, result_out)) ||
+            (exponent > 1 && __builtin_mul_overflow(base, base, &base)))
             return false;
     return true;
 }
 
-static bool is_int64(const struct json_value *v) {
-    return json_value_kind(v) == JSON_INTEGER && v->tag != JSON_TAG_UINT64;
+static int128 wide_integer(const struct json_value *v) {
+    return v->tag == JSON_TAG_UINT64 ? (int128)(uint64_t)json_value_int(v) : json_value_int(v);
 }
 
-static bool compute(struct edit *e, const struct json_value *a, const struct json_value *b) {
-    static bool (*const on_integers[])(int64_t, int64_t, int64_t *) = {num_add, num_mul, power};
-    struct json_token result = {.kind = is_int64(a) && is_int64(b) ? JSON_TOKEN_INT : JSON_TOKEN_DOUBLE};
+/* Returns false unless the result fits into an int64_t or a uint64_t. */
+static bool compute_integer(enum arithmetic arithmetic, int128 a, int128 b, int128 *result_out) {
+    bool fits = arithmetic == ARITHMETIC_ADD        ? !__builtin_add_overflow(a, b, result_out)
+                : arithmetic == ARITHMETIC_MULTIPLY ? !__builtin_mul_overflow(a, b, result_out)
+                                                    : power(a, b, result_out);
+    return fits && *result_out >= INT64_MIN && *result_out <= UINT64_MAX;
+}
+
+static bool is_integer_array(const struct json_value *container) {
+    struct json_iter it;
+    for (json_iter_init(&it, container, 0, NULL); json_iter_next(&it);)
+        if (it.name != NULL || json_value_kind(it.value) != JSON_INTEGER)
+            return false;
+    return true;
+}
+
+/* The last container at one depth that is_in_integer_array has read, so that it reads each one only once. */
+struct known_parent {
+    const struct json_value *value;
+    bool is_integer_array;
+};
+
+static bool is_in_integer_array(struct edit *e, size_t nth) {
+    struct json_place place;
+    json_change_place(&e->change, nth, &place);
+    if (place.depth-- == 0)
+        return false;
+    if (e->parents == NULL)
+        e->parents = mem_zalloc((JSON_DEPTH_MAX + 1) * sizeof *e->parents);
+    const struct json_value *parent = json_doc_find(e->change.call.doc, &place);
+    if (e->parents[place.depth].value != parent)
+        e->parents[place.depth] = (struct known_parent){parent, is_integer_array(parent)};
+    return e->parents[place.depth].is_integer_array;
+}
+
+/* Computes the result for the nth chosen match. Integers from 2^63 on are exact only in an array of only integers.
+ * Elsewhere such an operand counts as a double, and such a result is an overflow. That is the rule of Redis, with which
+ * the result must agree because the command is replicated. */
+static bool compute(struct edit *e, size_t nth, const struct json_value *a, const struct json_value *b) {
+    struct json_token result = {.kind = JSON_TOKEN_DOUBLE};
     union json_scratch scratch;
-    double x = json_value_double(a);
-    double y = json_value_double(b);
-    if (result.kind == JSON_TOKEN_DOUBLE)
+    bool has_unsigned = a->tag == JSON_TAG_UINT64 || b->tag == JSON_TAG_UINT64;
+    if (json_value_kind(a) == JSON_INTEGER && json_value_kind(b) == JSON_INTEGER &&
+        (!has_unsigned || is_in_integer_array(e, nth))) {
+        int128 exact;
+        if (!compute_integer(e->arithmetic, wide_integer(a), wide_integer(b), &exact) ||
+            (exact > INT64_MAX && !is_in_integer_array(e, nth)))
+            return json_reply_error(e->change.call.x, REPLY_ERR_JSON_OVERFLOW);
+        result.kind = exact > INT64_MAX ? JSON_TOKEN_UINT : JSON_TOKEN_INT;
+        result.integer = (int64_t)exact;
+    } else {
+        double x = json_value_double(a), y = json_value_double(b);
         result.number = e->arithmetic == ARITHMETIC_ADD        ? x + y
                         : e->arithmetic == ARITHMETIC_MULTIPLY ? x * y
                                                                : pow(x, y);
-    else if (!on_integers[e->arithmetic](json_value_int(a), json_value_int(b), &result.integer))
-        return json_reply_error(e->change.call.x, REPLY_ERR_JSON_OVERFLOW);
+    }
     if (!isfinite(result.number))
         return json_reply_error(e->change.call.x, REPLY_ERR_JSON_NOT_FINITE);
     set_result(e, json_value_from_token(&result, &scratch));
@@ -390,7 +438,7 @@ static bool compute_all(struct edit *e) {
     int64_t growth = 0;
     for (size_t i = 0; i < change->count; i++) {
         e->current = change->order[i];
-        if (!compute(e,
+        if (!compute(e, i,
                      json_change_is_repeated(change, i) ? result_of(e, change->order[i - 1])
                                                         : chosen_value(e, i),
                      operand))

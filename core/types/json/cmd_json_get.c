@@ -23,16 +23,7 @@ struct get {
 /* Writes the matches as an array or, for a legacy path, only the first, which must exist. Returns false if the text
  * grows too long. */
 static bool write_matches(struct json_writer *w, const struct json_matches *matches, bool is_legacy) {
-    if (is_legacy)
-        return json_write(w, matches->at[0].value);
-    json_write_open(w, '[');
-    for (size_t i = 0; i < matches->count; i++) {
-        json_write_item(w, i == 0, NULL);
-        if (!json_write(w, matches->at[i].value))
-            return false;
-    }
-    json_write_close(w, ']', matches->count == 0);
-    return true;
+    return is_legacy ? json_write(w, matches->at[0].value) : json_write_matches(w, matches);
 }
 
 static bool write_path(struct json_call *call, struct json_writer *w, struct bytes path, bool is_legacy) {
@@ -100,9 +91,10 @@ static void reply_expanded(struct get *get) {
     }
 }
 
-/* Reads the option at argv[i], whose value goes to *text unless it is FORMAT. */
+/* Reads the option at argv[i], whose value goes to *text unless it is FORMAT. As in Redis, RESP2 refuses FORMAT
+ * before the first path, and ignores it afterwards. */
 static bool read_option(struct exec *x, int i, struct bytes *text, struct get *get) {
-    if (text == NULL && x->out->proto < 3)
+    if (text == NULL && x->out->proto < 3 && get->path_count == 0)
         return json_reply_error(x, REPLY_ERR_JSON_FORMAT_RESP2);
     if (i + 1 == x->argc) {
         cmd_reply_arity(x);
@@ -151,7 +143,7 @@ static void reply_paths(struct get *get) {
                                              get->has_format ? &get->format : NULL);
     if (call->doc.block == NULL)
         resp_null(call->x->out);
-    else if (get->as != JSON_AS_TEXT)
+    else if (get->as != JSON_AS_TEXT && call->x->out->proto >= 3)
         reply_expanded(get);
     else
         reply_written(get, &w);

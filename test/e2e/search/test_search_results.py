@@ -127,13 +127,19 @@ def edit_distance(a, b):
     return row[-1]
 
 
+def is_near(query, word, edits):
+    """The rule of RediSearch 8.8's Levenshtein automaton, which accepts one more character while it has a live state."""
+    return (min(edit_distance(query, word), edit_distance(query, word[:-1])) <= edits
+            and any(edit_distance(query[:end], word) <= edits for end in range(len(query) + 1)))
+
+
 def test_a_fuzzy_word_finds_all_words_within_its_edit_distance(server, seed):
     client, generator = server.client(), random.Random(seed)
     words = ["".join(generator.choices("xyéè語", k=generator.randint(1, 6))) for _ in range(150)]
     run(client, ["FT.CREATE i SCHEMA t TEXT"] + [("HSET", word, "t", word) for word in words[10:]])
     for word, marks in zip(words, ["%", "%%", "%%%"] * 7):
         found = client("FT.SEARCH", "i", marks + word.upper() + marks, "NOCONTENT", "LIMIT", 0, len(words))
-        assert set(found[1:]) == {other.encode() for other in words[10:] if edit_distance(word, other) <= len(marks)}, word
+        assert set(found[1:]) == {other.encode() for other in words[10:] if is_near(word, other, len(marks))}, word
 
 
 STEPS = ["LOAD *", "LOAD 2 @? __key", "LOAD 3 @? AS ?", "APPLY @? AS ?", "APPLY split(to_str(@?)) AS ?", "APPLY sqrt(@?) AS ?", "FILTER @?!=1",

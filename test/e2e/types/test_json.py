@@ -151,7 +151,7 @@ def test_an_error_changes_no_match(client):
     document = compact({"n": [1, 2**62], "a": [[1], []], "deep": json.loads("[" * 126 + "]" * 126)})
     client("JSON.SET", "k", "$", document)
     deepest = "$.deep" + "[0]" * 125
-    for command, error in (("JSON.NUMMULTBY k $.n[*] 2", "overflow"), ("JSON.NUMMULTBY k $.n[0,0] 4294967296", "overflow"),
+    for command, error in (("JSON.NUMMULTBY k $.n[*] 4", "overflow"), ("JSON.NUMMULTBY k $.n[0,0] 4294967296", "overflow"),
                            ("JSON.ARRINSERT k $.a[*] 1 0", "out of bounds"), ("JSON.MSET k $.n 1 other $.n 1", "at the root"),
                            (f"JSON.ARRAPPEND k {deepest} []", "recursion"), (f"JSON.SET k {deepest} [[]]", "recursion"),
                            (f"JSON.MERGE k {deepest} [[]]", "recursion"), ("JSON.SET k $ [1e5] FPHA FP16", "out of range"),
@@ -285,3 +285,24 @@ def test_the_memory_of_a_member_includes_its_long_strings(client):
     client("JSON.SET", "k", "$", '{"small":1,"large":{"a":"%s","b":["%s"]}}' % ("x" * 5000, "y" * 3000))
     small, large = client("JSON.DEBUG", "MEMORY", "k", "$.*")
     assert 0 < small < 16 and 8000 < large < min(8200, client("JSON.DEBUG", "MEMORY", "k"))
+
+
+def test_arithmetic_in_an_array_of_integers_is_exact_up_to_64_unsigned_bits(server):
+    """RedisJSON 8.8.0, do_num_op."""
+    client = server.client()
+    for old, command, operand, new in [(2**63 + 1, "INCRBY", 1, 2**63 + 2), (2**63, "INCRBY", -3, 2**63 - 3), (7, "INCRBY", 2**63, 2**63 + 7),
+                                       (2**62 + 1, "MULTBY", 3, 3 * 2**62 + 3), (3, "POWBY", 40, 3**40),
+                                       (2**64 - 1, "INCRBY", 1, None), (2**64 - 1, "MULTBY", 2**64 - 1, None)]:
+        client("JSON.SET", "k", "$", f"[{old},0]")
+        reply = client(f"JSON.NUM{command}", "k", "$[0]", operand)
+        assert reply == b"[%d]" % new if new else "overflow" in reply
+        assert client("JSON.GET", "k") == b"[%d,0]" % (new or old)
+    client("JSON.SET", "k", "$", "[3,null]")
+    assert "overflow" in client("JSON.NUMPOWBY", "k", "$[0]", 40)
+
+
+def test_resp2_ignores_a_format_after_the_first_path(server):
+    """RedisJSON 8.8.0, test_fail_with_resp2."""
+    client = server.client()
+    client("JSON.SET", "k", "$", '{"a":[1],"FORMAT":7}')
+    assert client("JSON.GET", "k", "$.a[0]", "FORMAT", "EXPAND") == b"[1]"

@@ -385,7 +385,6 @@ Test(search_query, refuses_mistakes) {
         {"* x", "Syntax error at offset 2 near x"},
         {"%%x%", "Syntax error"},
         {"@l:[WITHIN $p]", "SEARCH_UNSUPPORTED GEOSHAPE"},
-        {"x", "SEARCH_UNSUPPORTED DIALECT 3", "DIALECT 3"},
         {"x", "DIALECT requires", "DIALECT 0"},
         {"x", "Multiple PARAMS", "PARAMS 2 a b"},
         {"x", "FILTER requires 3", "FILTER n 1"},

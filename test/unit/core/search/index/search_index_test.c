@@ -128,7 +128,8 @@ Test(search_index, json) {
     expect(&f, "*=>[KNN 5 @w $v]", "01");
     expect(&f, "@g:{true}=>[KNN 1 @v $v]", "0");
     expect_text(search_document_get(&(struct search_loader){.document.entry = entry}, BYTES_NONE,
-                                    f.schema->fields[2].path, &f.arena, BUDGET_FIXED(0)),
+                                    f.schema->fields[2].path, SEARCH_JSON_FIRST_MATCH, &f.arena,
+                                    BUDGET_FIXED(0)),
                 "[7,1.5,7]");
     entry_free(entry);
     static const char *const bad[] = {"{\"t\":1}",        "{\"t\":[[\"a\"]]}", "{\"g\":{}}",
