@@ -361,7 +361,7 @@ static enum search_progress add_all_tags(struct search_part *part, struct budget
         if (result != SEARCH_MATCH_HIT)
             return result == SEARCH_MATCH_END ? SEARCH_DONE : SEARCH_PAUSED;
         struct search_value value = search_value_of_string(tag);
-        search_tree_add(&rows->output, &group->layout, &rows->pool, &value, 1);
+        search_rows__open(rows, &value);
     } while (budget_spend(budget, FIND_WORK));
     return SEARCH_PAUSED;
 }

@@ -1,21 +1,23 @@
 /* search_reducer.c: the REDUCE functions.
  *
  * The state of a reducer counts the values that it has seen. MIN and MAX also keep the extreme, and SUM, AVG and
- * STDDEV keep exact sums (search_sum.h). The other functions keep a tree of rows (search_tree.h):
+ * STDDEV keep exact sums (search_sum.h). COUNT_DISTINCT keeps a set (search_set.h), and the other functions keep
+ * a tree of rows (search_tree.h):
  *
  *   function                 a row of its tree                         rows kept
- *   COUNT_DISTINCT, TOLIST   the value                                 all
+ *   TOLIST                   the value                                 all
  *   QUANTILE                 the number, with its frequency            all
  *   FIRST_VALUE              the value, BY, the order of the input     one
  *   RANDOM_SAMPLE            the value, a random rank                  the size of the sample
  *
  * An exported state has these fields (core/base/pack.h):
  *
- *   for each row of the tree   a u8 of ROW_TAG, the values (search_pack.h), and for QUANTILE the frequency as a u64
+ *   each row or member         a u8 of ROW_TAG, the values (search_pack.h), and for QUANTILE the frequency as a u64
  *   u8                         the function's kind
- *   without a tree             the count as a u64, and then the extreme as a double or the sums, if it has any */
+ *   without a tree or a set    the count as a u64, and then the extreme as a double or the sums, if it has any */
 #include "core/search/results/search_reducer.h"
 
+#include "core/search/results/search_set.h"
 #include "core/search/results/search_sum.h"
 
 #include <math.h>
@@ -25,7 +27,7 @@ enum { WIDTH_MAX = 2 + SEARCH_SORT_KEYS_MAX + SEARCH_GROUP_KEYS_MAX };
 
 enum { ROW_TAG = 0xff };
 
-/* The functions from QUANTILE on keep rows. */
+/* The functions from QUANTILE on keep values. */
 enum kind { COUNT, MINIMUM, MAXIMUM, SUM, AVERAGE, DEVIATION, QUANTILE, DISTINCT, LIST, FIRST, SAMPLE };
 
 struct function {
@@ -45,6 +47,7 @@ struct search_reducer {
     unsigned columns[]; /* the column of the input for each value in a row of the tree */
 };
 
+/* Only the first search_reducer_state_bytes of a state exist. */
 struct state {
     uint64_t count; /* of the values that were not skipped */
     union {
@@ -52,8 +55,11 @@ struct state {
         uint64_t passed;            /* values read so far, while QUANTILE finishes or TOLIST adds an array */
         struct search_value *items; /* while a list finishes */
     };
-    struct search_tree tree;
-    struct search_sum sums[]; /* of the numbers, and of their squares */
+    union {
+        struct search_tree tree;
+        struct search_set set;
+        struct search_sum sums[2]; /* of the numbers, and of their squares */
+    };
 };
 
 /* ---- arguments ---- */
@@ -175,8 +181,19 @@ const struct search_reducer *search_reducer_copy(const struct search_reducer *re
     return copy;
 }
 
+static bool has_tree(enum kind kind) {
+    return kind >= QUANTILE && kind != DISTINCT;
+}
+
 size_t search_reducer_state_bytes(const struct search_reducer *reducer) {
-    return sizeof(struct state) + reducer->function->sum_count * sizeof(struct search_sum);
+    enum kind kind = reducer->function->kind;
+    if (kind == COUNT)
+        return offsetof(struct state, extreme);
+    size_t kept_bytes = kind == DISTINCT ? sizeof(struct search_set)
+                        : has_tree(kind) ? sizeof(struct search_tree)
+                                         : 0;
+    return offsetof(struct state, sums) + kept_bytes +
+           reducer->function->sum_count * sizeof(struct search_sum);
 }
 
 /* ---- adding and merging ---- */
@@ -237,8 +254,8 @@ bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
         if (kind == DEVIATION)
             search_sum_add_product(&own->sums[1], values[0].number, values[0].number);
         break;
+    case DISTINCT: search_set_add(&own->set, pool, values[0]); break;
     case QUANTILE:
-    case DISTINCT:
     case LIST:
     case FIRST:
     case SAMPLE:
@@ -261,7 +278,12 @@ bool search_reducer_merge_step(const struct search_reducer *reducer, void *state
         memcpy(own, from, search_reducer_state_bytes(reducer));
         return true;
     }
-    while (from->tree.count != 0) {
+    while (kind == DISTINCT && from->set.count != 0) {
+        search_set_add(&own->set, pool, search_set_take(&from->set, pool));
+        if (!budget_has_left(pool->budget))
+            return false;
+    }
+    while (has_tree(kind) && from->tree.count != 0) {
         struct search_row *row = search_tree_take_first(&from->tree, pool);
         search_tree_add(&own->tree, &reducer->layout, pool, row->values, row->count);
         search_tree_release(row, &reducer->layout, pool);
@@ -283,7 +305,14 @@ bool search_reducer_export_step(const struct search_reducer *reducer, void *stat
     struct state *own = state;
     enum kind kind = reducer->function->kind;
     budget_charge(pool->budget, ADD_WORK);
-    while (own->tree.count != 0) {
+    while (kind == DISTINCT && own->set.count != 0) {
+        struct search_value value = search_set_take(&own->set, pool);
+        pack_put_u8(out, ROW_TAG);
+        search_pack_put(&value, 1, pool, out);
+        if (!budget_has_left(pool->budget))
+            return false;
+    }
+    while (has_tree(kind) && own->tree.count != 0) {
         const struct search_row *row = search_tree_take_first(&own->tree, pool);
         pack_put_u8(out, ROW_TAG);
         search_pack_put(row->values, reducer->layout.width, pool, out);
@@ -314,7 +343,10 @@ static void import_kept_row(const struct search_reducer *reducer, struct state *
         is_quantile ? values[0].kind == SEARCH_VALUE_NUMBER : values[0].kind != SEARCH_VALUE_ABSENT;
     if (!pack_require(reader, is_valid && count != 0))
         return;
-    search_tree_add(&state->tree, &reducer->layout, pool, values, count);
+    if (reducer->function->kind == DISTINCT)
+        search_set_add(&state->set, pool, values[0]);
+    else
+        search_tree_add(&state->tree, &reducer->layout, pool, values, count);
     state->count += count;
 }
 
@@ -392,7 +424,7 @@ bool search_reducer_finish_step(const struct search_reducer *reducer, void *stat
     case SUM: number = is_empty ? (double)NAN : search_sum_value(&own->sums[0]); break;
     case AVERAGE: number = is_empty ? (double)NAN : search_sum_value(&own->sums[0]) / number; break;
     case DEVIATION: number = search_sum_deviation(own->sums[0], own->sums[1], own->count); break;
-    case DISTINCT: number = (double)own->tree.count; break;
+    case DISTINCT: number = (double)own->set.count; break;
     case QUANTILE: return finish_quantile(reducer->fraction, own, pool, result);
     case LIST:
     case SAMPLE: return finish_list(own, pool, result);

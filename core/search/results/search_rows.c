@@ -13,7 +13,8 @@
  *
  * The blocking stage that is being filled is the *sink*, and it keeps its rows in a tree (search_tree.h). The
  * coordinator adds the trees of the other shards to one of them. Then, for each further blocking stage, it takes the
- * rows out of the tree and passes them through the APPLY and FILTER stages in between, into a new tree.
+ * rows out of the tree and passes them through the APPLY and FILTER stages in between, into a new tree. A GROUP
+ * does not order its rows. It appends them, and finds them again through a hash set (search_set.h).
  *
  *   I1  The sink is a SORT or a GROUP. The stages from `first` up to the sink are APPLY or FILTER.
  *   I2  A SORT holds at most its offset plus its count of rows, so `LIMIT 0 10` keeps ten rows on each shard.
@@ -27,8 +28,6 @@
 
 /* A row cannot pause between its expressions. So their work together is limited to about twice that of one. */
 enum { ROW_WORK = 10, ROW_WORK_MAX = 2 * SEARCH_EXPR_BYTES_MAX };
-
-enum { RECENT_GROUPS = 1024, UNCACHED_GROUPS_MAX = 4, HASH_WORK = 20 };
 
 struct search_rows *search_rows__new(const struct search_part_options *options, struct buf *why,
                                      struct search_plan_input *input_out) {
@@ -87,27 +86,15 @@ static bool count_groups(struct search_rows *rows, const struct search_stage *st
     return true;
 }
 
-/* Finds or adds the group with these keys. Most queries have few groups, which a cache finds faster than the tree. A
- * collision costs only a search of the tree, so the hash needs no secret. */
-static struct search_row *open_group(struct search_rows *rows, const struct search_layout *layout,
-                                     const struct search_value *keys) {
-    struct search_pool *pool = &rows->pool;
-    if (rows->output.count <= UNCACHED_GROUPS_MAX || rows->output.count > RECENT_GROUPS)
-        return search_tree_add(&rows->output, layout, pool, keys, 1);
-    if (rows->recent_groups == NULL)
-        rows->recent_groups = arena_zalloc(&pool->arena, RECENT_GROUPS * sizeof(struct search_row *));
-    uint64_t hash = 0;
-    for (unsigned i = 0; i < layout->width; i++) {
-        hash = search_value_hash(keys[i], hash);
-        budget_charge(pool->budget, HASH_WORK + (int64_t)(search_value_bytes(keys[i]) / 4));
-    }
-    struct search_row **recent = &rows->recent_groups[hash % RECENT_GROUPS];
-    bool is_same = *recent != NULL;
-    for (unsigned i = 0; is_same && i < layout->width; i++)
-        is_same = search_tree_compare(layout->keys[i], &keys[i], &(*recent)->values[i]) == 0;
-    if (!is_same)
-        *recent = search_tree_add(&rows->output, layout, pool, keys, 1);
-    return *recent;
+struct search_row *search_rows__open(struct search_rows *rows, const struct search_value *values) {
+    const struct search_stage *stage = &rows->plan.stages[rows->sink];
+    if (stage->kind != SEARCH_STAGE_GROUP)
+        return search_tree_add(&rows->output, &stage->layout, &rows->pool, values, 1);
+    struct search_value **key =
+        search_set_open_key(&rows->groups, &rows->pool, values, stage->layout.key_count);
+    if (*key == NULL)
+        *key = search_tree_append(&rows->output, &stage->layout, &rows->pool, values)->values;
+    return CONTAINER_OF(*key, struct search_row, values);
 }
 
 void search_rows__join_group(struct search_rows *rows) {
@@ -125,7 +112,7 @@ void search_rows__join_group(struct search_rows *rows) {
             keys[i] = value;
         }
     }
-    struct search_row *group = open_group(rows, &stage->layout, keys);
+    struct search_row *group = search_rows__open(rows, keys);
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count;) {
         if (!search_reducer_add_step(stage->reductions[i].reducer, search_rows__state(group, stage, i),
                                      rows->values, &rows->pool))
@@ -197,8 +184,7 @@ static void merge_row(struct search_rows *rows) {
     if (rows->taken == NULL) {
         struct search_tree *from = &rows->unmerged->output;
         struct search_row *row = from->count != 0 ? search_tree_take_first(from, &rows->pool) : NULL;
-        rows->target =
-            row != NULL ? search_tree_add(&rows->output, &stage->layout, &rows->pool, row->values, 1) : NULL;
+        rows->target = row != NULL ? search_rows__open(rows, row->values) : NULL;
         if (rows->target == NULL) { /* that shard has no more rows, or only rows beyond the limit */
             rows->unmerged = rows->unmerged->next;
             return;
@@ -248,7 +234,7 @@ static enum search_progress end_stage(struct search_rows *rows, struct buf *why)
     }
     rows->input = rows->output;
     rows->output = (struct search_tree){0};
-    rows->recent_groups = NULL;
+    rows->groups = (struct search_set){0};
     rows->skipped = 0;
     rows->first = ++rows->sink;
     while (plan->stages[rows->sink].expr != NULL)

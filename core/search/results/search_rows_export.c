@@ -118,7 +118,7 @@ static void import_row(struct search_rows *rows, struct search_import *import) {
         if (!search_pack_take(&import->input, stage->layout.width, &rows->pool, rows->values) ||
             !pack_require(&import->input.reader, stage->kind == SEARCH_STAGE_GROUP || is_document(rows)))
             return;
-        import->group = search_tree_add(&rows->output, &stage->layout, &rows->pool, rows->values, 1);
+        import->group = search_rows__open(rows, rows->values);
     }
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
         if (!search_reducer_import_step(stage->reductions[i].reducer,

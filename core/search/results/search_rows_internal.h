@@ -3,6 +3,7 @@
 #pragma once
 
 #include "core/search/results/search_plan.h"
+#include "core/search/results/search_set.h"
 
 /* The result of another node. It is kept after its merge, because rows point to its texts. */
 struct search_import {
@@ -28,7 +29,7 @@ struct search_rows {
     struct search_value *values; /* the row that is passing through the stages */
     uint64_t groups_left;        /* groups that this row has yet to join; an array joins one per item */
 
-    struct search_row **recent_groups; /* a cache of the groups in `output`, by hash; may be NULL */
+    struct search_set groups; /* if the sink is a GROUP: the keys of `output`, which is then a list */
 
     /* The results of the other shards, as a list through `next`. They are kept because this result points to values
      * in their pools. */
@@ -62,6 +63,9 @@ struct search_rows *search_rows__new(const struct search_part_options *options, 
  * groups_left, and the caller calls search_rows__join_group. Fails with false. */
 bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf *why,
                        struct search_row **kept_out);
+
+/* Finds or adds the row of the sink that has these keys. Returns NULL if it would be beyond the limit of a SORT. */
+struct search_row *search_rows__open(struct search_rows *rows, const struct search_value *values);
 
 /* Adds the row in `values` to its next group, and lowers groups_left. If the budget ends first, the next call
  * continues with the same group. */

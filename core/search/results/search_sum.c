@@ -55,21 +55,31 @@ void search_sum_merge(struct search_sum *sum, const struct search_sum *other) {
 }
 
 void search_sum_export(const struct search_sum *sum, struct buf *out) {
+    unsigned present = (unsigned)!isfinite(sum->not_finite) << SEARCH_SUM_DIGITS;
+    for (int i = 0; i < SEARCH_SUM_DIGITS; i++)
+        present |= (unsigned)(sum->digits[i] != 0) << i;
     pack_put_u8(out, (uint8_t)sum->top);
-    pack_put_double(out, (double)sum->not_finite);
-    buf_put(out, sum->digits, sizeof sum->digits);
+    pack_put_u8(out, (uint8_t)present);
+    for (unsigned left = present % (1u << SEARCH_SUM_DIGITS); left != 0; left &= left - 1)
+        pack_put_u64(out, (uint64_t)sum->digits[__builtin_ctz(left)]);
+    if (!isfinite(sum->not_finite))
+        pack_put_double(out, (double)sum->not_finite);
 }
 
 void search_sum_import(struct search_sum *sum, struct pack_reader *reader) {
     enum { EXPONENT_MAX = 1023, TOP_MAX = (EXPONENT_MAX - EXPONENT_MIN) / DIGIT_BITS };
-    struct search_sum other = {.top = pack_take_u8(reader)};
-    double not_finite = pack_take_double(reader);
-    for (int i = 0; i < SEARCH_SUM_DIGITS; i++)
-        other.digits[i] = (int64_t)pack_take_u64(reader);
-    if (!pack_require(reader, other.top <= TOP_MAX && (not_finite == 0 || !isfinite(not_finite))))
+    int top = pack_take_u8(reader);
+    unsigned present = pack_take_u8(reader);
+    if (!pack_require(reader, top <= TOP_MAX && present >> SEARCH_SUM_DIGITS <= 1))
         return;
-    other.not_finite = (float)not_finite;
-    search_sum_merge(sum, &other);
+    add_digit(sum, top, 0); /* even a highest digit of 0 decides which low digits are dropped */
+    for (unsigned left = present % (1u << SEARCH_SUM_DIGITS); left != 0; left &= left - 1)
+        add_digit(sum, top - __builtin_ctz(left), (int64_t)pack_take_u64(reader));
+    if (present >> SEARCH_SUM_DIGITS == 0)
+        return;
+    double not_finite = pack_take_double(reader);
+    if (pack_require(reader, !isfinite(not_finite)))
+        sum->not_finite += (float)not_finite;
 }
 
 double search_sum_value(const struct search_sum *sum) {

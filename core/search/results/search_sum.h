@@ -25,7 +25,8 @@ double search_sum_value(const struct search_sum *sum);
 /* The sample standard deviation of `count` numbers, from their sum and the sum of their squares. */
 double search_sum_deviation(struct search_sum sum, struct search_sum squares, uint64_t count);
 
-/* Appends the sum for another node: `top` as a u8, `not_finite` as a double, and each digit as a u64. */
+/* Appends the sum for another node: `top` as a u8, and a u8 with one bit for each digit and then for `not_finite`.
+ * The bits are set for those that are not 0, which follow as u64 and as a double. */
 void search_sum_export(const struct search_sum *sum, struct buf *out);
 
 /* Adds an exported sum to `sum`, or makes the reader fail. */

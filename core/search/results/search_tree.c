@@ -5,7 +5,9 @@
  * Released blocks go to free lists by size, so keeping the first k rows takes memory in proportion to k.
  *
  *   I1  Rows are in the order of their sort keys, which are distinct.
- *   I2  No row has a higher priority than its parent. Priorities are random, which makes the depth logarithmic. */
+ *   I2  No row has a higher priority than its parent. Priorities are random, which makes the depth logarithmic.
+ *
+ * A list of appended rows has only right children, and keeps neither invariant. */
 #include "core/search/results/search_tree.h"
 
 enum { LEFT, RIGHT };
@@ -23,7 +25,7 @@ static void **free_list(struct search_pool *pool, size_t *bytes) {
     return &pool->released[size_class];
 }
 
-static void *allocate(struct search_pool *pool, size_t bytes) {
+void *search_tree_allocate(struct search_pool *pool, size_t bytes) {
     void **list = free_list(pool, &bytes), *block = *list;
     budget_charge(pool->budget, VALUE_WORK + (int64_t)(bytes / BYTES_PER_WORK));
     if (block == NULL)
@@ -32,18 +34,18 @@ static void *allocate(struct search_pool *pool, size_t bytes) {
     return block;
 }
 
-static void release(struct search_pool *pool, const void *block, size_t bytes) {
+void search_tree_deallocate(struct search_pool *pool, const void *block, size_t bytes) {
     void **list = free_list(pool, &bytes);
     *list = memcpy((void *)(uintptr_t)block, list, sizeof *list);
 }
 
 struct search_value search_tree_keep(struct search_pool *pool, struct search_value value) {
     if (value.kind == SEARCH_VALUE_STRING) {
-        char *text = allocate(pool, value.len);
+        char *text = search_tree_allocate(pool, value.len);
         bytes_copy_short(text, bytes_of(value.text, value.len));
         value.text = text;
     } else if (value.kind == SEARCH_VALUE_ARRAY) {
-        struct search_value *items = allocate(pool, value.len * sizeof *items);
+        struct search_value *items = search_tree_allocate(pool, value.len * sizeof *items);
         for (uint32_t i = 0; i < value.len; i++)
             items[i] = search_tree_keep(pool, value.items[i]);
         value.items = items;
@@ -54,10 +56,10 @@ struct search_value search_tree_keep(struct search_pool *pool, struct search_val
 static void release_values(struct search_pool *pool, const struct search_value *values, size_t count) {
     for (const struct search_value *value = values; value < values + count; value++) {
         if (value->kind == SEARCH_VALUE_STRING) {
-            release(pool, value->text, value->len);
+            search_tree_deallocate(pool, value->text, value->len);
         } else if (value->kind == SEARCH_VALUE_ARRAY) {
             release_values(pool, value->items, value->len);
-            release(pool, value->items, value->len * sizeof *value);
+            search_tree_deallocate(pool, value->items, value->len * sizeof *value);
         }
     }
 }
@@ -70,7 +72,7 @@ void search_tree_release(struct search_row *row, const struct search_layout *lay
                          struct search_pool *pool) {
     if (!pool->is_sharing)
         release_values(pool, row->values, layout->width);
-    release(pool, row, row_bytes(layout));
+    search_tree_deallocate(pool, row, row_bytes(layout));
 }
 
 /* ---- the tree ---- */
@@ -98,7 +100,7 @@ ATTR_HOT_INLINE int compare(const struct insertion *insertion, const struct sear
 static struct search_row *new_row(const struct insertion *insertion) {
     const struct search_layout *layout = insertion->layout;
     struct search_pool *pool = insertion->pool;
-    struct search_row *row = allocate(pool, row_bytes(layout));
+    struct search_row *row = search_tree_allocate(pool, row_bytes(layout));
     *row = (struct search_row){.priority = (uint32_t)rng_next(&pool->rng)};
     for (unsigned i = 0; i < layout->width; i++)
         row->values[i] =
@@ -158,6 +160,14 @@ struct search_row *search_tree_add(struct search_tree *tree, const struct search
         search_tree_release(displaced, layout, pool);
     }
     return row;
+}
+
+struct search_row *search_tree_append(struct search_tree *list, const struct search_layout *layout,
+                                      struct search_pool *pool, const struct search_value *values) {
+    struct search_row *row = new_row(&(struct insertion){layout, pool, values, true});
+    *(list->last != NULL ? &list->last->children[RIGHT] : &list->root) = row;
+    list->count++;
+    return list->last = row;
 }
 
 struct search_row *search_tree_take_first(struct search_tree *tree, struct search_pool *pool) {

@@ -1,4 +1,4 @@
-/* search_tree.h: ordered sets of rows, which serve for sorting, top-k, grouping and distinct values.
+/* search_tree.h: ordered sets of rows, which serve for sorting, top-k, quantiles and lists of values.
  *
  * An operation takes O(log n) comparisons. Rows live in a pool and are freed with it. A row may be released to another
  * pool if both are freed together. Not thread-safe. */
@@ -50,6 +50,10 @@ struct search_tree {
     uint64_t count;
 };
 
+/* Allocate a block in the pool, and return one of the same size for later use. */
+void *search_tree_allocate(struct search_pool *pool, size_t bytes);
+void search_tree_deallocate(struct search_pool *pool, const void *block, size_t bytes);
+
 /* Copies a value into the pool. The caller stores it in a row, in place of an absent value that is not a sort key. */
 struct search_value search_tree_keep(struct search_pool *pool, struct search_value value);
 
@@ -87,6 +91,11 @@ ATTR_HOT_INLINE int search_tree_compare(struct search_sort_key key, const struct
 struct search_row *search_tree_add(struct search_tree *tree, const struct search_layout *layout,
                                    struct search_pool *pool, const struct search_value *values,
                                    uint64_t count);
+
+/* Copies the values into a new last row in O(1), whatever its sort keys. The tree is then a plain list, to which rows can
+ * only be appended. */
+struct search_row *search_tree_append(struct search_tree *list, const struct search_layout *layout,
+                                      struct search_pool *pool, const struct search_value *values);
 
 /* Removes the first row of a tree that is not empty. */
 struct search_row *search_tree_take_first(struct search_tree *tree, struct search_pool *pool);

@@ -1,6 +1,7 @@
 /* Runs commands on indexes of hashes, in steps of any size and with changes between them. */
 #include "core/base/keyhash.h"
 #include "core/search/results/search_part.h"
+#include "core/search/results/search_set.h"
 #include "core/search/results/search_sum.h"
 #include "core/value/hash.h"
 
@@ -210,6 +211,18 @@ Test(search_results, a_row_shows_one_matching_state_and_no_key_repeats) {
     }
 }
 
+/* Adds `other` to `sum`, by way of another node. */
+static void send_sum(struct search_sum *sum, const struct search_sum *other) {
+    struct buf message = {0};
+    struct search_sum received = {0};
+    search_sum_export(other, &message);
+    struct pack_reader reader = {.rest = buf_bytes(&message)};
+    search_sum_import(&received, &reader);
+    must(pack_require(&reader, reader.rest.len == 0));
+    search_sum_merge(sum, &received);
+    buf_deinit(&message);
+}
+
 Test(search_results, a_sum_does_not_depend_on_the_order_of_its_terms) {
     enum { TERMS = 20 };
     struct rng rng;
@@ -226,11 +239,39 @@ Test(search_results, a_sum_does_not_depend_on_the_order_of_its_terms) {
             struct search_sum one = {0};
             search_sum_add(&one, terms[i]);
             must(search_sum_value(&one) == terms[i]);
-            search_sum_merge(&backward, &one);
+            send_sum(&backward, &one);
         }
         must(search_sum_value(&forward) == search_sum_value(&backward));
         search_sum_add(&forward, HUGE_VAL);
-        search_sum_merge(&backward, &forward);
+        send_sum(&backward, &forward);
         must(search_sum_value(&backward) == HUGE_VAL);
     }
+}
+
+/* There are enough values for two levels of splits, and for some with equal hashes. */
+Test(search_results, a_set_has_each_value_once_and_grows_in_short_steps) {
+    enum { VALUES = 200000 };
+    static bool is_taken[VALUES];
+    struct search_pool pool = {.budget = BUDGET_UNLIMITED};
+    struct search_set set = {0}, special = {0};
+    rng_init(&pool.rng, 1);
+    for (int i = 0; i < 2 * VALUES; i++) {
+        char text[32];
+        int n = i % VALUES;
+        snprintf(text, sizeof text, "%0*d", n % 16, n);
+        int64_t before = budget_spent(pool.budget);
+        search_set_add(&set, &pool,
+                       n % 3 ? search_value_of_string(bytes_cstr(text)) : search_value_of_number(n));
+        must(budget_spent(pool.budget) - before < 2 * BUDGET_ALLOWANCE);
+    }
+    cr_assert_eq(set.count, VALUES);
+    for (double number; set.count != 0; is_taken[(int)number] = true) {
+        must(search_value_to_number(search_set_take(&set, &pool), &number));
+        must(!is_taken[(int)number]);
+    }
+    const double numbers[] = {0.0, -0.0, NAN, -NAN};
+    for (size_t i = 0; i < COUNT_OF(numbers); i++)
+        search_set_add(&special, &pool, search_value_of_number(numbers[i]));
+    cr_assert_eq(special.count, 2);
+    arena_deinit(&pool.arena);
 }
