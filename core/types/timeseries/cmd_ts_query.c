@@ -51,6 +51,11 @@ static bool parse_group(struct exec *x, int at, struct ts_lookup_request *r) {
     if (r->reducer == TS_AGGREGATOR_NONE || r->reducer == TS_FIRST || r->reducer == TS_LAST ||
         r->reducer == TS_TWA)
         return cmd_ts_fail(x, REPLY_ERR_TS_REDUCER);
+    if (r->query.is_reverse && r->query.aggregator_count != 0 && r->query.count_max != 0) {
+        r->reversed_rows_max = r->query.count_max;
+        r->query.count_max = UINT64_MAX;
+        r->query.is_reverse = false;
+    }
     return r->query.aggregator_count <= 1 || cmd_ts_fail(x, REPLY_ERR_TS_GROUP_AGGREGATORS);
 }
 

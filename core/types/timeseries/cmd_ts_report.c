@@ -6,6 +6,7 @@
  *   SORT -> COUNT -> ITEM -+-------------------------------------------------------+-> CLOSE -> ITEM ... -> DONE
  *                          +-> ROWS -----------------------------------------------+
  *                          +-> OPEN -> SOURCES -> TIME <-> REDUCE <-> REFILL ------+
+ *                                                  +-> REVERSE --------------------+
  *
  * An *item* of the reply is one series, or with GROUPBY one group. Its matches are freed as soon as it is written. The
  * text of a long reply moves into blobs (reference-counted blocks) as it grows, so that no step has to copy all of it,
@@ -30,6 +31,8 @@ enum {
     FEW_ROWS_BYTES = 2 << 10, /* a smaller excerpt rarely has rows for a whole blob */
 };
 
+enum { HELD_BLOCK_ROWS = 1024, ROW_TEXT_BYTES_MIN = 12 };
+
 enum phase {
     PHASE_SORT,
     PHASE_COUNT,   /* removes repeated keys, and counts the items */
@@ -40,6 +43,7 @@ enum phase {
     PHASE_TIME,    /* begins a row of the group */
     PHASE_REDUCE,  /* adds one series' value to the group's row */
     PHASE_REFILL,  /* reads the next row of the series that was just reduced */
+    PHASE_REVERSE, /* writes the held rows of the group, the newest first */
     PHASE_CLOSE,   /* frees the item's matches */
     PHASE_DONE,
     PHASE_FAILED, /* too many empty buckets */
@@ -74,6 +78,10 @@ struct cmd_ts_report {
     struct buf source_keys; /* joined by commas */
     struct ts_state state;
     int64_t time;
+    /* With reversed_rows_max: the group's rows so far, in blocks of HELD_BLOCK_ROWS. Blocks that are too old for COUNT
+     * are dropped. */
+    struct DYNARRAY(struct ts_sample *) held;
+    size_t held_count;
 
     /* Valid during a step. */
     struct resp_out *out;
@@ -94,9 +102,17 @@ struct cmd_ts_report *cmd_ts_report_new(const struct ts_lookup_request *request,
     return r;
 }
 
+static void drop_held_rows(struct cmd_ts_report *r) {
+    while (r->held.count != 0)
+        mem_free(DYNARRAY_POP(&r->held));
+    DYNARRAY_DEINIT(&r->held);
+    r->held_count = 0;
+}
+
 void cmd_ts_report_free(struct cmd_ts_report *r) {
     for (size_t i = r->begin; i < r->match_count; i++)
         ts_lookup_free_match(r->matches[i]);
+    drop_held_rows(r);
     mem_free(r->matches);
     mem_free(r->sort.sorted);
     mem_free(r->group_ends);
@@ -340,10 +356,38 @@ static enum phase put_source(struct cmd_ts_report *r) {
     return PHASE_SOURCES;
 }
 
+/* Held rows count towards the output limit like the text that they will become. */
+static void hold_row(struct cmd_ts_report *r, struct ts_sample row) {
+    uint64_t rows_max = r->request->reversed_rows_max;
+    if (r->held_count % HELD_BLOCK_ROWS == 0) {
+        if (r->held_count != 0 && r->held_count - HELD_BLOCK_ROWS >= rows_max) {
+            mem_free(r->held.items[0]);
+            DYNARRAY_DROP_FRONT(&r->held, 1);
+            r->held_count -= HELD_BLOCK_ROWS;
+        }
+        if (MIN_OF(r->held_count, rows_max) * ROW_TEXT_BYTES_MIN > resp_bytes_left(r->out))
+            resp_drop(r->out, 1);
+        DYNARRAY_PUSH(&r->held, mem_alloc(HELD_BLOCK_ROWS * sizeof row));
+    }
+    DYNARRAY_LAST(&r->held)[r->held_count++ % HELD_BLOCK_ROWS] = row;
+}
+
+static enum phase put_held_row(struct cmd_ts_report *r) {
+    if (r->held_count == 0 || r->row_count == r->request->reversed_rows_max) {
+        drop_held_rows(r);
+        return end_rows(r);
+    }
+    struct ts_sample row = DYNARRAY_LAST(&r->held)[--r->held_count % HELD_BLOCK_ROWS];
+    if (r->held_count % HELD_BLOCK_ROWS == 0)
+        mem_free(DYNARRAY_POP(&r->held));
+    reply_row(r, row.time, &row.value, 1);
+    return PHASE_REVERSE;
+}
+
 static enum phase begin_time(struct cmd_ts_report *r) {
     if (r->row_count == r->request->query.count_max || !ts_merge_advance(&r->merge, &r->time)) {
         ts_merge_deinit(&r->merge);
-        return end_rows(r);
+        return r->held_count != 0 ? PHASE_REVERSE : end_rows(r);
     }
     r->state = ts_aggregate_new(r->request->reducer);
     return PHASE_REDUCE;
@@ -364,7 +408,10 @@ static enum phase reduce_members(struct cmd_ts_report *r) {
     }
     bool is_missing = r->request->reducer == TS_SUM && !r->state.has_samples;
     double value = is_missing ? NAN : ts_aggregate_result(&r->state);
-    reply_row(r, r->time, &value, 1);
+    if (r->request->reversed_rows_max != 0)
+        hold_row(r, (struct ts_sample){r->time, value});
+    else
+        reply_row(r, r->time, &value, 1);
     return PHASE_TIME;
 }
 
@@ -396,10 +443,10 @@ static enum phase close_match(struct cmd_ts_report *r) {
 bool cmd_ts_report_step(struct cmd_ts_report *r, struct resp_out *out, struct budget *budget,
                         struct buf *why) {
     static enum phase (*const phases[])(struct cmd_ts_report *) = {
-        [PHASE_SORT] = sort_one,       [PHASE_COUNT] = count_one,       [PHASE_ITEM] = begin_item,
-        [PHASE_ROWS] = put_series_row, [PHASE_OPEN] = open_member,      [PHASE_SOURCES] = put_source,
-        [PHASE_TIME] = begin_time,     [PHASE_REDUCE] = reduce_members, [PHASE_REFILL] = refill_member,
-        [PHASE_CLOSE] = close_match,
+        [PHASE_SORT] = sort_one,        [PHASE_COUNT] = count_one,       [PHASE_ITEM] = begin_item,
+        [PHASE_ROWS] = put_series_row,  [PHASE_OPEN] = open_member,      [PHASE_SOURCES] = put_source,
+        [PHASE_TIME] = begin_time,      [PHASE_REDUCE] = reduce_members, [PHASE_REFILL] = refill_member,
+        [PHASE_REVERSE] = put_held_row, [PHASE_CLOSE] = close_match,
     };
     r->out = out;
     r->budget = budget;

@@ -6,7 +6,9 @@
  *   2. ts_excerpt_shrink replaces them by the rows of the result, if these are smaller.
  *
  * So hourly averages of a month take a few kilobytes, and raw samples stay compressed. All calls for one excerpt must
- * get the same query. Both stages return true when they are done, and false if their budget has ended first. */
+ * get the same query. Both stages return true when they are done, and false if their budget has ended first.
+ *
+ * As an exception, a copy for a reverse query may be read forwards without COUNT. Its last COUNT rows are then right. */
 #pragma once
 
 #include "core/base/pack.h"

@@ -176,7 +176,12 @@ static bool finish_match(const struct step *s, const struct entry *e) {
             return true;
         }
         struct ts_sample latest = find_latest(s, e, part->destination);
-        part->is_copied = ts_excerpt_copy(match->excerpt, query, entry_object(e), latest, s->budget);
+        struct ts_query copied = *query;
+        if (s->request->reversed_rows_max != 0) { /* only the newest rows are needed */
+            copied.is_reverse = true;
+            copied.count_max = s->request->reversed_rows_max;
+        }
+        part->is_copied = ts_excerpt_copy(match->excerpt, &copied, entry_object(e), latest, s->budget);
     }
     if (!part->is_copied || !ts_excerpt_shrink(match->excerpt, query, s->budget))
         return false;

@@ -99,6 +99,25 @@ def test_long_replies_equal_those_of_a_transaction(new_server, shards, resp):
         assert len(sliced) > 300000 and client.skip_reply(b"*1\r\n" + sliced)
 
 
+def test_reversed_groups_are_aggregated_forwards(new_server):
+    """RedisTimeSeries 8.8.0 swaps `first` and `last` only without GROUPBY (replyGroupedMultiRange in its module.c)."""
+    client = new_server(shards=2).client()
+
+    def rows(command, options, kind="a"):
+        return client.do(f"{command} - + {options} FILTER kind={kind} GROUPBY kind REDUCE sum")[0][-1]
+
+    run(client, ["TS.ADD s 15 1 LABELS kind b", "TS.MADD s 17 4 s 31 3"])
+    assert rows("TS.MREVRANGE", "AGGREGATION last 10 EMPTY", "b") == [[30, "3"], [20, "4"], [10, "4"]]
+    for key, end in ("x", 30000), ("y", 29900):
+        samples = (word for time in range(0, end, 3) if time % 100 < 70 for word in (key, time, time % 11 / 10 or "nan"))
+        run(client, [f"TS.CREATE {key} CHUNK_SIZE 48 LABELS kind a", ("TS.MADD", *samples)])
+    for aggregation in "first 10", "last 10 EMPTY", "sum 70", "twa 20 EMPTY":
+        wanted = rows("TS.MRANGE", f"AGGREGATION {aggregation}")[::-1]
+        assert rows("TS.MREVRANGE", f"AGGREGATION {aggregation}") == wanted
+        for count in *range(1, 20), 1000:
+            assert rows("TS.MREVRANGE", f"COUNT {count} AGGREGATION {aggregation}") == wanted[:count]
+
+
 def test_latest_reads_sources_on_other_shards(new_server):
     client = new_server(shards=4).client()
     for i in range(12):
