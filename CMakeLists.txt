@@ -27,7 +27,7 @@ include(cmake/embed.cmake)
 
 # The layers that carry requests, replies and files. Their buffers do not count towards maxmemory (core/base/buf.h).
 set(traffic_layers "^(core/(base|io|resp|rdb|exec|handlers|script)|net|persist/.*|cluster|shards/.*)$")
-set(traffic_exceptions shards/acl shards/script_store shards/search shards/stats)
+set(traffic_exceptions shards/acl shards/nodes shards/script_store shards/search shards/stats)
 
 add_layer(core/base     USES)
 add_layer(core/ds       USES core/base)
@@ -74,7 +74,8 @@ add_layer(shards/request      USES ${host} core/handlers shards/runtime shards/s
 add_layer(shards/gate         USES ${feature})
 list(APPEND feature shards/gate)
 add_layer(shards/slots        USES ${feature})
-list(APPEND feature shards/slots)
+add_layer(shards/nodes        USES ${host} shards/runtime)
+list(APPEND feature shards/slots shards/nodes)
 add_layer(shards/script_store USES ${engine} core/log core/script)
 add_layer(shards/pubsub       USES ${feature})
 add_layer(shards/call         USES ${feature} shards/pubsub)

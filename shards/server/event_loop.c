@@ -45,6 +45,7 @@
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/memory_trim.h"
 #include "shards/migration/migration.h"
+#include "shards/nodes/node_call.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/role/replication.h"
@@ -234,6 +235,8 @@ static void event_loop_run_input(struct shard *shard) {
     io_dispatch(shard->io);
     conn_move_after_dispatch(shard);
     tier_run_completions(shard);
+    if (shard->node_calls != NULL)
+        node_call_run(shard);
     if (shard->migration->tasks != NULL)
         migration_apply(shard);
     replication_apply(shard);

@@ -16,6 +16,7 @@
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/memory_trim.h"
 #include "shards/migration/migration.h"
+#include "shards/nodes/node_call.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/role/replication.h"

@@ -46,6 +46,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/metrics/metrics_http.h"
 #include "shards/migration/migration.h"
+#include "shards/nodes/node_call.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/recovery/loading.h"
@@ -376,6 +377,7 @@ void server_end_shard(struct shard *shard) {
         replication_stop(shard);
         server_progress_of(server)->has_aof = aof_rewrite_is_aof_loadable(server);
     }
+    node_call_stop(shard);
     event_loop_close_conns(shard);
     search_indexing_stop(shard);
     tier_stop(shard);

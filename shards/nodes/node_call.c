@@ -1,0 +1,358 @@
+/* node_call.c: a pool of connections to each node, with one call at a time on each.
+ *
+ * Replies on one connection keep their order, so a shared connection would make every call wait for the slowest. A call
+ * therefore takes a connection for itself. There are about as many as there are clients that wait for other nodes.
+ *
+ * A command may take any time, so no deadline can tell a slow command from a dead node. Instead, while calls wait and
+ * nothing arrives from their node, a *probe* sends PING on another connection. The calls fail if that stays unanswered.
+ *
+ *   I1  A started call is in `unsent`, or has a socket, or is in `ended`.
+ *   I2  Only node_call_run calls on_end, and not while it iterates over sockets or peers.
+ *   I3  An idle socket has authenticated, and expects no reply. */
+#include "shards/nodes/node_call.h"
+
+#include "cluster/migration/slot_task.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/cluster.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/tls.h"
+#include "core/resp/resp_read.h"
+#include "net/outbound.h"
+#include "shards/runtime/server.h"
+
+enum {
+    IDLE_MS_MAX = 10000,
+    PROBE_AFTER_MS = 200,
+    SHORT_REPLY_BYTES = 64 << 10, /* always accepted, also for AUTH and for a cancelled call */
+    SHOWN_ERROR_BYTES = 200,
+};
+
+/* One address to which the shard has connections. */
+struct node_peer {
+    struct link link;
+    char ip[CLUSTER_VIEW_IP_BYTES];
+    int port;
+    bool is_tls;
+    struct link idle, busy; /* struct node_socket, the most recently used last */
+    int64_t heard_ms;       /* when data last arrived */
+    int64_t probed_ms;      /* when the first probe since then was started; 0: none */
+    struct node_call probe;
+};
+
+struct node_socket {
+    struct link link;
+    struct shard *shard;
+    struct node_peer *peer;
+    struct outbound *outbound;
+    struct node_call *call; /* NULL while idle, and after the call has been cancelled */
+    struct buf input;
+    int64_t since_ms; /* when it became busy or idle */
+    bool is_busy, is_authenticated;
+};
+
+/* shard->node_calls */
+struct node_calls {
+    struct link unsent, ended; /* struct node_call */
+    struct link peers;
+    struct outbound_set sockets;
+    struct task alarm; /* wakes the shard for a delayed call */
+};
+
+static int64_t now_ms(const struct shard *shard) {
+    return io_fresh_ns(shard->io) / NS_PER_MS;
+}
+
+static void wake(struct shard *shard) {
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+/* ---- ending ---- */
+
+static void end_call(struct shard *shard, struct node_call *call, enum node_call_status status) {
+    call->status = status;
+    call->socket = NULL;
+    link_push_back(&shard->node_calls->ended, &call->link); /* I2 */
+}
+
+static void set_busy(struct node_socket *socket, bool is_busy) {
+    socket->is_busy = is_busy;
+    socket->since_ms = now_ms(socket->shard);
+    link_remove(&socket->link);
+    link_push_back(is_busy ? &socket->peer->busy : &socket->peer->idle, &socket->link);
+}
+
+/* Ends the socket's call, if it has one. The socket is freed unless it has been answered (I3). */
+static void release_socket(struct node_socket *socket, enum node_call_status status) {
+    if (socket->call != NULL) {
+        socket->call->reply = socket->input;
+        buf_init(&socket->input);
+        end_call(socket->shard, socket->call, status);
+        socket->call = NULL;
+    }
+    buf_deinit(&socket->input);
+    if (status == NODE_CALL_ANSWERED) {
+        set_busy(socket, false);
+        return;
+    }
+    link_remove(&socket->link);
+    outbound_close(socket->outbound);
+    mem_free(socket);
+}
+
+void node_call_deinit(struct node_call *call) {
+    if (call->socket != NULL)
+        call->socket->call = NULL;
+    call->socket = NULL;
+    link_remove(&call->link);
+    buf_deinit(&call->request);
+    buf_deinit(&call->reply);
+}
+
+/* ---- receiving ---- */
+
+static bool starts_with(struct bytes text, struct bytes prefix) {
+    return text.len >= prefix.len && memcmp(text.ptr, prefix.ptr, prefix.len) == 0;
+}
+
+static bool is_unwanted(const struct node_socket *socket) {
+    struct node_call *call = socket->call;
+    return call != NULL && call->is_wanted != NULL &&
+           !call->is_wanted(socket->shard, call, socket->input.cap);
+}
+
+/* Valkey and Redis 7 take the name of internal connections for that of an unknown user. */
+static enum node_call_status status_of_reply(const struct node_socket *socket) {
+    struct bytes reply = buf_bytes(&socket->input);
+    if (starts_with(reply, BYTES_LIT("-ERR unknown command")) ||
+        starts_with(reply, BYTES_LIT("-ERR unknown subcommand")) ||
+        starts_with(reply, BYTES_LIT("-WRONGPASS invalid username")))
+        return NODE_CALL_UNSUPPORTED;
+    return socket->is_authenticated ? NODE_CALL_ANSWERED : NODE_CALL_REFUSED;
+}
+
+static void on_socket_data(void *ctx, struct bytes data) {
+    struct node_socket *socket = ctx;
+    struct bytes ok = BYTES_LIT("+OK\r\n");
+    socket->peer->heard_ms = now_ms(socket->shard);
+    socket->peer->probed_ms = 0;
+    buf_put_bytes(&socket->input, data);
+    if (!socket->is_authenticated && starts_with(buf_bytes(&socket->input), ok)) {
+        socket->is_authenticated = true;
+        buf_consume(&socket->input, ok.len);
+    }
+    size_t bytes = resp_reply_skip(buf_bytes(&socket->input));
+    size_t bytes_max =
+        MAX_OF(socket->call != NULL ? socket->call->reply_bytes_max : 0, (size_t)SHORT_REPLY_BYTES);
+    bool has_excess = socket->is_authenticated && bytes != 0 && bytes != socket->input.len;
+    if (is_unwanted(socket)) {
+        release_socket(socket, NODE_CALL_UNWANTED);
+    } else if (!socket->is_busy || bytes == RESP_REPLY_BROKEN || has_excess ||
+               socket->input.len > bytes_max) {
+        release_socket(socket, NODE_CALL_INVALID);
+    } else if (bytes != 0) {
+        socket->input.len = bytes;
+        release_socket(socket, status_of_reply(socket));
+    }
+}
+
+static void on_socket_end(void *ctx) {
+    release_socket(ctx, NODE_CALL_UNREACHABLE);
+}
+
+struct bytes node_call_error(const struct node_call *call) {
+    struct bytes reply = buf_bytes(&call->reply);
+    return reply.len > 3 && reply.ptr[0] == '-' ? bytes_of(reply.ptr + 1, reply.len - 3) : BYTES_LIT("");
+}
+
+void node_call_put_failure(const struct node_call *call, struct buf *why) {
+    static const struct {
+        const char *code, *text;
+    } failures[] = {
+        [NODE_CALL_UNREACHABLE] = {"CLUSTERDOWN",
+                                   "cannot be reached; try again when it is back or has been replaced"},
+        [NODE_CALL_SILENT] = {"CLUSTERDOWN",
+                              "does not answer; try again when it is back or has been replaced"},
+        [NODE_CALL_REFUSED] = {"TRYAGAIN", "has refused the connection: "},
+        [NODE_CALL_UNSUPPORTED] =
+            {"ERR",
+             "is Redis, Valkey or an older Basalt; this command needs a current Basalt on every primary"},
+        [NODE_CALL_INVALID] = {"ERR", "has sent an invalid reply; check that all nodes run the same version"},
+        [NODE_CALL_UNWANTED] = {"TRYAGAIN", "has not answered in time"},
+    };
+    must(call->status != NODE_CALL_ANSWERED);
+    struct bytes detail = call->status == NODE_CALL_REFUSED ? node_call_error(call) : BYTES_LIT("");
+    buf_printf(why, "%s The node %s:%u %s%.*s", failures[call->status].code, call->node.ip,
+               cluster_view_client_port(call->node.port, call->node.tls_port, false),
+               failures[call->status].text, (int)MIN_OF(detail.len, (size_t)SHOWN_ERROR_BYTES), detail.ptr);
+}
+
+/* ---- sending ---- */
+
+static struct node_peer *open_peer(const struct shard *shard, const struct cluster_view_node *node) {
+    const struct config *config = shard->engine.config;
+    bool is_tls = config_tls(config)->tls_cluster || config_tls(config)->tls_replication;
+    int port = is_tls ? node->tls_port : node->port;
+    LINK_FOR_EACH (struct node_peer, known, &shard->node_calls->peers, link)
+        if (known->port == port && known->is_tls == is_tls && strcmp(known->ip, node->ip) == 0)
+            return known;
+    struct node_peer *peer = mem_alloc(sizeof *peer);
+    *peer = (struct node_peer){.port = port, .is_tls = is_tls, .probe.node = *node};
+    memcpy(peer->ip, node->ip, sizeof peer->ip);
+    link_init_head(&peer->idle);
+    link_init_head(&peer->busy);
+    link_push_back(&shard->node_calls->peers, &peer->link);
+    return peer;
+}
+
+/* Returns an idle socket, or a new one to which AUTH has been written. NULL on failure. */
+static struct node_socket *open_socket(struct shard *shard, struct node_peer *peer) {
+    if (!link_is_empty(&peer->idle))
+        return CONTAINER_OF(peer->idle.prev, struct node_socket, link);
+    struct outbound_set *set = &shard->node_calls->sockets;
+    set->io = shard->io;
+    set->sim = shard->server->sim;
+    set->tls = peer->is_tls ? shard->server->tls : NULL;
+    set->source_ip = config_network(shard->engine.config)->bind_source_addr;
+    struct node_socket *socket = mem_alloc(sizeof *socket);
+    *socket = (struct node_socket){.shard = shard, .peer = peer};
+    socket->outbound = outbound_open(set, peer->ip, peer->port, socket);
+    if (socket->outbound == NULL) {
+        mem_free(socket);
+        return NULL;
+    }
+    char secret[RUN_ID_CHARS + 1];
+    struct buf auth = {0};
+    shard->server->hooks->get_cluster_secret(shard->server, secret);
+    slot_task_put_auth(&auth, secret);
+    outbound_write(socket->outbound, buf_bytes(&auth));
+    buf_deinit(&auth);
+    return socket;
+}
+
+static void send_call(struct shard *shard, struct node_call *call) {
+    link_remove(&call->link);
+    if (!atomic_load(&shard->server->is_stopping))
+        call->socket = open_socket(shard, open_peer(shard, &call->node));
+    if (call->socket == NULL) {
+        end_call(shard, call, NODE_CALL_UNREACHABLE);
+        wake(shard);
+        return;
+    }
+    call->socket->call = call;
+    set_busy(call->socket, true);
+    outbound_write(call->socket->outbound, buf_bytes(&call->request));
+    buf_deinit(&call->request);
+}
+
+void node_call_start(struct shard *shard, struct node_call *call) {
+    shard_assert_baton(shard);
+    must(call->socket == NULL && !link_is_linked(&call->link)); /* I1 */
+    call->send_at_ms = call->delay_ms != 0 ? now_ms(shard) + call->delay_ms : 0;
+    link_push_back(&shard->node_calls->unsent, &call->link);
+    wake(shard);
+}
+
+void node_call_run(struct shard *shard) {
+    struct node_calls *calls = shard->node_calls;
+    while (!link_is_empty(&calls->ended)) {
+        struct node_call *call = CONTAINER_OF(calls->ended.next, struct node_call, link);
+        link_remove(&call->link);
+        call->on_end(shard, call);
+    }
+    if (LIKELY(link_is_empty(&calls->unsent)))
+        return;
+    int64_t begun_ms = now_ms(shard);
+    LINK_FOR_EACH_SAFE (struct node_call, call, &calls->unsent, link)
+        if (call->send_at_ms <= begun_ms || atomic_load(&shard->server->is_stopping))
+            send_call(shard, call);
+    outbound_flush(&calls->sockets);
+    if (!link_is_empty(&calls->unsent) && !link_is_linked(&calls->alarm.link))
+        task_add_delayed(shard, &calls->alarm, (begun_ms + 1) * NS_PER_MS);
+}
+
+static bool ring_alarm(struct shard *shard, ATTR_UNUSED struct task *task,
+                       ATTR_UNUSED struct budget *budget) {
+    wake(shard);
+    return false;
+}
+
+/* ---- ticks ---- */
+
+static void on_probe_end(ATTR_UNUSED struct shard *shard, struct node_call *call) {
+    node_call_deinit(call);
+}
+
+static void start_probe(struct shard *shard, struct node_peer *peer) {
+    if (peer->probed_ms == 0)
+        peer->probed_ms = now_ms(shard);
+    if (peer->probe.socket != NULL || link_is_linked(&peer->probe.link))
+        return;
+    BUF_PUT_LIT(&peer->probe.request, "*1\r\n$4\r\nPING\r\n");
+    peer->probe.on_end = on_probe_end;
+    node_call_start(shard, &peer->probe);
+}
+
+static void check_busy_socket(struct shard *shard, struct node_socket *socket, int64_t at_ms) {
+    struct node_peer *peer = socket->peer;
+    int64_t silence_ms = config_cluster(shard->engine.config)->cluster_node_timeout;
+    if (socket->call != NULL && socket->call->silence_ms != 0)
+        silence_ms = MIN_OF(socket->call->silence_ms, silence_ms);
+    if (socket->call == NULL || atomic_load(&shard->server->is_stopping))
+        release_socket(socket, NODE_CALL_UNREACHABLE);
+    else if (is_unwanted(socket))
+        release_socket(socket, NODE_CALL_UNWANTED);
+    else if (peer->probed_ms != 0 && at_ms - MAX_OF(peer->probed_ms, socket->since_ms) >= silence_ms)
+        release_socket(socket, NODE_CALL_SILENT);
+    else if (at_ms - MAX_OF(peer->heard_ms, socket->since_ms) >= PROBE_AFTER_MS)
+        start_probe(shard, peer);
+}
+
+void node_call_tick(struct shard *shard) {
+    if (shard->node_calls == NULL)
+        return;
+    int64_t at_ms = now_ms(shard);
+    LINK_FOR_EACH_SAFE (struct node_peer, peer, &shard->node_calls->peers, link) {
+        LINK_FOR_EACH_SAFE (struct node_socket, socket, &peer->busy, link)
+            check_busy_socket(shard, socket, at_ms);
+        LINK_FOR_EACH_SAFE (struct node_socket, socket, &peer->idle, link)
+            if (at_ms - socket->since_ms > IDLE_MS_MAX || atomic_load(&shard->server->is_stopping))
+                release_socket(socket, NODE_CALL_UNREACHABLE);
+        if (link_is_empty(&peer->busy) && link_is_empty(&peer->idle)) {
+            node_call_deinit(&peer->probe);
+            link_remove(&peer->link);
+            mem_free(peer);
+        }
+    }
+    if (!link_is_empty(&shard->node_calls->ended))
+        wake(shard);
+}
+
+/* ---- life cycle ---- */
+
+void node_call_init_shard(struct shard *shard) {
+    static const struct outbound_ops ops = {on_socket_data, on_socket_end};
+    if (!config_cluster(shard->engine.config)->cluster_enabled)
+        return;
+    struct node_calls *calls = shard->node_calls = mem_zalloc(sizeof *calls);
+    link_init_head(&calls->unsent);
+    link_init_head(&calls->ended);
+    link_init_head(&calls->peers);
+    link_init_head(&calls->sockets.all);
+    calls->sockets.ops = &ops;
+    calls->alarm.step = ring_alarm;
+}
+
+void node_call_deinit_shard(struct shard *shard) {
+    mem_free(shard->node_calls);
+}
+
+void node_call_stop(struct shard *shard) {
+    const struct node_calls *calls = shard->node_calls;
+    if (calls == NULL)
+        return;
+    node_call_tick(shard);
+    SHARD_WAIT_UNTIL(shard, link_is_empty(&calls->unsent) && link_is_empty(&calls->ended) &&
+                                link_is_empty(&calls->sockets.all));
+}
