@@ -11,7 +11,7 @@ static const char *const absent_names[] = {
 };
 
 static const char *const search_names[] = {
-    "ft.hybrid", "ft.explain", "ft.explaincli", "ft.profile", "ft.spellcheck", "ft.config",
+    "ft.spellcheck", "ft.config",
     "ft.dictadd", "ft.dictdel", "ft.dictdump", "ft.synadd", "ft.syndump",
     "ft.sugadd", "ft.sugdel", "ft.sugget", "ft.suglen",
     "ft.add", "ft.del", "ft.get", "ft.mget",

@@ -1,6 +1,7 @@
-/* cmd_search_query.c: FT.SEARCH, FT.AGGREGATE, FT.TAGVALS and FT.CURSOR.
+/* cmd_search_query.c: the commands that query an index, FT.EXPLAIN and FT.CURSOR.
  *
  * A cursor of another user or index is reported as missing, so that the error does not confirm a guessed ID. */
+#include "core/config/sections/search.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog.h"
 #include "core/search/schema/search_args.h"
@@ -20,6 +21,57 @@ void cmd_ft_aggregate(struct exec *x) {
 
 void cmd_ft_tagvals(struct exec *x) {
     search_run_query(x, SEARCH_COMMAND_TAGVALS);
+}
+
+void cmd_ft_hybrid(struct exec *x) {
+    search_run_query(x, SEARCH_COMMAND_HYBRID);
+}
+
+void cmd_ft_profile(struct exec *x) {
+    search_run_query(x, SEARCH_COMMAND_PROFILE);
+}
+
+/* An explanation depends only on the definition of the index, so this shard's copy of that is enough. */
+static void explain(struct exec *x, void (*reply)(struct resp_out *out, struct bytes text)) {
+    struct buf text = {0}, why = {0};
+    struct search_handle *handle = search_catalog_find(x->engine, x->db, x->argv[1], &why);
+    struct search_part_options options = {
+        .argv = x->argv,
+        .argc = x->argc,
+        .index = handle != NULL ? search_catalog_index(handle) : NULL,
+        .limits = {.search_rows_max = UINT64_MAX,
+                   .aggregate_rows_max = UINT64_MAX,
+                   .default_dialect = (unsigned)config_search(x->engine->config)->search_default_dialect},
+    };
+    if (handle != NULL)
+        search_indexing_report_use(x->host, handle);
+    if (handle != NULL && search_part_explain(&options, &text, &why))
+        reply(x->out, buf_bytes(&text));
+    else
+        resp_error(x->out, buf_bytes(&why));
+    buf_deinit(&text);
+    buf_deinit(&why);
+}
+
+/* As in Redis, an empty line follows the last line break. */
+static void reply_lines(struct resp_out *out, struct bytes text) {
+    size_t mark = resp_defer(out), count = 0;
+    for (size_t start = 0, end = 0; end <= text.len; end++) {
+        if (end < text.len && text.ptr[end] != '\n')
+            continue;
+        resp_simple(out, bytes_of(text.ptr + start, end - start));
+        start = end + 1;
+        count++;
+    }
+    resp_defer_array(out, mark, count);
+}
+
+void cmd_ft_explain(struct exec *x) {
+    explain(x, resp_bulk);
+}
+
+void cmd_ft_explaincli(struct exec *x) {
+    explain(x, reply_lines);
 }
 
 /* Fills in what search_cursor_take looks for. Returns false after replying with an error. */

@@ -122,6 +122,10 @@ static bool may_read_whole_index(const struct search_owner *owner) {
     return true;
 }
 
+static int64_t read_clock(const void *io) {
+    return io_fresh_ns(io);
+}
+
 static bool parse(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     owner->has_filter = !may_read_whole_index(owner) || shard->engine.hidden_slots != NULL;
@@ -134,6 +138,8 @@ static bool parse(struct shard *shard, struct search_owner *owner) {
         .find = search_catalog_find_document,
         .ctx = &shard->engine,
         .limits = input->limits,
+        .clock = {read_clock, shard->io},
+        .begun_ns = input->begun_ns,
         .random_seed = rng_next(&shard->engine.rng),
         .is_alone = shard->server->shard_count == 1,
     };

@@ -6,10 +6,13 @@
  *   H key field value ...   sets a hash            S index query ...   FT.SEARCH
  *   J key text              sets JSON, or deletes  A index query ...   FT.AGGREGATE
  *   D statistics rows       sets the damage        T index field       FT.TAGVALS
+ *                                                  Y index ...         FT.HYBRID
+ *                                                  P index ...         FT.PROFILE
  *
  * A schema survives a copy and an RDB record unchanged. Indexes keep their invariants. A command gives valid replies:
  * the same on one shard in long steps as on two shards or two nodes in short ones, unless it is approximate or random.
- * If the messages between the nodes are damaged, a command gives an error or any valid reply. */
+ * If the messages between the nodes are damaged, a command gives an error or any valid reply. So does
+ * FT.PROFILE, whose figures depend on the shards. The arguments of every command also go to FT.EXPLAIN. */
 #include "core/base/keyhash.h"
 #include "core/rdb/rdb_module.h"
 #include "core/resp/resp_read.h"
@@ -259,6 +262,19 @@ static bool run_command(struct run *run, const struct search_part_options *optio
     return is_done;
 }
 
+static int64_t read_stopped_clock(const void *ctx ATTR_UNUSED) {
+    return 0;
+}
+
+static void check_explanation(struct search_part_options options, struct search_index *index) {
+    struct buf text = {0}, why = {0};
+    options.index = index;
+    bool is_valid = search_part_explain(&options, &text, &why);
+    must(is_valid ? text.ptr[text.len - 1] == '\n' : why.len != 0);
+    buf_deinit(&text);
+    buf_deinit(&why);
+}
+
 static void check_command(struct world *world, enum search_command command, const struct bytes *argv,
                           int argc) {
     struct search_part_options options = {
@@ -271,6 +287,7 @@ static void check_command(struct world *world, enum search_command command, cons
                    .aggregate_rows_max = 1000,
                    .bytes_max = 4 << 20,
                    .default_dialect = 2},
+        .clock.now_ns = read_stopped_clock,
         .random_seed = SEED,
     };
     struct run runs[] = {
@@ -282,7 +299,8 @@ static void check_command(struct world *world, enum search_command command, cons
          .has_nodes = true,
          .damage = world->damage},
     };
-    bool may_differ = world->is_approximate;
+    check_explanation(options, world->indexes[0]);
+    bool may_differ = world->is_approximate || command == SEARCH_COMMAND_PROFILE;
     for (int i = 0; i < argc; i++)
         may_differ |= bytes_is_word(argv[i], "RANDOM_SAMPLE");
     bool is_valid = run_command(&runs[0], &options);
@@ -312,6 +330,10 @@ static void run_line(struct world *world, struct bytes line) {
         check_command(world, SEARCH_COMMAND_TAGVALS, argv, 3);
     else if (bytes_is_word(argv[0], "D"))
         world->damage = (struct damage){argv[1], argv[2]};
+    else if (bytes_is_word(argv[0], "Y"))
+        check_command(world, SEARCH_COMMAND_HYBRID, argv, argc);
+    else if (bytes_is_word(argv[0], "P"))
+        check_command(world, SEARCH_COMMAND_PROFILE, argv, argc);
     else
         set_document(world, argv, argc);
 }

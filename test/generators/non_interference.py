@@ -14,6 +14,7 @@ from generators.session import LAST_REPLY, is_error, plain, without_details
 from support.server import ROOT
 
 NUMBER = re.compile(rb"(?<![\w[])(?<!\d[eE][+-])\d+")  # not in a name, an index or an exponent, which decides a number's length
+TIMES = re.compile(rb"(\+[\w ]*[Tt]ime\r\n)(?:,|\$\d+\r\n)[^\r]*")  # of FT.HYBRID and FT.PROFILE
 OTHER_DIGITS = bytes.maketrans(b"123456789", b"214365987")
 SIZES = ("error", "error_rate", "probability")  # the names of the doubles from which a sketch computes its size
 # A reply that is random, or depends on the process, is unlikely to follow the hidden data so many times.
@@ -45,6 +46,7 @@ def with_other_digits(step):
 
 
 def comparable(step, reply):
+    reply = TIMES.sub(rb"\1", reply) if b"ime\r\n" in reply else reply
     is_unordered = step.command and "nondeterministic_output_order" in step.command.tips
     return b"\r\n".join(sorted(reply.split(b"\r\n"))) if is_unordered and not is_error(reply) else reply
 

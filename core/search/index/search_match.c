@@ -448,3 +448,21 @@ bool search_match_has_failed(const struct search_match *match, struct buf *why) 
         BUF_PUT_LIT(why, "SEARCH_LIMIT_OVER The query takes too much work for one document");
     return match->has_failed;
 }
+
+/* Returns the end of what it has written. The forms of a stemmed word are clauses but not nodes, so they are left out. */
+static struct search_figures *put_figures(const struct search_clause *clause,
+                                          struct search_figures *figures) {
+    *figures++ = (struct search_figures){clause->spent_ns, clause->read_count, clause->estimate};
+    for (uint32_t i = 0; clause->node->first_child != NULL && i < clause->child_count; i++)
+        figures = put_figures(&clause->children[i], figures);
+    return figures;
+}
+
+bool search_match_figures(const struct search_match *match, struct search_figures *figures) {
+    if (match->options.filter.accepts != NULL) { /* I4 */
+        figures->count = match->visible.count;
+        return false;
+    }
+    put_figures(&match->root, figures);
+    return true;
+}

@@ -47,13 +47,24 @@ struct search_key_filter {
     const struct slot_set *slots;
 };
 
+/* A monotonic clock that any thread may read, for the times that replies report. */
+struct search_clock {
+    int64_t (*now_ns)(const void *ctx);
+    const void *ctx;
+};
+
+static inline int64_t search_clock_ns(const struct search_clock *clock) {
+    return clock->now_ns(clock->ctx);
+}
+
 /* The matcher borrows everything that the options point to, until it is freed. */
 struct search_match_options {
     const struct search_query *query;
     const struct search_scorer *scorer; /* NULL: scores are not needed */
     struct search_key_filter filter;
-    bool is_reversed; /* the highest numbers first, which tend to be the newest documents */
-    bool is_counting; /* the caller only counts the hits, so records are not prefetched */
+    const struct search_clock *clock; /* NULL: search_match_figures is not needed */
+    bool is_reversed;                 /* the highest numbers first, which tend to be the newest documents */
+    bool is_counting;                 /* the caller only counts the hits, so records are not prefetched */
 };
 
 struct search_match *search_match_new(struct search_index *index, const struct search_match_options *options);
@@ -102,3 +113,15 @@ enum search_match_result search_match_next_tag(struct search_match *match, unsig
 /* Call it after SEARCH_MATCH_END. Returns true, with an error in `why`, if hits are missing because the work on a
  * single document or term would have delayed the shard for too long. */
 bool search_match_has_failed(const struct search_match *match, struct buf *why);
+
+/* What FT.PROFILE has measured for a clause, including its children, or for a step of the pipeline. */
+struct search_figures {
+    uint64_t spent_ns;
+    uint64_t count;    /* for a clause: the postings that it has read, and the documents that it has tested */
+    uint64_t estimate; /* for a clause: the matches that the planner has expected */
+};
+
+/* Writes the figures of each node of the query, in preorder, to a zeroed array. Call it after a matcher with a clock has
+ * ended without failing. With a key filter it returns false, and writes only the number of visible documents as the
+ * root's count: the estimates would include hidden ones. */
+bool search_match_figures(const struct search_match *match, struct search_figures *figures);

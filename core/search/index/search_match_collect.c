@@ -43,6 +43,7 @@ static bool collect_postings(const struct task *task, const struct search_postin
                       SEARCH_LIST_WORK + (int64_t)count * (circle ? SEARCH_POINT_WORK : SEARCH_POSTING_WORK));
         for (size_t i = 0; origin != SEARCH_ORIGIN_EMPTY && i < count; i++)
             search_origins_add(origins, postings[i].number, origin);
+        task->match->read_count += count;
         for (size_t i = 0; i < count; i++) {
             uint32_t number = postings[i].number;
             double distance;
@@ -157,6 +158,7 @@ static bool test_each(const struct task *task, const struct search_bitmap *candi
         if (record != NULL && search_match__test(task->match, task->clause, record, task->budget))
             search_bitmap_put(task->into, number);
         task->frame->number = number + 1;
+        task->match->read_count++;
         if (!budget_spend(task->budget, SEARCH_CLAUSE_WORK))
             return false;
     }
@@ -273,7 +275,7 @@ static bool collect_by_kind(const struct task *task) {
     return true;
 }
 
-static bool collect(const struct task *task) {
+static bool collect_clause(const struct task *task) {
     struct search_frame *frame = task->frame;
     if (!(is_testing_cheaper(task) ? test_each(task, task->within) : collect_by_kind(task)))
         return false;
@@ -281,6 +283,18 @@ static bool collect(const struct task *task) {
     search_bitmap_clear(&frame->current);
     *frame = (struct search_frame){.current = frame->current, .next = frame->next};
     return true;
+}
+
+static bool collect(const struct task *task) {
+    const struct search_clock *clock = task->match->options.clock;
+    if (clock == NULL)
+        return collect_clause(task);
+    int64_t begun_ns = search_clock_ns(clock);
+    uint64_t read_count = task->match->read_count;
+    bool is_done = collect_clause(task);
+    task->clause->spent_ns += (uint64_t)(search_clock_ns(clock) - begun_ns);
+    task->clause->read_count += task->match->read_count - read_count;
+    return is_done;
 }
 
 bool search_match__collect(struct search_match *match, struct budget *budget) {

@@ -50,12 +50,13 @@ struct search_clause {
     bool has_phrase;            /* this clause or one below it is a phrase */
     bool has_leaf;              /* this clause or one below it is a leaf */
     double weight;
-    uint64_t estimate;      /* the expected number of matches */
-    uint64_t collect_work;  /* the expected work of finding all matches in the postings */
-    uint64_t test_work;     /* the expected work of testing one document by its record */
-    uint64_t matched_visit; /* equals search_match.visit if the current document matches */
-    uint32_t rank;          /* place among the siblings that have words in the current document */
-    uint32_t prepared;      /* the children or keys that the planner has finished */
+    uint64_t estimate;             /* the expected number of matches */
+    uint64_t collect_work;         /* the expected work of finding all matches in the postings */
+    uint64_t test_work;            /* the expected work of testing one document by its record */
+    uint64_t spent_ns, read_count; /* of collecting it; measured only if the matcher has a clock */
+    uint64_t matched_visit;        /* equals search_match.visit if the current document matches */
+    uint32_t rank;                 /* place among the siblings that have words in the current document */
+    uint32_t prepared;             /* the children or keys that the planner has finished */
     union {
         struct {
             struct search_clause *children;
@@ -212,7 +213,8 @@ struct search_match {
     uint64_t *knn_filter;      /* a copy of `found` as one array, for the KNN search */
     uint64_t post_filter_left; /* neighbours to test before the filter is collected; 0: not post-filtering */
     uint64_t hit_count;
-    double *distances; /* search_hit.distances */
+    uint64_t read_count; /* postings read and documents tested while collecting */
+    double *distances;   /* search_hit.distances */
 };
 
 /* Both steps return true when they are done. search_match__plan builds the clauses, and search_match__collect fills

@@ -172,7 +172,7 @@ struct clause *query__new(struct search_parser *p, enum search_node_kind kind) {
     query__check_limit(p, ++p->node_count, SEARCH_QUERY_NODES_MAX, "terms and operators");
     struct clause *clause = arena_zalloc(p->arena, sizeof *clause);
     clause->node.kind = kind;
-    clause->node.weight = 1;
+    clause->node.weight = kind == SEARCH_NODE_TAG && p->options->is_hybrid ? 0 : 1;
     clause->height = 1;
     if (kind == SEARCH_NODE_AND) {
         clause->node.phrase.slop = p->options->slop;

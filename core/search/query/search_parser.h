@@ -145,5 +145,8 @@ struct vector_clause *query__vector(struct search_parser *p, const struct search
 /* Parses what follows "=>" in "filter=>[KNN ...]". */
 void query__knn(struct search_parser *p, bool has_filter);
 
+/* Adds the vector search of p->options->similarity. Returns its clause if it is a range, and otherwise NULL. */
+struct clause *query__similarity(struct search_parser *p);
+
 /* Checks that the names of the distances are unique, and returns the query's vectors as an array in the arena. */
 const struct search_vector_query *query__finish_vectors(struct search_parser *p);

@@ -235,6 +235,10 @@ static void parse_query(struct search_parser *p, struct search_query *query) {
     if (query->has_knn)
         query__knn(p, root != NULL || filters != NULL);
     query__expect(p, TOKEN_END);
+    if (p->options->similarity != NULL) {
+        query->has_knn = !p->options->similarity->is_range;
+        root = query__join(p, SEARCH_NODE_AND, root, query__similarity(p));
+    }
     if (root == NULL)
         root = query__new(p, is_all || query->has_knn ? SEARCH_NODE_ALL : SEARCH_NODE_NONE);
     root = query__join(p, SEARCH_NODE_AND, filters, root);

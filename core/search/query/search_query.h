@@ -51,6 +51,7 @@ struct search_text_fields {
 struct search_vector_query {
     unsigned field;             /* position in the schema */
     struct bytes blob;          /* exactly as long as the field's blob_bytes */
+    struct bytes parameter;     /* the name of the parameter that has given `blob` */
     struct bytes distance_name; /* the property that shows the distance; may be empty for a range */
     uint64_t count;             /* KNN: the number of documents wanted */
     uint32_t ef_runtime;        /* KNN: candidates that a search of the graph keeps */
@@ -76,7 +77,8 @@ struct search_node {
             struct search_text_fields fields; /* WORD */
         } term;                               /* WORD, TAG */
         struct {
-            double min, max; /* inclusive */
+            double min, max;                         /* inclusive */
+            bool is_min_exclusive, is_max_exclusive; /* the client has named the next double outside */
         } range;
         struct geohash_shape circle; /* GEO; the radius is in metres */
         unsigned vector;             /* VECTOR_RANGE: position in search_query.vectors */
@@ -95,9 +97,25 @@ struct search_query {
     const struct search_language *language; /* for stems */
 };
 
-/* The arguments of a command that affect its query. Fields are private, except for the dialect. */
+struct search_attribute {
+    struct bytes name, value;
+};
+
+/* The VSIM clause of FT.HYBRID: a vector search that is given by arguments, and not in the text of a query. */
+struct search_similarity {
+    struct bytes field, parameter; /* their names, without "@" and "$" */
+    bool is_range;                 /* else KNN */
+    uint64_t count;
+    double radius;
+    struct search_attribute attributes[4];
+    unsigned attribute_count;
+};
+
+/* The arguments of a command that affect its query. The fields after `similarity` are private. */
 struct search_query_options {
     unsigned dialect;
+    bool is_hybrid; /* the text may have no vector clause, and tags add nothing to the score */
+    const struct search_similarity *similarity; /* if not NULL, the text is the filter of this search */
     bool is_verbatim, keeps_stop_words, is_in_order;
     int slop;
     const struct search_language *language;

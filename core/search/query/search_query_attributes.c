@@ -124,6 +124,11 @@ static void apply_to_clause(struct search_parser *p, struct clause *clause, stru
     bool is_valid = false, is_true;
     if (bytes_is_word(name, "weight")) {
         is_valid = num_parse_double(value, &node->weight) && node->weight >= 0 && node->weight <= FLT_MAX;
+        if (p->options->similarity != NULL)
+            query__fail(
+                p, "SEARCH_WEIGHT_NOT_ALLOWED Weight attributes are not allowed in FT.HYBRID VSIM FILTER");
+        if (p->options->is_hybrid && node->kind == SEARCH_NODE_TAG)
+            node->weight = 0;
     } else if (bytes_is_word(name, "slop")) {
         int64_t slop;
         is_valid = num_parse_int(value, &slop) && slop >= -1 && slop <= INT_MAX;
@@ -169,10 +174,10 @@ void query__attributes(struct search_parser *p, struct clause *clause) {
 
 /* ---- vector clauses ---- */
 
-struct vector_clause *query__vector(struct search_parser *p, const struct search_token *name) {
+/* `field` is NULL if the parser has failed. */
+static struct vector_clause *add_vector(struct search_parser *p, const struct search_field *field,
+                                        struct search_token token) {
     struct vector_clause *vector = arena_zalloc(p->arena, sizeof *vector);
-    struct search_token token = query__expect(p, TOKEN_PARAMETER);
-    const struct search_field *field = query__field(p, name, SEARCH_VECTOR);
     struct bytes blob = query__resolve(p, &token);
     if (field == NULL || !query__check_limit(p, p->vector_count + 1, SEARCH_QUERY_VECTORS_MAX, "vectors"))
         return vector;
@@ -184,11 +189,29 @@ struct vector_clause *query__vector(struct search_parser *p, const struct search
     vector->query = (struct search_vector_query){
         .field = (unsigned)(field - p->schema->fields),
         .blob = arena_copy(p->arena, blob),
+        .parameter = arena_copy(p->arena, token.text),
         .ef_runtime = field->vector.ef_runtime,
         .epsilon = field->vector.epsilon,
     };
     p->vectors[p->vector_count++] = vector;
     return vector;
+}
+
+struct vector_clause *query__vector(struct search_parser *p, const struct search_token *name) {
+    struct search_token token = query__expect(p, TOKEN_PARAMETER);
+    if (p->options->is_hybrid)
+        query__fail(p, "SEARCH_VECTOR_NOT_ALLOWED Vector expressions are not allowed in FT.HYBRID %s",
+                    p->options->similarity != NULL ? "VSIM FILTER" : "SEARCH");
+    return add_vector(p, query__field(p, name, SEARCH_VECTOR), token);
+}
+
+static void check_policy(struct search_parser *p, const struct vector_clause *vector) {
+    if (vector->query.is_exact && (vector->given >> BATCH_SIZE & 1))
+        fail_vector(p,
+                    "SEARCH_ADHOC_BATCH_SIZE_IRRELEVANT 'batch size' is irrelevant for the selected policy");
+    if (vector->query.is_exact && (vector->given >> EF_RUNTIME & 1))
+        fail_vector(p,
+                    "SEARCH_ADHOC_EF_RUNTIME_IRRELEVANT 'EF_RUNTIME' is irrelevant for the selected policy");
 }
 
 static uint64_t parse_knn_count(struct search_parser *p) {
@@ -234,14 +257,29 @@ void query__knn(struct search_parser *p, bool has_filter) {
     query__expect(p, ']');
     if (query__accept(p, TOKEN_ARROW))
         parse_attributes(p, NULL, vector);
-    if (vector->query.is_exact && (vector->given >> BATCH_SIZE & 1))
-        fail_vector(p,
-                    "SEARCH_ADHOC_BATCH_SIZE_IRRELEVANT 'batch size' is irrelevant for the selected policy");
-    if (vector->query.is_exact && (vector->given >> EF_RUNTIME & 1))
-        fail_vector(p,
-                    "SEARCH_ADHOC_EF_RUNTIME_IRRELEVANT 'EF_RUNTIME' is irrelevant for the selected policy");
+    check_policy(p, vector);
     if (vector->query.distance_name.len == 0)
         vector->query.distance_name = default_distance_name(p, vector->query.field);
+}
+
+struct clause *query__similarity(struct search_parser *p) {
+    const struct search_similarity *given = p->options->similarity;
+    const struct search_field *field = search_schema_find_field(p->schema, given->field);
+    if (field == NULL || field->kind != SEARCH_VECTOR) {
+        query__fail(p, "SEARCH_SYNTAX %s field `%.*s`", field == NULL ? "Unknown" : "Expected a VECTOR",
+                    SEARCH_SHOWN(given->field));
+        return NULL;
+    }
+    struct vector_clause *vector =
+        add_vector(p, field, (struct search_token){.text = given->parameter, .is_parameter = true});
+    vector->is_knn = vector->has_filter = !given->is_range;
+    vector->query.count = given->is_range ? 0 : given->count;
+    vector->query.radius = given->radius;
+    vector->query.distance_name = default_distance_name(p, vector->query.field); /* or hits would lack it */
+    for (unsigned i = 0; i < given->attribute_count; i++)
+        (void)apply_to_vector(p, vector, given->attributes[i].name, given->attributes[i].value);
+    check_policy(p, vector);
+    return given->is_range ? query__leaf(p, SEARCH_NODE_VECTOR_RANGE, field) : NULL; /* of vector 0 */
 }
 
 const struct search_vector_query *query__finish_vectors(struct search_parser *p) {

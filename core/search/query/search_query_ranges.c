@@ -52,6 +52,8 @@ static struct clause *new_range(struct search_parser *p, const struct search_fie
     struct clause *clause = query__leaf(p, SEARCH_NODE_RANGE, is_empty ? NULL : field);
     clause->node.range.min = min;
     clause->node.range.max = max;
+    clause->node.range.is_min_exclusive = low.is_exclusive;
+    clause->node.range.is_max_exclusive = high.is_exclusive;
     return clause;
 }
 

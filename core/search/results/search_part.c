@@ -9,12 +9,16 @@
  *
  * A row that waits for the third part is *pending*. The step charges its budget for that part in advance.
  *
+ * FT.HYBRID runs two matchers, one after the other. The score of a vector's hit is its negated distance, so that both
+ * lists have the same columns and the same order.
+ *
  *   I1  A row's mark is 1 + its position in `pending`, or else 0. No row is pending between steps, because its
  *       document may change then. */
 #include "core/search/results/search_part.h"
 
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/search/query/search_explain.h"
 #include "core/search/results/search_rows_internal.h"
 #include "core/value/hash.h"
 
@@ -37,7 +41,8 @@ struct search_part {
     struct search_rows *rows; /* NULL once taken */
     struct search_match *match;
     const struct search_source *sources;
-    unsigned width; /* the number of `sources` */
+    unsigned width;                  /* the number of `sources` */
+    enum search_list_kind list_kind; /* the list that `match` fills */
     bool is_prepared;
     bool has_late_columns;
     struct DYNARRAY(struct pending) pending;
@@ -58,11 +63,13 @@ static bool is_late(const struct search_source *source) {
 struct search_part *search_part_new(const struct search_part_options *options, struct buf *why) {
     struct search_part *part = mem_alloc(sizeof *part);
     *part = (struct search_part){.options = *options, .load_work = FIRST_LOAD_WORK, .score_min = -HUGE_VAL};
-    part->rows = search_rows__new(options, why, &part->input);
+    if (options->command != SEARCH_COMMAND_PROFILE || search_profile_unwrap(&part->options, why))
+        part->rows = search_rows__new(&part->options, why, &part->input);
     if (part->rows == NULL) {
         search_part_free(part);
         return NULL;
     }
+    part->input.match.clock = part->options.is_profiled ? &part->options.clock : NULL;
     part->match = search_match_new(options->index, &part->input.match);
     part->sources = part->input.sources.items;
     part->width = (unsigned)part->input.sources.count;
@@ -82,6 +89,24 @@ void search_part_free(struct search_part *part) {
     buf_deinit(&part->list);
     arena_deinit(&part->scratch);
     mem_free(part);
+}
+
+bool search_part_explain(const struct search_part_options *options, struct buf *text, struct buf *why) {
+    struct search_part_options tried = *options;
+    const struct search_schema *schema = search_index_schema(options->index);
+    struct search_request request;
+    struct arena arena = {0};
+    struct buf ignored = {0};
+    tried.command = SEARCH_COMMAND_AGGREGATE;
+    bool is_valid = search_request_parse(&tried, &arena, &ignored, &request);
+    tried.command = SEARCH_COMMAND_SEARCH;
+    is_valid = is_valid || search_request_parse(&tried, &arena, why, &request);
+    const struct search_query *query =
+        is_valid ? search_query_parse(request.text, schema, &request.query, &arena, why) : NULL;
+    is_valid = query != NULL && search_explain(query, schema, text, why);
+    buf_deinit(&ignored);
+    arena_deinit(&arena);
+    return is_valid;
 }
 
 int64_t search_part_timeout_ms(const struct search_part *part) {
@@ -114,6 +139,10 @@ struct search_rows *search_part_take_rows(struct search_part *part) {
 
 static void spend(struct search_part *part, int64_t work) {
     budget_charge(part->rows->pool.budget, work);
+}
+
+static void end_lap(struct search_part *part, enum search_profile_step step, uint64_t count) {
+    search_profile_lap(part->rows->profile, (size_t)step + part->list_kind, count);
 }
 
 static void forget_document(struct search_part *part) {
@@ -253,6 +282,7 @@ static bool load_pending(struct search_part *part, struct budget *budget, struct
     if (count != 0)
         part->load_work = (budget_spent(budget) - work_before) / (int64_t)count;
     part->pending.count = 0;
+    end_lap(part, SEARCH_PROFILE_LOADING, 0);
     return true;
 }
 
@@ -334,13 +364,17 @@ static enum search_progress add_hits(struct search_part *part, struct budget *bu
     if (!join_groups(part->rows))
         return SEARCH_PAUSED;
     do {
+        end_lap(part, SEARCH_PROFILE_KEEPING, 0);
         enum search_match_result result = search_match_next(part->match, budget, &part->hit);
+        end_lap(part, SEARCH_PROFILE_MATCHING, result == SEARCH_MATCH_HIT);
         if (result == SEARCH_MATCH_PAUSED)
             break;
         if (result == SEARCH_MATCH_END)
             return search_match_has_failed(part->match, why) ? SEARCH_FAILED : SEARCH_DONE;
         budget_charge(budget, HIT_WORK);
         part->rows->total++;
+        if (part->list_kind == SEARCH_LIST_VECTOR)
+            part->hit.score = -part->hit.distances[0];
         if (part->hit.score < part->score_min)
             continue;
         forget_document(part);
@@ -366,10 +400,31 @@ static enum search_progress add_all_tags(struct search_part *part, struct budget
     return SEARCH_PAUSED;
 }
 
+/* Call it when the matcher has ended and no row is pending. Returns SEARCH_PAUSED if another list follows. */
+static enum search_progress end_list(struct search_part *part) {
+    if (part->rows->profile != NULL)
+        search_profile_end_list(part->rows->profile, part->list_kind, part->match, part->rows->output.count);
+    if (part->input.vector_query == NULL || part->list_kind == SEARCH_LIST_VECTOR)
+        return SEARCH_DONE;
+    part->rows->text_list = part->rows->output;
+    part->rows->output = (struct search_tree){0};
+    struct search_match_options options = part->input.match;
+    options.query = part->input.vector_query;
+    options.scorer = NULL;
+    search_match_free(part->match);
+    part->match = search_match_new(part->options.index, &options);
+    part->list_kind = SEARCH_LIST_VECTOR;
+    part->is_prepared = false;
+    part->score_min = -HUGE_VAL;
+    return SEARCH_PAUSED;
+}
+
 enum search_progress search_part_step(struct search_part *part, struct budget *budget, struct buf *why) {
     part->rows->pool.budget = budget;
+    search_profile_resume(part->rows->profile);
     if (!part->is_prepared) {
         part->is_prepared = search_match_prepare(part->match, budget);
+        end_lap(part, SEARCH_PROFILE_MATCHING, 0);
         if (part->is_prepared && !part->options.is_alone && search_match_needs_statistics(part->match))
             return SEARCH_NEEDS_STATISTICS;
     }
@@ -378,7 +433,10 @@ enum search_progress search_part_step(struct search_part *part, struct budget *b
         part->options.command == SEARCH_COMMAND_TAGVALS && part->options.filter.accepts == NULL;
     if (part->is_prepared)
         progress = reads_dictionary ? add_all_tags(part, budget) : add_hits(part, budget, why);
+    end_lap(part, SEARCH_PROFILE_KEEPING, 0);
     bool is_ok = progress != SEARCH_FAILED && load_pending(part, budget, why) && check_paths(part, why) &&
                  search_rows__check_bytes(part->rows, search_part_bytes(part), why);
-    return is_ok ? progress : SEARCH_FAILED;
+    if (!is_ok)
+        return SEARCH_FAILED;
+    return progress == SEARCH_DONE ? end_list(part) : progress;
 }

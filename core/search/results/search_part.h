@@ -1,4 +1,4 @@
-/* search_part.h: one shard's share of FT.SEARCH, FT.AGGREGATE or FT.TAGVALS, run in steps.
+/* search_part.h: one shard's share of a query command, run in steps.
  *
  * Each shard parses the command itself, against its own copy of the schema. Keys may change between steps. During a
  * step, the index must agree with the keys, and no key may be lent to a transaction on another shard. The step reads
@@ -10,7 +10,13 @@
 #include "core/search/index/search_match.h"
 #include "core/search/results/search_rows.h"
 
-enum search_command { SEARCH_COMMAND_SEARCH, SEARCH_COMMAND_AGGREGATE, SEARCH_COMMAND_TAGVALS };
+enum search_command {
+    SEARCH_COMMAND_SEARCH,
+    SEARCH_COMMAND_AGGREGATE,
+    SEARCH_COMMAND_TAGVALS,
+    SEARCH_COMMAND_HYBRID,
+    SEARCH_COMMAND_PROFILE,
+};
 
 struct search_limits {
     uint64_t search_rows_max;    /* FT.SEARCH: the limit for the offset of LIMIT, and for its count */
@@ -30,8 +36,11 @@ struct search_part_options {
     struct search_document (*find)(void *ctx, struct bytes key);
     void *ctx;
     struct search_limits limits;
-    uint64_t random_seed; /* secret, and new for each part */
-    bool is_alone;        /* there is no other shard */
+    struct search_clock clock; /* must outlive the rows; only FT.HYBRID and FT.PROFILE read it */
+    int64_t begun_ns;          /* when the command has arrived, by that clock */
+    uint64_t random_seed;      /* secret, and new for each part */
+    bool is_alone;             /* there is no other shard */
+    bool is_profiled;          /* private: `command` and `argv` have been taken from within FT.PROFILE */
 };
 
 struct search_part;
@@ -39,6 +48,10 @@ struct search_part;
 /* Parses the command and gives its part for this shard. Fails with NULL; it then fails on every shard. */
 struct search_part *search_part_new(const struct search_part_options *options, struct buf *why);
 void search_part_free(struct search_part *part);
+
+/* FT.EXPLAIN: appends the description of a query (search_explain.h) to the empty buffer `text`. The arguments may be
+ * those of FT.SEARCH or of FT.AGGREGATE. It needs only `argv`, `argc`, `index` and `limits`. Fails with false. */
+bool search_part_explain(const struct search_part_options *options, struct buf *text, struct buf *why);
 
 /* The command's time limit, which the caller enforces; 0: none. */
 int64_t search_part_timeout_ms(const struct search_part *part);
@@ -50,8 +63,8 @@ size_t search_part_bytes(const struct search_part *part);
  * once, and then on every shard. A part with is_alone never does. */
 enum search_progress search_part_step(struct search_part *part, struct budget *budget, struct buf *why);
 
-/* Borrows the matcher. After SEARCH_NEEDS_STATISTICS, call search_match_statistics and search_match_use_statistics
- * on it. */
+/* Borrows the matcher of the next step. After SEARCH_NEEDS_STATISTICS, call search_match_statistics and
+ * search_match_use_statistics on it. */
 struct search_match *search_part_match(struct search_part *part);
 
 /* Gives this shard's result. Call it after SEARCH_DONE. */

@@ -3,6 +3,7 @@
  *   command        stages; those in brackets are added only if needed
  *   FT.SEARCH      [SORT for KNN]  SORT by a property or the score
  *   FT.AGGREGATE   [SORT for KNN]  its clauses  [SORT, to collect the rows]
+ *   FT.HYBRID      SORT of each list  SORT by key, for fusion  its clauses  [SORT, to collect the rows]
  *   FT.TAGVALS     GROUP by the tags of every document  FILTER out null  SORT
  *
  * LOAD is not a stage. A column is never overwritten, so the shard can read it from the document wherever the clause
@@ -181,6 +182,8 @@ static unsigned load_column(struct builder *b, struct bytes identifier) {
     const struct search_field *field = search_schema_find_field(b->schema, identifier);
     const struct search_property *property = find_property(b, identifier);
     struct search_source source = {.kind = SEARCH_SOURCE_FIELD, .identifier = identifier};
+    if (b->plan->fusion != NULL && bytes_equal(identifier, BYTES_LIT("__score")))
+        return b->plan->fusion->combined_column;
     if (field != NULL)
         source = field_source(b, field, true);
     else if (property != NULL && source_of(b, property->column)->kind == SEARCH_SOURCE_DISTANCE)
@@ -318,7 +321,7 @@ static bool build_sort(struct builder *b, const struct search_clause *clause) {
     bool is_search = b->plan->command == SEARCH_COMMAND_SEARCH;
     for (struct search_args list = clause->list; list.count != 0;) {
         struct bytes given = search_args_take(&list), name = is_search ? given : search_args_property(given);
-        if (!is_search && name.len == given.len)
+        if (b->plan->command == SEARCH_COMMAND_AGGREGATE && name.len == given.len)
             return search_fail(b->why, "SEARCH_PARSE_ARGS MISSING ASC or DESC after sort field (%.*s)",
                                SEARCH_SHOWN(name));
         if (count == SEARCH_SORT_KEYS_MAX)
@@ -514,6 +517,87 @@ static bool build_query(struct builder *b, const struct search_request *request)
     return true;
 }
 
+static void put_default_property(struct builder *b, struct bytes name, unsigned column, bool is_shown) {
+    if (find_property(b, name) != NULL)
+        return;
+    put_property(b, name, column);
+    find_property(b, name)->is_shown = is_shown;
+}
+
+static bool is_load(const struct search_clause *clause) {
+    return clause->kind == SEARCH_CLAUSE_LOAD || clause->kind == SEARCH_CLAUSE_LOAD_ALL;
+}
+
+/* Adds the columns and stages of FT.HYBRID that come before its clauses. */
+static void build_fusion(struct builder *b, const struct search_hybrid *hybrid) {
+    struct search_fusion *fusion = arena_alloc(b->arena, sizeof *fusion);
+    *fusion = hybrid->fusion;
+    fusion->metric = b->schema->fields[b->input->vector_query->vectors[0].field].vector.metric;
+    fusion->order_column = score_column(b);
+    b->plan->fusion = fusion;
+    for (unsigned i = 0; i < SEARCH_LISTS_MAX; i++)
+        fusion->score_columns[i] = add_column(b, (struct search_source){.kind = SEARCH_SOURCE_STAGE});
+    fusion->combined_column = add_column(b, (struct search_source){.kind = SEARCH_SOURCE_STAGE});
+    set_order(b, &(struct search_sort_key){fusion->order_column, true}, 1, false);
+    add_sort(b, 0, fusion->length_max[SEARCH_LIST_TEXT]);
+    set_order(b, NULL, 0, false);
+    add_sort(b, 0, UINT64_MAX)->sets_total = true;
+    set_order(b, &(struct search_sort_key){fusion->combined_column, true}, 1, false);
+}
+
+/* YIELD_SCORE_AS. The score takes the place of a loaded field with that name. */
+static bool name_score(struct builder *b, struct bytes name, unsigned column) {
+    if (name.ptr == NULL)
+        return true;
+    const struct search_property *property = find_property(b, name);
+    const unsigned *scores = b->plan->fusion->score_columns;
+    if (property == NULL || property->column == scores[SEARCH_LIST_TEXT] ||
+        property->column == scores[SEARCH_LIST_VECTOR])
+        return add_property(b, name, column);
+    put_property(b, name, column);
+    return true;
+}
+
+/* Adds the properties of a fused row, in the order of Redis. Every LOAD applies here, wherever it stands. */
+static bool build_fused_properties(struct builder *b, const struct search_request *request) {
+    const struct search_hybrid *hybrid = request->hybrid;
+    const struct search_fusion *fusion = b->plan->fusion;
+    bool has_load = false;
+    (void)name_score(b, hybrid->score_names[SEARCH_LIST_TEXT], fusion->score_columns[SEARCH_LIST_TEXT]);
+    for (const struct search_clause *clause = request->clauses; clause != NULL; clause = clause->next) {
+        has_load |= is_load(clause);
+        if (is_load(clause) && !build_clause(b, clause))
+            return false;
+    }
+    put_default_property(b, BYTES_LIT("__key"), SEARCH_KEY_COLUMN, !has_load);
+    put_default_property(b, BYTES_LIT("__score"), fusion->combined_column,
+                         !has_load && hybrid->combined_name.ptr == NULL);
+    return name_score(b, hybrid->score_names[SEARCH_LIST_VECTOR],
+                      fusion->score_columns[SEARCH_LIST_VECTOR]) &&
+           name_score(b, hybrid->combined_name, fusion->combined_column);
+}
+
+static bool build_hybrid(struct builder *b, const struct search_request *request) {
+    struct search_query_options options = request->query;
+    options.similarity = &request->hybrid->similarity;
+    b->input->match.scorer = request->scorer;
+    b->input->vector_query = search_query_parse(request->hybrid->queries[SEARCH_LIST_VECTOR], b->schema,
+                                                &options, &b->input->arena, b->why);
+    if (b->input->vector_query == NULL)
+        return false;
+    build_fusion(b, request->hybrid);
+    if (!build_fused_properties(b, request))
+        return false;
+    for (const struct search_clause *clause = request->clauses; clause != NULL; clause = clause->next)
+        if (!is_load(clause) && !(build_clause(b, clause) && check_width(b)))
+            return false;
+    if (b->plan->stage_count == SEARCH_FUSION_STAGE + 1)
+        add_sort(b, 0, UINT64_MAX);
+    if (b->loads_all)
+        load_content(b);
+    return true;
+}
+
 static bool build_tag_values(struct builder *b, struct bytes name) {
     const struct search_field *field = search_schema_find_field(b->schema, name);
     if (field == NULL || field->kind != SEARCH_TAG)
@@ -560,13 +644,15 @@ bool search_plan_build(const struct search_part_options *options, struct arena *
     const struct search_schema *schema = search_index_schema(options->index);
     bool is_tag_values = options->command == SEARCH_COMMAND_TAGVALS;
     struct search_request request;
+    input_out->begun_ns = options->is_profiled ? search_clock_ns(&options->clock) : 0;
     if (!search_request_parse(options, &input_out->arena, why, &request))
         return false;
     input_out->timeout_ms = request.timeout_ms;
-    input_out->match.query = search_query_parse(is_tag_values ? BYTES_LIT("*") : options->argv[2], schema,
+    input_out->match.query = search_query_parse(is_tag_values ? BYTES_LIT("*") : request.text, schema,
                                                 &request.query, &input_out->arena, why);
     if (input_out->match.query == NULL)
         return false;
+    input_out->parsed_ns = options->is_profiled ? search_clock_ns(&options->clock) : 0;
     plan_out->flags = request.flags;
     plan_out->cursor = request.cursor;
     plan_out->stages =
@@ -581,7 +667,9 @@ bool search_plan_build(const struct search_part_options *options, struct arena *
                         .identity_count = 1};
     add_column(&b, (struct search_source){.kind = SEARCH_SOURCE_KEY, .is_early = true});
     set_order(&b, NULL, 0, false);
-    bool is_built = is_tag_values ? build_tag_values(&b, options->argv[2]) : build_query(&b, &request);
+    bool is_built = is_tag_values            ? build_tag_values(&b, request.text)
+                    : request.hybrid != NULL ? build_hybrid(&b, &request)
+                                             : build_query(&b, &request);
     is_built = is_built && show_all_matches(&b);
     if (is_built)
         finish(&b);

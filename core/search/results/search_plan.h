@@ -14,6 +14,9 @@
 
 enum { SEARCH_COLUMNS_MAX = 2048, SEARCH_KEY_COLUMN = 0 };
 
+/* In FT.HYBRID, the first stage sorts each of the two lists. This stage, a SORT by key, then unites them. */
+enum { SEARCH_FUSION_STAGE = 1 };
+
 enum search_source_kind {
     SEARCH_SOURCE_STAGE, /* computed by APPLY, and absent until then */
     SEARCH_SOURCE_KEY,
@@ -98,6 +101,7 @@ struct search_plan {
     enum search_command command;
     unsigned flags; /* enum search_request_flag */
     struct search_cursor_options cursor;
+    const struct search_fusion *fusion; /* NULL unless it is FT.HYBRID */
     struct search_stage *stages;
     unsigned stage_count;
     unsigned first_blocking;               /* the position of the last stage that each shard runs */
@@ -112,7 +116,9 @@ struct search_plan {
  * arguments. */
 struct search_plan_input {
     struct search_match_options match;
+    const struct search_query *vector_query; /* FT.HYBRID: runs after that of `match`; else NULL */
     int64_t timeout_ms;
+    int64_t begun_ns, parsed_ns;                   /* FT.PROFILE: the clock before and after parsing */
     struct DYNARRAY(struct search_source) sources; /* one for each column */
     struct DYNARRAY(struct json_path *) paths;     /* compiled for LOAD and RETURN; owned */
     struct arena arena;

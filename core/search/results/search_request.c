@@ -1,4 +1,4 @@
-/* search_request.c: parses the arguments of FT.SEARCH and FT.AGGREGATE with one table of keywords. An argument that
+/* search_request.c: parses the arguments of the query commands with one table of keywords. An argument that
  * is not in the table is offered to search_query_options_add. */
 #include "core/search/results/search_request.h"
 
@@ -13,7 +13,7 @@ struct parser {
     struct search_request *request;
     const struct search_limits *limits;
     struct arena *arena;
-    bool is_search;
+    enum search_command command;
     struct search_clause **end; /* where the next clause is appended */
     struct search_clause *sort; /* the SORT clause since the last GROUPBY; may be NULL */
 };
@@ -34,7 +34,8 @@ static struct search_clause *add_clause(struct parser *parser, enum search_claus
     *clause = (struct search_clause){.kind = kind, .count = SEARCH_DEFAULT_LIMIT};
     clause->next = *parser->end;
     *parser->end = clause;
-    if (!parser->is_search || kind != SEARCH_CLAUSE_SORT) /* the SORT of FT.SEARCH stays last */
+    if (parser->command != SEARCH_COMMAND_SEARCH ||
+        kind != SEARCH_CLAUSE_SORT) /* the SORT of FT.SEARCH stays last */
         parser->end = &clause->next;
     parser->request->clause_count++;
     return clause;
@@ -64,7 +65,8 @@ static bool parse_limit(struct parser *parser) {
     struct search_clause *sort = sort_clause(parser);
     sort->offset = (uint64_t)offset;
     sort->count = (uint64_t)count;
-    uint64_t max = parser->is_search ? parser->limits->search_rows_max : parser->limits->aggregate_rows_max;
+    uint64_t max = parser->command == SEARCH_COMMAND_AGGREGATE ? parser->limits->aggregate_rows_max
+                                                               : parser->limits->search_rows_max;
     return (sort->count <= max && sort->offset <= max) ||
            search_fail(parser->args.why, "SEARCH_LIMIT_OVER %s exceeds maximum of %" PRIu64,
                        sort->count > max ? "LIMIT" : "OFFSET", max);
@@ -155,14 +157,16 @@ static bool parse_timeout(struct parser *parser) {
            refuse(parser, "TIMEOUT requires a non negative integer");
 }
 
-static bool parse_scorer(struct parser *parser) {
-    struct bytes name;
-    if (!search_args_text(&parser->args, "SCORER", &name))
-        return false;
+static bool set_scorer(struct parser *parser, struct bytes name) {
     parser->request->scorer = search_scorer_find(name);
     return parser->request->scorer != NULL ||
            search_fail(parser->args.why, "SEARCH_UNSUPPORTED SCORER %.*s is not supported",
                        SEARCH_SHOWN(name));
+}
+
+static bool parse_scorer(struct parser *parser) {
+    struct bytes name;
+    return search_args_text(&parser->args, "SCORER", &name) && set_scorer(parser, name);
 }
 
 static bool parse_format(struct parser *parser) {
@@ -189,30 +193,103 @@ static bool parse_cursor(struct parser *parser) {
     return is_valid;
 }
 
-enum commands { UNSUPPORTED, IN_SEARCH, IN_AGGREGATE, IN_BOTH };
+/* ---- FT.HYBRID ---- */
+
+static bool refuse_dialect(struct parser *parser) {
+    return refuse(parser, SEARCH_HYBRID_DIALECT_ERROR);
+}
+
+static bool refuse_cursor(struct parser *parser) {
+    return search_fail_unsupported(parser->args.why, "WITHCURSOR in FT.HYBRID");
+}
+
+static bool parse_combine(struct parser *parser) {
+    return search_hybrid_parse_combine(&parser->args, parser->request->hybrid);
+}
+
+static bool begin_hybrid(struct parser *parser) {
+    struct search_request *request = parser->request;
+    struct search_hybrid *hybrid = arena_alloc(parser->arena, sizeof *hybrid);
+    if (!search_hybrid_parse(&parser->args, hybrid))
+        return false;
+    request->hybrid = hybrid;
+    request->text = hybrid->queries[SEARCH_LIST_TEXT];
+    request->query.dialect = MAX_OF(request->query.dialect, 2);
+    request->query.is_hybrid = true;
+    return hybrid->scorer.ptr == NULL || hybrid->fusion.is_normalized || set_scorer(parser, hybrid->scorer);
+}
+
+/* Checks that the properties of a LOAD, SORTBY or REDUCE begin with "@" or "$", which only FT.HYBRID demands. */
+static bool check_prefixes(const struct search_clause *clause, struct bytes keyword) {
+    for (struct search_args list = clause->list; list.count != 0;) {
+        struct bytes name = search_args_take(&list);
+        if (name.len == 0 || (name.ptr[0] != '@' && name.ptr[0] != '$'))
+            return search_fail(
+                list.why,
+                "SEARCH_PARSE_ARGS Missing prefix: name requires '@' prefix, JSON path require "
+                "'$' prefix, got: %.*s in %.*s",
+                SEARCH_SHOWN(name), SEARCH_SHOWN(keyword));
+        if (clause->kind == SEARCH_CLAUSE_REDUCE)
+            break;
+        if (clause->kind == SEARCH_CLAUSE_SORT)
+            (void)(search_args_accept(&list, "ASC") || search_args_accept(&list, "DESC"));
+        else if (search_args_accept(&list, "AS") && list.count != 0)
+            search_args_take(&list);
+    }
+    return true;
+}
+
+static bool end_hybrid(struct parser *parser) {
+    bool is_sorted = !(parser->request->flags & SEARCH_NOSORT);
+    for (const struct search_clause *c = parser->request->clauses; c != NULL; c = c->next) {
+        if (c->kind == SEARCH_CLAUSE_SORT && c->list.at != NULL && !is_sorted)
+            return refuse(parser, "NOSORT is not allowed with SORTBY");
+        if ((c->kind == SEARCH_CLAUSE_LOAD && !check_prefixes(c, BYTES_LIT("LOAD"))) ||
+            (c->kind == SEARCH_CLAUSE_SORT && !check_prefixes(c, BYTES_LIT("SORTBY"))) ||
+            (c->kind == SEARCH_CLAUSE_REDUCE && !check_prefixes(c, c->text)))
+            return false;
+    }
+    if (is_sorted)
+        sort_clause(parser);
+    return true;
+}
+
+/* ---- keywords ---- */
+
+enum commands {
+    UNSUPPORTED,
+    IN_SEARCH = 1 << SEARCH_COMMAND_SEARCH,
+    IN_AGGREGATE = 1 << SEARCH_COMMAND_AGGREGATE,
+    IN_HYBRID = 1 << SEARCH_COMMAND_HYBRID,
+    IN_BOTH = IN_SEARCH | IN_AGGREGATE,
+};
 
 static const struct keyword {
     const char *name;
-    enum commands commands;
+    unsigned commands; /* enum commands */
     unsigned flags;
     bool (*parse)(struct parser *parser); /* NULL: it has no arguments */
 } keywords[] = {
-    {"LIMIT", IN_BOTH, 0, parse_limit},
+    {"LIMIT", IN_BOTH | IN_HYBRID, 0, parse_limit},
     {"SORTBY", IN_SEARCH, 0, parse_sort_field},
-    {"SORTBY", IN_AGGREGATE, 0, parse_sort_list},
+    {"SORTBY", IN_AGGREGATE | IN_HYBRID, 0, parse_sort_list},
     {"RETURN", IN_BOTH, 0, parse_return},
     {"NOCONTENT", IN_BOTH, SEARCH_NOCONTENT, NULL},
     {"WITHSCORES", IN_BOTH, SEARCH_WITHSCORES, NULL},
     {"WITHSORTKEYS", IN_BOTH, SEARCH_WITHSORTKEYS, NULL},
     {"ADDSCORES", IN_BOTH, SEARCH_ADDSCORES, NULL},
-    {"LOAD", IN_BOTH, 0, parse_load},
-    {"APPLY", IN_AGGREGATE, 0, parse_apply},
-    {"FILTER", IN_AGGREGATE, 0, parse_filter},
-    {"GROUPBY", IN_AGGREGATE, 0, parse_group},
+    {"LOAD", IN_BOTH | IN_HYBRID, 0, parse_load},
+    {"APPLY", IN_AGGREGATE | IN_HYBRID, 0, parse_apply},
+    {"FILTER", IN_AGGREGATE | IN_HYBRID, 0, parse_filter},
+    {"GROUPBY", IN_AGGREGATE | IN_HYBRID, 0, parse_group},
     {"WITHCURSOR", IN_BOTH, 0, parse_cursor},
-    {"TIMEOUT", IN_BOTH, 0, parse_timeout},
+    {"TIMEOUT", IN_BOTH | IN_HYBRID, 0, parse_timeout},
     {"SCORER", IN_BOTH, 0, parse_scorer},
-    {"FORMAT", IN_BOTH, 0, parse_format},
+    {"FORMAT", IN_BOTH | IN_HYBRID, 0, parse_format},
+    {"NOSORT", IN_HYBRID, SEARCH_NOSORT, NULL},
+    {"DIALECT", IN_HYBRID, 0, refuse_dialect},
+    {"WITHCURSOR", IN_HYBRID, 0, refuse_cursor},
+    {"COMBINE", IN_HYBRID, 0, parse_combine},
     {"WITHCOUNT", IN_BOTH, 0, NULL}, /* totals are always exact */
     {"WITHOUTCOUNT", IN_BOTH, 0, NULL},
     {"BM25STD_TANH_FACTOR", UNSUPPORTED, 0, NULL},
@@ -226,15 +303,17 @@ static const struct keyword {
 
 static bool parse_option(struct parser *parser, const struct bytes *query) {
     struct search_args *args = &parser->args;
-    enum commands other = parser->is_search ? IN_AGGREGATE : IN_SEARCH;
     for (const struct keyword *keyword = keywords; keyword < keywords + COUNT_OF(keywords); keyword++) {
-        if (keyword->commands == other || !search_args_accept(args, keyword->name))
+        bool applies = keyword->commands == UNSUPPORTED || (keyword->commands >> parser->command & 1);
+        if (!applies || !search_args_accept(args, keyword->name))
             continue;
         if (keyword->commands == UNSUPPORTED)
             return search_fail_unsupported(args->why, keyword->name);
         parser->request->flags |= keyword->flags;
         return keyword->parse == NULL || keyword->parse(parser);
     }
+    if (parser->command == SEARCH_COMMAND_HYBRID && !bytes_is_word(args->at[0], "PARAMS"))
+        return search_fail(args->why, "SEARCH_PARSE_ARGS %.*s: Unknown argument", SEARCH_SHOWN(args->at[0]));
     int used = search_query_options_add(&parser->request->query, args->at, args->count, args->why);
     if (used <= 0)
         return used == 0 && search_args_fail_unknown(args, query, "<main>");
@@ -249,19 +328,28 @@ bool search_request_parse(const struct search_part_options *options, struct aren
     *request_out = (struct search_request){.scorer = search_scorer_find(BYTES_LIT("BM25STD")),
                                            .timeout_ms = options->limits.timeout_ms};
     search_query_options_init(&request_out->query, options->limits.default_dialect);
-    struct parser parser = {.args = {options->argv + QUERY_AT + 1, options->argc - QUERY_AT - 1, why},
+    struct parser parser = {.args = {options->argv + QUERY_AT, options->argc - QUERY_AT, why},
                             .request = request_out,
                             .limits = &options->limits,
                             .arena = arena,
-                            .is_search = options->command == SEARCH_COMMAND_SEARCH,
+                            .command = options->command,
                             .end = &request_out->clauses};
-    if (parser.is_search)
+    bool is_search = options->command == SEARCH_COMMAND_SEARCH;
+    if (options->command != SEARCH_COMMAND_HYBRID)
+        request_out->text = search_args_take(&parser.args);
+    else if (!begin_hybrid(&parser))
+        return false;
+    if (is_search)
         sort_clause(&parser)->count = MIN_OF(SEARCH_DEFAULT_LIMIT, options->limits.search_rows_max);
     while (parser.args.count != 0)
         if (!parse_option(&parser, options->argv + QUERY_AT) || !check_clause_count(&parser))
             return false;
+    if (options->is_profiled && request_out->cursor.is_wanted)
+        return refuse(&parser, "FT.PROFILE does not support cursor");
+    if (request_out->hybrid != NULL)
+        return end_hybrid(&parser);
     bool has_return = request_out->returned.at != NULL;
-    if (!parser.is_search)
+    if (!is_search)
         return !has_return || refuse(&parser, "RETURN is not supported on FT.AGGREGATE");
     if (has_return && request_out->returned.count == 0)
         request_out->flags |= SEARCH_NOCONTENT;

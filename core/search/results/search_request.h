@@ -1,9 +1,10 @@
-/* search_request.h: the arguments of FT.SEARCH and FT.AGGREGATE, divided into options and clauses.
+/* search_request.h: the arguments of FT.SEARCH, FT.AGGREGATE and FT.HYBRID, divided into options and clauses.
  *
  * Property names are not resolved here. That needs the parsed query, which depends on options such as DIALECT that
  * may come last. Thread: any. */
 #pragma once
 
+#include "core/search/results/search_hybrid.h"
 #include "core/search/results/search_part.h"
 #include "core/search/schema/search_args.h"
 
@@ -14,6 +15,7 @@ enum search_request_flag {
     SEARCH_WITHSCORES = 1 << 1,
     SEARCH_WITHSORTKEYS = 1 << 2,
     SEARCH_ADDSCORES = 1 << 3,
+    SEARCH_NOSORT = 1 << 4,
 };
 
 enum search_clause_kind {
@@ -41,12 +43,14 @@ struct search_request {
     struct search_clause *clauses; /* FT.SEARCH has its LOADs, and then one SORT */
     unsigned clause_count;
     struct search_args returned; /* the arguments of RETURN; empty without it */
+    struct bytes text;           /* of the query; for FT.HYBRID, of SEARCH */
     struct search_query_options query;
+    struct search_hybrid *hybrid; /* NULL for other commands */
     const struct search_scorer *scorer;
     struct search_cursor_options cursor;
     int64_t timeout_ms;
 };
 
-/* Parses the arguments after the query. The request points into them and into the arena. Fails with false. */
+/* Parses the arguments after the index. The request points into them and into the arena. Fails with false. */
 bool search_request_parse(const struct search_part_options *options, struct arena *arena, struct buf *why,
                           struct search_request *request_out);

@@ -16,6 +16,8 @@
  * rows out of the tree and passes them through the APPLY and FILTER stages in between, into a new tree. A GROUP
  * does not order its rows. It appends them, and finds them again through a hash set (search_set.h).
  *
+ * The first stage of FT.HYBRID has two trees, one for each list. Both are merged before fusion gives any row its rank.
+ *
  *   I1  The sink is a SORT or a GROUP. The stages from `first` up to the sink are APPLY or FILTER.
  *   I2  A SORT holds at most its offset plus its count of rows, so `LIMIT 0 10` keeps ten rows on each shard.
  *   I3  Until the merge, a row has copies of its values, because documents may change. From the merge on, rows share
@@ -38,6 +40,10 @@ struct search_rows *search_rows__new(const struct search_part_options *options, 
     }
     rng_init(&rows->pool.rng, options->random_seed);
     rows->limits = options->limits;
+    rows->clock = options->clock;
+    rows->begun_ns = options->begun_ns;
+    if (options->is_profiled)
+        rows->profile = search_profile_new(options, &rows->plan, input_out, &rows->pool.arena);
     rows->sink = rows->plan.first_blocking;
     rows->values = arena_zalloc(&rows->pool.arena, rows->plan.width_max * sizeof *rows->values);
     return rows;
@@ -142,12 +148,15 @@ bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf
             return search_fail(why, "SEARCH_LIMIT_OVER The expressions of one row process too many bytes");
         if (!search_expr_evaluate(stage->expr, &context, &result))
             return false;
+        bool is_passed = stage->kind == SEARCH_STAGE_APPLY || search_value_is_true(result);
+        search_profile_lap(rows->profile, SEARCH_PROFILE_STAGES + (size_t)(stage - rows->plan.stages),
+                           is_passed);
         if (stage->kind == SEARCH_STAGE_APPLY) {
             rows->values[stage->column] = result;
             bytes += rows->pool.is_sharing ? 0 : search_value_bytes(result);
             if (!search_rows__check_bytes(rows, bytes, why))
                 return false;
-        } else if (!search_value_is_true(result)) {
+        } else if (!is_passed) {
             rows->total--;
             return true;
         }
@@ -168,6 +177,8 @@ void search_rows_add(struct search_rows *rows, struct search_rows *other) {
     rows->others = rows->unmerged = other;
     rows->others_bytes += search_rows_bytes(other);
     rows->total += other->total;
+    if (rows->profile != NULL)
+        search_profile_add(rows->profile, other->profile);
 }
 
 static void release_taken(struct search_rows *rows, const struct search_stage *stage) {
@@ -219,9 +230,39 @@ static bool read_row(struct search_rows *rows) {
     return true;
 }
 
+/* FT.HYBRID: merges the next row of another shard's text list. */
+static void merge_text_row(struct search_rows *rows) {
+    const struct search_layout *layout = &rows->plan.stages[rows->sink].layout;
+    struct search_tree *from = &rows->unmerged->text_list;
+    struct search_row *row = search_tree_take_first(from, &rows->pool);
+    if (search_tree_add(&rows->text_list, layout, &rows->pool, row->values, 1) == NULL)
+        *from = (struct search_tree){0}; /* its other rows are beyond the limit too */
+    search_tree_release(row, layout, &rows->pool);
+}
+
+static bool is_fusing(const struct search_rows *rows) {
+    return rows->plan.fusion != NULL && rows->sink == SEARCH_FUSION_STAGE &&
+           rows->text_list.count + rows->input.count != 0;
+}
+
+/* FT.HYBRID: adds the best remaining row of a list to the union of both lists. */
+static void fuse_row(struct search_rows *rows) {
+    const struct search_fusion *fusion = rows->plan.fusion;
+    const struct search_layout *layout = &rows->plan.stages[rows->sink].layout;
+    enum search_list_kind list = rows->text_list.count != 0 ? SEARCH_LIST_TEXT : SEARCH_LIST_VECTOR;
+    struct search_row *row =
+        search_tree_take_first(list == SEARCH_LIST_TEXT ? &rows->text_list : &rows->input, &rows->pool);
+    if (rows->rankings[list].count < fusion->length_max[list])
+        search_hybrid_add_score(fusion, list, row->values[fusion->order_column].number, &rows->rankings[list],
+                                search_tree_add(&rows->output, layout, &rows->pool, row->values, 1)->values);
+    search_tree_release(row, layout, &rows->pool);
+}
+
 /* Call it when the sink has all its rows. They become the result, or the input of the following stages. */
 static enum search_progress end_stage(struct search_rows *rows, struct buf *why) {
     const struct search_plan *plan = &rows->plan;
+    search_profile_lap(rows->profile, SEARCH_PROFILE_STAGES + rows->sink,
+                       rows->output.count + rows->text_list.count);
     if (plan->stages[rows->sink].sets_total)
         rows->total = rows->output.count;
     if (rows->sink == plan->stage_count - 1) {
@@ -246,12 +287,16 @@ static enum search_progress end_stage(struct search_rows *rows, struct buf *why)
 static enum search_progress advance(struct search_rows *rows, struct buf *out, struct buf *why) {
     const struct search_stage *sink = &rows->plan.stages[rows->sink];
     struct search_row *kept;
-    if (rows->unmerged != NULL) {
+    if (rows->unmerged != NULL && rows->unmerged->text_list.count != 0) {
+        merge_text_row(rows);
+    } else if (rows->unmerged != NULL) {
         merge_row(rows);
     } else if (rows->unread != NULL) {
         return search_rows__import_next(rows, why) ? SEARCH_PAUSED : SEARCH_FAILED;
     } else if (out != NULL) {
         return search_rows__export_next(rows, out);
+    } else if (is_fusing(rows)) {
+        fuse_row(rows);
     } else if (rows->groups_left != 0) {
         search_rows__join_group(rows);
     } else if (rows->taken != NULL || rows->input.count != 0) {
@@ -271,10 +316,12 @@ static enum search_progress advance_all(struct search_rows *rows, struct buf *ou
     enum search_progress progress;
     rows->pool.budget = budget;
     rows->pool.is_sharing = true;
+    search_profile_resume(rows->profile);
     do {
         if (!search_rows__check_bytes(rows, search_rows_bytes(rows) + rows->pool.shared_bytes, why))
             return SEARCH_FAILED;
         progress = advance(rows, out, why);
+        search_profile_lap(rows->profile, SEARCH_PROFILE_STAGES + rows->sink, 0);
     } while (progress == SEARCH_PAUSED && budget_has_left(budget));
     return progress;
 }

@@ -6,6 +6,8 @@
  *   u8         EXPORT_VERSION
  *   u64        the *shape*: a digest of how the plan lays out the rows
  *   u64, u64   the total, and the number of rows
+ *   u64        only for FT.HYBRID: the number of further rows, which come first and form the text list
+ *   u64...     only for FT.PROFILE: the fields of each of its figures
  *   each row   its values (search_pack.h), and in a GROUP the state of each reducer (search_reducer.c)
  *
  * The receiver checks everything that later stages and the reply take for granted. It does not rely on the order of the
@@ -24,7 +26,8 @@ static uint64_t shape_of(const struct search_rows *rows) {
                               stage->layout.width,
                               stage->layout.key_count,
                               stage->layout.rows_max,
-                              stage->reduction_count};
+                              stage->reduction_count,
+                              rows->profile != NULL ? rows->profile->figure_count : 0};
     return keyhash_digest(bytes_of(facts, sizeof facts));
 }
 
@@ -36,11 +39,16 @@ enum search_progress search_rows__export_next(struct search_rows *rows, struct b
         pack_put_u64(out, shape_of(rows));
         pack_put_u64(out, rows->total);
         pack_put_u64(out, rows->output.count);
+        if (rows->plan.fusion != NULL)
+            pack_put_u64(out, rows->text_list.count);
+        if (rows->profile != NULL)
+            search_profile_export(rows->profile, out);
     }
     if (rows->taken == NULL) {
-        if (rows->output.count == 0)
+        struct search_tree *tree = rows->text_list.count != 0 ? &rows->text_list : &rows->output;
+        if (tree->count == 0)
             return SEARCH_DONE;
-        rows->taken = search_tree_take_first(&rows->output, &rows->pool);
+        rows->taken = search_tree_take_first(tree, &rows->pool);
         search_pack_put(rows->taken->values, stage->layout.width, &rows->pool, out);
     }
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
@@ -74,6 +82,10 @@ static void import_header(struct search_rows *rows, struct search_import *import
     uint64_t rows_max = stage->kind == SEARCH_STAGE_SORT ? MIN_OF(total, stage->layout.rows_max) : UINT64_MAX;
     /* The one row of GROUPBY 0 may take no bytes, so the length of the message does not bound its repetitions. */
     import->rows_left = pack_take_up_to(reader, stage->layout.width == 0 ? 1 : rows_max);
+    import->text_rows_left = rows->plan.fusion != NULL ? pack_take_up_to(reader, rows_max) : 0;
+    import->rows_left += import->text_rows_left;
+    if (rows->profile != NULL)
+        search_profile_import(rows->profile, reader);
     import->is_begun = true;
     rows->total += total;
 }
@@ -108,6 +120,7 @@ static bool is_document(const struct search_rows *rows) {
     const struct search_plan *plan = &rows->plan;
     return rows->values[SEARCH_KEY_COLUMN].kind == SEARCH_VALUE_STRING &&
            (plan->score_column < 0 || rows->values[plan->score_column].kind == SEARCH_VALUE_NUMBER) &&
+           (plan->fusion == NULL || rows->values[plan->fusion->order_column].kind == SEARCH_VALUE_NUMBER) &&
            (plan->content_column < 0 || is_content(rows->values[plan->content_column], rows->pool.budget));
 }
 
@@ -118,7 +131,10 @@ static void import_row(struct search_rows *rows, struct search_import *import) {
         if (!search_pack_take(&import->input, stage->layout.width, &rows->pool, rows->values) ||
             !pack_require(&import->input.reader, stage->kind == SEARCH_STAGE_GROUP || is_document(rows)))
             return;
-        import->group = search_rows__open(rows, rows->values);
+        import->group = import->text_rows_left != 0
+                            ? search_tree_add(&rows->text_list, &stage->layout, &rows->pool, rows->values, 1)
+                            : search_rows__open(rows, rows->values);
+        import->text_rows_left -= import->text_rows_left != 0;
     }
     for (unsigned i; (i = rows->reduction_at) < stage->reduction_count; rows->reduction_at++)
         if (!search_reducer_import_step(stage->reductions[i].reducer,

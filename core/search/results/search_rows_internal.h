@@ -2,7 +2,7 @@
  * it (search_rows.c), and replies empty it (search_rows_reply.c). */
 #pragma once
 
-#include "core/search/results/search_plan.h"
+#include "core/search/results/search_profile.h"
 #include "core/search/results/search_set.h"
 
 /* The result of another node. It is kept after its merge, because rows point to its texts. */
@@ -10,7 +10,8 @@ struct search_import {
     struct search_import *next;
     struct buf exported;
     struct search_pack_input input;
-    bool is_begun; /* the header has been read */
+    bool is_begun;           /* the header has been read */
+    uint64_t text_rows_left; /* the first of `rows_left`, which belong to the text list */
     uint64_t rows_left;
     struct search_row *group; /* the row of the output whose states are being read, or NULL */
 };
@@ -19,7 +20,10 @@ struct search_rows {
     struct search_plan plan;
     struct search_pool pool;
     struct search_limits limits;
-    uint64_t total; /* the number of results that the reply reports */
+    struct search_clock clock;
+    int64_t begun_ns;
+    struct search_profile *profile; /* NULL unless it is FT.PROFILE */
+    uint64_t total;                 /* the number of results that the reply reports */
 
     /* Rows come from `input`, or from the matcher, and pass through the stages from `first` on. They end in
      * `output`, the tree of the blocking stage `sink`. */
@@ -28,6 +32,11 @@ struct search_rows {
     struct search_tree output;
     struct search_value *values; /* the row that is passing through the stages */
     uint64_t groups_left;        /* groups that this row has yet to join; an array joins one per item */
+
+    /* FT.HYBRID has two trees for its first stage. Once the text's list is complete, it moves here, and `output` takes
+     * the list of the vectors. */
+    struct search_tree text_list;
+    struct search_ranking rankings[SEARCH_LISTS_MAX];
 
     struct search_set groups; /* if the sink is a GROUP: the keys of `output`, which is then a list */
 
@@ -47,7 +56,8 @@ struct search_rows {
 
     struct {
         bool is_begun;
-        bool is_full; /* the latest reply has as many rows as were asked for */
+        bool is_at_profile; /* the rows have been written */
+        bool is_full;       /* the latest reply has as many rows as were asked for */
         uint64_t rows_left;
         unsigned property_at; /* the next property of `taken` to write */
         uint32_t item_at;     /* the next item of that property, if it is a list */

@@ -3,8 +3,11 @@
  *   RESP2   [total, then for each row: key, score, sort key, [name, value...]]
  *   RESP3   {attributes, format, results: [{id, score, sortkey, extra_attributes, values}...], total_results, warning}
  *
- * Each element of a row is optional, and only FT.SEARCH has keys. FT.TAGVALS replies with a set. */
+ * Each element of a row is optional, and only FT.SEARCH has keys. FT.TAGVALS replies with a set. FT.HYBRID has
+ * one shape for both protocols: {total_results, results: [{name: value...}...], warnings, execution_time}. */
 #include "core/search/results/search_rows_internal.h"
+
+#include "core/base/time_units.h"
 
 #include <stdio.h>
 
@@ -57,7 +60,7 @@ static size_t elements_per_row(const struct search_plan *plan) {
 
 static void begin_row(const struct search_plan *plan, const struct search_row *row, struct resp_out *out,
                       struct budget *budget) {
-    if (out->proto >= 3)
+    if (out->proto >= 3 && plan->fusion == NULL)
         resp_map(out, elements_per_row(plan) + 1);
     if (plan->command == SEARCH_COMMAND_SEARCH) {
         write_label(out, "id");
@@ -80,7 +83,8 @@ static void begin_row(const struct search_plan *plan, const struct search_row *r
         memcpy(&count, row->values[plan->content_column].text, sizeof count);
     for (unsigned i = 0; i < plan->shown_count; i++)
         count += row->values[plan->shown[i].column].kind != SEARCH_VALUE_ABSENT;
-    write_label(out, "extra_attributes");
+    if (plan->fusion == NULL)
+        write_label(out, "extra_attributes");
     resp_map(out, count);
 }
 
@@ -108,7 +112,7 @@ static void end_row(const struct search_plan *plan, const struct search_row *row
     struct search_value content = optional_column(row, plan->content_column);
     if (content.kind != SEARCH_VALUE_ABSENT)
         resp_raw(out, bytes_of(content.text + sizeof(uint32_t), content.len - sizeof(uint32_t)));
-    if (out->proto >= 3) {
+    if (out->proto >= 3 && plan->fusion == NULL) {
         RESP_SIMPLE_LIT(out, "values");
         resp_array(out, 0);
     }
@@ -131,9 +135,27 @@ static void write_next(struct search_rows *rows, struct resp_out *out, struct bu
     }
 }
 
+/* Begins a map of `pair_count` pairs and the profile, if there is one. In RESP2, the profile has no label. */
+static void begin_outer(const struct search_rows *rows, size_t pair_count, struct resp_out *out) {
+    if (out->proto >= 3)
+        resp_map(out, pair_count + (rows->profile != NULL));
+    else
+        resp_array(out, 2 * pair_count + (rows->profile != NULL));
+}
+
 static void begin_reply(const struct search_rows *rows, struct resp_out *out) {
+    if (rows->profile != NULL && rows->plan.fusion == NULL) {
+        resp_map(out, out->proto >= 3 ? 2 : 1); /* in RESP2, the two values without labels */
+        write_label(out, "Results");
+    }
     if (rows->plan.command == SEARCH_COMMAND_TAGVALS) {
         resp_set(out, rows->reply.rows_left);
+    } else if (rows->plan.fusion != NULL) {
+        begin_outer(rows, 4, out);
+        RESP_SIMPLE_LIT(out, "total_results");
+        resp_int(out, (int64_t)rows->total);
+        RESP_SIMPLE_LIT(out, "results");
+        resp_array(out, rows->reply.rows_left);
     } else if (out->proto >= 3) {
         resp_map(out, 5);
         RESP_SIMPLE_LIT(out, "attributes");
@@ -149,6 +171,13 @@ static void begin_reply(const struct search_rows *rows, struct resp_out *out) {
 }
 
 static void end_reply(const struct search_rows *rows, struct resp_out *out) {
+    if (rows->plan.fusion != NULL) {
+        RESP_SIMPLE_LIT(out, "warnings");
+        resp_array(out, 0);
+        RESP_SIMPLE_LIT(out, "execution_time");
+        resp_double(out, (double)(search_clock_ns(&rows->clock) - rows->begun_ns) / NS_PER_MS);
+        return;
+    }
     if (rows->plan.command == SEARCH_COMMAND_TAGVALS || out->proto < 3)
         return;
     RESP_SIMPLE_LIT(out, "total_results");
@@ -160,6 +189,8 @@ static void end_reply(const struct search_rows *rows, struct resp_out *out) {
 bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct resp_out *out,
                             struct budget *budget) {
     rows->pool.budget = budget;
+    if (rows->reply.is_at_profile)
+        return search_profile_reply_step(rows->profile, &rows->plan, rows->begun_ns, out, budget);
     if (!rows->reply.is_begun) {
         rows->reply.is_begun = true;
         if (rows->reply.is_full && rows->output.count == 0)
@@ -176,7 +207,10 @@ bool search_rows_reply_step(struct search_rows *rows, uint64_t count_max, struct
     }
     end_reply(rows, out);
     rows->reply.is_begun = false;
-    return true;
+    rows->reply.is_at_profile = rows->profile != NULL;
+    if (rows->reply.is_at_profile)
+        write_label(out, "Profile");
+    return !rows->reply.is_at_profile;
 }
 
 bool search_rows_has_more(const struct search_rows *rows) {

@@ -122,7 +122,7 @@ def library(result):
 
 LIBRARY_READS = [*(f"FCALL_RO f 1 {keys_of(shard, 4)[0]}" for shard in range(4)), "FCALL_RO f 2 a b", "FCALL f 0", "FUNCTION LIST WITHCODE",
                  "FUNCTION DUMP"]
-INDEX_READS = ["FT._LIST", "FT.INFO idx", "FT.SEARCH idx *", "FT.AGGREGATE alias *", "FT.TAGVALS idx t"]
+INDEX_READS = ["FT._LIST", "FT.INFO idx", "FT.SEARCH idx *", "FT.AGGREGATE alias *", "FT.TAGVALS idx t", "FT.EXPLAIN idx *"]
 
 
 @pytest.mark.parametrize("shards", [1, 4])

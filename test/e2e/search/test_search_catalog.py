@@ -135,7 +135,7 @@ def test_a_misspelled_command_is_unknown(new_server):
     client = new_server().client()
     assert client.do("FT.SERCH idx").startswith("ERR unknown command 'FT.SERCH'")
     assert "Unknown command" in client.do("ACL SETUSER u -ft.dropidnex")
-    run(client, "ACL SETUSER u +ft.explain -FT.CONFIG|SET -ft.cursor|gc -ft._dropifx")
+    run(client, "ACL SETUSER u +ft.spellcheck -FT.CONFIG|SET -ft.cursor|gc -ft._dropifx")
 
 
 def test_alter_keeps_the_count_of_documents(client):

@@ -66,10 +66,11 @@ def test_ft_info_needs_read_access_to_the_whole_index(new_server):
 def test_search_categories_grant_no_more_than_in_redis(new_server):
     """The members are those that RediSearch 8 registers. `-@write` denies more, so that `+@all -@write` changes nothing."""
     client = new_server().client()
-    reads = {"FT.INFO i", "FT._LIST"}
+    reads = {"FT.INFO i", "FT._LIST", "FT.EXPLAIN i *", "FT.EXPLAINCLI i *"}
     writes = {"FT.CREATE i SCHEMA t TAG", "FT.ALTER i SCHEMA ADD f TAG", "FT.ALIASADD a i", "FT.ALIASUPDATE a i", "FT.ALIASDEL a",
               "FT.SYNUPDATE i g w", "FT._RESTOREIFNX SCHEMA 24 x"}
     queries, drops = {"FT.SEARCH i *", "FT.AGGREGATE i *", "FT.CURSOR READ i 1", "FT.TAGVALS i t"}, {"FT.DROPINDEX i", "FT.DROP i"}
+    queries |= {"FT.HYBRID i SEARCH * VSIM @v $q", "FT.PROFILE i SEARCH QUERY *"}
     every = reads | writes | queries | drops
 
     def allowed(rules):
