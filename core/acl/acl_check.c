@@ -19,6 +19,7 @@
 #include "core/acl/acl_check.h"
 
 #include "core/base/num.h"
+#include "core/base/pack.h"
 #include "core/command/command_id.h"
 #include "core/ds/glob.h"
 
@@ -274,6 +275,24 @@ bool acl_may_read_all(const struct acl_user *user, const struct acl_call *call) 
 
 bool acl_may_read(const struct acl_user *user, const struct acl_call *call, struct bytes key) {
     return may_read(user, call, &key);
+}
+
+void acl_list_readable(const struct acl_user *user, const struct acl_call *given, struct buf *patterns) {
+    if (acl_may_read_all(user, given)) {
+        pack_put_text(patterns, BYTES_LIT("*"));
+        return;
+    }
+    struct call call;
+    call_init(&call, given);
+    for (size_t i = 0; i < user->selector_count; i++) {
+        const struct acl_patterns *keys = &user->selectors[i].keys;
+        if (check_selector(&user->selectors[i], &call) != ACL_ALLOWED)
+            continue;
+        for (size_t k = 0; k < keys->count; k++)
+            if (keys->items[k].tag & ACL_READ)
+                pack_put_text(patterns, acl_pattern_text(&keys->items[k]));
+    }
+    command_keys_deinit(&call.keys);
 }
 
 /* True if the selector has `permission` for every key that starts with `prefix`. That holds if a pattern matches the

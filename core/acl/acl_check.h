@@ -38,6 +38,9 @@ bool acl_may_read_all(const struct acl_user *user, const struct acl_call *call) 
 /* True if one selector allows both this call and reading `key`, a key that the call's arguments do not name. */
 bool acl_may_read(const struct acl_user *user, const struct acl_call *call, struct bytes key) ATTR_MUST_USE;
 
+/* Appends, as packed texts (core/base/pack.h), the patterns of the keys for which acl_may_read is true. */
+void acl_list_readable(const struct acl_user *user, const struct acl_call *call, struct buf *patterns);
+
 /* True if one selector allows both this call and access to every key with this prefix: writing if `is_write` is set,
  * and otherwise reading. Returns false if the key patterns are too complex to tell. */
 bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *call, struct bytes prefix,

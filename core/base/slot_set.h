@@ -22,6 +22,12 @@ static inline void slot_set_add(struct slot_set *set, unsigned slot) {
     set->words[slot / 64] |= UINT64_C(1) << slot % 64;
 }
 
+static inline void slot_set_add_range(struct slot_set *set, unsigned first, unsigned last) {
+    for (; first <= last; first = (first | 63) + 1)
+        set->words[first / 64] |=
+            UINT64_MAX << first % 64 & UINT64_MAX >> (last < (first | 63) ? 63 - last % 64 : 0);
+}
+
 static inline void slot_set_remove(struct slot_set *set, unsigned slot) {
     set->words[slot / 64] &= ~(UINT64_C(1) << slot % 64);
 }

@@ -43,15 +43,14 @@ struct exec_query_ops {
     /* Used instead of step_reply on a node that another one has asked: appends what the passes have copied to `out`.
      * If the query has failed on this node, step_reply fails on the other. */
     bool (*step_export)(void *query, struct buf *out, struct budget *budget);
-    /* Takes what another node has exported for the same command, and leaves the buffer empty. Called any number of times
-     * between the last end_pass and the first step_reply, which fails if the bytes are malformed. The caller accounts
-     * for their memory. */
+    /* Takes what another node has exported for the same command, and leaves the buffer empty. Called any number of
+     * times between the last end_pass and the first step_reply, which fails if the bytes are malformed. The caller
+     * accounts for their memory. */
     void (*add_exported)(void *query, struct buf *exported);
     /* Appends to the same reply in each step. On failure it puts the error line in `why` and returns true; the caller
      * then discards what has been written. */
     bool (*step_reply)(void *query, struct resp_out *out, struct budget *budget, struct buf *why);
-    void (*free)(void *query);             /* may be called at any point between steps */
-    const struct reply_err *cluster_error; /* the reply if other nodes of a cluster have keys too */
+    void (*free)(void *query); /* may be called at any point between steps */
 };
 
 /* The whole handler of a query command. Borrows `ops` until the reply is written, which may be after this function

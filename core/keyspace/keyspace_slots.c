@@ -29,6 +29,16 @@ size_t keyspace_slot_count(const struct keyspace *ks, unsigned slot) {
     return keys ? keys->count : 0;
 }
 
+bool keyspace_slots_are_within(const struct keyspace *ks, const struct slot_set *slots) {
+    if (ks == NULL)
+        return true;
+    const struct slot_set *used = slot_index_used(ks->slot_index);
+    uint64_t others = 0;
+    for (size_t i = 0; i < COUNT_OF(used->words); i++)
+        others |= used->words[i] & ~slots->words[i];
+    return others == 0;
+}
+
 size_t keyspace_slot_bytes(const struct keyspace *ks, unsigned slot) {
     return ks && ks->slot_bytes ? ks->slot_bytes[slot] : 0;
 }

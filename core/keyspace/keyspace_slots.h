@@ -9,6 +9,11 @@
 /* The number of keys in the slot. O(1). */
 size_t keyspace_slot_count(const struct keyspace *ks, unsigned slot);
 
+struct slot_set;
+
+/* True if no other slot than these has a key. */
+bool keyspace_slots_are_within(const struct keyspace *ks, const struct slot_set *slots);
+
 /* The slot's share of keyspace_bytes; 0 without has_slot_bytes. O(1). */
 size_t keyspace_slot_bytes(const struct keyspace *ks, unsigned slot);
 

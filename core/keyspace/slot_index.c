@@ -125,6 +125,7 @@ static void apply_add(struct slot_index *index, unsigned slot, uint32_t prefix) 
         dcheck(keys != NULL);
         *keys = (struct slot_keys){.chunk_count = 1};
         keys->chunks[0] = (struct slot_chunk){0};
+        slot_set_add(&index->used, slot);
     }
     keys_put(index, keys, prefix);
     if (prefix < keys->lower_bound)
@@ -144,6 +145,7 @@ static void apply_remove(struct slot_index *index, unsigned slot, uint32_t prefi
     else if (chunk->count + 2 * SLOT_CHUNK_STEP <= chunk->cap)
         chunk_resize(index, chunk, chunk->cap - SLOT_CHUNK_STEP);
     if (--keys->count == 0) {
+        slot_set_remove(&index->used, slot);
         index->slots[slot] = index_resize(index, keys, keys_size(keys->chunk_count), 0);
     } else if (keys_should_merge(keys)) {
         keys_resize(index, slot, keys->chunk_count - 1);
@@ -188,6 +190,11 @@ void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix)
 struct slot_keys *slot_index_keys(struct slot_index *index, unsigned slot) {
     apply_pending(index);
     return index->slots[slot];
+}
+
+const struct slot_set *slot_index_used(struct slot_index *index) {
+    apply_pending(index);
+    return &index->used;
 }
 
 const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t prefix, uint64_t *end_out) {

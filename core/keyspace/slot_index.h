@@ -6,6 +6,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/slot_set.h"
 
 /* The prefixes in one aligned range, unordered. */
 struct slot_chunk {
@@ -35,6 +36,7 @@ struct slot_index {
     unsigned freed_slots; /* cursor of slot_index_free_step */
     unsigned pending_count;
     struct slot_change pending[SLOT_INDEX_PENDING_MAX]; /* not yet applied to `slots` */
+    struct slot_set used;                               /* the slots that have keys */
     struct slot_keys *slots[KEYHASH_SLOT_COUNT];        /* NULL: no keys */
 };
 
@@ -54,6 +56,9 @@ void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix)
 
 /* Borrows the keys of a slot until the next change; NULL if there are none. */
 struct slot_keys *slot_index_keys(struct slot_index *index, unsigned slot);
+
+/* Borrows the set of the slots that have keys, until the next change. */
+const struct slot_set *slot_index_used(struct slot_index *index);
 
 /* Borrows the chunk whose range contains `prefix`, and outputs the exclusive end of that range. */
 const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t prefix, uint64_t *end_out);

@@ -11,6 +11,7 @@
 #include "net/conn_user.h"
 #include "shards/migration/migrate_internal.h"
 #include "shards/request/multi_batch.h"
+#include "shards/slots/slots.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/txn/multi.h"
 
@@ -138,6 +139,7 @@ static const struct migrate_job *find_job(const struct exec *x) {
 /* Deletes the keys that the target has accepted. A key that has changed since it was sent is kept, and the result is
  * then false. */
 static bool delete_accepted(struct exec *x, const struct key_transfer *transfer) {
+    const struct server *server = ((const struct shard *)x->host)->server;
     bool is_complete = true;
     for (const struct transfer_key *key = transfer->keys; key < transfer->keys + transfer->key_count; key++) {
         struct key_view kv;
@@ -147,6 +149,9 @@ static bool delete_accepted(struct exec *x, const struct key_transfer *transfer)
             is_complete = false;
         else
             cmd_delete(&kv);
+        struct slots *slots = server->shards[shard_of_key(server, key->name)]->slots;
+        if (slots != NULL) /* keys are never lent in cluster mode, so this thread has their shard's baton */
+            slots->departures++;
     }
     return is_complete;
 }

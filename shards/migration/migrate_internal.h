@@ -71,6 +71,8 @@ struct migrate_queue {
     struct link jobs; /* oldest first */
     struct link idle; /* struct migrate_socket, least recently used first */
     unsigned idle_count;
+    int64_t held_since_ns; /* when jobs began to wait for slots_hold_keys; 0: they do not */
+    int64_t free_until_ns; /* before this time, they ignore it */
     struct outbound_set sockets;
     struct resolver resolver;
 };

@@ -8,9 +8,10 @@
 #include "shards/acl/acl_enforce.h"
 #include "shards/migration/migrate_internal.h"
 #include "shards/runtime/cycles.h"
+#include "shards/slots/slots.h"
 
 enum { IDLE_SOCKETS_MAX = 64, IDLE_MS_MAX = 10000 }; /* as in Redis */
-enum { STALL_MS = 500 };
+enum { STALL_MS = 500, HELD_MS_MAX = 2000 };
 
 struct migrate_socket {
     struct link link; /* while idle */
@@ -253,6 +254,22 @@ static enum migrate_step read_keys(struct shard *shard, struct migrate_job *job)
     return MIGRATE_CONFIRMING;
 }
 
+/* True if new jobs wait for readers that earlier jobs have disturbed (slots_hold_keys). After a wait, jobs run for as
+ * long as it has lasted. So readers can at most halve the speed of a resharding. */
+static bool gives_way(const struct shard *shard, struct migrate_queue *queue) {
+    int64_t now_ns = io_now_ns(shard->io);
+    bool is_held =
+        shard->slots != NULL && now_ns >= queue->free_until_ns && atomic_load(&shard->slots->key_holds) != 0;
+    if (is_held && queue->held_since_ns == 0)
+        queue->held_since_ns = now_ns;
+    if (is_held && (now_ns - queue->held_since_ns) / NS_PER_MS < HELD_MS_MAX)
+        return true;
+    if (queue->held_since_ns != 0)
+        queue->free_until_ns = now_ns + (now_ns - queue->held_since_ns);
+    queue->held_since_ns = 0;
+    return false;
+}
+
 static void run_job(struct shard *shard, struct migrate_job *job) {
     enum migrate_step before = job->step;
     if (job->pause.is_changing || job->pending_dumps != 0) {
@@ -261,7 +278,8 @@ static void run_job(struct shard *shard, struct migrate_job *job) {
     }
     switch (job->step) {
     case MIGRATE_QUEUED:
-        if ((job->previous != NULL && job->previous->step != MIGRATE_DELETING) ||
+        if ((job->previous != NULL ? job->previous->step != MIGRATE_DELETING
+                                   : gives_way(shard, shard->migration->queue)) ||
             shares_key_with_older(shard->migration->queue, job))
             return;
         job->begun_ticks = cycles_now();

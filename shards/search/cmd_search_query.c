@@ -7,6 +7,7 @@
 #include "core/search/schema/search_args.h"
 #include "shards/runtime/shard.h"
 #include "shards/search/search_indexing.h"
+#include "shards/search/search_message.h"
 #include "shards/search/search_run.h"
 
 #include <inttypes.h>
@@ -72,6 +73,22 @@ void cmd_ft_explain(struct exec *x) {
 
 void cmd_ft_explaincli(struct exec *x) {
     explain(x, reply_lines);
+}
+
+/* CLUSTER QUERY inquiry command [argument ...]
+ *
+ * The handler of a query only names its kind to search_run.h, which then unpacks the arguments. */
+void cmd_search_inquiry(struct exec *x) {
+    const struct shard *shard = x->host;
+    const struct command *query = command_find_name(x->argv[SEARCH_INQUIRY_ARGS]);
+    if (shard->slots == NULL || x->conn == NULL || !x->conn->is_internal)
+        resp_errorf(x->out, "ERR CLUSTER QUERY is only allowed for other nodes of a cluster");
+    else if (query == NULL || !command_has(query, TRAIT_FINDS_KEYS) ||
+             !command_has(query, TRAIT_QUERIES_SHARDS) ||
+             !command_arity_ok(query, x->argc - SEARCH_INQUIRY_ARGS))
+        resp_error(x->out, BYTES_LIT(SEARCH_ERROR_INQUIRY));
+    else
+        x->engine->handlers[query->id](x);
 }
 
 /* Fills in what search_cursor_take looks for. Returns false after replying with an error. */

@@ -11,7 +11,6 @@
 #include "shards/search/search_owner.h"
 
 #include "core/config/sections/cluster.h"
-#include "core/exec/hidden_slots.h"
 #include "core/search/catalog/search_catalog.h"
 #include "shards/commit/command/commit_command.h"
 #include "shards/gate/gate.h"
@@ -27,7 +26,7 @@ enum { ABANDONED_GRACE_NS = 100 * NS_PER_MS };
 
 enum step_result {
     STEP_WORKED,
-    STEP_INDEXED, /* the step went into the index, which is not the query's execution time */
+    STEP_INDEXED, /* the step went into the index or the scope, which is not the query's execution time */
     STEP_ENDED,
 };
 
@@ -56,18 +55,24 @@ bool search_check_memory(const struct shard *shard, size_t *counted, size_t byte
     return false;
 }
 
-/* Checks that this node can answer a query: it is not loading, has the keys of all slots, and its cluster is up. */
-static bool check_node(const struct shard *shard, const struct search_input *input, struct buf *why) {
+void search_sum_statistics(struct search_statistics **sum, struct search_statistics **more) {
+    if (*sum == NULL)
+        *sum = *more;
+    else if (*more != NULL)
+        search_statistics_merge(*sum, *more);
+    *more = NULL;
+}
+
+/* Counts the memory of the task, of which `bytes` belongs to its index or data type. */
+static bool check_memory(struct search_owner *owner, size_t bytes) {
+    bytes += owner->scope != NULL ? search_scope_part_bytes(owner->scope) : 0;
+    return search_check_memory(owner->shard, &owner->counted_bytes, bytes, &owner->why);
+}
+
+/* Checks that this node can answer a query: it is not loading, and its cluster is up. */
+static bool check_node(const struct shard *shard, struct buf *why) {
     if (gate_is_loading(shard->server))
         buf_put_bytes(why, reply_err_text(REPLY_ERR_LOADING));
-    else if (!slot_check_has_all_keys(shard))
-        buf_put_bytes(
-            why,
-            input->ops != NULL
-                ? reply_err_text(input->ops->cluster_error)
-                : BYTES_LIT(
-                      "SEARCH_UNSUPPORTED A query is not supported in cluster mode with several primaries, "
-                      "or while a slot migrates"));
     else if (shard->slots != NULL && !slots_view(shard)->is_ok &&
              !config_cluster(shard->engine.config)->cluster_allow_reads_when_down)
         buf_put_bytes(why, reply_err_text(REPLY_ERR_CLUSTERDOWN));
@@ -100,24 +105,42 @@ static enum step_result end_with(struct search_owner *owner, enum search_outcome
     return STEP_ENDED;
 }
 
+/* True if the user may read the key, and no other node has counted it. */
 static bool accepts_key(void *ctx, struct bytes key) {
     const struct search_owner *owner = ctx;
-    const struct engine *engine = &owner->shard->engine;
-    const struct request *r = owner->input->request;
-    if (engine->hidden_slots != NULL && hidden_slots_has(engine, keyhash_slot(key)))
-        return false;
-    struct acl_call call = {r->command, r->argc, r->argv, r->db, engine->db_count};
-    return owner->input->user == NULL || acl_may_read(owner->input->user, &call, key);
+    return search_access_allows_key(&owner->input->access, key) &&
+           (owner->scope == NULL || !search_scope_part_skips(owner->shard, owner->scope, key));
 }
 
-/* True if the user's key patterns cover all prefixes of the index. The query then needs no filter on keys, which would
- * make it slow. */
-static bool may_read_whole_index(const struct search_owner *owner) {
+/* The slots to which the task is restricted, or NULL. */
+static const struct slot_set *slots_of(const struct search_owner *owner) {
+    return owner->scope != NULL ? owner->scope->slots : NULL;
+}
+
+static bool is_visible(void *ctx, struct bytes key) {
+    const struct slot_set *slots = slots_of(ctx);
+    return (slots == NULL || slot_set_has(slots, keyhash_slot(key))) && accepts_key(ctx, key);
+}
+
+/* True if the query could count a key of this name. */
+static bool is_candidate(void *ctx, struct bytes key) {
+    const struct search_owner *owner = ctx;
+    return (owner->handle == NULL ||
+            search_schema_has_prefix_of(search_index_schema(search_catalog_index(owner->handle)), key)) &&
+           accepts_key(ctx, key);
+}
+
+/* True if accepts_key holds for every key of the index, or for all keys without an index. The query then needs no
+ * filter on keys, which would make it slow. */
+static bool accepts_all(const struct search_owner *owner) {
+    const struct search_input *input = owner->input;
+    if (input->scope != NULL && input->scope->skipped.len != 0)
+        return false;
+    if (input->access.user_count == 0 || owner->handle == NULL)
+        return input->access.user_count == 0;
     const struct search_schema *schema = search_index_schema(search_catalog_index(owner->handle));
-    const struct request *r = owner->input->request;
-    struct acl_call call = {r->command, r->argc, r->argv, 0, owner->shard->engine.db_count};
-    for (unsigned i = 0; owner->input->user != NULL && i < schema->prefix_count; i++)
-        if (!acl_may_use_prefix(owner->input->user, &call, schema->prefixes[i], false))
+    for (unsigned i = 0; i < schema->prefix_count; i++)
+        if (!search_access_allows_prefix(&input->access, schema->prefixes[i]))
             return false;
     return true;
 }
@@ -128,23 +151,24 @@ static int64_t read_clock(const void *io) {
 
 static bool parse(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
-    owner->has_filter = !may_read_whole_index(owner) || shard->engine.hidden_slots != NULL;
     struct search_part_options options = {
         .command = input->command,
         .argv = input->request->argv,
         .argc = input->request->argc,
         .index = search_catalog_index(owner->handle),
-        .filter = {owner->has_filter ? accepts_key : NULL, owner, NULL},
+        .filter = {accepts_all(owner) ? NULL : accepts_key, owner, slots_of(owner)},
         .find = search_catalog_find_document,
         .ctx = &shard->engine,
         .limits = input->limits,
         .clock = {read_clock, shard->io},
         .begun_ns = input->begun_ns,
         .random_seed = rng_next(&shard->engine.rng),
-        .is_alone = shard->server->shard_count == 1,
+        .is_alone = shard->server->shard_count == 1 && !input->is_partial,
     };
     owner->part = search_part_new(&options, &owner->why);
     owner->timeout_ms = owner->part != NULL ? search_part_timeout_ms(owner->part) : 0;
+    if (owner->part != NULL && input->statistics != NULL)
+        search_match_use_statistics(search_part_match(owner->part), input->statistics);
     return owner->part != NULL;
 }
 
@@ -152,8 +176,6 @@ static bool parse(struct shard *shard, struct search_owner *owner) {
 static enum step_result match(struct shard *shard, struct search_owner *owner) {
     if (owner->part == NULL && !parse(shard, owner))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
-    if (shard->engine.hidden_slots != NULL && !owner->has_filter)
-        return end_with(owner, SEARCH_OUTCOME_STALE);
     if (owner->outcome == SEARCH_OUTCOME_STATISTICS) {
         search_match_use_statistics(search_part_match(owner->part), owner->input->statistics);
         owner->outcome = SEARCH_OUTCOME_ROWS;
@@ -162,15 +184,16 @@ static enum step_result match(struct shard *shard, struct search_owner *owner) {
     if (!search_match_select(search_part_match(owner->part), &budget))
         return STEP_INDEXED; /* hidden documents do not count towards the timeout */
     enum search_progress progress = search_part_step(owner->part, &budget, &owner->why);
-    if (progress == SEARCH_FAILED ||
-        !search_check_memory(shard, &owner->counted_bytes, search_part_bytes(owner->part), &owner->why))
+    if (progress == SEARCH_FAILED || !check_memory(owner, search_part_bytes(owner->part)))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
     if (progress == SEARCH_PAUSED)
         return STEP_WORKED;
     if (progress == SEARCH_NEEDS_STATISTICS) {
-        owner->statistics = search_match_statistics(search_part_match(owner->part));
         owner->outcome = SEARCH_OUTCOME_STATISTICS;
-        return STEP_ENDED;
+        if (owner->input->statistics != NULL) /* an earlier round has summed them */
+            return STEP_WORKED;
+        owner->statistics = search_match_statistics(search_part_match(owner->part));
+        return owner->input->is_partial ? end_with(owner, SEARCH_OUTCOME_ROWS) : STEP_ENDED;
     }
     owner->rows = search_part_take_rows(owner->part);
     return end_with(owner, SEARCH_OUTCOME_ROWS);
@@ -215,24 +238,46 @@ static enum step_result step_keys(struct shard *shard, struct search_owner *owne
                      .db = input->request->db,
                      .is_no_touch = (input->request->flags & REQUEST_NO_TOUCH) != 0,
                      .is_lazy_expiry_paused = true};
-    bool has_filter = input->user != NULL || shard->engine.hidden_slots != NULL;
-    struct exec_query_shard view = {&x, shard->index, has_filter ? accepts_key : NULL, owner,
+    bool has_filter = slots_of(owner) != NULL || !accepts_all(owner);
+    struct exec_query_shard view = {&x, shard->index, has_filter ? is_visible : NULL, owner,
                                     may_be_elsewhere};
     bool is_done = input->ops->step_shard(input->query, &view, BUDGET_FIXED(shard->engine.allowance));
     size_t bytes = input->ops->shard_bytes(input->query, shard->index);
-    if (!search_check_memory(shard, &owner->counted_bytes, bytes, &owner->why))
+    if (!check_memory(owner, bytes))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
     return is_done ? end_with(owner, SEARCH_OUTCOME_ROWS) : STEP_WORKED;
+}
+
+/* In cluster mode, the first part of each step. Returns STEP_WORKED if the query may look at the keys. */
+static enum step_result step_scope(struct shard *shard, struct search_owner *owner) {
+    const struct search_scope *scope = owner->input->scope;
+    if (owner->scope == NULL || !search_scope_part_is_intact(shard, scope, owner->scope))
+        return end_with(owner, SEARCH_OUTCOME_MOVED);
+    struct search_key_filter wanted = {.accepts = is_candidate, .ctx = owner};
+    enum search_progress progress =
+        search_scope_part_prepare(shard, scope, owner->scope, wanted, BUDGET_FIXED(shard->engine.allowance));
+    if (progress == SEARCH_FAILED)
+        BUF_PUT_LIT(&owner->why, SEARCH_ERROR_INQUIRY);
+    else if (owner->scope->listed.len > SEARCH_LISTED_BYTES_MAX)
+        BUF_PUT_LIT(&owner->why, SEARCH_ERROR_LISTED);
+    else if (progress == SEARCH_DONE)
+        return STEP_WORKED;
+    else if (check_memory(owner, 0))
+        return STEP_INDEXED;
+    return end_with(owner, SEARCH_OUTCOME_FAILED);
 }
 
 static enum step_result step(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     if (atomic_load_explicit(&input->is_cancelled, memory_order_relaxed))
         return end_with(owner, SEARCH_OUTCOME_CANCELLED);
-    if (!check_node(shard, owner->input, &owner->why) ||
+    if (!check_node(shard, &owner->why) ||
         !search_check_time(shard, input, owner->spent_ns, owner->timeout_ms, &owner->why))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
     note_seen_writes(shard, owner);
+    enum step_result result = input->scope != NULL ? step_scope(shard, owner) : STEP_WORKED;
+    if (result != STEP_WORKED)
+        return result;
     return input->ops != NULL ? step_keys(shard, owner) : step_index(shard, owner);
 }
 
@@ -254,17 +299,30 @@ static bool run_steps(struct shard *shard, struct task *task, struct budget *bud
     return false;
 }
 
+static void find_index(struct shard *shard, struct search_owner *owner) {
+    const struct search_input *input = owner->input;
+    owner->handle =
+        search_catalog_find(&shard->engine, input->request->db, input->request->argv[1], &owner->why);
+    if (owner->handle == NULL && input->inquiry != NULL) {
+        owner->why.len = 0;
+        BUF_PUT_LIT(&owner->why, SEARCH_ERROR_DEFINITION);
+    }
+    if (owner->handle != NULL && input->is_partial && shard->index == 0)
+        owner->fingerprint = search_catalog_fingerprint(owner->handle);
+}
+
 bool search_owner_begin_pass(struct search_owner *owner) {
     struct shard *shard = owner->shard;
-    const struct request *r = owner->input->request;
     if (owner->input->ops == NULL && owner->task.step != NULL) /* the second pass */
         return owner->outcome == SEARCH_OUTCOME_STATISTICS;
+    if (owner->task.step == NULL && owner->input->scope != NULL && !gate_is_loading(shard->server))
+        owner->scope = search_scope_part_new(shard, owner->input->scope);
     owner->task = (struct task){.step = run_steps, .task_class = TASK_CLASS_QUERY};
     if (owner->input->ops != NULL)
         return true;
     note_seen_writes(shard, owner); /* definitions are writes too */
-    if (check_node(shard, owner->input, &owner->why))
-        owner->handle = search_catalog_find(&shard->engine, r->db, r->argv[1], &owner->why);
+    if (check_node(shard, &owner->why))
+        find_index(shard, owner);
     if (owner->handle == NULL) {
         (void)end_with(owner, SEARCH_OUTCOME_FAILED);
         return false;
@@ -278,7 +336,13 @@ void search_owner_reset(const struct shard *coordinator, struct search_owner *ow
     must(owner->handle == NULL); /* I1 */
     if (owner->rows != NULL)
         search_rows_free(owner->rows);
+    if (owner->statistics != NULL)
+        search_statistics_free(owner->statistics);
+    if (owner->scope != NULL)
+        search_scope_part_free(owner->scope);
     owner->rows = NULL;
+    owner->statistics = NULL;
+    owner->scope = NULL;
     owner->task.step = NULL;
     buf_deinit(&owner->why);
     (void)search_shared_count(coordinator, &owner->counted_bytes, 0);

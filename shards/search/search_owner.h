@@ -5,10 +5,11 @@
 #include "core/search/results/search_part.h"
 #include "shards/runtime/request.h"
 #include "shards/runtime/task.h"
+#include "shards/search/search_access.h"
+#include "shards/search/search_scope.h"
 
 #include <stdatomic.h>
 
-struct acl_user;
 struct search_handle;
 
 /* What the tasks of a query share. During a pass, only is_cancelled changes. */
@@ -20,8 +21,12 @@ struct search_input {
     void *query; /* what ops->begin has given for this attempt, or NULL */
     enum search_command command;
     struct search_limits limits;
-    struct acl_user *user; /* a copy of the client's user; NULL if that user may read all keys */
-    struct search_statistics *statistics; /* the sum over all shards, for the second pass */
+    const struct search_inquiry *inquiry; /* NULL unless another node has asked this one */
+    struct search_access access;
+    struct search_scope *scope; /* NULL outside cluster mode */
+    /* Other nodes take part. A task then ends with its statistics, and the next round begins with their sum. */
+    bool is_partial;
+    struct search_statistics *statistics; /* the sum over all shards, for the second pass or round */
     int64_t begun_ns;
     int64_t wait_ns; /* how long after begun_ns the query may wait for existing keys to be indexed */
     bool is_nested;  /* in EXEC or a script */
@@ -32,8 +37,9 @@ struct search_input {
 
 /* How a pass has ended. The highest value of any shard decides what follows. */
 enum search_outcome {
-    SEARCH_OUTCOME_ROWS,      /* the shard has its rows; a data type's query stores its result itself */
+    SEARCH_OUTCOME_ROWS, /* the shard has its result: rows, what a data type has stored, or see is_partial */
     SEARCH_OUTCOME_CANCELLED, /* the task has stopped because of another shard's outcome */
+    SEARCH_OUTCOME_MOVED,     /* this node must start again, because of a resharding or failover */
     SEARCH_OUTCOME_STALE, /* the query must start again, for example because its index has been replaced */
     SEARCH_OUTCOME_FAILED,
     SEARCH_OUTCOME_STATISTICS, /* the task holds its index, and needs another pass even if cancelled */
@@ -54,13 +60,14 @@ struct search_owner {
     struct buf why;
     uint64_t lsn; /* the reply waits until this shard's writes up to here are committed */
     uint64_t index_id;
+    uint64_t fingerprint;            /* of the index; only on shard 0, and with is_partial */
+    struct search_scope_part *scope; /* NULL outside cluster mode */
     int64_t timeout_ms;
     int64_t spent_ns; /* execution time, without that of bringing the index up to date */
 
     /* Private. */
     struct search_handle *handle;
     struct search_part *part;
-    bool has_filter;
     size_t counted_bytes;
 };
 
@@ -69,6 +76,9 @@ bool search_owner_begin_pass(struct search_owner *owner);
 
 /* Frees the results, so that the next pass is a first one. `lsn` and spent_ns remain. On the coordinator. */
 void search_owner_reset(const struct shard *coordinator, struct search_owner *owner);
+
+/* Moves *more, which may be NULL, into *sum, which may be NULL too. */
+void search_sum_statistics(struct search_statistics **sum, struct search_statistics **more);
 
 /* ---- checks for the steps of all tasks; each returns false after appending the error to `why` ---- */
 

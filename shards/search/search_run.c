@@ -17,6 +17,11 @@
  * scatter-gather would not do, because no connection can move while one runs. Nothing waits for a query except its own
  * connection. So if its index or its user changes, the query can simply start again.
  *
+ * In a cluster, the node that has the client is the query's *origin*. Its scope (search_scope.h) refers most slots to
+ * other nodes, which a round (search_round.h) asks while the passes run. Each of them runs this same code for CLUSTER
+ * QUERY, but its reply is an answer (search_message.h) with what its shards have found. The origin merges the answers
+ * like the rows of further shards. With scores, each of the two passes is a round of its own.
+ *
  *   I1  During a pass, each shard uses its own element of `owners`. Between passes, everything belongs to the
  *       coordinator.
  *   I2  `pending` counts the barrier and the tasks that have outlasted it. A shard adds its task before it leaves the
@@ -26,24 +31,40 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/command/command_id.h"
 #include "core/config/sections/search.h"
+#include "core/search/schema/search_args.h"
 #include "shards/request/deferred.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/search/search_owner.h"
+#include "shards/search/search_round.h"
 
 enum {
     /* In EXEC or a script: the longest wait for existing keys to be indexed, which delays all clients. */
     NESTED_WAIT_MS_MAX = 1000,
     RESTARTS_MIN = 4, /* a query may start again this often, and more often within search-indexing-wait */
+    RESTART_DELAY_MS_MAX = 100, /* before other nodes are asked again */
     REPLY_FIRST_BYTES = 2048,
 };
+
+#define ERROR_CHANGING "TRYAGAIN The index or the user keeps changing during the query"
 
 struct run_owner {
     _Alignas(CACHE_LINE_BYTES) struct search_owner owner;
     struct message message;
 };
+
+/* The state of a query that another node has sent. */
+struct run_asked {
+    struct request request; /* the command within CLUSTER QUERY */
+    struct search_inquiry inquiry;
+    struct buf answer;
+};
+
+/* What follows when the coordinator has done what it can. */
+enum run_next { RUN_PASS, RUN_WAIT, RUN_REPLY };
 
 struct search_run {
     struct search_input input;
@@ -52,6 +73,12 @@ struct search_run {
     atomic_uint pending; /* I2 */
     bool is_in_handler;  /* the command's handler has not returned yet */
     unsigned restart_count;
+    int64_t discarded_ns; /* the execution time of attempts that a resharding has spoiled */
+
+    struct run_asked *asked;              /* NULL on the origin */
+    struct search_round *round;           /* on the origin; NULL while no other node is needed */
+    struct search_statistics *statistics; /* with input.is_partial: this node's own, from the first round */
+    uint64_t fingerprint;                 /* of the index that the origin's input.statistics belong to */
 
     struct task task;            /* merges and replies */
     bool is_reply_queued;        /* the task has outlasted its first slice */
@@ -67,7 +94,8 @@ struct search_run {
     struct run_owner owners[];
 };
 
-static bool run_proceed(struct shard *shard, struct search_run *run);
+static enum run_next run_collect(struct shard *shard, struct search_run *run);
+static bool run_proceed(struct shard *shard, struct search_run *run, enum run_next next);
 static void run_complete(struct shard *shard, struct search_run *run);
 
 /* ---- passes ---- */
@@ -79,7 +107,7 @@ static struct search_run *run_of(const struct search_owner *owner) {
 static void pass_count_down(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
     dcheck(atomic_load(&run->pending) != 0); /* I2 */
-    if (atomic_fetch_sub(&run->pending, 1) == 1 && run_proceed(shard, run))
+    if (atomic_fetch_sub(&run->pending, 1) == 1 && run_proceed(shard, run, run_collect(shard, run)))
         run_complete(shard, run);
 }
 
@@ -153,21 +181,6 @@ static bool pass_start(struct shard *shard, struct search_run *run) {
 
 /* ---- starting, and starting again ---- */
 
-/* Records the query's user. Shards get a new table of users at different times, so a query whose user may not read all
- * keys carries a copy of that user. */
-static void run_set_user(const struct shard *shard, struct search_run *run) {
-    const struct request *r = run->input.request;
-    run->result.user = acl_enforce_version(shard, r);
-    if (run->result.user.id == 0)
-        return;
-    const struct acl_user *user = acl_users_find_id(shard->host.users, run->result.user.id);
-    struct acl_call call = {r->command, r->argc, r->argv, r->db, shard->engine.db_count};
-    if (user == NULL)
-        buf_put_bytes(&run->why, reply_err_text(REPLY_ERR_NOAUTH));
-    else if (!acl_may_read_all(user, &call))
-        run->input.user = acl_user_copy(user);
-}
-
 /* Lets a data type parse its query, from the copy of the arguments. */
 static void run_parse(struct shard *shard, struct search_run *run) {
     const struct request *r = run->input.request;
@@ -186,68 +199,182 @@ static void run_parse(struct shard *shard, struct search_run *run) {
     buf_deinit(&error);
 }
 
-/* Prepares for the first pass. Returns false, with the error in run->why, if the query cannot run. */
-static bool run_begin(struct shard *shard, struct search_run *run) {
-    run_set_user(shard, run);
-    if (run->why.len == 0 && run->input.ops != NULL)
-        run_parse(shard, run);
-    return run->why.len == 0;
+/* Divides the slots of the scope. The origin asks other nodes at once about the slots that it does not serve. */
+static void run_divide_slots(struct shard *shard, struct search_run *run) {
+    struct search_scope *scope = run->input.scope;
+    if (!search_scope_decide(shard, scope, &run->why) || run->asked != NULL ||
+        (scope->referrals.len == 0 && scope->open_referrals.len == 0 && !run->input.is_partial))
+        return;
+    if (run->input.is_nested) {
+        BUF_PUT_LIT(&run->why, "ERR This query needs other nodes of the cluster, so it cannot run in a "
+                               "transaction or script; send it on its own");
+        return;
+    }
+    if (run->round == NULL) {
+        run->round = search_round_new(shard, &run->input);
+        run->round->delay_ms =
+            run->input.is_partial ? 0 : MIN_OF(run->restart_count, (unsigned)RESTART_DELAY_MS_MAX);
+    }
+    run->input.is_partial = true;
+    search_round_follow(shard, run->round, buf_bytes(&scope->referrals), BYTES_NONE);
+    scope->referrals.len = 0;
 }
 
-/* Frees all that an attempt has made, except for the reply. */
-static void run_reset(const struct shard *shard, struct search_run *run) {
+/* Prepares an *attempt*: the passes of this node's shards in one round. Like the functions below, it returns RUN_REPLY
+ * with the error in run->why if the query has failed. */
+static enum run_next attempt_begin(struct shard *shard, struct search_run *run) {
+    if (run->input.ops != NULL)
+        run_parse(shard, run);
+    if (run->input.scope == NULL && shard->slots != NULL)
+        run->input.scope = search_scope_new(run->asked != NULL ? &run->asked->inquiry.assignment : NULL);
+    if (run->input.scope != NULL && run->why.len == 0)
+        run_divide_slots(shard, run);
+    return run->why.len == 0 ? RUN_PASS : RUN_REPLY;
+}
+
+static void drop_statistics(struct search_statistics **statistics) {
+    if (*statistics != NULL)
+        search_statistics_free(*statistics);
+    *statistics = NULL;
+}
+
+static void attempt_reset(const struct shard *shard, struct search_run *run) {
     for (unsigned i = 0; i < run->owner_count; i++)
         search_owner_reset(shard, &run->owners[i].owner);
-    if (run->input.user != NULL)
-        acl_user_free(run->input.user);
-    if (run->input.statistics != NULL)
-        search_statistics_free(run->input.statistics);
-    if (run->result.rows != NULL)
-        search_rows_free(run->result.rows);
+    if (!run->input.is_partial)
+        drop_statistics(&run->input.statistics);
     if (run->input.query != NULL)
         run->input.ops->free(run->input.query);
     run->input.query = NULL;
-    run->input.user = NULL;
-    run->input.statistics = NULL;
+    atomic_store_explicit(&run->input.is_cancelled, false, memory_order_relaxed);
+}
+
+static enum run_next run_begin(struct shard *shard, struct search_run *run) {
+    const struct search_inquiry *inquiry = run->input.inquiry;
+    bool is_ok = search_access_init(&run->input.access, shard, run->input.request, inquiry, &run->why);
+    run->result.user = run->input.access.version;
+    run->input.is_partial = inquiry != NULL;
+    if (is_ok && inquiry != NULL && inquiry->statistics.len != 0) {
+        run->input.statistics = search_statistics_import(inquiry->statistics);
+        is_ok = run->input.statistics != NULL || search_fail(&run->why, SEARCH_ERROR_INQUIRY);
+    }
+    return is_ok ? attempt_begin(shard, run) : RUN_REPLY;
+}
+
+static void run_drop_scope(const struct shard *shard, struct search_run *run) {
+    if (run->input.scope != NULL)
+        search_scope_free(shard, run->input.scope);
+    run->input.scope = NULL;
+}
+
+static void run_drop_round(const struct shard *shard, struct search_run *run) {
+    if (run->round != NULL)
+        search_round_free(shard, run->round);
+    run->round = NULL;
+}
+
+/* Frees all that the query has made, except for the reply. */
+static void run_reset(const struct shard *shard, struct search_run *run) {
+    attempt_reset(shard, run);
+    run_drop_scope(shard, run);
+    run_drop_round(shard, run);
+    search_access_deinit(&run->input.access);
+    drop_statistics(&run->input.statistics);
+    drop_statistics(&run->statistics);
+    if (run->asked != NULL)
+        buf_deinit(&run->asked->answer);
+    if (run->result.rows != NULL)
+        search_rows_free(run->result.rows);
     run->result.rows = NULL;
     run->is_merged = false;
-    atomic_store_explicit(&run->input.is_cancelled, false, memory_order_relaxed);
     (void)search_shared_count(shard, &run->counted_bytes, 0);
     buf_deinit(&run->why);
 }
 
-/* Discards the attempt and prepares for a new first pass. Returns false, with the error in run->why, if the query may
- * not start again. */
-static bool run_restart(struct shard *shard, struct search_run *run) {
+/* Counts a new start. Fails with `error` if there have been too many. */
+static bool run_may_restart(const struct shard *shard, struct search_run *run, const char *error) {
+    return ++run->restart_count <= RESTARTS_MIN ||
+           io_fresh_ns(shard->io) - run->input.begun_ns < run->input.wait_ns ||
+           search_fail(&run->why, "%s", error);
+}
+
+/* Starts the whole query again, or fails with `error`. */
+static enum run_next run_restart(struct shard *shard, struct search_run *run, const char *error) {
     run_reset(shard, run);
     buf_truncate(&run->deferred->reply, 0);
     run->deferred->out.dropped_bytes = 0;
     if (run->owner_count == 0)
         BUF_PUT_LIT(&run->why, "NOPERM The user has changed since the cursor was opened");
-    else if (++run->restart_count > RESTARTS_MIN &&
-             io_fresh_ns(shard->io) - run->input.begun_ns >= run->input.wait_ns)
-        BUF_PUT_LIT(&run->why, "TRYAGAIN The index or the user keeps changing during the query");
-    else if (acl_enforce_recheck(shard, run->input.request, &run->why))
+    else if (run_may_restart(shard, run, error) && acl_enforce_recheck(shard, run->input.request, &run->why))
         return run_begin(shard, run);
-    return false;
+    return RUN_REPLY;
 }
 
-/* ---- between passes ---- */
-
-static void run_sum_statistics(struct search_run *run) {
+/* Does not count the shards' time so far towards the timeout, because the query is not to blame for a new start. */
+static void run_discard_time(struct search_run *run) {
     for (unsigned i = 0; i < run->owner_count; i++) {
-        struct search_owner *owner = &run->owners[i].owner;
-        if (run->input.statistics == NULL)
-            run->input.statistics = owner->statistics;
-        else if (owner->statistics != NULL)
-            search_statistics_merge(run->input.statistics, owner->statistics);
-        owner->statistics = NULL;
+        run->discarded_ns += run->owners[i].owner.spent_ns;
+        run->owners[i].owner.spent_ns = 0;
     }
 }
 
+/* Starts only this node's attempt again. What the other nodes have answered stays valid. */
+static enum run_next attempt_restart(struct shard *shard, struct search_run *run) {
+    attempt_reset(shard, run);
+    run_discard_time(run);
+    search_scope_note_disturbed(shard, run->input.scope);
+    bool may_restart =
+        run_may_restart(shard, run, "TRYAGAIN Keys keep moving to other nodes during the query");
+    return may_restart ? attempt_begin(shard, run) : RUN_REPLY;
+}
+
+/* ---- after a round ---- */
+
+/* Begins the second round, with the statistics of all nodes. */
+static enum run_next round_use_statistics(struct shard *shard, struct search_run *run) {
+    search_sum_statistics(&run->input.statistics, &run->statistics);
+    search_sum_statistics(&run->input.statistics, &run->round->statistics);
+    run->fingerprint = run->owners[0].owner.fingerprint;
+    run_drop_round(shard, run);
+    attempt_reset(shard, run);
+    return attempt_begin(shard, run);
+}
+
+/* Takes the other nodes' results, when both the round and the origin's own attempt have ended. */
+static enum run_next round_collect(struct shard *shard, struct search_run *run) {
+    struct search_round *round = run->round;
+    if (run->input.statistics != NULL)
+        search_round_compare(round, run->fingerprint, false);
+    if (bytes_equal(buf_bytes(&round->why), BYTES_LIT(SEARCH_ERROR_DEFINITION))) {
+        run_discard_time(run);
+        return run_restart(shard, run, SEARCH_ERROR_DEFINITION);
+    }
+    buf_put_bytes(&run->why, buf_bytes(&round->why));
+    if (run->why.len == 0 && run->statistics != NULL)
+        return round_use_statistics(shard, run);
+    for (size_t i = 0; run->why.len == 0 && i < round->results.count; i++) {
+        if (run->input.ops != NULL)
+            run->input.ops->add_exported(run->input.query, &round->results.items[i]);
+        else
+            search_rows_add_exported(run->result.rows, &round->results.items[i]);
+    }
+    run->longest_ns = MAX_OF(round->longest_ns, run->longest_ns);
+    if (run->input.ops ==
+        NULL) /* rows count the memory of the results; for a data type, the round goes on counting it */
+        run_drop_round(shard, run);
+    return RUN_REPLY;
+}
+
+static void round_on_ended(struct shard *shard, void *ctx) {
+    struct search_run *run = ctx;
+    if (run_proceed(shard, run, round_collect(shard, run)))
+        run_complete(shard, run);
+}
+
+/* ---- after a pass ---- */
+
 static void run_take_rows(const struct shard *shard, struct search_run *run) {
     run->result.index_id = run->owners[0].owner.index_id;
-    run->timeout_ms = run->owners[0].owner.timeout_ms;
     for (unsigned i = 0; i < run->owner_count; i++) {
         struct search_owner *owner = &run->owners[i].owner;
         if (i == 0)
@@ -255,37 +382,86 @@ static void run_take_rows(const struct shard *shard, struct search_run *run) {
         else
             search_rows_add(run->result.rows, owner->rows);
         owner->rows = NULL;
-        run->longest_ns = MAX_OF(owner->spent_ns, run->longest_ns);
         search_owner_reset(shard, owner);
     }
     struct search_cursor_options cursor = search_rows_cursor_options(run->result.rows);
     run->result.count = cursor.is_wanted ? cursor.count : UINT64_MAX;
 }
 
-/* Takes the results of a pass. Returns true if another is needed. */
-static bool run_collect(struct shard *shard, struct search_run *run) {
+/* Passes the remaining referrals on, with the keys that the shards have listed: into the answer, or to the round. */
+static void attempt_report(struct shard *shard, struct search_run *run) {
+    struct search_scope *scope = run->input.scope;
+    struct buf listed = {0};
+    for (unsigned i = 0; i < run->owner_count && listed.len <= SEARCH_LISTED_BYTES_MAX; i++)
+        buf_put_bytes(&listed, buf_bytes(&run->owners[i].owner.scope->listed));
+    buf_put_bytes(&scope->referrals, buf_bytes(&scope->open_referrals));
+    struct search_answer answer = {.fingerprint = run->owners[0].owner.fingerprint,
+                                   .spent_ns = run->longest_ns,
+                                   .referrals = buf_bytes(&scope->referrals),
+                                   .listed = buf_bytes(&listed),
+                                   .is_statistics = run->statistics != NULL};
+    if (listed.len > SEARCH_LISTED_BYTES_MAX) {
+        BUF_PUT_LIT(&run->why, SEARCH_ERROR_LISTED);
+    } else if (run->asked != NULL) {
+        search_message_put_answer(&run->asked->answer, &answer);
+    } else {
+        search_round_compare(run->round, answer.fingerprint, answer.is_statistics);
+        search_round_follow(shard, run->round, answer.referrals, answer.listed);
+    }
+    buf_deinit(&listed);
+}
+
+/* Takes the shards' results after the last pass of an attempt. */
+static enum run_next attempt_end(struct shard *shard, struct search_run *run) {
+    run->timeout_ms = run->owners[0].owner.timeout_ms;
+    for (unsigned i = 0; i < run->owner_count; i++) {
+        run->longest_ns = MAX_OF(run->owners[i].owner.spent_ns, run->longest_ns);
+        search_sum_statistics(&run->statistics, &run->owners[i].owner.statistics);
+    }
+    if (run->input.is_partial)
+        attempt_report(shard, run);
+    if (run->owners[0].owner.rows != NULL)
+        run_take_rows(shard, run);
+    run_drop_scope(shard, run);
+    if (run->round == NULL || run->why.len != 0)
+        return RUN_REPLY;
+    if (search_round_has_ended(run->round))
+        return round_collect(shard, run);
+    if (run->result.rows != NULL &&
+        !search_check_memory(shard, &run->counted_bytes, search_rows_bytes(run->result.rows), &run->why))
+        return RUN_REPLY;
+    run->round->timeout_ms = run->timeout_ms;
+    run->round->on_ended = round_on_ended;
+    run->round->ctx = run;
+    return RUN_WAIT;
+}
+
+/* Takes the results of a pass. */
+static enum run_next run_collect(struct shard *shard, struct search_run *run) {
     const struct search_owner *decisive = &run->owners[0].owner;
     for (unsigned i = 1; i < run->owner_count; i++)
         if (run->owners[i].owner.outcome > decisive->outcome)
             decisive = &run->owners[i].owner;
     switch (decisive->outcome) {
-    case SEARCH_OUTCOME_STATISTICS: run_sum_statistics(run); return true;
+    case SEARCH_OUTCOME_STATISTICS:
+        for (unsigned i = 0; i < run->owner_count; i++)
+            search_sum_statistics(&run->input.statistics, &run->owners[i].owner.statistics);
+        return RUN_PASS;
+    case SEARCH_OUTCOME_MOVED: return attempt_restart(shard, run);
     case SEARCH_OUTCOME_CANCELLED:
-    case SEARCH_OUTCOME_STALE: return run_restart(shard, run);
-    case SEARCH_OUTCOME_FAILED: buf_put_bytes(&run->why, buf_bytes(&decisive->why)); break;
-    case SEARCH_OUTCOME_ROWS:
-        if (run->input.ops != NULL)
-            return run->input.ops->end_pass(run->input.query);
-        run_take_rows(shard, run);
-        break;
+    case SEARCH_OUTCOME_STALE: return run_restart(shard, run, ERROR_CHANGING);
+    case SEARCH_OUTCOME_FAILED: buf_put_bytes(&run->why, buf_bytes(&decisive->why)); return RUN_REPLY;
+    case SEARCH_OUTCOME_ROWS: break;
     }
-    return false;
+    return run->input.ops != NULL && run->input.ops->end_pass(run->input.query) ? RUN_PASS
+                                                                                : attempt_end(shard, run);
 }
 
 /* ---- merging and replying ---- */
 
 static bool run_has_cursor(const struct search_run *run) {
-    return run->result.rows != NULL && search_rows_cursor_options(run->result.rows).is_wanted;
+    return run->asked == NULL && run->result.rows != NULL &&
+           search_rows_cursor_options(run->result.rows).is_wanted;
 }
 
 /* Takes one step of the reply to a data type's query. Returns true when the reply is complete or has failed. */
@@ -315,13 +491,39 @@ static bool reply_step_rows(struct shard *shard, struct search_run *run) {
     return search_rows_reply_step(rows, run->result.count, out, &budget) || resp_is_dropped(out);
 }
 
+/* Takes one step of the answer to another node. Returns true when the reply is complete or has failed. */
+static bool reply_step_answer(struct shard *shard, struct search_run *run) {
+    struct buf *answer = &run->asked->answer;
+    struct budget budget = budget_fixed(shard->engine.allowance);
+    size_t bytes = answer->len + (run->result.rows != NULL ? search_rows_bytes(run->result.rows) : 0);
+    if (!search_check_time(shard, &run->input, run->longest_ns + run->spent_ns, run->timeout_ms, &run->why) ||
+        !search_check_memory(shard, &run->counted_bytes, bytes, &run->why))
+        return true;
+    bool has_ended = true;
+    if (run->input.ops != NULL)
+        has_ended = run->input.ops->step_export(run->input.query, answer, &budget);
+    else if (run->statistics != NULL)
+        search_statistics_export(run->statistics, answer);
+    else
+        has_ended = search_rows_export_step(run->result.rows, answer, &budget, &run->why) != SEARCH_PAUSED;
+    if (has_ended && run->why.len == 0)
+        resp_bulk(&run->deferred->out, buf_bytes(answer));
+    return has_ended;
+}
+
+static bool reply_step(struct shard *shard, struct search_run *run) {
+    if (run->asked != NULL)
+        return reply_step_answer(shard, run);
+    return run->input.ops != NULL ? reply_step_keys(shard, run) : reply_step_rows(shard, run);
+}
+
 /* task.step */
 static bool reply_run_steps(struct shard *shard, struct task *task, struct budget *budget) {
     struct search_run *run = CONTAINER_OF(task, struct search_run, task);
     int64_t begun_ns = io_fresh_ns(shard->io), before_ns = run->spent_ns;
     bool has_ended;
     do {
-        has_ended = run->input.ops != NULL ? reply_step_keys(shard, run) : reply_step_rows(shard, run);
+        has_ended = reply_step(shard, run);
         run->spent_ns = before_ns + io_fresh_ns(shard->io) - begun_ns;
     } while (!has_ended && budget_spend(budget, BUDGET_ALLOWANCE));
     if (has_ended && run->is_reply_queued)
@@ -362,29 +564,30 @@ static void reply_end(const struct shard *shard, struct search_run *run) {
 
 /* ---- the command ---- */
 
-/* Continues after a pass. Returns true if only reply_end remains; if not, run_complete will be called. */
-static bool run_proceed(struct shard *shard, struct search_run *run) {
-    while (run_collect(shard, run))
-        if (!pass_start(shard, run))
-            return false;
-    return run->why.len != 0 || reply_start(shard, run);
+/* Goes on as far as possible. Returns true if only reply_end remains; if not, run_complete will be called. */
+static bool run_proceed(struct shard *shard, struct search_run *run, enum run_next next) {
+    while (next == RUN_PASS)
+        next = pass_start(shard, run) ? run_collect(shard, run) : RUN_WAIT;
+    return next == RUN_REPLY && (run->why.len != 0 || reply_start(shard, run));
 }
 
 static void run_free(const struct shard *shard, struct search_run *run) {
     run_reset(shard, run);
+    mem_free(run->asked);
     mem_free(run);
 }
 
 /* Sends the deferred reply and frees the query, or starts the query again if its user has changed. */
 static void run_complete(struct shard *shard, struct search_run *run) {
-    if (!acl_version_is_same(run->result.user, acl_enforce_version(shard, run->input.request)) &&
-        run_restart(shard, run)) { /* I3 */
+    if (!acl_version_is_same(run->result.user,
+                             search_access_version(shard, run->input.request, run->input.inquiry)) &&
+        run_restart(shard, run, ERROR_CHANGING) == RUN_PASS) { /* I3 */
         must(!pass_start(shard, run));
         return;
     }
     reply_end(shard, run);
     struct reply_source sources[SHARDS_MAX];
-    int64_t spent_ns = run->spent_ns;
+    int64_t spent_ns = run->spent_ns + run->discarded_ns;
     for (unsigned i = 0; i < run->owner_count; i++) {
         sources[i] = (struct reply_source){i, run->owners[i].owner.lsn};
         spent_ns += run->owners[i].owner.spent_ns;
@@ -423,18 +626,29 @@ static void run_leave_handler(struct exec *x, struct search_run *run, bool has_e
     run_free(x->host, run);
 }
 
-static void run_start(struct exec *x, struct search_run *run) {
-    struct shard *shard = x->host;
-    int64_t wait_ms = config_search(shard->engine.config)->search_indexing_wait;
-    run->input.wait_ns = (x->is_nested ? MIN_OF(wait_ms, NESTED_WAIT_MS_MAX) : wait_ms) * NS_PER_MS;
-    run_leave_handler(x, run, !run_begin(shard, run) || (pass_start(shard, run) && run_proceed(shard, run)));
+/* Unpacks CLUSTER QUERY. The origin's settings decide what the query means, and the memory limits of both nodes
+ * apply. */
+static bool run_read_inquiry(struct search_run *run) {
+    struct run_asked *asked = run->asked = mem_zalloc(sizeof *asked);
+    asked->request = *run->input.request;
+    asked->request.argv += SEARCH_INQUIRY_ARGS;
+    asked->request.argc -= SEARCH_INQUIRY_ARGS;
+    asked->request.command = command_find_name(asked->request.argv[0]);
+    if (!search_message_parse_inquiry(asked->request.argv[-1], &asked->inquiry))
+        return search_fail(&run->why, SEARCH_ERROR_INQUIRY);
+    uint64_t bytes_max = MIN_OF(run->input.limits.bytes_max, asked->inquiry.limits.bytes_max);
+    run->input.request = &asked->request;
+    run->input.inquiry = &asked->inquiry;
+    run->input.limits = asked->inquiry.limits;
+    run->input.limits.bytes_max = bytes_max;
+    return true;
 }
 
-void search_run_query(struct exec *x, enum search_command command) {
+static void run_start(struct exec *x, struct search_run *run) {
     struct shard *shard = x->host;
     const struct config *config = shard->engine.config;
-    struct search_run *run = run_new(x, shard->server->shard_count);
-    run->input.command = command;
+    int64_t wait_ms = config_search(config)->search_indexing_wait;
+    run->input.wait_ns = (x->is_nested ? MIN_OF(wait_ms, NESTED_WAIT_MS_MAX) : wait_ms) * NS_PER_MS;
     run->input.limits = (struct search_limits){
         .search_rows_max = (uint64_t)config_search(config)->search_max_search_results,
         .aggregate_rows_max = (uint64_t)config_search(config)->search_max_aggregate_results,
@@ -442,6 +656,14 @@ void search_run_query(struct exec *x, enum search_command command) {
         .timeout_ms = config_search(config)->search_timeout,
         .default_dialect = (unsigned)config_search(config)->search_default_dialect,
     };
+    bool is_valid = x->command->id != COMMAND_CLUSTER_QUERY || run_read_inquiry(run);
+    run_leave_handler(x, run, !is_valid || run_proceed(shard, run, run_begin(shard, run)));
+}
+
+void search_run_query(struct exec *x, enum search_command command) {
+    const struct shard *shard = x->host;
+    struct search_run *run = run_new(x, shard->server->shard_count);
+    run->input.command = command;
     run_start(x, run);
 }
 

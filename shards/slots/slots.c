@@ -12,6 +12,8 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/process.h"
+#include "core/keyspace/keyspace_slots.h"
+#include "shards/gate/gate.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_stats.h"
@@ -19,6 +21,7 @@
 struct slots_update {
     struct cluster_view *view;
     uint64_t stable[KEYHASH_SLOT_COUNT / 64];
+    struct slot_set edges; /* the slots that are not like the one before; see slots_alike_end */
     uint64_t sequence;
     atomic_uint refs;
     void (*done)(struct shard *shard, void *ctx);
@@ -56,6 +59,25 @@ static bool has_all_keys(const struct cluster_view *view) {
     return true;
 }
 
+static bool are_alike(const struct cluster_view *view, unsigned a, unsigned b) {
+    return view->owner[a] == view->owner[b] && view->migrating_to[a] == view->migrating_to[b] &&
+           view->importing_from[a] == view->importing_from[b] &&
+           slot_set_has(&view->paused, a) == slot_set_has(&view->paused, b);
+}
+
+unsigned slots_alike_end(const struct shard *shard, unsigned slot) {
+    return slot_set_next(&shard->slots->update->edges, slot + 1);
+}
+
+void slots_hold_keys(const struct server *server) {
+    atomic_fetch_add(&server->shards[0]->slots->key_holds, 1);
+}
+
+void slots_release_keys(const struct server *server) {
+    if (atomic_fetch_sub(&server->shards[0]->slots->key_holds, 1) == 1)
+        io_wake(server->shards[0]->io);
+}
+
 static struct slots_update *update_new(struct slots *first, struct cluster_view *view) {
     struct slots_update *update = mem_zalloc(sizeof *update);
     update->view = view;
@@ -64,6 +86,9 @@ static struct slots_update *update_new(struct slots *first, struct cluster_view 
     for (unsigned slot = 0; view->is_ok && slot < KEYHASH_SLOT_COUNT; slot++)
         if (view->owner[slot] == CLUSTER_VIEW_MYSELF && !redirect_is_open(view, slot))
             update->stable[slot / 64] |= UINT64_C(1) << slot % 64;
+    for (unsigned slot = 1; slot < KEYHASH_SLOT_COUNT; slot++)
+        if (!are_alike(view, slot - 1, slot))
+            slot_set_add(&update->edges, slot);
     return update;
 }
 
@@ -101,6 +126,21 @@ static void note_reassigned(struct slots *slots, const struct cluster_view *old)
             slot_set_add(&slots->reassigned, slot);
 }
 
+static bool keeps_keys(const struct cluster_view *view, unsigned slot) {
+    return cluster_view_holds(view, slot) || view->importing_from[slot] != CLUSTER_VIEW_NONE;
+}
+
+/* True if the shard has keys that its new view has given to another node, which may now delete or replace them. */
+static bool has_lost_keys(const struct shard *shard, const struct cluster_view *old) {
+    const struct cluster_view *view = slots_view(shard);
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        if (keeps_keys(old, slot) && !keeps_keys(view, slot) &&
+            (gate_is_loading(shard->server) ||
+             keyspace_slot_count(engine_find_db(&shard->engine, 0), slot) != 0))
+            return true;
+    return old->primary != view->primary;
+}
+
 /* Makes the update's view that of one shard, unless the shard has a later one. */
 static void slots_apply(struct shard *shard, void *ctx) {
     struct slots_update *update = ctx;
@@ -112,7 +152,10 @@ static void slots_apply(struct shard *shard, void *ctx) {
     slots->update = update;
     slots->view = update->view;
     slots->stable = update->stable;
+    slots->sequence = update->sequence;
+    slots->departures += has_lost_keys(shard, old->view);
     slots->lacks_keys = !has_all_keys(update->view);
+    slots->is_alone = !slots->lacks_keys;
     for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
         if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)
             slots->counters[slot] = (struct slot_counters){0};

@@ -18,7 +18,11 @@ struct slots {
     bool lacks_keys;                /* see slot_check_has_all_keys */
     struct slot_counters *counters; /* by slot; NULL while slot statistics are off */
     struct slot_set reassigned; /* slots whose owner has changed; cleared by pubsub_drop_foreign_channels */
-    uint64_t last_sequence;     /* on shard 0: the number of the latest update that it has started */
+    bool is_alone;          /* the cluster has no primary besides this node or the one that it replicates */
+    uint64_t sequence;      /* identifies `view` */
+    uint64_t departures;    /* grows whenever keys of this shard go to another node */
+    atomic_uint key_holds;  /* on shard 0, for any thread: see slots_hold_keys */
+    uint64_t last_sequence; /* on shard 0: the number of the latest update that it has started */
 };
 
 /* At start-up: adapts the configuration to cluster mode. Returns why it is contradictory, or NULL. */
@@ -35,6 +39,14 @@ void slots_deinit(struct shard *shard);
 static inline const struct cluster_view *slots_view(const struct shard *shard) {
     return shard->slots->view;
 }
+
+/* Returns the first slot after `slot` that has another owner or state of migration, or KEYHASH_SLOT_COUNT. */
+unsigned slots_alike_end(const struct shard *shard, unsigned slot);
+
+/* Ask MIGRATE to let a long read finish, and withdraw that request. MIGRATE waits only for a limited time, so the
+ * reader must still watch `departures`. Cluster mode only; any shard's thread. */
+void slots_hold_keys(const struct server *server);
+void slots_release_keys(const struct server *server);
 
 /* On shard 0: takes `view` and installs it on all shards. Later calls `done` (may be NULL) on shard 0, possibly during
  * a visit; from then on no command runs under an older view. Calls may overlap: the latest view wins. Installation

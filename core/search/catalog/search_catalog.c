@@ -26,6 +26,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/exec/cold.h"
+#include "core/search/schema/search_describe.h"
 
 /* ---- handles ---- */
 
@@ -126,6 +127,20 @@ void search_catalog__free_step(struct search_catalog *catalog, struct budget *bu
 
 struct search_index *search_catalog_index(const struct search_handle *handle) {
     return handle->index;
+}
+
+uint64_t search_catalog_fingerprint(struct search_handle *handle) {
+    if (handle->fingerprint != 0)
+        return handle->fingerprint;
+    struct search_schema schema = *handle->schema;
+    schema.flags &= ~(unsigned)SEARCH_SKIPINITIALSCAN; /* a node may have got the index without it */
+    struct arena arena = {0};
+    int argc;
+    const struct bytes *argv = search_describe_arguments(&schema, &arena, &argc);
+    for (int i = 0; i < argc; i++)
+        handle->fingerprint = keyhash_hash(argv[i], handle->fingerprint) | 1;
+    arena_deinit(&arena);
+    return handle->fingerprint;
 }
 
 uint64_t search_catalog_id(const struct search_handle *handle) {

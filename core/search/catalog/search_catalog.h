@@ -32,6 +32,9 @@ struct search_index *search_catalog_index(const struct search_handle *handle);
 uint64_t search_catalog_id(const struct search_handle *handle);
 bool search_catalog_has_id(const struct engine *engine, uint64_t id);
 
+/* A checksum of the name and the schema, which is equal on all servers that have the same definition. Never 0. */
+uint64_t search_catalog_fingerprint(struct search_handle *handle);
+
 /* Restarts the idle time of the index with this ID, if it exists. */
 void search_catalog_note_used(struct engine *engine, uint64_t id);
 

@@ -74,6 +74,7 @@ struct search_handle {
     struct search_schema *schema;
     struct search_index *index;
     uint64_t id;
+    uint64_t fingerprint;            /* 0: not computed yet */
     enum search_catalog_state state; /* CURRENT until it is retired; then REPLACED or DROPPED */
     size_t references;               /* one for its definition until it is retired, and one per query */
     struct search_scan *scan;        /* NULL once the existing keys have been read */

@@ -181,7 +181,6 @@ void cmd_ts_query(struct exec *x) {
         .add_exported = query_add_exported,
         .step_reply = query_step_reply,
         .free = query_free,
-        .cluster_error = REPLY_ERR_TS_CLUSTER,
     };
     exec_query_run(x, &ops);
 }

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from support.cluster import Node, create_cluster, meet
+from support.cluster import create_cluster
 from support.data_types import run
 from support.replication import DEBUG, RawReplica, info, start_replica
 from support.resp import Error, encode, info_dict
@@ -312,21 +312,4 @@ def test_a_cluster_node_gives_the_whole_result_or_none(new_server):
     assert primary("CLUSTER", "DELSLOTS", slot) == "OK"
     wait_until(lambda: "CLUSTERDOWN" in primary(*COUNT))
     primary("CONFIG", "SET", "cluster-allow-reads-when-down", "yes")
-    assert primary.server.client().pipeline("MULTI", ("TRIMSLOTS", "RANGES", 1, slot, slot), COUNT, "EXEC")[-1] == ["OK", [9]]
-    for member in create_cluster(new_server, primaries=2):
-        member(*CREATE.split())
-        assert "not supported in cluster mode with several primaries" in member(*COUNT)
-
-
-def test_queries_are_refused_while_a_slot_migrates(new_server):
-    source, target = *create_cluster(new_server, primaries=1), Node(new_server)
-    fill(source.server.client())
-    meet([source, target])
-    assert source(*COUNT) == [10]
-    slot = source("CLUSTER", "KEYSLOT", "a:0")
-    assert source("CLUSTER", "SETSLOT", slot, "MIGRATING", target.id) == "OK"
-    for query in (COUNT, CURSOR, ("FT.TAGVALS", "i", "tag")):
-        assert "while a slot migrates" in source(*query)
-    assert "while a slot migrates" in source.client.pipeline("MULTI", COUNT, "EXEC")[-1][0]
-    assert source("CLUSTER", "SETSLOT", slot, "STABLE") == "OK"
-    assert source(*COUNT) == [10]
+    assert primary(*COUNT).startswith(f"CLUSTERDOWN Hash slot {slot} is not served")
