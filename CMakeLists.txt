@@ -27,7 +27,7 @@ include(cmake/embed.cmake)
 
 # The layers that carry requests, replies and files. Their buffers do not count towards maxmemory (core/base/buf.h).
 set(traffic_layers "^(core/(base|io|resp|rdb|exec|handlers|script)|net|persist/.*|cluster|shards/.*)$")
-set(traffic_exceptions shards/acl shards/nodes shards/script_store shards/search shards/stats)
+set(traffic_exceptions shards/acl shards/definitions shards/nodes shards/script_store shards/search shards/stats)
 
 add_layer(core/base     USES)
 add_layer(core/ds       USES core/base)
@@ -105,13 +105,14 @@ add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shar
                                    shards/txn)
 add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication/primary
                                    shards/txn shards/acl)
+add_layer(shards/definitions  USES ${feature} shards/memory shards/acl shards/search shards/migration)
 add_layer(shards/clients      USES ${feature} shards/memory shards/blocking shards/acl)
 add_layer(shards/gossip       USES ${feature} shards/pubsub ${replication} shards/replication/primary shards/migration)
 list(APPEND feature shards/gossip)
 add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
                                    shards/clients ${replication} core/script)
 add_layer(shards/route        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
-                                   shards/search
+                                   shards/search shards/definitions
                                    shards/txn shards/scripting shards/clients shards/control shards/migration)
 add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
@@ -122,7 +123,8 @@ add_layer(shards/metrics      USES ${feature} shards/memory ${durability} shards
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
                                    shards/route shards/sentinel shards/admin ${replication} persist/tools
-                                   shards/migration shards/metrics shards/search shards/commit/command EXCEPT main.c)
+                                   shards/migration shards/metrics shards/search shards/commit/command
+                                   shards/definitions EXCEPT main.c)
 
 include(cmake/command_index.cmake)
 # A fused multiply-add rounds differently, and only some CPUs have it. Stored vectors must be the same on all.

@@ -104,6 +104,8 @@ static void run_reset(struct gossip *g, const struct gossip_request *r) {
         if (node != me)
             gossip_node_remove(g, node);
     }
+    g->reset_count++;
+    g->version++;
     g->bans.count = 0;
     g->down_until_ms = 0;
     g->manual = (struct gossip_manual_failover){0};

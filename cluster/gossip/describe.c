@@ -219,6 +219,7 @@ struct cluster_view *gossip_view(const struct gossip *g) {
     struct cluster_view *view = cluster_view_new(g->node_count);
     must(g->myself->index == CLUSTER_VIEW_MYSELF);
     view->is_ok = g->is_up;
+    view->reset_count = g->reset_count;
     if (g->myself->primary)
         view->primary = (uint16_t)g->myself->primary->index;
     GOSSIP_EACH_NODE(node, g) {
@@ -228,6 +229,10 @@ struct cluster_view *gossip_view(const struct gossip *g) {
         bytes_copy_short(copy->hostname, node->hostname.len ? buf_bytes(&node->hostname) : BYTES_LIT(""));
         copy->port = node->address.port;
         copy->tls_port = node->address.tls_port;
+        copy->is_primary = (node->flags & (NODE_PRIMARY | NODE_HANDSHAKE)) == NODE_PRIMARY;
+        copy->is_replica = gossip_is_replica(node);
+        copy->has_slots = node->slot_count != 0;
+        copy->is_failed = (node->flags & NODE_FAIL) != 0;
     }
     for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
         if (g->owners[slot])

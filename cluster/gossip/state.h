@@ -202,6 +202,7 @@ struct gossip {
     unsigned size;      /* primaries with slots; they are the voters */
     /* After a restart or partition, a primary stays down until then, to learn whether it was replaced. */
     int64_t down_until_ms;
+    unsigned reset_count;  /* see struct cluster_view */
     int64_t replicated_ms; /* when a replica's data was last known to be current */
     bool has_save_error;   /* see gossip_progress */
     bool is_link_up;       /* the replication link, as last reported */

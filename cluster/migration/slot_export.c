@@ -117,12 +117,12 @@ void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete
 }
 
 /* In cluster mode all keys of a command have one slot. An index covers all slots. */
-static bool writes_to(const struct engine *engine, const struct slot_set *slots,
+static bool writes_to(const struct engine *engine, const struct slot_set *slots, bool has_indexes,
                       const struct conn_request *request) {
     const struct command *command =
         repl_names_find(engine, REPL_NAMES_PEER_SAME, request->argc, request->argv);
     if (command != NULL && command->group == GROUP_SEARCH)
-        return true;
+        return has_indexes;
     struct command_keys keys;
     command_keys_init(&keys);
     bool is_match = command != NULL && command->scope != SCOPE_SUBSCRIBERS &&
@@ -133,7 +133,7 @@ static bool writes_to(const struct engine *engine, const struct slot_set *slots,
 }
 
 void slot_export_filter(const struct engine *engine, struct repl_stream *stream, const struct slot_set *slots,
-                        struct buf *out) {
+                        bool has_indexes, struct buf *out) {
     struct conn_window window;
     while (!stream->is_starved) {
         repl_stream_parse(stream, &window);
@@ -141,7 +141,7 @@ void slot_export_filter(const struct engine *engine, struct repl_stream *stream,
         for (int i = 0; i < window.count; i++) {
             const char *text = repl_stream_unread(stream).ptr;
             size_t bytes = repl_stream_drop(stream, &window.requests[i]);
-            if (writes_to(engine, slots, &window.requests[i]))
+            if (writes_to(engine, slots, has_indexes, &window.requests[i]))
                 buf_put(out, text, bytes);
         }
     }

@@ -22,10 +22,10 @@ void slot_export_put_counts(const size_t *key_counts, struct buf *out);
  * holds the end of the file, and SNAPSHOT-EOF follows them. */
 void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete, struct buf *out);
 
-/* Consumes the complete commands of `stream` and appends the writes to `slots` and to search indexes. MULTI and EXEC
- * are left out, since the destination serves nothing before the end of the stream. */
+/* Consumes the complete commands of `stream` and appends the writes to `slots`, and with `has_indexes` those to search
+ * indexes. MULTI and EXEC are left out, since the destination serves nothing before the end of the stream. */
 void slot_export_filter(const struct engine *engine, struct repl_stream *stream, const struct slot_set *slots,
-                        struct buf *out);
+                        bool has_indexes, struct buf *out);
 
 /* Returns the first of these complete commands that Redis may not know, by its name (repl_names.h) or its type
  * (repl_types.h), or NULL. *why_out is a static text that can follow the command's name. */

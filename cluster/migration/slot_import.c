@@ -163,8 +163,8 @@ bool slot_import_must_run(struct slot_import *import, const struct conn_request 
     const struct command *c = request->command;
     if (c != NULL && command_arity_ok(c, request->argc) && !(c->flags & CMD_BLOCKING)) {
         if (((c->flags & CMD_WRITE) || c->id == COMMAND_PFCOUNT) &&
-            (c->parent == COMMAND_FUNCTION || c->group == GROUP_SEARCH ||
-             has_only_imported_keys(&import->task->slots, request)))
+            (c->parent == COMMAND_FUNCTION || c->id == COMMAND_CLUSTER_INDEXOFFER ||
+             c->group == GROUP_SEARCH || has_only_imported_keys(&import->task->slots, request)))
             return true;
         if (c->id == COMMAND_CLUSTER_SYNCSLOTS || c->id == COMMAND_PING || c->scope == SCOPE_SUBSCRIBERS ||
             (c->id == COMMAND_SELECT && bytes_is_word(request->argv[1], "0")))

@@ -12,3 +12,12 @@ struct cluster_view *cluster_view_new(unsigned node_count) {
         view->owner[slot] = view->migrating_to[slot] = view->importing_from[slot] = CLUSTER_VIEW_NONE;
     return view;
 }
+
+bool cluster_view_has_other_primary(const struct cluster_view *view) {
+    for (unsigned i = CLUSTER_VIEW_MYSELF + 1; i < view->node_count; i++) {
+        const struct cluster_view_node *node = &view->nodes[i];
+        if (i != view->primary && (node->has_slots || (node->is_primary && !node->is_failed)))
+            return true;
+    }
+    return false;
+}

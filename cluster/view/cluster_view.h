@@ -19,7 +19,10 @@ struct cluster_view_node {
     char id[CLUSTER_VIEW_ID_CHARS + 1];
     char ip[CLUSTER_VIEW_IP_BYTES];
     char hostname[CLUSTER_VIEW_HOSTNAME_BYTES];
-    uint16_t port, tls_port; /* for clients; 0: none */
+    uint16_t port, tls_port;     /* for clients; 0: none */
+    bool is_primary, is_replica; /* neither during the handshake */
+    bool has_slots;
+    bool is_failed; /* a majority of the primaries cannot reach it */
 };
 
 /* Chooses which port of a node a client is sent to: the TLS port for a TLS client and the plain one otherwise, or the
@@ -37,9 +40,10 @@ struct cluster_view {
     uint16_t importing_from[KEYHASH_SLOT_COUNT];
     /* From a primary's slot record (cluster/gossip/moves.c). A replica's view has no open, paused or claimed slots. */
     struct slot_set paused, claimed;
-    uint16_t paused_for; /* the destination of the paused slots; CLUSTER_VIEW_NONE: there are none */
-    bool can_ask;        /* see struct slot_change */
-    uint64_t revision;   /* of the record */
+    uint16_t paused_for;  /* the destination of the paused slots; CLUSTER_VIEW_NONE: there are none */
+    bool can_ask;         /* see struct slot_change */
+    uint64_t revision;    /* of the record */
+    unsigned reset_count; /* of CLUSTER RESET since the server has started */
     unsigned node_count;
     struct cluster_view_node nodes[];
 };
@@ -52,3 +56,6 @@ struct cluster_view *cluster_view_new(unsigned node_count);
 static inline bool cluster_view_holds(const struct cluster_view *view, unsigned slot) {
     return view->owner[slot] == (view->primary == CLUSTER_VIEW_NONE ? CLUSTER_VIEW_MYSELF : view->primary);
 }
+
+/* True if there is a primary besides this node and its primary. A failed one counts only if it has slots. O(nodes). */
+bool cluster_view_has_other_primary(const struct cluster_view *view);

@@ -36,6 +36,11 @@ void rdb_file_put_position(struct rdb_writer *w, const char *id, int64_t offset,
     put_number(w, "repl-stream-db", db);
 }
 
+void rdb_file_put_indexes_revision(struct rdb_writer *w, uint64_t revision) {
+    char text[NUM_INT_TEXT_MAX];
+    rdb_file_put_aux(w, RDB_FILE_INDEXES_REVISION, bytes_of(text, num_from_uint(text, revision)));
+}
+
 void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info) {
     rdb_file_put_aux(w, "redis-ver", bytes_cstr(info->redis_version));
     put_number(w, "redis-bits", 64);
@@ -48,6 +53,8 @@ void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info) {
     put_number(w, "aof-base", info->is_aof_base);
     if (info->slot_record.len != 0)
         rdb_file_put_aux(w, "basalt-slot-record", info->slot_record);
+    if (info->indexes_revision != 0)
+        rdb_file_put_indexes_revision(w, info->indexes_revision);
     if (info->indexes.len != 0) {
         rdb_writer_byte(w, RDB_OP_MODULE_AUX);
         rdb_writer_raw(w, info->indexes.ptr, info->indexes.len);

@@ -29,6 +29,7 @@ struct rdb_file_info {
     const char *repl_id;       /* the ID of that replication stream; NULL if unknown */
     int64_t repl_offset;       /* the offset in that stream; -1 if the caller writes this AUX field later */
     struct bytes indexes;      /* the record of search indexes, without its opcode; empty if there are none */
+    uint64_t indexes_revision; /* of the search indexes of a cluster node; 0 is not written */
     struct bytes slot_record;  /* the slots that the cluster's shard is moving, for a replica; may be empty */
 };
 
@@ -67,3 +68,8 @@ void rdb_file_put_end(struct rdb_writer *w, uint64_t crc);
 
 /* Ends the file with a checksum of 0, which readers do not verify (rdbchecksum no). */
 void rdb_file_put_end_no_checksum(struct rdb_writer *w);
+
+#define RDB_FILE_INDEXES_REVISION "basalt-search-revision"
+
+/* Writes the AUX field that holds rdb_file_info.indexes_revision. */
+void rdb_file_put_indexes_revision(struct rdb_writer *w, uint64_t revision);

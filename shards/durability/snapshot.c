@@ -417,7 +417,6 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         search_persist_save(&shard->engine, &indexes);
     s->indexes_version = search_persist_version(&shard->engine);
     struct rdb_file_info info = {
-        .indexes = buf_bytes(&indexes),
         .redis_version = config_basalt(server->config)->redis_version,
         .created_s = shard->engine.now_ms / MS_PER_S,
         .used_bytes = eviction_published_bytes(server),
@@ -427,6 +426,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         .slot_record = s->slot_record != NULL ? buf_bytes(s->slot_record) : BYTES_NONE,
         .is_aof_base = s->target == RDB_TARGET_BASALT,
     };
+    search_persist_describe(buf_bytes(&indexes), &info);
     if (s->is_final)
         server->hooks->put_repl_position(shard, s, &info);
     s->left = server->shard_count;

@@ -118,10 +118,8 @@ void migration_follow_task(struct shard *shard, struct bytes text);
 /* On shard 0 in cluster mode: true if the slot is part of the current task, or paused for a hand-over. */
 bool migration_is_moving(const struct shard *shard, unsigned slot);
 
-/* On shard 0: true if this primary has search indexes, but all slots belong to other nodes and no import is bringing
- * any. Such a node misses the changes to the indexes' definitions. A TEMPORARY index that has ended elsewhere would
- * then delete the keys that arrive later. */
-bool migration_has_stale_indexes(const struct shard *shard);
+/* True while an atomic slot migration from or to this node is running. Any thread, in cluster mode. */
+bool migration_has_task(const struct server *server);
 
 /* Appends the lines for CLUSTER INFO. Any thread, in cluster mode. */
 void migration_describe(const struct server *server, struct buf *text);

@@ -19,7 +19,7 @@
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/replication.h"
 #include "core/exec/hidden_slots.h"
-#include "core/search/catalog/search_definitions.h"
+#include "core/search/catalog/search_persist.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/replication/primary/repl_export.h"
 #include "shards/request/scatter_gather.h"
@@ -196,9 +196,27 @@ static void describe_indexes(struct shard *shard, void *commands) {
         search_definitions_describe(d, put_definition, &(struct resp_out){.buf = commands, .proto = 2});
 }
 
+/* Replaces describe_indexes for a Basalt destination. That node gets all later changes directly (ADR 229), but it may have
+ * joined a moment ago, and is perhaps about to take the last slots of the only node that has the definitions. */
+static void offer_indexes(struct shard *shard, void *commands) {
+    struct search_state state = search_definitions_state(&shard->engine);
+    struct resp_out out = {.buf = commands, .proto = 2};
+    struct buf image = {0};
+    if (state.revision == 0 && state.count == 0)
+        return;
+    search_persist_save(&shard->engine, &image);
+    resp_array(&out, 3);
+    resp_bulk(&out, BYTES_LIT("CLUSTER"));
+    resp_bulk(&out, BYTES_LIT("INDEXOFFER"));
+    resp_bulk(&out, buf_bytes(&image));
+    buf_deinit(&image);
+}
+
 static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     static const struct scatter_gather_ops ops = {.collect = count_keys, .finish = on_counted};
-    exporter->source = repl_export_open(shard, &exporter->task->slots, describe_indexes, &exporter->indexes);
+    exporter->source =
+        repl_export_open(shard, &exporter->task->slots,
+                         exporter->is_to_basalt ? offer_indexes : describe_indexes, &exporter->indexes);
     exporter->key_counts = mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *exporter->key_counts);
     exporter->snapshot.pending++;
     scatter_gather_start_silent(shard, &ops, exporter);
@@ -278,7 +296,7 @@ static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
     bool is_current = exporter->source != NULL && repl_export_read_stream(shard, &piece);
     repl_stream_feed(&exporter->stream, buf_bytes(&piece));
     buf_deinit(&piece);
-    slot_export_filter(&shard->engine, &exporter->stream, &task->slots, &out);
+    slot_export_filter(&shard->engine, &exporter->stream, &task->slots, !exporter->is_to_basalt, &out);
     if (exporter->is_to_basalt) /* it may have other new names */
         repl_stream_translate(&shard->engine, REPL_NAMES_PEER_SAME, &out, 0);
     if (!check_commands(shard, exporter, &out))

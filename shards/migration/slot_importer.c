@@ -265,8 +265,6 @@ static bool try_end_import(struct shard *shard, struct slot_importer *importer, 
         slot_trim__update(shard, NULL, &importer->import.task->slots);
     if (importer->has_claimed || importer->import.is_permanent)
         shard->migration->tasks->retry_at_ms = 0;
-    shard->migration->tasks->expects_slots =
-        importer->has_claimed && importer->import.task->state != SLOT_TASK_COMPLETED;
     conn_free(importer->conn);
     slot_import_deinit(&importer->import);
     mem_free(importer);
@@ -282,9 +280,7 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
         claim(shard, importer);
     check_replicas(shard, import->task);
     import->has_progress |= !importer->is_prepared;
-    importer->is_prepared |=
-        tasks->pending_updates == 0 && !tasks->is_trimming && !migration_has_stale_indexes(shard);
-    tasks->expects_slots = importer->is_prepared;
+    importer->is_prepared |= tasks->pending_updates == 0 && !tasks->is_trimming;
     if (importer->is_prepared)
         slot_import_poll(import, shard->engine.config, migration__now_ms(shard));
     if (slot_task_has_ended(import->task))

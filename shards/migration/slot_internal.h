@@ -46,7 +46,6 @@ struct slot_tasks {
     int64_t retry_at_ms; /* when an import makes its next attempt; 0: the task ends with this attempt */
     struct DYNARRAY(struct slot_task) archive; /* the tasks that have ended, oldest first */
     bool has_new_view;
-    bool expects_slots;      /* an import is receiving slots, or its claim is not yet in the view */
     struct link replies;     /* struct deferred, held until the attempt has been cleaned up */
     atomic_bool has_current; /* `current` is set; the atomics are for CLUSTER INFO, on any shard */
 

@@ -148,13 +148,6 @@ void migration_note_flush(struct shard *shard) {
 
 /* ---- each event loop iteration ---- */
 
-static bool holds_any_slot(const struct cluster_view *view) {
-    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
-        if (cluster_view_holds(view, slot) || slot_set_has(&view->claimed, slot))
-            return true;
-    return false;
-}
-
 /* A source that is still a primary may also have lost the slot to the destination's successor. */
 static bool is_with_dest(const struct cluster_view *view, const struct slot_task *task, unsigned slot) {
     unsigned owner = view->owner[slot];
@@ -169,8 +162,6 @@ static void check_view(struct shard *shard, struct slot_tasks *tasks) {
     const struct cluster_view *view = slots_view(shard);
     struct slot_task *task = tasks->current;
     char error[SLOT_TASK_ERROR_SIZE];
-    if (tasks->expects_slots && holds_any_slot(view))
-        tasks->expects_slots = false;
     if (task == NULL || slot_task_has_ended(task))
         return;
     unsigned owner = slot_task_find_owner(&task->slots, view, error);
@@ -297,12 +288,8 @@ bool migration_is_moving(const struct shard *shard, unsigned slot) {
            slot_set_has(&slots_view(shard)->paused, slot);
 }
 
-bool migration_has_stale_indexes(const struct shard *shard) {
-    if (shard->engine.indexes.count == 0 || slot_check_has_all_keys(shard))
-        return false;
-    const struct cluster_view *view = slots_view(shard);
-    return view->primary == CLUSTER_VIEW_NONE && !shard->migration->tasks->expects_slots &&
-           !holds_any_slot(view);
+bool migration_has_task(const struct server *server) {
+    return server->shards[0]->migration->tasks->has_current;
 }
 
 void migration_describe(const struct server *server, struct buf *text) {

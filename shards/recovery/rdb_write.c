@@ -42,7 +42,7 @@ void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, cons
     rdb_writer_init(&w, &file->head, false);
     struct buf indexes = {0};
     search_persist_save(engine, &indexes);
-    info.indexes = buf_bytes(&indexes);
+    search_persist_describe(buf_bytes(&indexes), &info);
     rdb_file_put_info(&w, &info);
     buf_deinit(&indexes);
     function_store_save(engine->functions, &w);

@@ -22,7 +22,7 @@
 
 struct resp_out;
 
-enum { FANOUT_QUESTIONS_MAX = 2 };
+enum { FANOUT_QUESTIONS_MAX = 4 };
 struct shard;
 
 struct fanout_part {

@@ -9,6 +9,7 @@
 #include "core/command/command_absent.h"
 #include "core/command/command_names.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/definitions/definitions.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
@@ -195,6 +196,8 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
                             struct buf *error) {
     enum { RUNS_SCRIPT = CMD_MAY_WRITE | CMD_NO_MANDATORY_KEYS }; /* EVAL_RO has only the second */
     uint32_t flags = multi_flags(conn, request->command);
+    if (definitions_takes(conn, request->command)) /* each primary makes these checks */
+        return true;
     if (LIKELY(!(flags & RUNS_SCRIPT)))
         return admission_allows_write(shard, flags, error);
     if (admission_allows_write(shard, CMD_WRITE | CMD_DENYOOM, error))

@@ -38,6 +38,7 @@
 #include "shards/clients/protocol_abuse.h"
 #include "shards/commit/state/effect_log.h"
 #include "shards/commit/state/pending_replies.h"
+#include "shards/definitions/definitions.h"
 #include "shards/gate/gate_request.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
@@ -390,7 +391,8 @@ static bool route_sets_wait_position(const struct request *r) {
 static bool route_is_ordered(const struct conn *conn, const struct command *command) {
     const struct multi_batch *queued = multi_executed(conn, command);
     return queued != NULL ? queued->is_ordered
-                          : command_is_ordered(command) && !multi_should_queue(conn, command);
+                          : (command_is_ordered(command) && !multi_should_queue(conn, command)) ||
+                                definitions_takes(conn, command);
 }
 
 /* True if the command may publish while earlier commands of its connection may still cause keyspace events. Key owners
@@ -499,6 +501,13 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     if (UNLIKELY(conn->acl_user_id != 0) &&
         (r->command->group == GROUP_SCRIPTING || r->command->scope == SCOPE_MULTI))
         shard_conn_of(conn)->route.denials_until = conn->order.next;
+}
+
+/* Replaces route_send for a command on search definitions that other nodes take part in. It is ordered (I3). */
+ATTR_NOINLINE static void route_to_primaries(struct shard *shard, struct conn *conn, struct request *r) {
+    route_open_ordered(shard, conn, r);
+    conn->wait_position = conn->order.next;
+    definitions_start(shard, r);
 }
 
 static inline struct request route_request_of(const struct conn *conn, const struct conn_request *parsed) {
@@ -656,7 +665,10 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return true;
     if (UNLIKELY(shard_conn_of(conn)->can_receive_pushes))
         r.flags |= tracking_flag(conn, command);
-    route_send(shard, conn, &r, parsed);
+    if (definitions_takes(conn, command))
+        route_to_primaries(shard, conn, &r);
+    else
+        route_send(shard, conn, &r, parsed);
     return true;
 }
 

@@ -35,8 +35,8 @@ struct hooks {
     /* Change the slot record, and follow the primary's; see gossip_host_change_slots and gossip_host_follow_slots. */
     uint64_t (*change_slots)(struct server *server, const struct slot_change *change);
     bool (*follow_slots)(struct shard *shard, struct bytes text, const struct bytes *snapshot_task);
-    /* True if this primary's search indexes may be out of date; see migration_has_stale_indexes. */
-    bool (*has_stale_indexes)(const struct shard *shard);
+    /* Drops an expired search index on all primaries; see definitions_expire. */
+    void (*expire_index)(struct shard *shard, uint64_t index_id);
     /* Route the commands of this server's primary; see route_streamed and route_replicated. */
     void (*route_streamed)(struct conn *conn, const struct conn_request *request);
     bool (*route_replicated)(struct conn *conn, const struct conn_request *request);

@@ -8,8 +8,7 @@
  * Shard 0 of a primary decides that a TEMPORARY index has expired, because every query runs there too. It sends
  * FT.DROPINDEX through an internal connection, so that the drop is ordered, logged and replicated like a client's. If
  * the gate closes between two installments of the drop (route_installments.h), it ends, and a later tick sends it
- * again. Indexes that are stale after a slot migration (migration_has_stale_indexes) are dropped in the same way, but
- * their keys are kept. */
+ * again. In a cluster with several primaries, shards/definitions drops the index instead. */
 #include "shards/search/search_indexing.h"
 
 #include "core/base/mem.h"
@@ -28,7 +27,7 @@
 #include "shards/request/fanout.h"
 #include "shards/runtime/server.h"
 #include "shards/search/search_shared.h"
-#include "shards/slots/slot_check.h"
+#include "shards/slots/slots.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/writer_hold.h"
 
@@ -143,6 +142,17 @@ static bool agree(void *ctx, enum search_question question, bool proposal) {
     return *verdict;
 }
 
+static enum search_sharing find_sharing(const struct shard *shard) {
+    if (shard->slots == NULL || !cluster_view_has_other_primary(slots_view(shard)))
+        return SEARCH_UNSHARED;
+    return slots_view(shard)->nodes[CLUSTER_VIEW_MYSELF].has_slots ? SEARCH_SHARED
+                                                                   : SEARCH_SHARED_WITHOUT_SLOTS;
+}
+
+static enum search_sharing sharing(void *shard) {
+    return find_sharing(shard);
+}
+
 static const struct exec_installment *find_installment(void *ctx) {
     const struct request *r = ((const struct shard *)ctx)->current; /* NULL while the AOF is loaded */
     const struct fanout *fanout = r != NULL ? r->to.fanout : NULL;
@@ -242,7 +252,7 @@ void search_indexing__run(struct shard *shard) {
         task_add(shard, &indexing->scans);
 }
 
-/* ---- TEMPORARY and stale indexes ---- */
+/* ---- TEMPORARY indexes ---- */
 
 struct use_report {
     struct message message;
@@ -270,9 +280,9 @@ static bool collect_replies(struct conn *conn) {
     return conn->in_flight == 0 && reply_order_is_idle(&conn->order);
 }
 
-static bool may_drop(const struct shard *shard, bool keeps_keys) {
+static bool may_drop(const struct shard *shard) {
     return !shard->is_cron_paused && !busy_is_any(shard->server) &&
-           gate_check(shard, GATE_FOR_DELAYED, keeps_keys ? 0 : CMD_WRITE, NULL) == GATE_RUN;
+           gate_check(shard, GATE_FOR_DELAYED, CMD_WRITE, NULL) == GATE_RUN;
 }
 
 /* True if the keys of an expired index may be deleted with it. The expiry counts as an FT.DROPINDEX by the index's
@@ -288,18 +298,27 @@ static bool is_creator_allowed(const struct shard *shard, const struct search_sc
     return is_allowed;
 }
 
-/* Like is_creator_allowed, but logs a refusal. */
-static bool check_creator(struct shard *shard, const struct search_handle *handle) {
-    const struct search_schema *schema = search_index_schema(search_catalog_index(handle));
+void search_indexing_log_kept(const struct shard *shard, struct bytes name, struct bytes why) {
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "The TEMPORARY index '%.*s' has expired, but its keys are kept: %.*s.", SEARCH_SHOWN(name),
+               (int)why.len, why.ptr);
+}
+
+/* True if the keys of an expired index are to be deleted. Otherwise logs why not. */
+static bool check_deletion(const struct shard *shard, const struct search_definition *d) {
+    const struct search_schema *schema = search_index_schema(search_catalog_index(d->handle));
     struct bytes name = search_schema_creator(schema);
-    bool is_allowed = is_creator_allowed(shard, schema);
-    if (!is_allowed)
-        logger_log(
-            &shard->server->logger, LOGLEVEL_WARNING,
-            "The TEMPORARY index '%.*s' has expired, but its keys are kept: its creator '%.*s' is not an "
-            "enabled user who may delete them with FT.DROPINDEX.",
-            SEARCH_SHOWN(schema->name), SEARCH_SHOWN(name));
-    return is_allowed;
+    struct buf why = {0};
+    if (!search_definitions_spares_skipped(d))
+        BUF_PUT_LIT(&why, "it may now include keys that SKIPINITIALSCAN has left out");
+    else if (!is_creator_allowed(shard, schema))
+        buf_printf(&why, "its creator '%.*s' is not an enabled user who may delete them with FT.DROPINDEX",
+                   SEARCH_SHOWN(name));
+    else
+        return true;
+    search_indexing_log_kept(shard, schema->name, buf_bytes(&why));
+    buf_deinit(&why);
+    return false;
 }
 
 bool search_indexing_is_own_conn(const struct shard *shard, const struct conn *conn) {
@@ -307,50 +326,68 @@ bool search_indexing_is_own_conn(const struct shard *shard, const struct conn *c
 }
 
 bool search_indexing_may_go_on(const struct shard *shard, uint64_t index_id) {
-    if (shard->engine.is_replica || !is_serving(shard) || !may_drop(shard, false) ||
-        !slot_check_has_all_keys(shard))
+    if (shard->engine.is_replica || !is_serving(shard) || !may_drop(shard) ||
+        find_sharing(shard) != SEARCH_UNSHARED)
         return false;
     const struct search_definition *d = search_definitions_find_id(&shard->engine, index_id);
     return d != NULL && is_creator_allowed(shard, search_index_schema(search_catalog_index(d->handle)));
 }
 
-static void send_drop(struct shard *shard, const struct search_handle *handle, bool keeps_keys) {
+static void send_own_command(struct shard *shard, int argc, const struct bytes *argv) {
     struct search_indexing *indexing = shard->indexing;
     if (indexing->conn == NULL) {
         indexing->conn_host = mem_alloc(sizeof *indexing->conn_host);
         indexing->conn = shard_new_primary_conn(shard, indexing->conn_host,
                                                 atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
     }
+    shard->server->hooks->route_streamed(
+        indexing->conn,
+        &(struct conn_request){.command = command_find(argc, argv), .argc = argc, .argv = argv});
+}
+
+bool search_indexing_try_send(struct shard *shard, int argc, const struct bytes *argv) {
+    struct conn *conn = shard->indexing->conn;
+    if (!is_serving(shard) || !may_drop(shard) || (conn != NULL && !collect_replies(conn)))
+        return false;
+    send_own_command(shard, argc, argv);
+    outbox_push(shard);
+    return true;
+}
+
+static void send_drop(struct shard *shard, const struct search_handle *handle, bool keeps_keys) {
     struct buf name = {0}; /* a copy, because the drop may run at once and free the schema */
     char id[NUM_INT_TEXT_MAX];
     buf_put_bytes(&name, search_index_schema(search_catalog_index(handle))->name);
     struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), buf_bytes(&name),
                            keeps_keys ? BYTES_LIT("_FORCEKEEPDOCS") : BYTES_LIT("DD"),
                            bytes_of(id, num_from_uint(id, search_catalog_id(handle)))};
-    shard->server->hooks->route_streamed(
-        indexing->conn, &(struct conn_request){.command = command_find_name(BYTES_LIT("ft.dropindex")),
-                                               .argc = COUNT_OF(argv),
-                                               .argv = argv});
+    send_own_command(shard, COUNT_OF(argv), argv);
     buf_deinit(&name);
+}
+
+bool search_indexing_has_expired(const struct shard *shard, struct search_definition *definition) {
+    return search_definitions_has_expired(definition, io_now_ns(shard->io) / NS_PER_MS,
+                                          shard->indexing->blind_at_ms);
 }
 
 static void drop_expired(struct shard *shard) {
     struct search_indexing *indexing = shard->indexing;
-    int64_t now_ms = io_now_ns(shard->io) / NS_PER_MS;
-    bool is_primary = !shard->engine.is_replica && is_serving(shard);
-    bool sees_queries = is_primary && slot_check_has_all_keys(shard);
-    bool is_stale = is_primary && shard->server->hooks->has_stale_indexes(shard);
+    bool is_shared = find_sharing(shard) != SEARCH_UNSHARED;
     bool is_idle = indexing->conn == NULL || collect_replies(indexing->conn);
     unsigned count = 0;
-    if (!sees_queries) /* on a replica or an importing node, the idle time starts when it takes over */
-        indexing->blind_at_ms = now_ms;
+    if (shard->engine.is_replica || !is_serving(shard)) /* the idle time starts when this node takes over */
+        indexing->blind_at_ms = io_now_ns(shard->io) / NS_PER_MS;
     for (unsigned left = MIN_OF(shard->engine.indexes.count, CHECKS_MAX); left > 0 && count < DROPS_MAX;
          left--) {
         struct search_definition *d = search_definitions_take_turn(&shard->engine);
-        bool has_expired = search_definitions_has_expired(d, now_ms, indexing->blind_at_ms);
-        bool keeps_keys = is_stale || (d->is_expiring && d->is_db_replaced); /* as in a later installment */
-        if ((is_stale || has_expired) && is_idle && may_drop(shard, is_stale) && count++ < DROPS_MAX)
-            send_drop(shard, d->handle, keeps_keys || !check_creator(shard, d->handle));
+        if (!search_indexing_has_expired(shard, d) || !is_idle || !may_drop(shard))
+            continue;
+        bool keeps_keys = d->is_expiring && d->is_db_replaced; /* as in a later installment */
+        count++;
+        if (is_shared)
+            shard->server->hooks->expire_index(shard, search_catalog_id(d->handle));
+        else
+            send_drop(shard, d->handle, keeps_keys || !check_deletion(shard, d));
     }
     if (count != 0)
         outbox_push(shard);
@@ -367,6 +404,7 @@ void search_indexing_init(struct shard *shard) {
         .may_use_prefix = may_use_prefix,
         .user_name = user_name,
         .agree = agree,
+        .sharing = sharing,
         .find_installment = find_installment,
         .run_slice = run_slice,
         .hold_writer = hold_writer,

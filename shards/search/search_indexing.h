@@ -5,6 +5,7 @@
 
 #include "shards/runtime/shard.h"
 
+struct search_definition;
 struct search_handle;
 
 void search_indexing_init(struct shard *shard);
@@ -19,6 +20,16 @@ void search_indexing_stop(struct shard *shard);
 
 /* True for the internal connection that drops expired indexes. */
 bool search_indexing_is_own_conn(const struct shard *shard, const struct conn *conn);
+
+/* Sends a write through that connection, as if it were replayed, and borrows `argv`. Returns false if writes must wait.
+ * On the own thread of a primary's shard 0. */
+bool search_indexing_try_send(struct shard *shard, int argc, const struct bytes *argv);
+
+/* True if a TEMPORARY index has been idle on this primary for its whole time. On shard 0. */
+bool search_indexing_has_expired(const struct shard *shard, struct search_definition *definition);
+
+/* Logs that a TEMPORARY index has expired without its keys, for the reason `why`. */
+void search_indexing_log_kept(const struct shard *shard, struct bytes name, struct bytes why);
 
 /* True if the drop of an expired index may delete more keys now. On shard 0. */
 bool search_indexing_may_go_on(const struct shard *shard, uint64_t index_id);

@@ -8,6 +8,7 @@
 #include "shards/clients/conn_move.h"
 #include "shards/commit/state/commit.h"
 #include "shards/commit/state/pending_replies.h"
+#include "shards/definitions/definitions.h"
 #include "shards/durability/aof_state.h"
 #include "shards/gate/gate_state.h"
 #include "shards/memory/client_eviction.h"

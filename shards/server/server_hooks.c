@@ -11,12 +11,12 @@
 #include "shards/clients/accept.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/control/live_config.h"
+#include "shards/definitions/definitions.h"
 #include "shards/durability/aof.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
-#include "shards/migration/migration.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
@@ -78,7 +78,7 @@ const struct hooks *server_hooks(void) {
         .attach_commit_group = commit_attach_group,
         .run_loop_once = event_loop_run_once,
         .get_cluster_secret = gossip_host_secret,
-        .has_stale_indexes = migration_has_stale_indexes,
+        .expire_index = definitions_expire,
         .change_slots = gossip_host_change_slots,
         .follow_slots = gossip_host_follow_slots,
         .route_replicated = route_replicated,

@@ -17,6 +17,11 @@
 /* These handlers are in upper layers too, despite their scope. */
 #pragma weak cmd_cluster_countkeysinslot
 #pragma weak cmd_cluster_getkeysinslot
+#pragma weak cmd_cluster_indexapply
+#pragma weak cmd_cluster_indexinfo
+#pragma weak cmd_cluster_indexoffer
+#pragma weak cmd_cluster_indexpurge
+#pragma weak cmd_cluster_indexput
 #pragma weak cmd_debug_reload
 #pragma weak cmd_eval
 #pragma weak cmd_eval_ro

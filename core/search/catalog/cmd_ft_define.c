@@ -6,13 +6,16 @@
  *       index that cannot be reproduced is dropped and reported, and later commands on that index do nothing.
  *   I3  A client changes an index or its aliases only if it may read all keys with the index's prefixes. Otherwise a
  *       FILTER and the counts of FT.INFO would reveal any value. To delete the keys, it needs write access.
- *   I4  While another primary of the cluster has slots, a client can only drop an index. A slot migration would
- *       bring that node's definitions, and undo other changes.
+ *   I4  In a cluster with several primaries, definitions change only through cmd_ft_define_run, for all nodes.
  *   I5  The expiry of a TEMPORARY index stands for FT.DROPINDEX with its keys. A user who creates or alters such an
  *       index must be allowed that command. The schema names the creator, who is checked again at the expiry.
+ *   I6  A drop deletes no key that SKIPINITIALSCAN has left out, unless FT.ALTER has asked for a scan since.
  *
  * The errors "Index already exists" and "Unknown Index name" have no error code, because clients compare the whole
  * text. */
+#include "core/search/catalog/cmd_ft_define.h"
+
+#include "core/base/bytes_prefix.h"
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
 #include "core/handlers/cmd_memory.h"
@@ -25,11 +28,16 @@
  * can be checked. */
 enum { PATHS_BYTES_MAX = 128 << 10 };
 
-static void run(struct exec *x, bool (*change)(struct exec *x, struct buf *why)) {
+typedef bool definition_change(struct exec *x, struct search_define *how, struct buf *why);
+
+static void run(struct exec *x, definition_change *change) {
     struct buf why = {0};
     bool is_replay = exec_is_replay(x);
     size_t mark = x->out->buf->len;
-    bool is_done = (is_replay || search_definitions_check_db(x->db, &why)) && change(x, &why);
+    bool is_done =
+        (is_replay || search_definitions_check_db(x->db, &why)) &&
+        (!cmd_ft_define_has(x->command) || search_definitions_check_unshared(x, true, &why)) && /* I4 */
+        change(x, &(struct search_define){.step = SEARCH_DEFINE_WHOLE}, &why);
     bool has_replied = x->out->buf->len != mark; /* with exec_reply_installment */
     if ((is_done || is_replay) && !has_replied)  /* I2 */
         resp_ok(x->out);
@@ -79,17 +87,12 @@ static bool check_access_on_all_shards(const struct exec *x, bool is_allowed_her
            search_fail(why, SEARCH_NOPERM_PREFIXES);
 }
 
-static bool check_change(struct exec *x, bool is_allowed_here, struct buf *why) {
-    return check_access_on_all_shards(x, is_allowed_here, why) &&
-           search_definitions_check_node(x, why); /* I4 */
-}
-
 static bool check_definition(struct exec *x, const struct search_schema *schema, bool is_allowed_here,
                              struct buf *why) {
     bool is_allowed = check_access_on_all_shards(x, is_allowed_here && may_define(x, schema), why);
     if (!is_allowed && schema->idle_ms_max != 0)
         BUF_PUT_LIT(why, ", or to delete them with FT.DROPINDEX, as TEMPORARY does");
-    return is_allowed && search_definitions_check_node(x, why); /* I4 */
+    return is_allowed;
 }
 
 static struct search_definition *resolve(const struct exec *x, struct bytes name, struct buf *why) {
@@ -136,11 +139,6 @@ static struct search_schema *admit(const struct exec *x, struct search_schema *s
     return NULL;
 }
 
-static void propagate(void *x, ATTR_UNUSED const struct command *command, int argc,
-                      const struct bytes *argv) {
-    effect_put_global(x, argc, argv);
-}
-
 /* Parses FT.CREATE, and records the creator of a TEMPORARY index (I5). Only a replayed command may name the creator
  * itself. Fails with NULL. */
 static struct search_schema *parse_schema(const struct exec *x, struct buf *why) {
@@ -158,7 +156,7 @@ static struct search_schema *parse_schema(const struct exec *x, struct buf *why)
     return schema;
 }
 
-static bool create(struct exec *x, struct buf *why) {
+static bool create(struct exec *x, struct search_define *how, struct buf *why) {
     struct engine *engine = x->engine;
     struct search_definition *old = search_definitions_find(engine, x->argv[1]);
     if (!exec_is_replay(x) && old != NULL)
@@ -172,18 +170,20 @@ static bool create(struct exec *x, struct buf *why) {
     struct search_schema *schema = admit(x, parse_schema(x, why), counted_before, why);
     if (schema == NULL)
         return skip_if_replayed(x, old, why);
-    if (!check_definition(x, schema, may_take_name(x, x->argv[1]), why)) {
+    bool is_allowed = check_definition(x, schema, may_take_name(x, x->argv[1]), why);
+    if (!is_allowed || how->step == SEARCH_DEFINE_CHECK) {
         search_schema_free(schema);
-        return false;
+        return is_allowed;
     }
     struct search_handle *handle = search_definitions_put(engine, schema, engine->is_replaying)->handle;
-    if (schema->flags & SEARCH_SKIPINITIALSCAN)
+    handle->has_skipped_scan = (schema->flags & SEARCH_SKIPINITIALSCAN) != 0;
+    if (handle->has_skipped_scan)
         search_scan__leave(handle);
     begin_scan(x, handle);
     if (schema->creator.len != 0)
-        search_definitions_describe_schema(schema, propagate, x);
+        search_definitions_describe_schema(schema, search_definitions_propagate, x);
     else
-        effect_put_global(x, x->argc, x->argv);
+        search_definitions_propagate(x, NULL, x->argc, x->argv);
     return true;
 }
 
@@ -207,14 +207,14 @@ static void put_restored(void *ctx, const struct search_rdb_index *index) {
             search_definitions_put(x->engine, search_schema_copy(index->schema), x->engine->is_replaying);
         for (size_t i = 0; i < index->alias_count; i++)
             search_definitions_put_alias(definition, index->aliases[i]);
-        search_definitions_describe(definition, propagate, x);
+        search_definitions_describe(definition, search_definitions_propagate, x);
     } else {
         skip_restored(x, index->schema->name, buf_bytes(&why));
     }
     buf_deinit(&why);
 }
 
-static bool restore(struct exec *x, struct buf *why) {
+static bool restore(struct exec *x, ATTR_UNUSED struct search_define *how, struct buf *why) {
     struct rdb_reader r;
     uint64_t version;
     if (!exec_is_replay(x))
@@ -240,15 +240,15 @@ static bool has_field(const struct search_schema *schema, struct search_args fie
     return field.count != 0 && search_schema_find_field(schema, field.at[has_name ? 2 : 0]) != NULL;
 }
 
-static bool alter(struct exec *x, struct buf *why) {
+static bool alter(struct exec *x, struct search_define *how, struct buf *why) {
     struct search_args args = {x->argv + 2, x->argc - 2, why};
     struct search_definition *definition = resolve(x, x->argv[1], why);
     if (definition == NULL || !check_definition(x, definition->handle->schema, true, why))
         return false;
-    /* The altered index covers all keys, even with SKIPINITIALSCAN. A later FT.DROPINDEX DD would then delete keys
-     * that the user has twice asked to leave out, so the command is refused. */
-    if (search_args_accept(&args, "skipinitialscan") && !exec_is_replay(x) &&
-        (definition->handle->schema->flags & SEARCH_SKIPINITIALSCAN))
+    /* The altered index covers all keys, even with SKIPINITIALSCAN. So the command is refused if the user has twice
+     * asked to leave the older keys out. */
+    bool skips_scan = search_args_accept(&args, "skipinitialscan");
+    if (skips_scan && !exec_is_replay(x) && (definition->handle->schema->flags & SEARCH_SKIPINITIALSCAN))
         return search_fail_unsupported(why, "SKIPINITIALSCAN in both FT.CREATE and FT.ALTER");
     if (!search_args_accept(&args, "schema"))
         return search_fail(why, "ALTER must be followed by SCHEMA");
@@ -265,9 +265,15 @@ static bool alter(struct exec *x, struct buf *why) {
         x, search_schema_extend(definition->handle->schema, args.at, args.count, why), counted_before, why);
     if (schema == NULL)
         return skip_if_replayed(x, definition, why);
+    if (how->step == SEARCH_DEFINE_CHECK) {
+        search_schema_free(schema);
+        return true;
+    }
+    if (!skips_scan)
+        schema->flags &= ~(unsigned)SEARCH_SKIPINITIALSCAN; /* I6 */
     search_definitions_alter(definition, schema);
     begin_scan(x, definition->handle);
-    effect_put_global(x, x->argc, x->argv);
+    search_definitions_propagate(x, NULL, x->argc, x->argv);
     return true;
 }
 
@@ -276,7 +282,7 @@ void cmd_ft_alter(struct exec *x) {
     run(x, alter);
 }
 
-static bool refuse_synonyms(struct exec *x, struct buf *why) {
+static bool refuse_synonyms(struct exec *x, ATTR_UNUSED struct search_define *how, struct buf *why) {
     struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
     bool is_synonym = bytes_is_word(x->argv[0], "ft.synupdate") || bytes_is_word(x->argv[0], "_ft.synupdate");
     search_fail_unsupported(why, "FT.SYNUPDATE");
@@ -303,9 +309,18 @@ static const struct exec_installment *find_installment(const struct exec *x) {
                : NULL;
 }
 
+/* The result is equal on all shards, except while the AOF is loaded (I1, I6). */
+static bool spares_skipped_keys(const struct exec *x, const struct search_definition *definition) {
+    const struct engine_ops *ops = &x->engine->ops;
+    bool spares = search_definitions_spares_skipped(definition);
+    return x->engine->is_replaying || ops->search == NULL
+               ? spares
+               : ops->search->agree(ops->ctx, SEARCH_SPARES_SKIPPED_KEYS, spares);
+}
+
 /* A later installment finds the index by its ID, because the name or alias may belong to another index by then.
  * After SWAPDB the index covers other keys than those that the command has begun to delete, so it must spare them. */
-static bool drop(struct exec *x, struct buf *why) {
+static bool drop(struct exec *x, struct search_define *how, struct buf *why) {
     bool is_old_form = x->command->id == COMMAND_FT_DROP;
     const struct exec_installment *installment = find_installment(x);
     bool has_begun = installment != NULL && installment->subject != 0;
@@ -325,20 +340,30 @@ static bool drop(struct exec *x, struct buf *why) {
         deletes = true;
     else if (option.len != 0)
         return search_fail(why, "SEARCH_ARG_UNRECOGNIZED Unknown argument");
-    if (!check_access_on_all_shards(x, search_definitions_may_use(x, schema, deletes), why) ||
-        (deletes && !search_definitions_check_node(x, why)))
+    if (!check_access_on_all_shards(x, search_definitions_may_use(x, schema, deletes), why))
         return false;
     if (has_begun && definition->is_db_replaced) {
         search_definitions_drop(x, definition, false);
         return search_fail(
             why, "ERR the index was dropped, but SWAPDB has moved away some of its keys, which remain");
     }
+    how->deletes_keys = deletes && spares_skipped_keys(x, definition);
+    if (deletes && !how->deletes_keys && !exec_is_replay(x))
+        return search_fail(
+            why, "ERR The index may now include keys that SKIPINITIALSCAN has left out, so its keys "
+                 "cannot be deleted with it; use FT.DROP index KEEPDOCS");
+    if (how->step == SEARCH_DEFINE_CHECK)
+        return true;
+    deletes = how->deletes_keys && how->step != SEARCH_DEFINE_APPLY;
     if (!deletes || installment == NULL || installment->is_last) {
-        search_definitions_drop(x, definition, deletes);
+        if (how->step != SEARCH_DEFINE_PURGE)
+            search_definitions_drop(x, definition, deletes);
+        else if (deletes)
+            search_definitions_purge(x, definition);
         return true;
     }
     definition->is_db_replaced = false;
-    definition->is_expiring |= is_own_drop(x, definition->handle);
+    definition->is_expiring |= how->is_expiry || is_own_drop(x, definition->handle);
     exec_reply_installment(x, definition->handle->id,
                            search_deletion__run_installment(x, definition->handle, !has_begun));
     return true;
@@ -356,14 +381,18 @@ void cmd_ft_drop(struct exec *x) {
 
 /* ---- aliases ---- */
 
-static bool delete_alias(struct exec *x, struct buf *why) {
+static bool delete_alias(struct exec *x, struct search_define *how, struct buf *why) {
     struct search_alias *alias = search_definitions_find_alias(x->engine, x->argv[1]);
+    if (alias == NULL && exec_is_replay(x))
+        search_definitions_apply_note(x, x->argv[1]);
     if (alias == NULL)
         return search_fail(why, "Alias does not exist");
-    if (!check_change(x, may_change(x, alias->definition), why))
+    if (!check_access_on_all_shards(x, may_change(x, alias->definition), why))
         return false;
+    if (how->step == SEARCH_DEFINE_CHECK)
+        return true;
     search_definitions_remove_alias(alias);
-    effect_put_global(x, 2, (struct bytes[]){BYTES_LIT("FT.ALIASDEL"), x->argv[1]});
+    search_definitions_propagate(x, NULL, 2, (struct bytes[]){BYTES_LIT("FT.ALIASDEL"), x->argv[1]});
     return true;
 }
 
@@ -378,24 +407,28 @@ static bool check_alias(const struct exec *x, struct bytes name, struct buf *why
     if (search_definitions_find_alias(x->engine, name) != NULL)
         return x->command->id == COMMAND_FT_ALIASUPDATE ||
                search_fail(why, "SEARCH_INDEX_EXISTS Alias already exists");
+    if (bytes_has_prefix(name, BYTES_LIT(SEARCH_NOTE)))
+        return search_fail(why, "SEARCH_ALIAS_CONFLICT Aliases that begin with " SEARCH_NOTE " are reserved");
     if (name.len > SEARCH_ALIAS_BYTES_MAX)
         return search_fail(why, "SEARCH_LIMIT_OVER An alias has at most %d bytes", SEARCH_ALIAS_BYTES_MAX);
     return x->engine->indexes.catalog->aliases.count < SEARCH_ALIASES_MAX ||
            search_fail(why, "SEARCH_LIMIT_OVER Maximum number of aliases (%d) reached", SEARCH_ALIASES_MAX);
 }
 
-static bool put_alias(struct exec *x, struct buf *why) {
+static bool put_alias(struct exec *x, struct search_define *how, struct buf *why) {
     struct search_definition *definition = search_definitions_find(x->engine, x->argv[2]);
     if (definition == NULL && exec_is_replay(x))
-        return delete_alias(x, why); /* the alias must not keep naming its former index */
+        return delete_alias(x, how, why); /* the alias must not keep naming its former index */
     if (definition == NULL)
         return search_fail(why, "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)");
     if (!exec_is_replay(x) && !check_alias(x, x->argv[1], why))
         return false;
-    if (!check_change(x, may_change(x, definition) && may_take_name(x, x->argv[1]), why))
+    if (!check_access_on_all_shards(x, may_change(x, definition) && may_take_name(x, x->argv[1]), why))
         return false;
+    if (how->step == SEARCH_DEFINE_CHECK)
+        return true;
     search_definitions_put_alias(definition, x->argv[1]);
-    effect_put_global(x, x->argc, x->argv);
+    search_definitions_propagate(x, NULL, x->argc, x->argv);
     return true;
 }
 
@@ -407,4 +440,32 @@ void cmd_ft_aliasadd(struct exec *x) {
 /* FT.ALIASUPDATE alias index */
 void cmd_ft_aliasupdate(struct exec *x) {
     run(x, put_alias);
+}
+
+/* ---- for a cluster ---- */
+
+static definition_change *find_definition_change(const struct command *command) {
+    static const struct {
+        enum command_id id;
+        definition_change *change;
+    } rows[] = {
+        {COMMAND_FT_CREATE, create},         {COMMAND_FT_ALTER, alter},
+        {COMMAND_FT_DROPINDEX, drop},        {COMMAND_FT_DROP, drop},
+        {COMMAND_FT_ALIASADD, put_alias},    {COMMAND_FT_ALIASUPDATE, put_alias},
+        {COMMAND_FT_ALIASDEL, delete_alias},
+    };
+    for (size_t i = 0; i < COUNT_OF(rows); i++)
+        if (rows[i].id == command->id)
+            return rows[i].change;
+    return NULL;
+}
+
+bool cmd_ft_define_has(const struct command *command) {
+    return find_definition_change(command) != NULL;
+}
+
+bool cmd_ft_define_run(struct exec *x, struct search_define *how, struct buf *why) {
+    definition_change *change = find_definition_change(x->command);
+    must(change != NULL);
+    return (how->step == SEARCH_DEFINE_PURGE && change != drop) || change(x, how, why);
 }

@@ -3,9 +3,13 @@
  * FT.INFO runs with all shards stopped (TRAIT_FINDS_KEYS), and adds up their figures. Some clients read the reply by
  * position, so its first fields are those of RediSearch 2.2, in their order. Structures that Basalt lacks have size
  * 0. */
+#include "core/search/catalog/cmd_ft_info.h"
+
 #include "core/base/mem.h"
 #include "core/config/sections/search.h"
 #include "core/handlers/cmd.h"
+#include "core/rdb/rdb_reader.h"
+#include "core/rdb/rdb_writer.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
 #include "core/search/schema/search_args.h"
@@ -25,26 +29,23 @@ void cmd_ft_list(struct exec *x) {
 }
 
 enum {
-    CATCH_UP_STEPS = 16,    /* allowances that FT.INFO spends on catching up, on all shards together */
-    CHANGES_WORK = 1000000, /* further nanoseconds on each shard that has changed keys to read */
+    CATCH_UP_STEPS = 16,      /* allowances that FT.INFO spends on catching up, on all shards together */
+    CHANGES_WORK = 1000000,   /* further nanoseconds on each shard that has changed keys to read */
+    WHOLE_PROGRESS = 1000000, /* see search_totals.progress */
 };
 
-struct totals {
-    struct search_index_info sum;
-    uint64_t numbers, bytes; /* the sums of search_index_number_end and of the handles' bytes */
-    double progress;         /* of the scan, as the mean of the shards */
-    bool lacks_memory;
-    bool is_loaded;
-    bool has_changes; /* some shard has changed keys that its index has not read yet */
-};
+/* The share of the scans that is done, from 0 to 1. */
+static double mean_progress(const struct search_totals *t) {
+    return (double)t->progress / ((double)t->shards * WHOLE_PROGRESS);
+}
 
-static void add_shard(struct totals *t, struct search_handle *handle) {
+static void add_shard(struct search_totals *t, struct search_handle *handle) {
     if (search_changes__are_pending(handle))
         (void)search_changes__catch_up(handle, BUDGET_FIXED(CHANGES_WORK));
     const struct engine *engine = handle->catalog->engine;
     struct budget budget = budget_fixed(engine->allowance * CATCH_UP_STEPS / engine->shard_count);
-    t->is_loaded |= handle->is_loaded;
-    t->lacks_memory |= search_catalog_catch_up(handle, &budget) == SEARCH_CATALOG_NO_MEMORY;
+    t->shards++;
+    t->paused += search_catalog_catch_up(handle, &budget) == SEARCH_CATALOG_NO_MEMORY;
     struct search_index_info info = search_index_info(handle->index);
     t->sum.documents += search_catalog__count_documents(handle);
     t->sum.terms += info.terms;
@@ -59,10 +60,10 @@ static void add_shard(struct totals *t, struct search_handle *handle) {
         t->sum.last_error = info.last_error;
         t->sum.last_error_key = info.last_error_key;
     }
-    t->has_changes |= search_changes__are_pending(handle);
+    t->changed += search_changes__are_pending(handle);
     t->numbers += search_index_number_end(handle->index);
     t->bytes += handle->bytes;
-    t->progress += search_catalog_progress(handle);
+    t->progress += (uint64_t)(search_catalog_progress(handle) * WHOLE_PROGRESS);
 }
 
 /* FT.INFO needs read access to all prefixes, because its counts and its last error describe the values of all keys. */
@@ -72,24 +73,76 @@ static bool check_read_access(const struct exec *x, struct buf *why) {
            search_fail(why, SEARCH_NOPERM_PREFIXES);
 }
 
-static bool add_shards(struct exec *x, struct totals *t, struct buf *why) {
+static bool add_shards(struct exec *x, struct search_totals *t, struct buf *why) {
     unsigned count = x->engines != NULL ? x->engine->shard_count : 1;
+    bool is_loaded = false;
     for (unsigned i = 0; i < count; i++) {
         struct engine *engine = x->engines != NULL ? x->engines[i] : x->engine;
         struct search_handle *handle = search_catalog_find(engine, x->db, x->argv[1], why);
         if (handle == NULL)
             return false;
         mem_use_heap(engine->heap);
+        is_loaded |= handle->is_loaded;
         add_shard(t, handle);
         mem_use_heap(x->engine->heap);
     }
-    t->progress /= count;
     /* Redis would still be loading at this point, so the reply is LOADING too. LangChain derives the names of new
      * keys from num_docs, and would overwrite existing keys if that were too low. */
-    if (t->is_loaded && t->progress < 1 && !t->lacks_memory)
+    if (is_loaded && mean_progress(t) < 1 && t->paused == 0)
         return search_fail(why, "LOADING The existing keys are being indexed (%d%% done)",
-                           (int)(100 * t->progress));
-    return search_definitions_check_node(x, why);
+                           (int)(100 * mean_progress(t)));
+    return true;
+}
+
+/* The encoded figures are these numbers as RDB lengths, and then the last error and its key, each after its length. */
+#define FIGURES_OF(t)                                                                                        \
+    {&(t)->sum.documents,                                                                                    \
+     &(t)->sum.terms,                                                                                        \
+     &(t)->sum.postings,                                                                                     \
+     &(t)->sum.failures,                                                                                     \
+     &(t)->sum.document_bytes,                                                                               \
+     &(t)->sum.posting_bytes,                                                                                \
+     &(t)->sum.sort_bytes,                                                                                   \
+     &(t)->sum.vector_bytes,                                                                                 \
+     &(t)->sum.unlinked_vectors,                                                                             \
+     &(t)->numbers,                                                                                          \
+     &(t)->bytes,                                                                                            \
+     &(t)->shards,                                                                                           \
+     &(t)->progress,                                                                                         \
+     &(t)->paused,                                                                                           \
+     &(t)->changed}
+
+bool cmd_ft_info_encode(struct exec *x, struct buf *figures, struct buf *why) {
+    struct search_totals t = {0};
+    if (!check_read_access(x, why) || !add_shards(x, &t, why))
+        return false;
+    const uint64_t *numbers[] = FIGURES_OF(&t);
+    struct bytes texts[] = {t.sum.last_error, t.sum.last_error_key};
+    struct rdb_writer w;
+    rdb_writer_init(&w, figures, false);
+    for (size_t i = 0; i < COUNT_OF(numbers); i++)
+        rdb_writer_length(&w, *numbers[i]);
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        rdb_writer_length(&w, texts[i].len);
+        buf_put_bytes(figures, texts[i]);
+    }
+    return true;
+}
+
+bool cmd_ft_info_add(struct search_totals *t, struct bytes figures) {
+    uint64_t *numbers[] = FIGURES_OF(t), former_failures = t->sum.failures;
+    struct bytes *texts[] = {&t->sum.last_error, &t->sum.last_error_key};
+    struct rdb_reader r;
+    rdb_reader_init(&r, figures);
+    for (size_t i = 0; i < COUNT_OF(numbers); i++)
+        *numbers[i] += rdb_reader_length(&r);
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        size_t len = rdb_reader_count(&r, 1);
+        const unsigned char *text = rdb_reader_raw(&r, len);
+        if (t->sum.failures != former_failures)
+            *texts[i] = bytes_of(text, len);
+    }
+    return !rdb_reader_has_failed(&r) && rdb_reader_left(&r) == 0 && t->shards != 0;
 }
 
 /* A map that counts its pairs. */
@@ -125,7 +178,7 @@ static void put_megabytes(struct map *map, const char *name, uint64_t bytes) {
     put_ratio(map, name, bytes, 1 << 20);
 }
 
-static void put_sizes(struct map *map, const struct totals *t) {
+static void put_sizes(struct map *map, const struct search_totals *t) {
     const struct search_index_info *sum = &t->sum;
     put_count(map, "num_docs", sum->documents);
     put_count(map, "max_doc_id", t->numbers);
@@ -167,45 +220,49 @@ static void put_cursors(struct resp_out *out, const struct engine *engine, uint6
     end_map(&map);
 }
 
-static void put_errors(struct resp_out *out, const struct totals *t) {
+static void put_errors(struct resp_out *out, const struct search_totals *t) {
     bool is_shown = t->sum.failures != 0;
     struct map map = begin_map(out);
     put_count(&map, "indexing failures", t->sum.failures);
     resp_bulk(put_name(&map, "last indexing error"), is_shown ? t->sum.last_error : BYTES_LIT("N/A"));
     resp_bulk(put_name(&map, "last indexing error key"), is_shown ? t->sum.last_error_key : BYTES_LIT("N/A"));
     resp_simple(put_name(&map, "background indexing status"),
-                bytes_cstr(t->lacks_memory ? "paused by maxmemory" : "OK"));
+                bytes_cstr(t->paused != 0 ? "paused by maxmemory" : "OK"));
     end_map(&map);
 }
 
-/* FT.INFO index */
-void cmd_ft_info(struct exec *x) {
-    struct totals t = {0};
-    struct buf why = {0};
-    if (!check_read_access(x, &why) || !add_shards(x, &t, &why)) {
-        resp_error(x->out, buf_bytes(&why));
-        buf_deinit(&why);
-        return;
-    }
-    const struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
+void cmd_ft_info_reply(const struct search_definition *definition, const struct search_totals *t,
+                       struct resp_out *out) {
     const struct search_handle *handle = definition->handle;
-    struct map map = begin_map(x->out);
-    map.pairs += search_describe_info(handle->schema, x->out);
-    put_sizes(&map, &t);
-    put_count(&map, "hash_indexing_failures", t.sum.failures);
-    put_count(&map, "indexing", t.progress < 1 || t.has_changes);
-    resp_double(put_name(&map, "percent_indexed"), t.progress);
+    struct map map = begin_map(out);
+    map.pairs += search_describe_info(handle->schema, out);
+    put_sizes(&map, t);
+    put_count(&map, "hash_indexing_failures", t->sum.failures);
+    put_count(&map, "indexing", mean_progress(t) < 1 || t->changed != 0);
+    resp_double(put_name(&map, "percent_indexed"), mean_progress(t));
     put_garbage_collection(put_name(&map, "gc_stats"));
-    put_cursors(put_name(&map, "cursor_stats"), x->engine, handle->id);
-    map.pairs += search_describe_stop_words(handle->schema, x->out);
-    put_megabytes(&map, "total_index_memory_sz_mb", t.bytes);
+    put_cursors(put_name(&map, "cursor_stats"), handle->catalog->engine, handle->id);
+    map.pairs += search_describe_stop_words(handle->schema, out);
+    put_megabytes(&map, "total_index_memory_sz_mb", t->bytes);
     put_megabytes(&map, "tag_overhead_sz_mb", 0);
     put_megabytes(&map, "text_overhead_sz_mb", 0);
     put_megabytes(&map, "geoshapes_sz_mb", 0);
     resp_double(put_name(&map, "total_indexing_time"), 0);
     put_count(&map, "cleaning", 0);
     put_count(&map, "number_of_uses", definition->use_count);
-    put_count(&map, "unlinked_vectors", t.sum.unlinked_vectors);
-    put_errors(put_name(&map, "Index Errors"), &t);
+    put_count(&map, "unlinked_vectors", t->sum.unlinked_vectors);
+    put_errors(put_name(&map, "Index Errors"), t);
     end_map(&map);
+}
+
+/* FT.INFO index */
+void cmd_ft_info(struct exec *x) {
+    struct search_totals t = {0};
+    struct buf why = {0};
+    if (search_definitions_check_unshared(x, false, &why) && check_read_access(x, &why) &&
+        add_shards(x, &t, &why))
+        cmd_ft_info_reply(search_definitions_resolve(x->engine, x->argv[1]), &t, x->out);
+    else
+        resp_error(x->out, buf_bytes(&why));
+    buf_deinit(&why);
 }

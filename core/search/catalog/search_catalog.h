@@ -68,7 +68,16 @@ struct search_cursor_counts {
 };
 
 /* What the shards must agree on when a command changes the definitions. */
-enum search_question { SEARCH_IS_ALLOWED, SEARCH_FITS_MAXMEMORY, SEARCH_QUESTION_COUNT };
+enum search_question {
+    SEARCH_IS_ALLOWED,
+    SEARCH_FITS_MAXMEMORY,
+    SEARCH_FITS_CLUSTER, /* any condition that depends on the cluster view */
+    SEARCH_SPARES_SKIPPED_KEYS,
+    SEARCH_QUESTION_COUNT,
+};
+
+/* Whether other primaries have the same definitions (ADR 229). */
+enum search_sharing { SEARCH_UNSHARED, SEARCH_SHARED, SEARCH_SHARED_WITHOUT_SLOTS };
 
 /* What a catalog needs from its shard (engine_ops.search). The callbacks get engine_ops.ctx. */
 struct search_catalog_ops {
@@ -88,6 +97,8 @@ struct search_catalog_ops {
     /* Returns the `proposal` of one shard on all shards, so that a command has the same outcome everywhere. It is
      * called at most once per command and question. */
     bool (*agree)(void *ctx, enum search_question question, bool proposal);
+    /* Describes this node in the shard's cluster view. The callback may be NULL. */
+    enum search_sharing (*sharing)(void *ctx);
     /* Applies back-pressure: an index is behind, and the running command has added to its backlog. The callee should
      * stop that client's later commands, and keep its record of the client in the list `writers`. */
     void (*hold_writer)(void *ctx, struct link *writers);

@@ -80,6 +80,7 @@ struct search_handle {
     struct search_scan *scan;        /* NULL once the existing keys have been read */
     struct link in_scan;
     bool is_loaded;            /* from a file or a full sync */
+    bool has_skipped_scan;     /* by SKIPINITIALSCAN, so the index has no key that is older than it */
     uint64_t former_documents; /* the document count of the index that this one replaced in FT.ALTER */
     size_t bytes;              /* the handle's share of engine_indexes.bytes */
     struct link link;          /* in the catalog's `linking` or `dropped`, or in none */
@@ -118,7 +119,8 @@ struct search_catalog {
     /* The list node of the last result of search_definitions_take_turn, or else the head of `definitions`. */
     struct link *last_turn;
     struct hashtable by_name, by_id, aliases;
-    size_t saved_bytes; /* the size of all schemas in an RDB file */
+    size_t saved_bytes;        /* the size of all schemas in an RDB file */
+    uint64_t revision, digest; /* see struct search_state */
     uint64_t last_id;
     struct search_definition *defragmented; /* the position of defragmentation; NULL between passes */
     uint64_t version;                       /* grows with each change of a definition or an alias */

@@ -4,12 +4,14 @@
  * catalog is allocated with the first index and then kept, so that IDs never repeat.
  *
  *   I1  A definition is in the list and in both tables, and its handle is not retired.
- *   I2  An alias is in the table of aliases and in the list of its definition. */
+ *   I2  An alias is in the table of aliases and in the list of its definition.
+ *   I3  The digest is the sum of the hashes of all definitions and aliases. */
 #include "core/search/catalog/search_definitions.h"
 
+#include "core/base/bytes_prefix.h"
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/exec/key_links.h"
+#include "core/config/sections/cluster.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/schema/search_args.h"
 #include "core/search/schema/search_describe.h"
@@ -73,9 +75,27 @@ bool search_definitions_check_db(int db, struct buf *why) {
     return db == 0 || search_fail_unsupported(why, "search in a database other than 0");
 }
 
-bool search_definitions_check_node(struct exec *x, struct buf *why) {
-    return exec_is_replay(x) || key_links_try(x, BYTES_NONE, false) == EXEC_REACH_HERE ||
-           search_fail_unsupported(why, "search in a cluster with several primaries");
+static bool has_sharing(const struct exec *x, enum search_sharing wanted, bool is_on_all_shards) {
+    const struct engine_ops *ops = &x->engine->ops;
+    if (exec_is_replay(x) || ops->search == NULL || ops->search->sharing == NULL)
+        return wanted == SEARCH_UNSHARED;
+    bool is_so = ops->search->sharing(ops->ctx) == wanted;
+    return is_on_all_shards ? ops->search->agree(ops->ctx, SEARCH_FITS_CLUSTER, is_so) : is_so;
+}
+
+bool search_definitions_check_unshared(const struct exec *x, bool is_on_all_shards, struct buf *why) {
+    if (has_sharing(x, SEARCH_UNSHARED, is_on_all_shards))
+        return true;
+    if (!x->is_in_exec && !x->is_in_script)
+        return search_fail(why, "TRYAGAIN Another primary has joined the cluster during the command");
+    return search_fail(why, "ERR In a cluster with several primaries, send '%s' outside of MULTI and scripts",
+                       x->command->fullname);
+}
+
+bool search_definitions_spares_skipped(const struct search_definition *definition) {
+    const struct search_handle *handle = definition->handle;
+    return !(handle->schema->flags & SEARCH_SKIPINITIALSCAN) ||
+           (handle->has_skipped_scan && !config_cluster(handle->catalog->engine->config)->cluster_enabled);
 }
 
 struct search_handle *search_catalog_find(struct engine *engine, int db, struct bytes name, struct buf *why) {
@@ -116,12 +136,85 @@ static bool defrag_step(struct search_catalog *catalog, struct mem_defrag *defra
     return definition == NULL;
 }
 
+/* ---- the revision ---- */
+
+static struct search_catalog *get_catalog(struct engine *engine);
+
+struct search_state search_definitions_state(const struct engine *engine) {
+    const struct search_catalog *catalog = engine->indexes.catalog;
+    return catalog != NULL ? (struct search_state){catalog->revision, engine->indexes.count, catalog->digest}
+                           : (struct search_state){0};
+}
+
+int search_state_compare(struct search_state a, struct search_state b) {
+    if (a.revision != b.revision)
+        return a.revision > b.revision ? 1 : -1;
+    if (a.count != b.count)
+        return a.count > b.count ? 1 : -1;
+    return (a.digest > b.digest) - (a.digest < b.digest);
+}
+
+static void store_revision(struct engine *engine, uint64_t revision) {
+    if (revision == search_definitions_state(engine).revision)
+        return;
+    get_catalog(engine)->revision = revision;
+    engine->indexes.catalog->version++;
+}
+
+void search_definitions_propagate(void *x, ATTR_UNUSED const struct command *command, int argc,
+                                  const struct bytes *argv) {
+    struct engine *engine = ((struct exec *)x)->engine;
+    store_revision(engine, search_definitions_state(engine).revision + 1);
+    effect_put_global(x, argc, argv);
+}
+
+static void put_note(const char *kind, struct bytes value, search_command_sink *sink, void *ctx) {
+    struct buf text = {0};
+    buf_put_bytes(&text, bytes_cstr(kind));
+    buf_put_bytes(&text, value);
+    sink(ctx, command_find_name(BYTES_LIT("ft.aliasdel")), 2,
+         (struct bytes[]){BYTES_LIT("FT.ALIASDEL"), buf_bytes(&text)});
+    buf_deinit(&text);
+}
+
+void search_definitions_set_revision(struct exec *x, uint64_t revision) {
+    char text[NUM_INT_TEXT_MAX];
+    put_note(SEARCH_NOTE_REVISION, bytes_of(text, num_from_uint(text, revision)),
+             search_definitions_propagate, x);
+    store_revision(x->engine, revision);
+}
+
+static bool read_note(struct bytes text, struct bytes kind, struct bytes *value_out) {
+    bool is_kind = bytes_has_prefix(text, kind);
+    *value_out = is_kind ? bytes_of(text.ptr + kind.len, text.len - kind.len) : BYTES_NONE;
+    return is_kind;
+}
+
+void search_definitions_apply_note(struct exec *x, struct bytes text) {
+    struct bytes value;
+    uint64_t revision;
+    if (read_note(text, BYTES_LIT(SEARCH_NOTE_REVISION), &value) && num_parse_uint(value, &revision))
+        search_definitions_set_revision(x, revision);
+    struct search_definition *definition = read_note(text, BYTES_LIT(SEARCH_NOTE_SCAN), &value)
+                                               ? search_definitions_find(x->engine, value)
+                                               : NULL;
+    if (definition == NULL)
+        return;
+    search_definitions_alter(definition, search_schema_copy(definition->handle->schema));
+    put_note(SEARCH_NOTE_SCAN, value, search_definitions_propagate, x);
+}
+
 /* ---- aliases ---- */
+
+static uint64_t hash_alias(const struct search_alias *alias) {
+    return keyhash_hash(alias->name, keyhash_hash(alias->definition->handle->schema->name, 0));
+}
 
 void search_definitions_remove_alias(struct search_alias *alias) {
     struct search_catalog *catalog = alias->definition->handle->catalog;
     hashtable_remove(&catalog->aliases, &alias->node); /* I2 */
     link_remove(&alias->link);
+    catalog->digest -= hash_alias(alias); /* I3 */
     mem_free(alias);
     catalog->version++;
 }
@@ -139,6 +232,7 @@ void search_definitions_put_alias(struct search_definition *definition, struct b
         memcpy(alias + 1, name.ptr, name.len);
     hashtable_add(&catalog->aliases, &alias->node); /* I2 */
     link_push_back(&definition->aliases, &alias->link);
+    catalog->digest += hash_alias(alias); /* I3 */
     catalog->version++;
 }
 
@@ -159,6 +253,7 @@ static struct search_handle *take_handle(struct search_definition *definition) {
         catalog->defragmented = search_definitions_next(catalog->engine, definition);
     link_remove(&definition->link);
     catalog->saved_bytes -= definition->saved_bytes;
+    catalog->digest -= definition->hash; /* I3 */
     mem_free(definition);
     catalog->engine->indexes.count--;
     catalog->version++;
@@ -168,26 +263,31 @@ static struct search_handle *take_handle(struct search_definition *definition) {
 void search_definitions_drop(struct exec *x, struct search_definition *definition, bool deletes_documents) {
     struct search_handle *handle = take_handle(definition);
     struct bytes argv[] = {BYTES_LIT("FT.DROPINDEX"), handle->schema->name, BYTES_LIT("_FORCEKEEPDOCS")};
-    effect_put_global(x, COUNT_OF(argv), argv);
+    search_definitions_propagate(x, NULL, COUNT_OF(argv), argv);
     if (deletes_documents)
         search_deletion__finish(x, handle);
     else
         search_catalog__retire(handle, SEARCH_CATALOG_DROPPED);
 }
 
+/* The flush of a node without slots must not drop the indexes of its cluster, even if it gets a slot right away. So
+ * that node returns to the revision that loses every conflict. */
 static void drop_all(struct exec *x) {
     while (x->engine->indexes.count != 0)
         search_definitions_drop(x, search_definitions_next(x->engine, NULL), false);
+    if (has_sharing(x, SEARCH_SHARED_WITHOUT_SLOTS, true))
+        search_definitions_set_revision(x, 0);
 }
 
-void search_definitions_clear(struct engine *engine) {
+void search_definitions_clear(struct engine *engine, uint64_t revision) {
+    store_revision(engine, revision);
     while (engine->indexes.count != 0)
         search_catalog__retire(take_handle(search_definitions_next(engine, NULL)), SEARCH_CATALOG_REPLACED);
 }
 
 static void free_catalog(struct search_catalog *catalog) {
     catalog->engine->ops.search = NULL; /* the shard is being freed too */
-    search_definitions_clear(catalog->engine);
+    search_definitions_clear(catalog->engine, 0);
     while (!link_is_empty(&catalog->dropped))
         search_catalog__free_step(catalog, BUDGET_UNLIMITED);
     hashtable_deinit(&catalog->prefixes);
@@ -200,9 +300,8 @@ static void free_catalog(struct search_catalog *catalog) {
 
 /* ---- adding and replacing ---- */
 
-/* The size of a schema in an RDB file, which must be equal on all shards. They may disagree on the creator while
- * that user is being deleted, so the creator counts with its greatest size. */
-static size_t saved_bytes_of(const struct search_schema *schema) {
+/* Shards may disagree on the creator while that user is being deleted, so the creator counts with its greatest size. */
+struct search_measure search_definitions_measure(const struct search_schema *schema) {
     struct search_schema anonymous = *schema;
     anonymous.creator = BYTES_NONE;
     struct buf record = {0};
@@ -210,15 +309,16 @@ static size_t saved_bytes_of(const struct search_schema *schema) {
     rdb_writer_init(&w, &record, false);
     search_rdb_write(&w, &(struct search_rdb_index){.schema = &anonymous}, 1);
     size_t bytes = record.len + (schema->idle_ms_max != 0 ? SEARCH_CREATOR_BYTES_MAX : 0);
+    uint64_t hash = keyhash_hash(buf_bytes(&record), 0) | 1;
     buf_deinit(&record);
-    return bytes;
+    return (struct search_measure){bytes, hash};
 }
 
 bool search_definitions_check_size(const struct engine *engine, const struct search_schema *schema,
                                    struct buf *why) {
     const struct search_definition *old = search_definitions_find(engine, schema->name);
     size_t bytes = engine->indexes.count != 0 ? engine->indexes.catalog->saved_bytes : 0;
-    bytes += saved_bytes_of(schema) - (old != NULL ? old->saved_bytes : 0);
+    bytes += search_definitions_measure(schema).bytes - (old != NULL ? old->saved_bytes : 0);
     return bytes <= SEARCH_DEFINITIONS_BYTES_MAX ||
            search_fail(
                why, "SEARCH_LIMIT_OVER All index definitions together have at most %d bytes; drop an index",
@@ -227,9 +327,11 @@ bool search_definitions_check_size(const struct engine *engine, const struct sea
 
 static void open_handle(struct search_catalog *catalog, struct search_definition *definition,
                         struct search_schema *schema) {
-    catalog->saved_bytes -= definition->saved_bytes;
-    definition->saved_bytes = saved_bytes_of(schema);
-    catalog->saved_bytes += definition->saved_bytes;
+    struct search_measure measure = search_definitions_measure(schema);
+    catalog->saved_bytes += measure.bytes - definition->saved_bytes;
+    catalog->digest += measure.hash - definition->hash; /* I3 */
+    definition->saved_bytes = measure.bytes;
+    definition->hash = measure.hash;
     definition->handle = search_catalog__open(catalog, schema, definition->id_node.hash);
 }
 
@@ -246,6 +348,12 @@ void search_definitions_alter(struct search_definition *definition, struct searc
     replace_handle(definition, schema);
     definition->handle->former_documents = documents;
     definition->handle->is_loaded |= is_loading;
+}
+
+void search_definitions_purge(struct exec *x, struct search_definition *definition) {
+    struct search_handle *old = definition->handle;
+    open_handle(old->catalog, definition, search_schema_copy(old->schema));
+    search_deletion__finish(x, old);
 }
 
 static void on_db_replaced(struct search_catalog *catalog) {
@@ -320,12 +428,13 @@ void search_definitions_describe_schema(const struct search_schema *schema, sear
 
 void search_definitions_describe(const struct search_definition *definition, search_command_sink *sink,
                                  void *ctx) {
-    struct search_schema schema = *definition->handle->schema;
-    schema.flags &= ~(unsigned)SEARCH_SKIPINITIALSCAN;
-    search_definitions_describe_schema(&schema, sink, ctx);
+    const struct search_schema *schema = definition->handle->schema;
+    search_definitions_describe_schema(schema, sink, ctx);
+    if (schema->flags & SEARCH_SKIPINITIALSCAN)
+        put_note(SEARCH_NOTE_SCAN, schema->name, sink, ctx);
     LINK_FOR_EACH (const struct search_alias, alias, &definition->aliases, link)
         sink(ctx, command_find_name(BYTES_LIT("ft.aliasupdate")), 3,
-             (struct bytes[]){BYTES_LIT("FT.ALIASUPDATE"), alias->name, schema.name});
+             (struct bytes[]){BYTES_LIT("FT.ALIASUPDATE"), alias->name, schema->name});
 }
 
 void search_definitions_report_skipped(const struct engine *engine, struct bytes name, struct bytes why) {

@@ -21,11 +21,13 @@ struct search_definition {
     struct search_handle *handle; /* replaced by FT.ALTER and SWAPDB */
     struct link aliases;          /* struct search_alias */
     size_t saved_bytes;           /* of its schema in an RDB file */
+    uint64_t hash;                /* see struct search_measure */
     uint64_t use_count;           /* lookups of the index; any change restarts its idle time */
     uint64_t noticed_use_count;   /* `use_count` at the last search_definitions_has_expired */
     int64_t noticed_use_ms;       /* when search_definitions_has_expired last saw a new use */
     bool is_expiring;             /* the expiry is deleting keys, so a use does not restart the idle time */
     bool is_db_replaced;          /* by SWAPDB, for example, since the latest deletion of the keys began */
+    bool is_kept;                 /* scratch space of search_persist_adopt */
 };
 
 struct search_alias {
@@ -33,7 +35,29 @@ struct search_alias {
     struct hashtable_node node;
     struct search_definition *definition;
     struct bytes name;
+    bool is_kept; /* scratch space of search_persist_adopt */
 };
+
+/* Summarizes all definitions and aliases, so that the nodes of a cluster can compare them (ADR 229). It is equal on all
+ * shards, and all zero on a server that has never had an index. */
+struct search_state {
+    uint64_t revision; /* grows by 1 with each propagated change, also in a replay, unless it is set */
+    uint64_t count;    /* of indexes */
+    uint64_t digest;   /* of the schemas and aliases, in any order */
+};
+
+struct search_state search_definitions_state(const struct engine *engine);
+
+/* Returns a positive number if `a` wins a conflict with `b`, a negative one if it loses, and 0 if they are equal. */
+int search_state_compare(struct search_state a, struct search_state b);
+
+/* What is derived from a schema's form in an RDB file. It is equal on all shards and nodes, and ignores the creator. */
+struct search_measure {
+    size_t bytes;  /* counts towards SEARCH_DEFINITIONS_BYTES_MAX */
+    uint64_t hash; /* never 0 */
+};
+
+struct search_measure search_definitions_measure(const struct search_schema *schema);
 
 /* These functions return NULL if the name or ID is unknown. search_definitions_resolve accepts the name of an index
  * or of an alias, and prefers the index. */
@@ -63,8 +87,15 @@ void search_definitions_alter(struct search_definition *definition, struct searc
  * deletes the indexed keys. */
 void search_definitions_drop(struct exec *x, struct search_definition *definition, bool deletes_documents);
 
-/* Removes all indexes, without propagating anything. */
-void search_definitions_clear(struct engine *engine);
+/* Deletes the indexed keys like search_definitions_drop, but keeps the index. */
+void search_definitions_purge(struct exec *x, struct search_definition *definition);
+
+/* False if the index was created with SKIPINITIALSCAN, and may have got the older keys since: by a scan, or from another
+ * node. Its keys must then not be deleted with it. */
+bool search_definitions_spares_skipped(const struct search_definition *definition);
+
+/* Removes all indexes and sets the revision, without propagating anything. */
+void search_definitions_clear(struct engine *engine, uint64_t revision);
 
 /* Copies the name, and replaces any alias that has it. */
 void search_definitions_put_alias(struct search_definition *definition, struct bytes name);
@@ -74,12 +105,28 @@ void search_definitions_remove_alias(struct search_alias *alias);
 typedef void search_command_sink(void *ctx, const struct command *command, int argc,
                                  const struct bytes *argv);
 
+/* The sink that propagates a change to the AOF and the replicas, and counts it in the revision. `x` is the struct exec
+ * of the running command, and `command` may be NULL. */
+void search_definitions_propagate(void *x, const struct command *command, int argc, const struct bytes *argv);
+
+/* A *note* tells a replay what Redis's commands cannot express. It is propagated as FT.ALIASDEL of an alias that no
+ * client can add, which Redis and older versions of Basalt ignore. */
+#define SEARCH_NOTE          "basalt-note:"
+#define SEARCH_NOTE_REVISION SEARCH_NOTE "revision:" /* followed by the new revision */
+#define SEARCH_NOTE_SCAN     SEARCH_NOTE "scan:" /* followed by an index that must scan despite SKIPINITIALSCAN */
+
+/* Applies a replayed note, and propagates it. Does nothing if the text is not a valid note. */
+void search_definitions_apply_note(struct exec *x, struct bytes text);
+
+/* Sets the revision, and propagates that. */
+void search_definitions_set_revision(struct exec *x, uint64_t revision);
+
 /* Calls `sink` with the FT.CREATE that defines this schema. */
 void search_definitions_describe_schema(const struct search_schema *schema, search_command_sink *sink,
                                         void *ctx);
 
-/* Calls `sink` with the commands that define the index and its aliases on another server. They omit SKIPINITIALSCAN,
- * so that server indexes all its existing keys. */
+/* Calls `sink` with the commands that define the index and its aliases on another server. A Basalt server indexes
+ * all its existing keys, even with SKIPINITIALSCAN. */
 void search_definitions_describe(const struct search_definition *definition, search_command_sink *sink,
                                  void *ctx);
 
@@ -104,5 +151,6 @@ bool search_definitions_may_use(const struct exec *x, const struct search_schema
 /* Fails with false unless `db` is the one that indexes cover. */
 bool search_definitions_check_db(int db, struct buf *why);
 
-/* Fails with false if other nodes of a cluster have keys, unless the command is replayed. */
-bool search_definitions_check_node(struct exec *x, struct buf *why);
+/* Fails with false if the cluster has other primaries, so that a client's command cannot run on this node alone. With
+ * `is_on_all_shards`, it fails on all shards or on none. */
+bool search_definitions_check_unshared(const struct exec *x, bool is_on_all_shards, struct buf *why);

@@ -2,15 +2,47 @@
  * but never stops the keys from being loaded. */
 #include "core/search/catalog/search_persist.h"
 
+#include "core/config/sections/cluster.h"
 #include "core/rdb/rdb_module.h"
 #include "core/search/catalog/search_catalog_internal.h"
 #include "core/search/catalog/search_definitions.h"
+#include "core/search/schema/search_args.h"
 #include "core/search/schema/search_rdb.h"
 
 static const char CORRECTION_FIELD[] = "basalt-search";
 
-void search_persist_save(const struct engine *engine, struct buf *record) {
-    record->len = 0;
+enum {
+    REVISION_BYTES = 8,
+    SCHEMA_BYTE_WORK = 50, /* for parsing and measuring a schema, per byte of its record */
+};
+
+static uint64_t image_revision(struct bytes image) {
+    struct rdb_reader r;
+    if (image.len < REVISION_BYTES)
+        return 0;
+    rdb_reader_init(&r, image);
+    return rdb_reader_u64(&r);
+}
+
+static struct bytes image_record(struct bytes image) {
+    return image.len > REVISION_BYTES ? bytes_of(image.ptr + REVISION_BYTES, image.len - REVISION_BYTES)
+                                      : BYTES_LIT("");
+}
+
+/* `record` may point into the image. */
+static void set_image(struct buf *image, uint64_t revision, struct bytes record) {
+    struct buf next = {0};
+    struct rdb_writer w;
+    rdb_writer_init(&w, &next, false);
+    rdb_writer_u64(&w, revision);
+    buf_put_bytes(&next, record);
+    buf_deinit(image);
+    *image = next;
+}
+
+void search_persist_save(const struct engine *engine, struct buf *image) {
+    bool is_cluster = config_cluster(engine->config)->cluster_enabled;
+    set_image(image, is_cluster ? search_definitions_state(engine).revision : 0, BYTES_LIT(""));
     if (engine->indexes.count == 0)
         return;
     struct arena arena = {0};
@@ -25,10 +57,16 @@ void search_persist_save(const struct engine *engine, struct buf *record) {
         names += index->alias_count;
     }
     struct rdb_writer w;
-    rdb_writer_init(&w, record, false);
+    rdb_writer_init(&w, image, false);
     search_rdb_write(&w, indexes, engine->indexes.count);
-    memmove(record->ptr, record->ptr + 1, --record->len); /* drops the opcode */
+    char *record = image->ptr + REVISION_BYTES;
+    memmove(record, record + 1, --image->len - REVISION_BYTES); /* drops the opcode */
     arena_deinit(&arena);
+}
+
+void search_persist_describe(struct bytes image, struct rdb_file_info *info) {
+    info->indexes = image_record(image);
+    info->indexes_revision = image_revision(image);
 }
 
 uint64_t search_persist_version(const struct engine *engine) {
@@ -36,21 +74,27 @@ uint64_t search_persist_version(const struct engine *engine) {
 }
 
 void search_persist_put_correction(const struct engine *engine, struct buf *file) {
-    struct buf record = {0};
+    struct buf image = {0};
     struct rdb_writer w;
-    search_persist_save(engine, &record);
+    search_persist_save(engine, &image);
     rdb_writer_init(&w, file, false);
-    rdb_file_put_aux(&w, CORRECTION_FIELD, buf_bytes(&record));
-    buf_deinit(&record);
+    rdb_file_put_aux(&w, CORRECTION_FIELD, image_record(buf_bytes(&image)));
+    rdb_file_put_indexes_revision(&w, image_revision(buf_bytes(&image)));
+    buf_deinit(&image);
 }
 
-bool search_persist_take_item(enum rdb_item item, const struct rdb_file_reader *f, struct buf *record) {
+bool search_persist_take_item(enum rdb_item item, const struct rdb_file_reader *f, struct buf *image) {
+    uint64_t revision;
+    if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, RDB_FILE_INDEXES_REVISION) &&
+        num_parse_uint(f->value.bytes, &revision)) {
+        set_image(image, revision, image_record(buf_bytes(image)));
+        return true;
+    }
     bool is_record = item == RDB_ITEM_MODULE_AUX && f->value.bytes.len != 0 &&
                      bytes_equal(f->name.bytes, BYTES_LIT(SEARCH_RDB_MODULE_NAME));
     if (!is_record && !(item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, CORRECTION_FIELD)))
         return false;
-    record->len = 0;
-    buf_put_bytes(record, f->value.bytes);
+    set_image(image, image_revision(buf_bytes(image)), f->value.bytes);
     return true;
 }
 
@@ -65,15 +109,107 @@ static void on_refused(void *engine, struct bytes name, struct bytes why) {
     search_definitions_report_skipped(engine, name, why);
 }
 
-void search_persist_load(struct engine *engine, struct bytes record) {
-    search_definitions_clear(engine);
-    if (record.len == 0)
+static void visit_image(struct bytes image, struct search_rdb_visitor visitor) {
+    if (image.len == 0 || image.len == REVISION_BYTES)
         return;
     struct rdb_reader r;
-    rdb_reader_init(&r, record);
+    rdb_reader_init(&r, image_record(image));
     unsigned version = rdb_module_version(rdb_reader_length(&r));
-    search_rdb_read(&r, version, (struct search_rdb_visitor){on_found, on_refused, engine});
+    search_rdb_read(&r, version, visitor);
     if (rdb_reader_has_failed(&r))
-        on_refused(engine, BYTES_LIT("*"),
-                   BYTES_LIT("the remaining definitions are damaged or have an unknown format"));
+        visitor.refused(visitor.ctx, BYTES_LIT("*"),
+                        BYTES_LIT("the remaining definitions are damaged or have an unknown format"));
+}
+
+void search_persist_load(struct engine *engine, struct bytes image) {
+    search_definitions_clear(engine, image_revision(image));
+    visit_image(image, (struct search_rdb_visitor){on_found, on_refused, engine});
+}
+
+/* ---- adopting another node's image ----
+ *
+ * The first pass checks the image, and marks what this engine has in common with it. The rest is removed before the
+ * second pass adds what is missing, so that a replay of the effects exceeds no limit in between. */
+
+struct adoption {
+    struct exec *x;
+    struct buf *why;
+    bool has_failed;
+    size_t index_count, alias_count, bytes;
+};
+
+static void refuse_adoption(void *ctx, struct bytes name, struct bytes why) {
+    struct adoption *a = ctx;
+    if (!a->has_failed)
+        search_fail(a->why, "ERR The index '%.*s' of another node cannot be defined: %.*s",
+                    SEARCH_SHOWN(name), (int)why.len, why.ptr);
+    a->has_failed = true;
+}
+
+static void mark_common(void *ctx, const struct search_rdb_index *index) {
+    struct adoption *a = ctx;
+    struct search_measure measure = search_definitions_measure(index->schema);
+    struct search_definition *definition = search_definitions_find(a->x->engine, index->schema->name);
+    exec_spend_unstoppable(a->x, 2 * (int64_t)measure.bytes * SCHEMA_BYTE_WORK);
+    a->bytes += measure.bytes;
+    a->alias_count += index->alias_count;
+    bool fits = ++a->index_count <= SEARCH_INDEXES_MAX && a->alias_count <= SEARCH_ALIASES_MAX &&
+                a->bytes <= SEARCH_DEFINITIONS_BYTES_MAX;
+    if (definition != NULL && definition->hash == measure.hash)
+        definition->is_kept = true;
+    for (size_t i = 0; i < index->alias_count; i++) {
+        struct search_alias *alias = search_definitions_find_alias(a->x->engine, index->aliases[i]);
+        fits &= index->aliases[i].len <= SEARCH_ALIAS_BYTES_MAX;
+        if (alias != NULL && alias->definition == definition)
+            alias->is_kept = true;
+    }
+    if (!fits)
+        refuse_adoption(a, index->schema->name, BYTES_LIT("a limit is exceeded"));
+}
+
+static void remove_unmarked(struct exec *x) {
+    for (struct search_definition *d = search_definitions_next(x->engine, NULL), *next; d != NULL; d = next) {
+        next = search_definitions_next(x->engine, d);
+        LINK_FOR_EACH_SAFE (struct search_alias, alias, &d->aliases, link) {
+            if (alias->is_kept)
+                continue;
+            search_definitions_propagate(x, NULL, 2, (struct bytes[]){BYTES_LIT("FT.ALIASDEL"), alias->name});
+            search_definitions_remove_alias(alias);
+        }
+        if (!d->is_kept)
+            search_definitions_drop(x, d, false);
+    }
+}
+
+static void add_missing(void *ctx, const struct search_rdb_index *index) {
+    struct exec *x = ((struct adoption *)ctx)->x;
+    struct bytes name = index->schema->name;
+    struct search_definition *definition = search_definitions_find(x->engine, name);
+    if (definition == NULL) {
+        definition = search_definitions_put(x->engine, search_schema_copy(index->schema), false);
+        search_definitions_describe(definition, search_definitions_propagate, x);
+    }
+    for (size_t i = 0; i < index->alias_count; i++) {
+        if (search_definitions_find_alias(x->engine, index->aliases[i]) != NULL)
+            continue;
+        search_definitions_put_alias(definition, index->aliases[i]);
+        search_definitions_propagate(x, NULL, 3,
+                                     (struct bytes[]){BYTES_LIT("FT.ALIASUPDATE"), index->aliases[i], name});
+    }
+}
+
+bool search_persist_adopt(struct exec *x, struct bytes image, struct buf *why) {
+    struct adoption a = {.x = x, .why = why};
+    for (struct search_definition *d = NULL; (d = search_definitions_next(x->engine, d)) != NULL;) {
+        d->is_kept = false;
+        LINK_FOR_EACH (struct search_alias, alias, &d->aliases, link)
+            alias->is_kept = false;
+    }
+    visit_image(image, (struct search_rdb_visitor){mark_common, refuse_adoption, &a});
+    if (a.has_failed)
+        return false;
+    remove_unmarked(x);
+    visit_image(image, (struct search_rdb_visitor){add_missing, refuse_adoption, &a});
+    search_definitions_set_revision(x, image_revision(image));
+    return true;
 }

@@ -384,8 +384,8 @@ def test_search_indexes_and_their_changes_move_with_the_slots(new_server, start_
         dest.start()
 
 
-def test_a_temporary_index_does_not_expire_where_queries_are_refused(new_server):
-    """It would delete the imported keys while the source still uses the index."""
+def test_a_temporary_index_does_not_expire_while_keys_move(new_server):
+    """It could miss a key that is on its way."""
     node, clock = create_cluster(new_server, 1)[0], new_server().client()
     other = Node(new_server)
     meet([node, other])
@@ -409,19 +409,19 @@ def with_empty_node(new_server, **options):
     return nodes
 
 
-def test_definitions_cannot_change_while_another_primary_has_copies(new_server):
-    """The copies would undo the changes when the slots return."""
-    home, other = with_empty_node(new_server)
-    assert set(home.client.pipeline("FT.CREATE i SCHEMA t TAG", "FT.CREATE j SCHEMA t TAG", "FT.ALIASADD a i")) == {"OK"}
-    changes = ["FT.ALTER i SCHEMA ADD n NUMERIC", "FT.ALIASADD b i", "FT.ALIASUPDATE a j", "FT.ALIASDEL a"]
-    move(home, other, (0, 0))
-    assert all("several primaries" in reply for reply in home.client.pipeline(*changes))
-    move(other, home, (0, 0))
-    assert set(home.client.pipeline(*changes)) == {"OK"}
+def test_a_migration_brings_the_indexes_before_any_sync(new_server):
+    """The only node that has them may be losing its last slot."""
+    source, dest = *create_cluster(new_server, 1), Node(new_server)
+    run(source.client, "FT.CREATE i SCHEMA t TAG", "DEBUG PAUSE-CRON 1")
+    meet([source, dest])
+    wait_for_agreement([source, dest])
+    assert dest("FT._LIST") == []
+    move(source, dest, (0, 16383))
+    assert dest("FT._LIST") == ["i"]
 
 
 @pytest.mark.parametrize("shard_streams", ["yes", "no"])
-def test_an_import_drops_the_indexes_that_an_earlier_one_has_left(new_server, start_until, shard_streams):
+def test_a_cancelled_import_leaves_no_stale_index(new_server, start_until, shard_streams):
     """A TEMPORARY one would delete keys that were written after its end."""
     options = {"shards": 3, "args": {"appendonly": "yes", "repl-shard-streams": shard_streams}}
     nodes = source, dest, replica = *with_empty_node(new_server, **options), Node(new_server, **options)
@@ -453,8 +453,8 @@ def test_indexes_do_not_move_to_a_redis_that_lacks_only_search(new_server, peer)
 
 
 @pytest.mark.parametrize("cause", ["canceled", "restarted", "emptied"])
-def test_a_primary_without_slots_drops_its_indexes(new_server, start_until, cause):
-    """It misses their end. A TEMPORARY one would delete the keys that MIGRATE brings later."""
+def test_a_primary_without_slots_follows_the_indexes(new_server, start_until, cause):
+    """A TEMPORARY one whose end it missed would delete the keys that MIGRATE brings later."""
     home, other = with_empty_node(new_server, args={"appendonly": "yes", "cluster-allow-replica-migration": "no"})
     run(home.client, "FT.CREATE old TEMPORARY 1000 SCHEMA t TAG", "HSET {b} t a")
     if cause == "emptied":
@@ -468,8 +468,9 @@ def test_a_primary_without_slots_drops_its_indexes(new_server, start_until, caus
     elif cause == "restarted":
         other.server.terminate()
         other.start()
+    run(home.client, "FT.DROP old KEEPDOCS")
     wait_until(lambda: other("FT._LIST") == [])
-    assert home("FT.SEARCH", "old", "*", "NOCONTENT") == [1, b"{b}"]
+    assert home("DBSIZE") == 1
 
 
 def test_a_temporary_index_does_not_expire_during_the_hand_over(new_server, start_until):
@@ -496,7 +497,7 @@ def test_a_migration_repeats_no_change_of_an_index(new_server, start_until):
 
     def replace_with_aliases(client, prefix):
         for n in range(3000):
-            run(client, "MULTI", f"FT.DROPINDEX {prefix}{n}", f"FT.ALIASADD {prefix}{n} kept", create(f"{prefix}{n + 1}"), "EXEC", "DEBUG SLEEP 0.002")
+            run(client, f"FT.DROPINDEX {prefix}{n}", f"FT.ALIASADD {prefix}{n} kept", create(f"{prefix}{n + 1}"), "DEBUG SLEEP 0.002")
             if done.is_set():
                 break
 

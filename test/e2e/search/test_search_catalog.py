@@ -123,6 +123,17 @@ def test_altering_a_temporary_index_needs_write_access(new_server):
     assert (reply[:6], client("DBSIZE")) == ("NOPERM", 1)
 
 
+@pytest.mark.parametrize("event", [["DEBUG RELOAD"], ["SWAPDB 0 1", "SWAPDB 0 1"]], ids=["load", "swap"])
+def test_skipped_keys_are_not_deleted_after_a_scan(new_server, event):
+    """RediSearch 8.0.2 also indexes them when it loads a snapshot, and then deletes them."""
+    server = new_server(shards=3, args={"enable-debug-command": "yes"})
+    client = server.client()
+    run(client, "HSET old t a", "FT.CREATE idx SKIPINITIALSCAN SCHEMA t TAG", "FT.CREATE brief TEMPORARY 1 SKIPINITIALSCAN SCHEMA t TAG", *event)
+    assert all("KEEPDOCS" in reply for reply in client.pipeline("FT.DROPINDEX idx DD", "FT.DROP idx"))
+    wait_until(lambda: client("FT._LIST") == ["idx"])
+    assert client.pipeline("DBSIZE", "FT.ALTER idx SCHEMA ADD n TAG", "FT.DROPINDEX idx DD", "DBSIZE") == [1, "OK", "OK", 0]
+
+
 def test_keys_that_were_skipped_twice_are_not_deleted(client):
     """Redis 8.8 leaves them out of the altered index. Basalt cannot, and so refuses the change."""
     run(client, "HSET old t a", "FT.CREATE idx SKIPINITIALSCAN SCHEMA t TAG")
@@ -173,10 +184,6 @@ def test_a_shard_port_flushes_its_own_keys_and_all_indexes(new_server, flush):
     assert (client("FT._LIST"), index_info(client, "new")["num_docs"]) == (["new"], left)
 
 
-def test_several_primaries_refuse_an_index(new_server):
-    assert "several primaries" in create_cluster(new_server, primaries=2)[0](*CREATE.split())
-
-
 def test_trimmed_and_imported_slots_reach_the_index(new_server):
     home, other = create_cluster(new_server, primaries=2)
     slot = home("CLUSTER", "KEYSLOT", "b")
@@ -191,8 +198,6 @@ def test_trimmed_and_imported_slots_reach_the_index(new_server):
     run(client, CREATE, "HSET doc:{b}1 t a", "HSET doc:{b}2 t a")
     move(other, slot, slot, "b")
     assert (other("DEL", "doc:{b}1"), other("HSET", "doc:{b}3", "t", "a"), other("FT._LIST")) == (1, 1, ["idx"])
-    wait_until(lambda: "several primaries" in client("FT.INFO", "idx"))
-    assert "several primaries" in client.do("FT.DROPINDEX idx DD")
     move(home, slot, slot, "b")
     wait_until(lambda: found(client) == [b"doc:{b}2", b"doc:{b}3"])
     assert index_info(client)["num_docs"] == 2

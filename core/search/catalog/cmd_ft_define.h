@@ -1,0 +1,27 @@
+/* cmd_ft_define.h: runs the commands that change definitions in the steps that a cluster needs (ADR 229).
+ *
+ * Thread: the one that runs the engine. */
+#pragma once
+
+#include "core/exec/exec.h"
+
+enum search_define_step {
+    SEARCH_DEFINE_WHOLE, /* on every shard: the whole command */
+    SEARCH_DEFINE_CHECK, /* on one shard: fails as the command would, and changes nothing */
+    SEARCH_DEFINE_PURGE, /* on every shard: deletes the keys that a drop would delete, and keeps the index */
+    SEARCH_DEFINE_APPLY, /* on every shard: changes the definitions, and deletes no key */
+};
+
+struct search_define {
+    enum search_define_step step;
+    bool
+        is_expiry; /* the drop is the expiry of a TEMPORARY index, which no use may stop once keys are deleted */
+    bool deletes_keys; /* the result of SEARCH_DEFINE_CHECK: the command needs SEARCH_DEFINE_PURGE */
+};
+
+/* True for FT.CREATE, FT.ALTER, the drops and the alias commands. */
+bool cmd_ft_define_has(const struct command *command);
+
+/* Runs one step of x->command, for which cmd_ft_define_has is true. It writes no reply, except with
+ * exec_reply_installment. Fails with false. */
+bool cmd_ft_define_run(struct exec *x, struct search_define *how, struct buf *why);

@@ -1,0 +1,495 @@
+/* definitions_job.c: the steps of a job. Each step is one exchange.
+ *
+ *          +-- nodes differ --> get --> put --> poll
+ *          |
+ *   poll --+-- a change --> check here --> check --> commit --> spread --> poll --> OK
+ *          |                                 +-- keys to delete --> purge --> poll
+ *          +-- FT.INFO --> info --> the reply
+ *                            +-- slots are moving --> count --> info
+ *
+ * The commit is a compare-and-swap on the leader. Of two jobs that have polled the same state, one commits. The other
+ * polls again, and its next check may fail with "Index already exists". A step that meets a passing condition also
+ * returns to the poll. The job gives up when the newest state has stayed the same for too many polls.
+ *
+ *   I1  A change starts from the newest state of a majority of the primaries with slots, and succeeds only when such a
+ *       majority has it. So it includes every earlier change that has succeeded.
+ *   I2  A job acts only while all primaries with slots that it reaches name the same leader.
+ *   I3  Nothing changes until every reachable primary has accepted the command in a check.
+ *   I4  Only a primary with slots is a source of definitions.
+ *   I5  An index is dropped with its keys only after all primaries have deleted theirs, with no slot moving from before
+ *       the first deletion until after the last. Copying definitions never deletes a key. */
+#include "shards/definitions/definitions_job.h"
+
+#include "core/base/bytes_prefix.h"
+#include "core/base/min_max.h"
+#include "core/search/catalog/cmd_ft_info.h"
+#include "shards/gate/gate.h"
+#include "shards/runtime/server.h"
+#include "shards/slots/slots.h"
+
+/* A poll waits STALL_DELAY_MS for each earlier stall, so n stalls take about n * n milliseconds. */
+enum {
+    STALL_DELAY_MS = 2,
+    STALLS_BEFORE_COPY = 5, /* until then, a difference is taken for a change that another job is spreading */
+    STALLS_SHORT = 20,      /* the limit without a client, and for the wait for replicas */
+    STALLS_MAX = 45,
+    REVISIONS_PER_MS = 1 << 16, /* leaves room for the drops of a flush, which count 1 each */
+};
+
+enum step_id { POLL, GET, PUT, CHECK_HERE, CHECK, PURGE, COMMIT, SPREAD, INFO, COUNT };
+
+typedef bool member_test(const struct definitions_job *job, const struct definitions_member *m);
+
+struct definitions_step {
+    const char *word; /* the subcommand of CLUSTER */
+    member_test *asks;
+    void (*put_request)(const struct definitions_job *job, const struct definitions_member *m,
+                        struct resp_out *out);
+    enum definitions_reply expected;
+    bool needs_all; /* any error ends the job, or makes it poll again */
+    void (*on_end)(struct definitions_job *job);
+};
+
+static void begin_step(struct definitions_job *job, enum step_id id);
+
+/* ---- the members ---- */
+
+static bool is_myself(const struct definitions_job *job, const struct definitions_member *m) {
+    return m == job->exchange.members;
+}
+
+static bool is_leader(const struct definitions_job *job, const struct definitions_member *m) {
+    return definitions_hash_id(&m->call.node) == job->exchange.leader;
+}
+
+static bool is_owner(ATTR_UNUSED const struct definitions_job *job, const struct definitions_member *m) {
+    return m->call.node.has_slots;
+}
+
+static bool is_absent_owner(const struct definitions_job *job, const struct definitions_member *m) {
+    return is_owner(job, m) && !m->takes_part;
+}
+
+static bool is_polled(const struct definitions_job *job, const struct definitions_member *m) {
+    const struct cluster_view_node *node = &m->call.node;
+    bool is_wanted = node->is_primary || (node->is_replica && job->is_committed && job->out != NULL);
+    return is_myself(job, m) || (is_wanted && !node->is_failed && m->call.status != NODE_CALL_SILENT);
+}
+
+static bool disagrees(const struct definitions_job *job, const struct definitions_member *m) {
+    if (m->takes_part)
+        return is_owner(job, m) != (m->report.slots != 0);
+    return is_owner(job, m) && m->has_replied;
+}
+
+static int compare_with_newest(const struct definitions_job *job, const struct definitions_member *m) {
+    return search_state_compare(m->report.state, job->newest);
+}
+
+static bool is_active_primary(const struct definitions_member *m) {
+    return m->takes_part && !(m->report.flags & DEFINITIONS_IS_REPLICA);
+}
+
+static bool is_moving(ATTR_UNUSED const struct definitions_job *job, const struct definitions_member *m) {
+    return is_active_primary(m) && (m->report.flags & DEFINITIONS_IS_MOVING);
+}
+
+/* A primary without slots may be ahead with definitions that the cluster has never had (I4). But it may also have them
+ * from a primary that is down, or from the Redis node whose slots it is importing. */
+static bool needs_copy(const struct definitions_job *job, const struct definitions_member *m) {
+    int order = compare_with_newest(job, m);
+    return is_active_primary(m) && (m->report.flags & DEFINITIONS_IS_WRITABLE) &&
+           (order < 0 || (order > 0 && job->is_newest_certain && !is_moving(job, m)));
+}
+
+static bool has_newest(const struct definitions_job *job, const struct definitions_member *m) {
+    return is_owner(job, m) && m->takes_part && compare_with_newest(job, m) == 0;
+}
+
+static const struct definitions_member *find_member(const struct definitions_job *job, member_test *test) {
+    DEFINITIONS_EACH(m, &job->exchange) {
+        if (test(job, m))
+            return m;
+    }
+    return NULL;
+}
+
+static bool is_source(const struct definitions_job *job, const struct definitions_member *m) {
+    return m == find_member(job, has_newest);
+}
+
+static bool gets_change(const struct definitions_job *job, const struct definitions_member *m) {
+    return is_active_primary(m) && compare_with_newest(job, m) <= 0;
+}
+
+static bool is_checked(const struct definitions_job *job, const struct definitions_member *m) {
+    return gets_change(job, m) && !is_myself(job, m);
+}
+
+static bool is_follower(const struct definitions_job *job, const struct definitions_member *m) {
+    return gets_change(job, m) && !is_leader(job, m);
+}
+
+static bool lacks_change(const struct definitions_job *job, const struct definitions_member *m) {
+    return m->takes_part && m->report.state.revision < job->revision;
+}
+
+static bool is_late_primary(const struct definitions_job *job, const struct definitions_member *m) {
+    return is_active_primary(m) && lacks_change(job, m);
+}
+
+static bool is_asked_for_info(const struct definitions_job *job, const struct definitions_member *m) {
+    return is_owner(job, m) || is_myself(job, m);
+}
+
+static bool has_failed(ATTR_UNUSED const struct definitions_job *job, const struct definitions_member *m) {
+    return m->is_asked && !m->has_replied;
+}
+
+/* True if, by the latest reports, each key is on exactly one of the primaries with slots. */
+static bool are_slots_settled(const struct definitions_job *job) {
+    uint64_t sum = 0;
+    DEFINITIONS_EACH(m, &job->exchange) {
+        sum += is_owner(job, m) ? m->report.slots : 0;
+    }
+    return find_member(job, is_moving) == NULL &&
+           sum == definitions_sum_slots(slots_view(job->exchange.shard), true);
+}
+
+/* ---- ending and waiting ---- */
+
+static void leave_queue(struct definitions_job *job) {
+    if (!link_is_linked(&job->link))
+        return;
+    link_remove(&job->link);
+    if (!link_is_empty(job->queue))
+        begin_step(LINK_FIRST(struct definitions_job, job->queue, link), POLL);
+}
+
+static void poll_in_turn(struct definitions_job *job) {
+    if (job->queue != NULL && !link_is_linked(&job->link))
+        link_push_back(job->queue, &job->link);
+    if (job->queue == NULL || job->queue->next == &job->link)
+        begin_step(job, POLL);
+}
+
+/* Ends the job with the error in job->why, if there is one. Clients repeat a command after TRYAGAIN and CLUSTERDOWN, so
+ * an error after the commit has another code. */
+static void end_job(struct definitions_job *job) {
+    struct buf error = {0};
+    if (job->why.len != 0 && job->is_committed)
+        BUF_PUT_LIT(&error,
+                    "UNCONFIRMED The change may still reach all primaries; check with FT.INFO. The cause: ");
+    buf_put_bytes(&error, buf_bytes(&job->why));
+    if (job->why.len != 0 && job->has_purged && !job->is_committed)
+        BUF_PUT_LIT(&error, " (the index was not dropped, but some of its keys may have been deleted)");
+    leave_queue(job);
+    definitions_exchange_deinit(&job->exchange);
+    buf_deinit(&job->image);
+    buf_deinit(&job->why);
+    job->on_end(job->exchange.shard, job, buf_bytes(&error));
+    buf_deinit(&error);
+}
+
+/* Polls again if job->why is a passing condition, and otherwise ends the job. */
+static void retry_or_end(struct definitions_job *job) {
+    if (bytes_has_prefix(buf_bytes(&job->why), BYTES_LIT("TRYAGAIN")) &&
+        ++job->stalls <= (job->out != NULL ? STALLS_MAX : STALLS_SHORT) &&
+        !atomic_load(&job->exchange.shard->server->is_stopping))
+        poll_in_turn(job);
+    else
+        end_job(job);
+}
+
+static void stop_for(struct definitions_job *job, const char *error) {
+    buf_put_bytes(&job->why, bytes_cstr(error));
+    retry_or_end(job);
+}
+
+static void stop_for_member(struct definitions_job *job, const struct definitions_member *m) {
+    definitions_exchange_put_error(m, &job->why);
+    retry_or_end(job);
+}
+
+static void wait_for_agreement(struct definitions_job *job) {
+    stop_for(job, DEFINITIONS_ERROR_CHANGING);
+}
+
+/* ---- making the definitions equal ---- */
+
+static void read_poll(struct definitions_job *job) {
+    struct search_state newest = {0};
+    job->is_newest_certain = slots_view(job->exchange.shard)->is_ok;
+    DEFINITIONS_EACH(m, &job->exchange) {
+        bool is_demoted = is_owner(job, m) && (m->report.flags & DEFINITIONS_IS_REPLICA);
+        m->takes_part = m->has_replied && m->report.leader == job->exchange.leader && !is_demoted;
+        if (is_absent_owner(job, m))
+            job->is_newest_certain &= m->call.status == NODE_CALL_UNSUPPORTED;
+        else if (is_owner(job, m) && search_state_compare(m->report.state, newest) > 0) /* I4 */
+            newest = m->report.state;
+    }
+    if (search_state_compare(newest, job->newest) > 0 && !job->is_committed)
+        job->stalls = 0;
+    job->newest = newest;
+}
+
+/* Returns a primary without which the job's command cannot go on, or NULL (I1). A node that refuses the connection is
+ * up, and will soon have the cluster's secret. */
+static const struct definitions_member *find_missing(const struct definitions_job *job) {
+    int lead = 0;
+    DEFINITIONS_EACH(m, &job->exchange) {
+        lead += !is_owner(job, m) ? 0 : m->takes_part ? 1 : -1;
+        bool is_needed = job->kind == DEFINITIONS_JOB_INFO || (is_leader(job, m) && !job->is_committed) ||
+                         m->call.status == NODE_CALL_UNSUPPORTED || m->call.status == NODE_CALL_REFUSED;
+        if (is_absent_owner(job, m) && is_needed)
+            return m;
+    }
+    return lead > 0 ? NULL : find_member(job, is_absent_owner);
+}
+
+/* Under another leader, a higher revision need not include the change. */
+static void confirm(struct definitions_job *job) {
+    if (job->exchange.leader != job->commit_leader && job->newest.revision != job->revision) {
+        stop_for(job, "the primaries have changed meanwhile");
+    } else if (find_member(job, job->stalls < STALLS_SHORT ? lacks_change : is_late_primary) != NULL) {
+        wait_for_agreement(job);
+    } else {
+        if (job->out != NULL)
+            resp_ok(job->out);
+        end_job(job);
+    }
+}
+
+static void on_polled(struct definitions_job *job) {
+    read_poll(job);
+    const struct definitions_member *missing = job->kind != DEFINITIONS_JOB_SYNC ? find_missing(job) : NULL;
+    bool is_unequal = find_member(job, needs_copy) != NULL;
+    if (job->exchange.leader == 0)
+        stop_for(job, "CLUSTERDOWN No working primary has slots");
+    else if (find_member(job, disagrees) != NULL) /* I2 */
+        wait_for_agreement(job);
+    else if (missing != NULL)
+        stop_for_member(job, missing);
+    else if (is_unequal && job->stalls >= STALLS_BEFORE_COPY)
+        begin_step(job, GET);
+    else if (job->is_committed)
+        confirm(job);
+    else if (job->kind == DEFINITIONS_JOB_INFO)
+        begin_step(job, INFO);
+    else if (is_unequal)
+        wait_for_agreement(job);
+    else if (job->kind == DEFINITIONS_JOB_CHANGE)
+        begin_step(job, CHECK_HERE);
+    else
+        end_job(job);
+}
+
+/* If only Redis nodes have slots, there is no source, and the image is empty. */
+static void on_got(struct definitions_job *job) {
+    job->image.len = 0;
+    DEFINITIONS_EACH(m, &job->exchange) {
+        if (m->is_asked && compare_with_newest(job, m) != 0) {
+            wait_for_agreement(job);
+            return;
+        }
+        if (m->is_asked)
+            buf_put_bytes(&job->image, m->payload);
+    }
+    begin_step(job, PUT);
+}
+
+/* ---- a change ---- */
+
+static void on_checked_here(struct definitions_job *job) {
+    if (job->subject != 0 && job->subject != job->exchange.members->report.subject)
+        stop_for(job, "ERR Another client has changed the index or its alias meanwhile");
+    else
+        begin_step(job, CHECK);
+}
+
+static void commit(struct definitions_job *job) {
+    uint64_t by_clock = (uint64_t)job->exchange.shard->engine.now_ms * REVISIONS_PER_MS;
+    job->revision = MAX_OF(job->newest.revision + REVISIONS_PER_MS, by_clock);
+    job->commit_leader = job->exchange.leader;
+    begin_step(job, COMMIT);
+}
+
+static bool needs_purge(const struct definitions_job *job, const struct definitions_member *m) {
+    return is_owner(job, m) && (!job->is_purge_complete || m->purged_view != m->report.view_number); /* I5 */
+}
+
+static void purge(struct definitions_job *job) {
+    DEFINITIONS_EACH(m, &job->exchange) {
+        m->purged_view = m->report.view_number;
+    }
+    job->subject = job->exchange.members->report.subject;
+    job->has_purged = true;
+    job->is_purge_complete = false;
+    if (job->out != NULL)
+        leave_queue(job);
+    begin_step(job, PURGE);
+}
+
+static void on_checked(struct definitions_job *job) {
+    bool deletes_keys = (job->exchange.members->report.flags & DEFINITIONS_DELETES_KEYS) != 0;
+    const struct definitions_member *absent = find_member(job, is_absent_owner);
+    if (deletes_keys && absent != NULL)
+        stop_for_member(job, absent);
+    else if (deletes_keys && !are_slots_settled(job))
+        stop_for(job, DEFINITIONS_ERROR_MOVING);
+    else if (deletes_keys && find_member(job, needs_purge) != NULL)
+        purge(job);
+    else
+        commit(job);
+}
+
+static void on_purged(struct definitions_job *job) {
+    job->is_purge_complete = true;
+    stop_for(job, DEFINITIONS_ERROR_MOVING); /* the next check shows whether any have moved */
+}
+
+/* An error of the leader means that it has not applied the change, unless its replicas have failed to confirm it. */
+static void on_committed(struct definitions_job *job) {
+    const struct definitions_member *failed = find_member(job, has_failed);
+    job->is_committed = failed == NULL || (failed->call.status != NODE_CALL_ANSWERED &&
+                                           failed->call.status != NODE_CALL_REFUSED);
+    if (failed != NULL) {
+        stop_for_member(job, failed);
+        return;
+    }
+    job->stalls = 0;
+    begin_step(job, SPREAD);
+}
+
+/* ---- FT.INFO ---- */
+
+/* Adds up the figures. Returns false unless all are valid and belong to the definition, which may be NULL. */
+static bool add_figures(const struct definitions_job *job, const struct search_definition *definition,
+                        struct search_totals *totals) {
+    DEFINITIONS_EACH(m, &job->exchange) {
+        if (m->is_asked && m->report.subject != (definition != NULL ? definition->hash : 0))
+            return false;
+        if (definition != NULL && is_owner(job, m) && !cmd_ft_info_add(totals, m->payload))
+            return false;
+    }
+    return true;
+}
+
+static void on_info(struct definitions_job *job) {
+    struct engine *engine = &job->exchange.shard->engine;
+    struct search_totals totals = {0};
+    if (gate_refuses(job->exchange.shard, GATE_FOR_RETRY, 0, &job->why)) { /* a load is using the engine */
+        end_job(job);
+        return;
+    }
+    const struct search_definition *definition = search_definitions_resolve(engine, job->argv[1]);
+    if (!add_figures(job, definition, &totals)) {
+        wait_for_agreement(job);
+    } else if (definition == NULL) {
+        (void)search_catalog_find(engine, 0, job->argv[1], &job->why);
+        end_job(job);
+    } else if (!job->has_count && !are_slots_settled(job)) {
+        begin_step(job, COUNT);
+    } else {
+        totals.sum.documents = job->has_count ? job->documents : totals.sum.documents;
+        cmd_ft_info_reply(definition, &totals, job->out);
+        end_job(job);
+    }
+}
+
+static void on_counted(struct definitions_job *job) {
+    struct bytes reply = buf_bytes(&job->exchange.members->call.reply), head = BYTES_LIT("*1\r\n:");
+    job->has_count =
+        bytes_has_prefix(reply, head) &&
+        num_parse_uint(bytes_of(reply.ptr + head.len, reply.len - head.len - 2), &job->documents);
+    if (job->has_count)
+        begin_step(job, INFO);
+    else
+        wait_for_agreement(job);
+}
+
+/* ---- requests ---- */
+
+static void put_head(const struct definitions_job *job, size_t argument_count, struct resp_out *out) {
+    resp_array(out, 2 + argument_count);
+    resp_bulk(out, BYTES_LIT("CLUSTER"));
+    resp_bulk(out, bytes_cstr(job->step->word));
+}
+
+static void put_plain(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
+                      struct resp_out *out) {
+    put_head(job, 0, out);
+}
+
+static void put_image(const struct definitions_job *job, const struct definitions_member *m,
+                      struct resp_out *out) {
+    put_head(job, 2, out);
+    definitions_put_terms(
+        out, &(struct definitions_terms){m->report.state, job->exchange.leader, job->newest.revision, 0});
+    resp_bulk(out, job->image.len != 0 ? buf_bytes(&job->image) : BYTES_LIT(""));
+}
+
+static void put_command(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
+                        struct resp_out *out) {
+    put_head(job, 2 + (size_t)job->argc, out);
+    definitions_put_terms(
+        out, &(struct definitions_terms){job->newest, job->exchange.leader, job->revision, job->flags});
+    resp_bulk(out, job->user);
+    resp_bulk(out, bytes_cstr(job->command->name)); /* rename-command may differ between nodes */
+    for (int i = 1; i < job->argc; i++)
+        resp_bulk(out, job->argv[i]);
+}
+
+/* A query counts each document once while slots move. The step before has shown that the user may read them all. */
+static void put_count(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
+                      struct resp_out *out) {
+    static const char *const options[] = {"*", "LIMIT", "0", "0", "TIMEOUT", "0"};
+    resp_array(out, 2 + COUNT_OF(options));
+    resp_bulk(out, BYTES_LIT("FT.SEARCH"));
+    resp_bulk(out, job->argv[1]);
+    for (size_t i = 0; i < COUNT_OF(options); i++)
+        resp_bulk(out, bytes_cstr(options[i]));
+}
+
+static const struct definitions_step steps[] = {
+    [POLL] = {"INDEXSTATE", is_polled, put_plain, DEFINITIONS_REPLY_REPORT, false, on_polled},
+    [GET] = {"INDEXGET", is_source, put_plain, DEFINITIONS_REPLY_REPORT, true, on_got},
+    [PUT] = {"INDEXPUT", needs_copy, put_image, DEFINITIONS_REPLY_OK, true, wait_for_agreement},
+    [CHECK_HERE] = {"INDEXCHECK", is_myself, put_command, DEFINITIONS_REPLY_REPORT, true, on_checked_here},
+    [CHECK] = {"INDEXCHECK", is_checked, put_command, DEFINITIONS_REPLY_REPORT, true, on_checked}, /* I3 */
+    [PURGE] = {"INDEXPURGE", is_owner, put_command, DEFINITIONS_REPLY_OK, true, on_purged},
+    [COMMIT] = {"INDEXAPPLY", is_leader, put_command, DEFINITIONS_REPLY_OK, false, on_committed},
+    [SPREAD] = {"INDEXAPPLY", is_follower, put_command, DEFINITIONS_REPLY_OK, false, poll_in_turn},
+    [INFO] = {"INDEXINFO", is_asked_for_info, put_command, DEFINITIONS_REPLY_REPORT, true, on_info},
+    [COUNT] = {NULL, is_myself, put_count, DEFINITIONS_REPLY_ARRAY, true, on_counted},
+};
+
+static void begin_step(struct definitions_job *job, enum step_id id) {
+    job->step = &steps[id];
+    job->why.len = 0;
+    if (id == POLL)
+        definitions_exchange_refresh(&job->exchange);
+    definitions_exchange_begin(&job->exchange, job->step->expected);
+    DEFINITIONS_EACH(m, &job->exchange) {
+        if (!job->step->asks(job, m))
+            continue;
+        job->step->put_request(job, m, &(struct resp_out){.buf = &m->call.request, .proto = 2});
+        definitions_exchange_ask(m, id == POLL ? job->stalls * STALL_DELAY_MS : 0);
+    }
+    if (job->exchange.pending == 0)
+        job->step->on_end(job);
+}
+
+static void on_exchange_end(struct definitions_exchange *exchange) {
+    struct definitions_job *job = CONTAINER_OF(exchange, struct definitions_job, exchange);
+    const struct definitions_member *failed = job->step->needs_all ? find_member(job, has_failed) : NULL;
+    if (failed != NULL)
+        stop_for_member(job, failed);
+    else
+        job->step->on_end(job);
+}
+
+void definitions_job_start(struct shard *shard, struct definitions_job *job) {
+    job->exchange = (struct definitions_exchange){.shard = shard, .on_end = on_exchange_end};
+    poll_in_turn(job);
+}

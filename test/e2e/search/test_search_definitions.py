@@ -1,0 +1,285 @@
+"""Definitions and FT.INFO in a cluster (ADR 229). The reference is a standalone server. RediSearch 8.8, by its source, sends a change
+to the primaries that it reaches, and repairs nothing."""
+
+import random
+import signal
+import socket
+import struct
+from binascii import crc_hqx
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from support.cluster import Node, create_cluster, meet, wait_for_agreement
+from support.replication import NEWER_PEERS, info
+from support.resp import Error, encode
+from support.search_catalog import CREATE, PAUSE, as_dict, index_info, run
+from support.server import REDIS, can_listen_on
+from support.slot_migration import start, start_until, wait_for_state  # noqa: F401
+from support.wait import suspend, wait_until
+
+AOF = {"appendonly": "yes"}
+create = "FT.CREATE {} SCHEMA t TAG".format
+
+
+def names(nodes):
+    return [sorted(node("FT._LIST")) for node in nodes]
+
+
+def wait_for_names(nodes, *wanted):
+    wait_until(lambda: names(nodes) == [sorted(wanted)] * len(nodes))
+
+
+def by_id(primaries):
+    """The first is the leader."""
+    return sorted(primaries, key=lambda node: node.id)
+
+
+def fill(primaries, count=30):
+    for i, node in enumerate(primaries):
+        first, end = (16384 * n // len(primaries) for n in (i, i + 1))
+        run(node.client, *(f"HSET doc:{n} t a n {n}" for n in range(count) if first <= crc_hqx(b"doc:%d" % n, 0) % 16384 < end))
+
+
+def key_count(primaries):
+    return sum(node("DBSIZE") for node in primaries)
+
+
+def join(new_server, nodes):
+    node = Node(new_server)
+    meet([*nodes, node])
+    wait_for_agreement([*nodes, node])
+    return node
+
+
+@pytest.mark.smoke
+def test_any_node_replies_like_a_standalone_server(new_server, tiered):
+    nodes, single, rng = create_cluster(new_server, 3, 1), new_server().client(), random.Random(1)
+    primaries = nodes[:3]
+    nodes.append(join(new_server, nodes))
+    commands = ["FT.CREATE {} PREFIX 1 doc:1 SCHEMA t TAG", "FT.CREATE {} SCHEMA t NUMERIC", "FT.CREATE {} SCHEMA t NONE", create("{}"),
+                "FT.ALTER {} SCHEMA ADD {} TEXT", "FT.ALIASADD {} {}", "FT.ALIASUPDATE {} {}", "FT.ALIASDEL {}", "FT.DROPINDEX {}",
+                "FT.DROPINDEX {} DD", "FT.DROP {}", "FT.DROP {} KEEPDOCS", "FT.DROPINDEX {} X"]
+
+    def described(client, name):
+        if isinstance(reply := client("FT.INFO", name), Error):
+            return reply
+        figures = index_info(client, name)
+        return list(figures), [figures[key] for key in ("index_name", "index_definition", "attributes", "num_docs", "hash_indexing_failures")]
+
+    for step in range(tiered(80, 600)):
+        if step % 20 == 0:
+            fill(primaries)
+            run(single, *(f"HSET doc:{n} t a n {n}" for n in range(30)))
+        command, name = rng.choice(commands).format(*rng.choices("abcd", k=2)), rng.choice("abcd")
+        assert rng.choice(nodes).client.do(command) == single.do(command), command
+        assert names([*primaries, nodes[-1]]) == names([single]) * 4 and key_count(primaries) == single("DBSIZE"), command
+        assert described(rng.choice(nodes), name) == described(single, name), command
+    replies = nodes[0].server.client(resp=3).pipeline("FT.CREATE p PREFIX 1 {b} SCHEMA t TAG", "HSET {b} t a", "FT.INFO p", "FT.DROP p", "HSET {b} t a")
+    assert (as_dict(replies[2])["num_docs"], replies[3:]) == (1, ["OK", 1])
+
+
+def test_concurrent_changes_have_one_order(new_server, tiered):
+    nodes, count = create_cluster(new_server, 3), tiered(4, 40)
+    clients = [node.server.client() for node in nodes * 2]
+    with ThreadPoolExecutor(len(clients)) as threads:
+        replies = list(threads.map(lambda i: clients[i].pipeline(*(f"FT.CREATE i{n} SCHEMA f{i} TAG" for n in range(count)), create(f"own{i}")), range(6)))
+    *contested, own = zip(*replies)
+    for n, outcomes in enumerate(contested):
+        assert sorted(outcomes) == ["Index already exists"] * 5 + ["OK"]
+        assert index_info(nodes[n % 3], f"i{n}")["attributes"][0][1] == f"f{outcomes.index('OK')}"
+    assert set(own) == {"OK"} and list(map(len, names(nodes))) == [count + 6] * 3
+
+
+@pytest.mark.parametrize("files", ["aof", "old snapshot", "none"])
+def test_a_node_that_was_down_catches_up(new_server, files):
+    nodes = create_cluster(new_server, 3, args=AOF if files == "aof" else {"save": ""})
+    leader, other, late = by_id(nodes)
+    fill(nodes)
+    run(other.client, create("dropped"), create("altered"), create("kept"), "FT.ALIASADD moved kept", "FT.ALIASADD gone kept")
+    assert files != "old snapshot" or late("SAVE") == "OK"
+    kept = 30 - late("DBSIZE")
+    late.server.kill()
+    for reply in other.client.pipeline("FT.DROPINDEX dropped DD", "FT.INFO kept"):
+        assert reply.code == "CLUSTERDOWN" and late.address in reply
+    run(other.client, "FT.DROPINDEX dropped", "FT.ALTER altered SCHEMA ADD n NUMERIC", create("new"), "FT.ALIASUPDATE moved altered", "FT.ALIASDEL gone")
+    if files == "aof":  # the whole cluster restarts
+        other.server.kill()
+        assert leader.client.do(create("minority")).code == "CLUSTERDOWN"
+        leader.server.kill()
+        leader.start()
+        other.start()
+    late.start()
+    wait_for_names(nodes, "altered", "kept", "new")
+    wait_until(lambda: not isinstance(late("FT.INFO", "moved"), Error))
+    figures = index_info(late, "moved")
+    assert (len(figures["attributes"]), figures["num_docs"]) == (2, kept if files == "none" else 30)
+    assert "no such index" in late("FT.INFO", "gone")
+
+
+def test_a_snapshot_without_indexes_outweighs_an_older_one(new_server):
+    nodes = old, new = create_cluster(new_server, 2, args={"save": ""})
+    run(old.client, CREATE, "SAVE")
+    run(new.client, "FT.DROPINDEX idx", "SAVE")
+    for node in nodes:
+        node.server.kill()
+    old.start()
+    assert old("FT._LIST") == ["idx"]
+    new.start()
+    wait_for_names(nodes)
+
+
+def test_a_promoted_replica_that_has_missed_changes_catches_up(new_server):
+    primary, b, c, replica = create_cluster(new_server, 3, 1)
+    run(replica.client, create("old"))
+    wait_for_names([replica], "old")
+    run(replica.client, "CONFIG SET masteruser nobody masterauth x", "CLIENT KILL TYPE master")
+    run(b.client, "FT.DROPINDEX old", create("new"))
+    primary.server.kill()
+    assert replica.client.pipeline("FT._LIST", "CLUSTER FAILOVER TAKEOVER") == [["old"], "OK"]
+    wait_for_names([b, c, replica], "new")
+
+
+def test_flushes_and_nodes_that_join(new_server):
+    nodes = a, b = create_cluster(new_server, 2)
+    stranger, _ = create_cluster(new_server, 2)
+    assert not [node for node in nodes if b"cluster|index" in node("CLIENT", "LIST")]
+    run(a.client, CREATE)
+    run(stranger.client, "FT.CREATE stale TEMPORARY 1000 SCHEMA t TAG")
+    _.server.kill()
+    changes = info(stranger, "rdb_changes_since_last_save")
+    run(stranger.client, "CLUSTER RESET HARD")
+    wait_until(lambda: info(stranger, "rdb_changes_since_last_save") != changes)
+    run(stranger.client, "CLUSTER SET-CONFIG-EPOCH 100", "CLUSTER ADDSLOTS 0")
+    stranger.id = stranger("CLUSTER", "MYID").decode()
+    meet(nodes := [a, b, stranger])
+    wait_for_names(nodes, "idx")
+    nodes.append(empty := join(new_server, nodes))
+    wait_for_names(nodes, "idx")
+    run(empty.client, "FLUSHALL", f"CLUSTER SETSLOT 1 IMPORTING {a.id}", f"CLUSTER SETSLOT 1 NODE {empty.id}")
+    wait_for_agreement(nodes)
+    wait_for_names(nodes, "idx")
+    assert [node("FLUSHALL") for node in nodes] + [b.client.do(CREATE)] == ["OK"] * 5
+    run(a.client, "HSET doc:{b} t a")
+    run(b.client, "FLUSHALL")
+    wait_for_names(nodes)
+    assert a("DBSIZE") == 1
+
+
+def test_a_refusal_by_one_node_changes_nothing(new_server):
+    nodes = a, b, replica = create_cluster(new_server, 2, 1)
+    fill([a, b])
+    run(a.client, CREATE)
+    for begin, code, end in [("CONFIG SET maxmemory 1", "OOM", "CONFIG SET maxmemory 0"), (PAUSE, "TRYAGAIN", "CLIENT UNPAUSE"),
+                             ("CONFIG SET min-replicas-to-write 1", "NOREPLICAS", "CONFIG SET min-replicas-to-write 0")]:
+        run(b.client, begin)
+        assert a.client.do(create("new")).code == code
+        run(b.client, end)
+    commands = ["FT.CREATE new PREFIX 1 doc: SCHEMA t TAG", "FT.ALIASADD x idx", "FT.ALTER idx SCHEMA ADD x TAG", "FT.INFO idx", "FT.DROPINDEX idx DD"]
+    nested = a.client.pipeline("MULTI", *commands, "EXEC")[-1] + [a("EVAL", "return redis.call(unpack(ARGV))", 0, *c.split()) for c in commands]
+    assert all("outside of MULTI and scripts" in reply for reply in nested)
+    allowed, client = "ACL SETUSER u reset on nopass +@search ~doc:*", replica.server.client()
+    assert a.client.do(allowed) == replica.client.do(allowed) == client.do("AUTH u x") == "OK"
+    for node, rules in (b, None), (b, "off"), (b, "-@search"), (b, "resetkeys ~doc:1*"), (replica, "resetkeys"):
+        run(node.client, f"{allowed} {rules}" if rules else "PING")
+        assert {reply[:6] for reply in client.pipeline(*commands)} == {"NOPERM"}, rules
+        run(node.client, allowed)
+    assert (names(nodes), key_count([a, b])) == ([["idx"]] * 3, 30)
+    run(client, *commands)
+
+
+def test_no_key_is_deleted_or_counted_twice_while_slots_move(new_server, start_until):
+    nodes = a, b = create_cluster(new_server, 2)
+    fill(nodes, 1500)
+    run(a.client, CREATE)
+    index_info(a)
+    gate = start_until(a, b, "SNAPSHOT-EOF")
+    before = key_count(nodes)
+    assert "slots are moving" in b.client.do("FT.DROPINDEX idx DD") and key_count(nodes) == before
+    assert index_info(b)["num_docs"] == 1500
+    gate.opened.set()
+    wait_for_state(b, "completed")
+    assert index_info(a)["num_docs"] == 1500
+    assert a.client.do("FT.DROPINDEX idx DD") == "OK" and key_count(nodes) == before - 1500
+
+
+def test_a_temporary_index_expires_on_all_nodes(new_server):
+    nodes = create_cluster(new_server, 2)
+    leader, other = by_id(nodes)
+    fill(nodes)
+    assert {node.client.do("ACL SETUSER u on nopass +@all ~*") for node in nodes} == {"OK"}
+    temporary = "FT.CREATE {} TEMPORARY {} PREFIX 1 doc:{} SCHEMA t TAG".format
+    run(leader.client, "DEBUG PAUSE-CRON 1", temporary("deletes", 1, 1), temporary("skips", "1 SKIPINITIALSCAN", 2))
+    run(leader.server.client(), "AUTH u x", temporary("denied", 1, 2))
+    run(other.client, "ACL SETUSER u resetkeys")
+    run(leader.client, "DEBUG PAUSE-CRON 0")
+    wait_for_names(nodes)
+    assert key_count(nodes) == 30 - 11
+    wait_until(lambda: leader.server.log().count("its keys are kept") == 2)
+
+
+@pytest.mark.parametrize("peer", [REDIS, *NEWER_PEERS])
+def test_a_stock_primary_with_slots_prevents_changes(new_server, peer):
+    a, b, stock = create_cluster(new_server, [None, None, peer])
+    reply = a.client.do(CREATE)
+    assert "needs a current Basalt on every primary" in reply and stock.address in reply and names([a, b]) == [[], []]
+
+
+def test_a_silent_primary_is_left_out(new_server):
+    nodes = leader, other, silent = by_id(create_cluster(new_server, 3))
+    run(other.client, "CONFIG SET cluster-node-timeout 1000")
+    suspend(silent.server.process)
+    try:
+        wait_until(lambda: other.client.do(CREATE) in ("OK", "Index already exists"))
+    finally:
+        silent.server.process.send_signal(signal.SIGCONT)
+    wait_for_names(nodes, "idx")
+
+
+def test_hostile_messages(new_server, tiered):
+    """The test takes the port of a killed node, and learns the cluster's secret there."""
+    node, dead = by_id(create_cluster(new_server, 2, args=AOF))
+    dead.server.kill()
+    wait_until(lambda: can_listen_on(dead.port))
+    with socket.create_server(("127.0.0.1", dead.port)) as listener:
+        listener.settimeout(30)
+        for answer in b"$-1\r\n", b"$3\r\nabc\r\n", b"*1\r\n:1\r\n", b"?\r\n", b"$72\r\n" + b"\xff" * 72 + b"\r\n":
+            node.client.send(*CREATE.split())
+            with listener.accept()[0] as peer, peer.makefile("rb") as lines:
+                secret = [lines.readline() for _ in range(12)][6].strip()
+                peer.sendall(b"+OK\r\n" + answer)
+                assert dead.address in node.client.reply()
+                peer.sendall(b"" if answer == b"?\r\n" else b"+unasked\r\n")
+                lines.read()
+    internal, rng = node.server.client(), random.Random(1)
+    run(node.client, f"CLUSTER FORGET {dead.id}", "CLUSTER DELSLOTSRANGE " + node.nodes()[node.id].slots[0].replace("-", " "),
+        "CLUSTER ADDSLOTSRANGE 0 16383", CREATE, "FT.ALIASADD a idx")
+    wait_until(lambda: node.client.do("HSET doc:1 t a") == 1)
+    assert internal("AUTH", "internal connection", secret) == "OK"
+    record = internal("CLUSTER", "INDEXGET")[80:]
+
+    def requests():
+        report = internal("CLUSTER", "INDEXSTATE")
+        revision = struct.pack("<Q", struct.unpack("<Q", report[:8])[0] + 1)
+        terms = report[:24] + report[32:40] + revision + bytes(8)
+        return [[b"INDEXPUT", terms, revision + record], [b"INDEXOFFER", revision], [b"INDEXINFO", terms, b"default", b"FT.INFO", b"idx"],
+                *([word, terms, b"default", *command.split()] for word in (b"INDEXCHECK", b"INDEXAPPLY", b"INDEXPURGE")
+                  for command in (b"DEL doc:1", b"FT.CREATE x", b"FT.ALIASUPDATE b idx", b"FT.DROPINDEX idx"))]
+
+    assert all("only for the internal" in node("CLUSTER", *request) for request in [*requests(), ["INDEXGET"], ["INDEXSTATE"]])
+    with node.server.client() as gone:  # a deletion whose sender has given up
+        assert gone("AUTH", "internal connection", secret) == node.client.do(PAUSE) == "OK"
+        gone.send_raw(encode("CLUSTER", *requests()[-1], "DD"))
+        wait_until(lambda: b"indexpurge" in node("CLIENT", "LIST"))
+    run(node.client, "CLIENT LIST", "CLIENT UNPAUSE")
+    wait_until(lambda: b"indexpurge" not in node("CLIENT", "LIST"))
+    for _ in range(tiered(200, 10000)):
+        request, before = rng.choices(requests(), [12] + [1] * 14)[0], internal("CLUSTER", "INDEXSTATE")[:24]
+        text = request[i := rng.randrange(1, len(request))]
+        at = rng.randrange(len(text))
+        request[i] = rng.choice([text, text[:at], text[:at] + rng.randbytes(1) + text[at + 1:]])
+        assert not isinstance(internal("CLUSTER", *request), Error) or internal("CLUSTER", "INDEXSTATE")[:24] == before
+    before = names([node])
+    node.server.kill()
+    node.start()
+    assert (names([node]), node("DBSIZE")) == (before, 1)
