@@ -6,7 +6,7 @@
  * farther than all results.
  *
  * The time goes to cache misses. The unvisited neighbours of a node are therefore collected first, and their vectors
- * are prefetched together.
+ * are prefetched together. Most of them are farther than all results, which their sketches can show if they have any.
  *
  * A search that runs out of candidates before it has enough results goes on at any unvisited node. A graph in several
  * pieces thus cannot make a result short, and insertions join the pieces.
@@ -23,6 +23,8 @@ enum {
     AHEAD = 2,          /* how many vectors ahead are prefetched beyond their first lines */
     AHEAD_BYTES = 1024, /* bytes prefetched of each; the CPU prefetches the rest itself */
     HEAP_WORK = 32,
+    SKETCH_CREDIT =
+        256, /* a search stops reading sketches once they have kept this many more nodes than they dropped */
 };
 
 #define SIGN_BIT UINT32_C(0x80000000)
@@ -83,13 +85,14 @@ void hnsw__clear_marks(struct hnsw_words *marks, const struct hnsw *graph) {
 
 /* ---- comparing ---- */
 
-/* Writes the keys of at most BATCH nodes. */
-static void measure(struct hnsw_search *search, const uint32_t *ids, size_t count, uint64_t *keys_out) {
-    const struct vector_space *space = &search->graph->space;
+/* Writes the distances of at most BATCH nodes. */
+ATTR_HOT_INLINE void measure_batch(const struct hnsw *graph, const struct vector *from, const uint32_t *ids,
+                                   size_t count, float *distances_out) {
+    const struct vector_space *space = &graph->space;
     const struct vector *vectors[BATCH];
     size_t bytes = sizeof(struct vector) + MIN_OF(space->data_bytes, AHEAD_BYTES);
     for (size_t i = 0; i < count; i++) {
-        vectors[i] = hnsw_get(search->graph, ids[i])->vector;
+        vectors[i] = hnsw_get(graph, ids[i])->vector;
         prefetch_line(vectors[i]);
         prefetch_line((const char *)vectors[i] + CACHE_LINE_BYTES);
     }
@@ -98,8 +101,23 @@ static void measure(struct hnsw_search *search, const uint32_t *ids, size_t coun
     for (size_t i = 0; i < count; i++) {
         if (i + AHEAD < count)
             prefetch_lines(vectors[i + AHEAD], bytes);
-        keys_out[i] = key_of(space->distance(space, search->query.vector, vectors[i]), ids[i]);
+        distances_out[i] = space->distance(space, from, vectors[i]);
     }
+}
+
+void hnsw__measure(const struct hnsw *graph, const struct vector *from, const struct hnsw_edges *edges,
+                   float *distances_out) {
+    for (size_t done = 0; done < edges->count; done += BATCH)
+        measure_batch(graph, from, edges->ids + done, MIN_OF(edges->count - done, BATCH),
+                      distances_out + done);
+}
+
+/* Writes the keys of at most BATCH nodes. */
+static void measure(struct hnsw_search *search, const uint32_t *ids, size_t count, uint64_t *keys_out) {
+    float distances[BATCH];
+    measure_batch(search->graph, search->query.vector, ids, count, distances);
+    for (size_t i = 0; i < count; i++)
+        keys_out[i] = key_of(distances[i], ids[i]);
     budget_charge(search->budget, (int64_t)count * hnsw_distance_work(search->graph));
 }
 
@@ -213,6 +231,27 @@ static bool visit_any(struct hnsw_search *search) {
     return true;
 }
 
+/* Drops those of at most BATCH nodes whose sketches prove that they are too far. Returns the number of the others. */
+static size_t drop_by_sketch(struct hnsw_search *search, uint32_t *ids, size_t count) {
+    const struct hnsw *graph = search->graph;
+    const void *sketches[BATCH], *own = hnsw_sketch_of(graph, search->query.vector);
+    float limit = result_of(search->results.items[0]).distance;
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++)
+        prefetch_line(hnsw_get(graph, ids[i]));
+    for (size_t i = 0; i < count; i++) {
+        sketches[i] = hnsw_sketch_of(graph, hnsw_get(graph, ids[i])->vector);
+        prefetch_lines(sketches[i], graph->sketch_bytes);
+    }
+    for (size_t i = 0; i < count; i++) {
+        ids[kept] = ids[i];
+        kept += !(graph->distance_min(graph, own, sketches[i]) > limit);
+    }
+    search->sketch_credit += (int64_t)count - 2 * (int64_t)kept;
+    budget_charge(search->budget, (int64_t)count * hnsw_distance_work(graph) / 2);
+    return kept;
+}
+
 static void follow_edges(struct hnsw_search *search, uint32_t id) {
     const struct hnsw_edges *edges = hnsw_get_edges(search->graph, id, search->query.level);
     uint64_t *visited = search->visited.items;
@@ -226,6 +265,8 @@ static void follow_edges(struct hnsw_search *search, uint32_t id) {
             visited[other / 64] = word | bit;
             count += !(word & bit);
         }
+        if (search->sketch_credit > 0 && is_full(search))
+            count = drop_by_sketch(search, fresh, count);
         offer_batch(search, fresh, count);
     }
 }
@@ -283,6 +324,7 @@ void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, con
     search->query = *query;
     search->query.breadth = MAX_OF(query->breadth, query->count);
     search->expanded = NO_KEY;
+    search->sketch_credit = graph->sketch_bytes != 0 ? SKETCH_CREDIT : 0;
     search->spare_breadth = query->count;
     search->expansions = search->result_count = search->next_id = 0;
     search->candidates.count = search->results.count = search->unfiltered.count = 0;

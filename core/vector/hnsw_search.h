@@ -58,6 +58,7 @@ struct hnsw_search {
     size_t twins_expanded; /* twins expanded in a row, not counting the first */
     size_t twins_accepted; /* twins in that run that became results */
     size_t spare_breadth;  /* how much twins may still add to query.breadth */
+    int64_t sketch_credit; /* sketches are read while this is positive */
     size_t result_count;
     struct budget *budget;        /* of the running step */
     struct hnsw_words visited;    /* one bit for each node */
@@ -94,6 +95,10 @@ struct hnsw_result hnsw_search_get(const struct hnsw_search *search, size_t nth)
 static inline int64_t hnsw_distance_work(const struct hnsw *graph) {
     return 24 + graph->space.data_bytes / 16;
 }
+
+/* For this directory: writes the distance from a vector to each node of a list. */
+void hnsw__measure(const struct hnsw *graph, const struct vector *from, const struct hnsw_edges *edges,
+                   float *distances_out);
 
 /* ---- a set of IDs, for this directory: one bit for each node ---- */
 

@@ -106,12 +106,9 @@ static void join(struct hnsw_update *update, uint32_t a, uint32_t b, float dista
 static float *measure_edges(struct hnsw_update *update, uint32_t id) {
     const struct hnsw_edges *edges = list(update, id);
     DYNARRAY_RESERVE(&update->distances, edges->count);
-    float *distances = update->distances.items;
-    for (uint32_t i = 0; i < edges->count; i++)
-        prefetch_lines(hnsw_get(update->graph, edges->ids[i])->vector, 2 * CACHE_LINE_BYTES);
-    for (uint32_t i = 0; i < edges->count; i++)
-        distances[i] = distance_between(update, id, edges->ids[i]);
-    return distances;
+    hnsw__measure(update->graph, hnsw_get(update->graph, id)->vector, edges, update->distances.items);
+    budget_charge(update->budget, edges->count * hnsw_distance_work(update->graph));
+    return update->distances.items;
 }
 
 static uint32_t find_greatest(const float *distances, uint32_t count) {

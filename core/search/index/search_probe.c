@@ -186,7 +186,8 @@ static size_t take_batch(struct search_probe *probe, struct budget *budget, uint
 static void scan_vectors(struct search_probe *probe, struct budget *budget) {
     uint32_t numbers[BATCH];
     const struct vector *ahead[BATCH];
-    size_t count = take_batch(probe, budget, numbers), bytes = search_vectors__size(&probe->vectors->space);
+    size_t count = take_batch(probe, budget, numbers);
+    size_t bytes = sizeof(struct vector) + probe->vectors->space.graph.space.data_bytes;
     for (size_t i = 0; i < count; i++) {
         ahead[i] = search_vectors__slot(probe->vectors, numbers[i]).only;
         prefetch_line(ahead[i]);
