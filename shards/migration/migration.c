@@ -16,7 +16,6 @@ void migration_init(struct shard *shard) {
     if (shard->index == 0 && config_cluster(shard->engine.config)->cluster_enabled) {
         local->tasks = mem_zalloc(sizeof *local->tasks);
         link_init_head(&local->tasks->replies);
-        link_init_head(&local->tasks->question.sockets.all);
     }
 }
 

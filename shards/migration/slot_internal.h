@@ -10,6 +10,7 @@
 #include "shards/migration/migration.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
+#include "shards/nodes/node_call.h"
 
 /* What another node has said about itself with CLUSTER SYNCSLOTS CONF. It belongs to that node's connection
  * (shard_conn.slot_peer). */
@@ -31,10 +32,8 @@ struct slot_question {
     bool has_resumed; /* the view that ends the pause is on its way */
     bool is_logged;   /* that the pause outlasts its timeout */
     int64_t paused_ms, asked_ms;
-    struct outbound_set sockets;
-    struct outbound *outbound; /* NULL: no question is open */
-    struct buf answer;
-    bool is_closed;
+    struct node_call call;
+    bool is_open; /* the call has not ended */
 };
 
 struct slot_tasks {

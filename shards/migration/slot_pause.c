@@ -11,13 +11,11 @@
  *   I2  The timeout ends the pause only without min-replicas-to-ack, or if the destination cannot be asked. */
 #include "cluster/migration/slot_import.h"
 #include "core/config/sections/cluster.h"
-#include "core/config/sections/network.h"
 #include "core/config/sections/replication.h"
-#include "core/config/sections/tls.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/runtime/injected_bugs.h"
 
-enum { ASK_AGAIN_MS = 500, ANSWER_MS_MAX = 5000, ANSWER_BYTES_MAX = 1024 };
+enum { ASK_AGAIN_MS = 500, ANSWER_MS_MAX = 5000 };
 
 /* ---- every shard ---- */
 
@@ -37,62 +35,37 @@ void slot_pause__note_view(struct shard *shard) {
 
 /* ---- shard 0: asking the destination ---- */
 
-static void on_answer_data(void *ctx, struct bytes data) {
-    struct slot_question *question = ctx;
-    if (question->answer.len < ANSWER_BYTES_MAX)
-        buf_put_bytes(&question->answer, data);
-}
-
-static void on_answer_end(void *ctx) {
-    struct slot_question *question = ctx;
-    question->is_closed = true;
+static void on_answer(ATTR_UNUSED struct shard *shard, struct node_call *call) {
+    CONTAINER_OF(call, struct slot_question, call)->is_open = false;
 }
 
 static void close_question(struct slot_question *question) {
-    if (question->outbound != NULL)
-        outbound_close(question->outbound);
-    question->outbound = NULL;
-    question->is_closed = false;
-    buf_deinit(&question->answer);
+    node_call_deinit(&question->call);
+    question->is_open = false;
 }
 
 static void ask_destination(struct shard *shard, struct slot_question *question) {
-    static const struct outbound_ops ops = {on_answer_data, on_answer_end};
     const struct cluster_view *view = slots_view(shard);
-    const struct cluster_view_node *dest = &view->nodes[view->paused_for];
-    bool is_tls = config_tls(shard->server->config)->tls_replication;
-    question->sockets.io = shard->io;
-    question->sockets.ops = &ops;
-    question->sockets.tls = is_tls ? shard->server->tls : NULL;
-    question->sockets.source_ip = config_network(shard->server->config)->bind_source_addr;
+    question->call = (struct node_call){.node = view->nodes[view->paused_for], .on_end = on_answer};
     question->asked_ms = migration__now_ms(shard);
-    question->outbound =
-        outbound_open(&question->sockets, dest->ip, is_tls ? dest->tls_port : dest->port, question);
-    if (question->outbound == NULL)
-        return;
-    char secret[SLOT_IMPORT_SECRET_CHARS + 1];
-    struct buf text = {0};
-    shard->server->hooks->get_cluster_secret(shard->server, secret);
-    slot_task_put_auth(&text, secret);
+    question->is_open = true;
     struct resp_out out =
-        slot_task_put_command(&text, "RENOUNCE", 1 + slot_task_put_ranges(&view->paused, NULL));
+        slot_task_put_command(&question->call.request, "RENOUNCE", 1 + slot_task_put_ranges(&view->paused, NULL));
     resp_bulk_cstr(&out, view->nodes[CLUSTER_VIEW_MYSELF].id);
     slot_task_put_ranges(&view->paused, &out);
-    outbound_write(question->outbound, buf_bytes(&text));
-    buf_deinit(&text);
+    node_call_start(shard, &question->call);
 }
 
 /* Asks, or goes on asking. Returns true once the destination has renounced the slots. */
 static bool is_renounced(struct shard *shard, struct slot_question *question) {
-    struct bytes answer = buf_bytes(&question->answer), awaited = BYTES_LIT("+OK\r\n:1\r\n");
+    const struct node_call *call = &question->call;
     int64_t waited_ms = migration__now_ms(shard) - question->asked_ms;
-    if (bytes_equal(answer, awaited))
+    if (call->status == NODE_CALL_ANSWERED && bytes_equal(buf_bytes(&call->reply), BYTES_LIT(":1\r\n")))
         return true;
-    if (question->is_closed || answer.len >= awaited.len || waited_ms > ANSWER_MS_MAX)
+    if (waited_ms >= (question->is_open ? ANSWER_MS_MAX : ASK_AGAIN_MS)) {
         close_question(question);
-    if (question->outbound == NULL && waited_ms >= ASK_AGAIN_MS)
         ask_destination(shard, question);
-    outbound_flush(&question->sockets);
+    }
     return false;
 }
 

@@ -267,7 +267,7 @@ void migration_stop_tasks(struct shard *shard) {
         slot_task_fail(tasks->current, "the server is shutting down");
     (void)slot_tasks__cancel(shard, "shutdown");
     SHARD_WAIT_UNTIL(shard, tasks->current == NULL && tasks->pending_updates == 0 &&
-                                tasks->renouncing == NULL && link_is_empty(&tasks->question.sockets.all));
+                                tasks->renouncing == NULL && !tasks->question.is_paused);
 }
 
 void migration_note_confirmed(struct shard *shard, uint64_t revision) {

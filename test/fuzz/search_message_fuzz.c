@@ -1,0 +1,45 @@
+/* Fuzz target: the inquiries and answers that nodes exchange for a query.
+ *
+ * An input is refused, or can be packed again to a message of the same length. An accepted answer refers no slot
+ * twice, and none that was not asked about. */
+#include "shards/search/search_message.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+enum { ASKED_FIRST = 63, ASKED_LAST = 8192 };
+
+static void check_referrals(struct bytes referrals) {
+    struct slot_set seen = {0};
+    struct pack_reader reader = {.rest = referrals};
+    for (struct search_referral referral; search_message_take_referral(&reader, &referral);) {
+        struct pack_reader ranges = {.rest = referral.ranges};
+        for (unsigned first, last; search_message_take_range(&ranges, &first, &last);) {
+            must(first >= ASKED_FIRST && last <= ASKED_LAST);
+            must(slot_set_next(&seen, first) > last);
+            for (unsigned slot = first; slot <= last; slot++)
+                slot_set_add(&seen, slot);
+        }
+    }
+    must(!reader.has_failed);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+    struct bytes message = bytes_of((const char *)data, size);
+    struct buf asked = {0}, copy = {0};
+    struct search_inquiry inquiry;
+    struct search_answer answer;
+    if (search_message_parse_inquiry(message, &inquiry)) {
+        search_message_put_inquiry(&copy, &inquiry);
+        must(copy.len == size);
+        copy.len = 0;
+    }
+    search_message_put_range(&asked, ASKED_FIRST, ASKED_LAST);
+    if (search_message_parse_answer(message, buf_bytes(&asked), &answer)) {
+        search_message_put_answer(&copy, &answer);
+        must(copy.len == size);
+        check_referrals(answer.referrals);
+    }
+    buf_deinit(&asked);
+    buf_deinit(&copy);
+    return 0;
+}
