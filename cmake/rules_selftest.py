@@ -194,6 +194,8 @@ CASES += [(rules_commands.rule_command_ids, "shards/a.c", AT_ID_LIMIT + more, ex
     ("parent == COMMAND_NONE /* id == COMMAND_SET */ || REPL_COMMAND_EXEC == kind", 0)]]
 CASES += [
     (rules_commands.rule_command_ids, "core/handlers/a.c", AT_ID_LIMIT + "id == COMMAND_SET", 0),
+    (rules_structure.rule_node_calls, "shards/search/a.c", "hooks->get_cluster_secret(server, secret);", 1),
+    (rules_structure.rule_node_calls, "shards/nodes/a.c", "hooks->get_cluster_secret(server, secret);", 0),
     (rules_tier.rule_stubs, "core/handlers/string/a.c", "if (entry_is_stub(e))", 1),
     (rules_tier.rule_stubs, "shards/tier/a.c", "if (entry_is_stub(e))", 0),
     (rules_tier.rule_keys_acquire, "shards/txn/a.c", "key_locks_enter(locks, waiter);", 1),

@@ -248,6 +248,14 @@ def rule_struct_fields(tree):
             yield path, sources[path].line_of(match.start()), f"struct {name} has {count} fields; the limit is {limit}: {advice}"
 
 
-RULES = [rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
+def rule_node_calls(tree):
+    """Commands go to other nodes through shards/nodes. Only the streams of a slot import have connections of their own."""
+    for source in tree:
+        if source.path.startswith("shards/") and not source.path.startswith(("shards/nodes/", "shards/migration/slot_importer.c")):
+            for match in re.finditer(r"->get_cluster_secret\b", source.text):
+                yield source.path, source.line_of(match.start()), "use shards/nodes/node_call.h to send a command to another node"
+
+
+RULES = [rule_node_calls, rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_inbox_push, rule_commit_journal,
          rule_directory_size, rule_directory_cycles, rule_module_cycles, rule_table_reach]

@@ -8,9 +8,9 @@
 #include "net/outbound.h"
 #include "shards/migration/key_pause.h"
 #include "shards/migration/migration.h"
+#include "shards/nodes/node_call.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
-#include "shards/nodes/node_call.h"
 
 /* What another node has said about itself with CLUSTER SYNCSLOTS CONF. It belongs to that node's connection
  * (shard_conn.slot_peer). */

@@ -49,8 +49,8 @@ static void ask_destination(struct shard *shard, struct slot_question *question)
     question->call = (struct node_call){.node = view->nodes[view->paused_for], .on_end = on_answer};
     question->asked_ms = migration__now_ms(shard);
     question->is_open = true;
-    struct resp_out out =
-        slot_task_put_command(&question->call.request, "RENOUNCE", 1 + slot_task_put_ranges(&view->paused, NULL));
+    struct resp_out out = slot_task_put_command(&question->call.request, "RENOUNCE",
+                                                1 + slot_task_put_ranges(&view->paused, NULL));
     resp_bulk_cstr(&out, view->nodes[CLUSTER_VIEW_MYSELF].id);
     slot_task_put_ranges(&view->paused, &out);
     node_call_start(shard, &question->call);

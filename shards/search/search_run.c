@@ -31,7 +31,6 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/command/command_id.h"
 #include "core/config/sections/search.h"
 #include "core/search/schema/search_args.h"
 #include "shards/request/deferred.h"
@@ -656,7 +655,7 @@ static void run_start(struct exec *x, struct search_run *run) {
         .timeout_ms = config_search(config)->search_timeout,
         .default_dialect = (unsigned)config_search(config)->search_default_dialect,
     };
-    bool is_valid = x->command->id != COMMAND_CLUSTER_QUERY || run_read_inquiry(run);
+    bool is_valid = !(x->command->flags & CMD_INTERNAL) || run_read_inquiry(run);
     run_leave_handler(x, run, !is_valid || run_proceed(shard, run, run_begin(shard, run)));
 }
 

@@ -155,7 +155,7 @@ static void slots_apply(struct shard *shard, void *ctx) {
     slots->sequence = update->sequence;
     slots->departures += has_lost_keys(shard, old->view);
     slots->lacks_keys = !has_all_keys(update->view);
-    slots->is_alone = !slots->lacks_keys;
+    slots->is_alone = !cluster_view_has_other_primary(update->view);
     for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
         if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)
             slots->counters[slot] = (struct slot_counters){0};
