@@ -351,12 +351,13 @@ static enum search_match_result next_by_number(struct search_match *match, struc
     do {
         if (match->batch_at == match->batch_count && !fill_batch(match))
             return SEARCH_MATCH_END;
-        uint32_t number = match->batch[match->batch_at++], origin = search_match__origin(match, number);
-        if (origin != SEARCH_ORIGIN_UNKNOWN) {
+        uint32_t number = match->batch[match->batch_at++], witness = search_match__witness(match, number);
+        if (witness != SEARCH_WITNESS_UNKNOWN) {
             budget_charge(budget, HIT_WORK);
-            *hit_out = (struct search_hit){.number = number,
-                                           .score = search_match__score_origin(match, number, origin, budget),
-                                           .distances = match->distances};
+            *hit_out =
+                (struct search_hit){.number = number,
+                                    .score = search_match__score_witness(match, number, witness, budget),
+                                    .distances = match->distances};
             return match->has_failed ? SEARCH_MATCH_END : SEARCH_MATCH_HIT;
         }
         if (make_hit(match, number, budget, hit_out))
@@ -410,7 +411,7 @@ static bool complete_candidates(struct search_match *match, struct budget *budge
 }
 
 /* True if the query is one word or pattern, whose score depends only on frequencies and the length. */
-static bool can_use_origins(const struct search_match *match) {
+static bool can_use_witnesses(const struct search_match *match) {
     const struct search_scorer *scorer = match->options.scorer;
     return match->root.node->kind == SEARCH_NODE_WORD && match->options.query->vector_count == 0 &&
            scorer != NULL && scorer->term != NULL && !(scorer->flags & SEARCH_SCORER_BY_DISTANCE);
@@ -420,8 +421,8 @@ ATTR_NOINLINE static bool find_candidates(struct search_match *match, struct bud
     const struct search_query *query = match->options.query;
     must(match->phase >= SEARCH_COLLECTING);
     must(match->statistics != NULL || !search_match_needs_statistics(match));
-    if (match->phase == SEARCH_COLLECTING && match->origins.entries == NULL && can_use_origins(match))
-        search_origins_init(&match->origins, &match->arena, match->root.estimate);
+    if (match->phase == SEARCH_COLLECTING && match->witnesses.entries == NULL && can_use_witnesses(match))
+        search_witnesses_init(&match->witnesses, &match->arena, match->root.estimate);
     if (match->phase == SEARCH_COLLECTING && !search_match__collect(match, budget))
         return false;
     match->phase = SEARCH_FILTERING;

@@ -7,8 +7,8 @@
 #include "core/base/dynarray.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_needle.h"
-#include "core/search/index/search_origins.h"
 #include "core/search/index/search_score.h"
+#include "core/search/index/search_witnesses.h"
 
 enum {
     SEARCH_FEW_TERMS_MAX = 4, /* up to this many terms, a record is searched for each of them */
@@ -125,7 +125,7 @@ struct search_score_cache {
 
 /* A term whose documents in the query's hash slots have yet to be counted for the statistics. */
 struct search_uncounted {
-    const struct search_clause *clause; /* its leaf */
+    const struct search_clause *clause; /* the leaf that has the term */
     uint64_t id;                        /* in the statistics */
     size_t first; /* the term in search_match.expansions; a stem has all expansions of its leaf */
 };
@@ -188,7 +188,7 @@ struct search_match {
     const struct search_statistics *statistics; /* the statistics that scores use; may be NULL */
     double average_length;
     struct search_score_cache score_cache, idf_cache;
-    struct search_origins origins;
+    struct search_witnesses witnesses;
 
     /* the current document */
     const struct search_record *record;
@@ -236,11 +236,11 @@ static inline const struct slot_set *search_match__hash_slots_now(struct search_
     return match->hash_slots;
 }
 
-/* The origin of a candidate, or SEARCH_ORIGIN_UNKNOWN if its record must be read. */
-static inline uint32_t search_match__origin(const struct search_match *match, uint32_t number) {
-    if (match->origins.entries == NULL || search_bitmap_has(&match->watch.changed, number))
-        return SEARCH_ORIGIN_UNKNOWN;
-    return search_origins_find(match->origins, match->index, number);
+/* The witness of a candidate, or SEARCH_WITNESS_UNKNOWN if its record must be read. */
+static inline uint32_t search_match__witness(const struct search_match *match, uint32_t number) {
+    if (match->witnesses.entries == NULL || search_bitmap_has(&match->watch.changed, number))
+        return SEARCH_WITNESS_UNKNOWN;
+    return search_witnesses_find(match->witnesses, match->index, number);
 }
 
 /* The steps of a query with a key filter, which return true when they are done. search_match__select fills
@@ -270,9 +270,9 @@ bool search_match__test(struct search_match *match, struct search_clause *clause
 double search_match__score(struct search_match *match, const struct search_record *record,
                            struct budget *budget);
 
-/* The score of a match whose origin is known. It does not read the record. */
-double search_match__score_origin(struct search_match *match, uint32_t number, uint32_t origin,
-                                  struct budget *budget);
+/* The score of a match whose witness is known. It does not read the record. */
+double search_match__score_witness(struct search_match *match, uint32_t number, uint32_t witness,
+                                   struct budget *budget);
 
 /* True if the words of the clause's children are as close as the phrase demands. The children must have been
  * evaluated for the current document with wants_positions, as for search_match__distance. */

@@ -450,10 +450,10 @@ static double finish_score(const struct search_scorer *scorer, double score) {
     return isnan(score) ? 0 : scorer->finish ? scorer->finish(score) : score;
 }
 
-/* Scores a document of that length whose scan would find only the origin's term, once. */
-ATTR_NOINLINE static double score_single_sighting(struct search_match *match, uint32_t origin,
+/* Scores a document of that length whose scan would find only the witness's term, once. */
+ATTR_NOINLINE static double score_single_sighting(struct search_match *match, uint32_t witness,
                                                   uint32_t length, struct budget *budget) {
-    uint32_t term = search_origins_term(origin), field = origin % SEARCH_ORIGIN_FIELDS;
+    uint32_t term = search_witnesses_term(witness), field = witness % SEARCH_WITNESS_FIELDS;
     struct search_record record = {.length = length};
     match->record = &record;
     match->wants_score = true;
@@ -469,13 +469,13 @@ ATTR_NOINLINE static double score_single_sighting(struct search_match *match, ui
     return score;
 }
 
-double search_match__score_origin(struct search_match *match, uint32_t number, uint32_t origin,
-                                  struct budget *budget) {
+double search_match__score_witness(struct search_match *match, uint32_t number, uint32_t witness,
+                                   struct budget *budget) {
     uint32_t length = search_summary_get(match->index, number)->length;
-    uint64_t key = ((uint64_t)origin << 16 | length) * SCORE_KEY_MULTIPLIER;
+    uint64_t key = ((uint64_t)witness << 16 | length) * SCORE_KEY_MULTIPLIER;
     struct search_cached_score *cached = cache_slot(match, &match->score_cache, key);
     if (cached->key != key)
-        *cached = (struct search_cached_score){key, score_single_sighting(match, origin, length, budget)};
+        *cached = (struct search_cached_score){key, score_single_sighting(match, witness, length, budget)};
     return cached->value;
 }
 

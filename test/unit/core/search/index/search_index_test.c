@@ -518,8 +518,17 @@ static void check_split_scores(struct model *m, const struct search_query *query
     if (sum != NULL)
         search_statistics_merge(sum, search_match_statistics(parts[1]));
     for (unsigned i = 0; i < 2; i++) {
+        if (below(m, 2)) { /* as in a cluster, a new matcher gets the sum before its first step */
+            search_match_free(parts[i]);
+            parts[i] = search_match_new(m->f.index,
+                                        &(struct search_match_options){
+                                            .query = query,
+                                            .scorer = search_scorer_find(bytes_cstr(scorer)),
+                                            .filter = {below(m, 3) ? NULL : accepts_any, NULL, &slots[i]}});
+        }
         if (sum != NULL)
             search_match_use_statistics(parts[i], sum);
+        must(search_match_prepare(parts[i], BUDGET_UNLIMITED));
         run(&m->f, parts[i], scores);
     }
     search_statistics_free(sum);
