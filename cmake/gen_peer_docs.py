@@ -33,7 +33,6 @@ COMMAND_NOTES = {
     r"timeseries\.(clusterset|refreshcluster)": "missing: [label queries](TIME_SERIES.md) do not span a cluster",
     r"ft\.(aggregate|alter|create|search)": "without [some options](SEARCH.md#not-supported)",
     r"ft\._restoreifnx": "for slot migrations from Redis",
-    r"ft\.config": "missing: use CONFIG",
     r"ft\.synupdate": "returns an error: there are no synonyms",
     "|".join(map(re.escape, SEARCH_MISSING)): "missing",
 }

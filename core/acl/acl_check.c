@@ -47,8 +47,21 @@ static const struct {
 
 /* ---- commands ---- */
 
+/* False for a command that does the work of another one, which the selector does not allow. Otherwise a tenant with
+ * +@search could lift the limits of all queries. */
+static bool allows_underlying_command(const struct acl_selector *selector, const struct command *c) {
+    switch (c->id) {
+    case COMMAND_FT_CONFIG_GET:
+    case COMMAND_FT_CONFIG_HELP: return acl_commands_has(&selector->commands, COMMAND_CONFIG_GET);
+    case COMMAND_FT_CONFIG_SET: return acl_commands_has(&selector->commands, COMMAND_CONFIG_SET);
+    default: return true;
+    }
+}
+
 static bool allows_command(const struct acl_selector *selector, const struct call *call) {
     const struct command *c = command_visible(call->command);
+    if (!allows_underlying_command(selector, c))
+        return false;
     if (acl_commands_has(&selector->commands, c->id) || (c->flags & CMD_NO_AUTH))
         return true;
     for (size_t i = 0; i < selector->first_args.count && call->argc > 1; i++) {

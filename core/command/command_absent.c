@@ -11,12 +11,11 @@ static const char *const absent_names[] = {
 };
 
 static const char *const search_names[] = {
-    "ft.spellcheck", "ft.config",
+    "ft.spellcheck",
     "ft.dictadd", "ft.dictdel", "ft.dictdump", "ft.synadd", "ft.syndump",
-    "ft.sugadd", "ft.sugdel", "ft.sugget", "ft.suglen",
     "ft.add", "ft.del", "ft.get", "ft.mget",
     /* not listed in SUPPORT.md by cmake/gen_peer_docs.py */
-    "ft.config|get", "ft.config|set", "ft.config|help", "ft.cursor|profile", "ft.debug", "ft.safeadd",
+    "ft.cursor|profile", "ft.debug", "ft.safeadd",
     "ft._createifnx", "ft._alterifnx", "ft._dropifx", "ft._dropindexifx",
     "ft._aliasaddifnx", "ft._aliasdelifx",
 };

@@ -178,6 +178,12 @@ unsigned config_id_of(const char *name);
 const char *config_name(unsigned id);
 unsigned config_flags(unsigned id);
 
+/* A directive's description in one line; a static string. */
+const char *config_description(unsigned id);
+
+/* True if the directive's values are yes and no. */
+bool config_is_boolean(unsigned id);
+
 /* True if `text` has the characters of a hostname or IP address, and 1 to 255 of them. */
 bool config_is_host(struct bytes text);
 

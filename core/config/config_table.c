@@ -136,3 +136,13 @@ unsigned config_flags(unsigned id) {
     must(id < CONFIG_COUNT);
     return config__rows[id].flags;
 }
+
+const char *config_description(unsigned id) {
+    must(id < CONFIG_COUNT);
+    return config__rows[id].help;
+}
+
+bool config_is_boolean(unsigned id) {
+    must(id < CONFIG_COUNT);
+    return config__rows[id].kind == CONFIG__BOOL;
+}

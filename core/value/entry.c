@@ -154,8 +154,8 @@ struct entry *entry_new_str(struct bytes key, struct bytes value, int64_t expire
 }
 
 static void entry_put_object(struct entry *e, uint8_t encoding, void *object) {
-    must(encoding < 16);
-    e->meta = (e->meta & 0x0fffffffu) | (uint32_t)encoding << 28;
+    must(encoding < 8);
+    e->meta = (e->meta & 0x1fffffffu) | (uint32_t)encoding << 29;
     memcpy(e->parts + entry_payload_offset(e), &object, sizeof(object));
 }
 

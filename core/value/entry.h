@@ -12,7 +12,7 @@
  * The parts in brackets are optional. Those that are present follow each other in this order:
  *
  *   offset  bytes  field
- *        0      4  meta     bits 0..23 lru, 24..27 type, 28..31 encoding of an object
+ *        0      4  meta     bits 0..23 lru, 24..28 type, 29..31 encoding of an object
  *        4      2  key_len  0xffff: the length is in the wide part
  *        6      1  flags    ENTRY_FLAG_*, payload kind
  *        7      1  val_len  length of an inline value; 0xff: the length is in the wide part.
@@ -51,8 +51,8 @@ enum { ENTRY_ALIGNMENT = 8 };
 enum { ENTRY_ALIGNMENT = 16 };
 #endif
 
-_Static_assert(VALUE_TYPE_COUNT <= 16,
-               "types.def has more than 16 types: widen the type field of entry.meta");
+_Static_assert(VALUE_TYPE_COUNT <= 32,
+               "types.def has more than 32 types: widen the type field of entry.meta");
 
 #define ENTRY_NO_EXPIRE INT64_C(-1)
 
@@ -102,7 +102,7 @@ struct entry *entry_new_int(struct bytes key, int64_t value, int64_t expire_ms);
  * Does not try the integer encoding. */
 struct entry *entry_new_big(struct bytes key, struct blob *blob, size_t len, int64_t expire_ms);
 
-/* Creates an entry that takes ownership of `object`. `type` is not VALUE_STRING and `encoding` is below 16. */
+/* Creates an entry that takes ownership of `object`. `type` is not VALUE_STRING and `encoding` is below 8. */
 struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t encoding, void *object);
 
 /* Frees the entry and its value; NULL is allowed. */
@@ -128,7 +128,7 @@ static inline enum entry_payload entry_payload(const struct entry *e) {
 }
 
 static inline enum value_type entry_type(const struct entry *e) {
-    return (enum value_type)(e->meta >> 24 & 15);
+    return (enum value_type)(e->meta >> 24 & 31);
 }
 
 static inline bool entry_has_expire(const struct entry *e) {
@@ -157,7 +157,7 @@ static inline bool entry_is_expired(const struct entry *e, int64_t now_ms) {
 
 /* True if the object's encoding supports field TTLs. */
 static inline bool entry_has_field_ttls(const struct entry *e) {
-    return (e->meta >> 28 & VALUE_ENCODING_TTL) != 0;
+    return (e->meta >> 29 & VALUE_ENCODING_TTL) != 0;
 }
 
 int64_t entry__field_expire_ms(const struct entry *e);
@@ -310,9 +310,9 @@ static inline void *entry_object(const struct entry *e) {
     return object;
 }
 
-/* The object's encoding, a number below 16 whose meaning depends on the type, such as enum hash_encoding. */
+/* The object's encoding, a number below 8 whose meaning depends on the type, such as enum hash_encoding. */
 static inline uint8_t entry_object_encoding(const struct entry *e) {
-    return (uint8_t)(e->meta >> 28);
+    return (uint8_t)(e->meta >> 29);
 }
 
 /* Stores the object's new address and encoding. Neither frees the old object nor moves the entry. */

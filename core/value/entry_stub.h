@@ -6,7 +6,7 @@
 /* What a stub has besides its key, its expiry and its LRU bits. */
 struct entry_stub_fields {
     uint64_t location;
-    uint8_t kind; /* bits 0..3: the type; bits 4..7: the encoding */
+    uint8_t kind; /* bits 0..4: the type; bits 5..7: the encoding */
     uint8_t length_bin;
 };
 

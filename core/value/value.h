@@ -16,8 +16,8 @@ struct cow;
 struct digest;
 struct mem_defrag;
 
-/* Encodings are numbers below 16. This bit marks those with field TTLs; see value_ops.due_ms. */
-enum { VALUE_ENCODING_TTL = 8 };
+/* Encodings are numbers below 8. This bit marks those with field TTLs; see value_ops.due_ms. */
+enum { VALUE_ENCODING_TTL = 4 };
 
 /* For value_ops.movable_bytes_max: decoding a collection of this size takes about half a millisecond. */
 enum { VALUE_MOVABLE_BYTES_MAX = 64 << 10 };

@@ -4,6 +4,8 @@
  * (server->snapshot; see live_config.h). Once all shards have installed the new copy, the old one is freed and the
  * reply is sent. Concurrent CONFIG SETs reach every shard in the same order, because shard 0 sends each copy in the
  * step that makes it (scatter_gather.h). */
+#include "shards/admin/cmd_config.h"
+
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
@@ -120,15 +122,14 @@ struct config_outcome {
 
 /* Runs CONFIG SET on the master copy. The connection may belong to another shard, but its address may be read here: the
  * address is constant, and the connection exists until it gets the reply. */
-static void config_change_master(struct shard *shard, const struct request *r,
-                                 struct config_outcome *outcome) {
+static void config_change_master(struct shard *shard, const struct conn *conn, const struct bytes *words,
+                                 int word_count, struct config_outcome *outcome) {
     struct server *server = shard->server;
     struct config_ids changed;
-    const struct conn *conn = r->to.conn;
-    size_t count = (size_t)(r->argc - 2) / 2;
+    size_t count = (size_t)word_count / 2;
     struct config_pair *pairs = mem_alloc(count * sizeof *pairs);
     for (size_t i = 0; i < count; i++)
-        pairs[i] = (struct config_pair){r->argv[2 + 2 * i], r->argv[3 + 2 * i]};
+        pairs[i] = (struct config_pair){words[2 * i], words[2 * i + 1]};
     struct config_apply apply = {
         .owner = server, .apply = live_config_apply, .caller_is_local = conn && conn_is_local(conn)};
     bool is_set = config_set(server->config, pairs, count, &apply, &changed, &outcome->error);
@@ -151,7 +152,7 @@ static void config_thread_collect(struct shard *shard, const void *input, void *
     struct config_outcome *outcome = result;
     if (shard->index != 0)
         return;
-    config_change_master(shard, r, outcome);
+    config_change_master(shard, r->to.conn, r->argv + 2, r->argc - 2, outcome);
     if (outcome->change) /* send the new copy at once, or a later CONFIG SET could send its copy first */
         scatter_gather_start_silent(shard, &config_swap, outcome->change);
 }
@@ -196,9 +197,21 @@ static bool config_is_denied_while_loading(const struct exec *x) {
     return false;
 }
 
-void cmd_config_set(struct exec *x) {
+void cmd_config_set_directives(struct exec *x, const struct bytes *words, int word_count) {
     struct shard *shard = x->host;
     struct config_outcome outcome = {0};
+    config_change_master(shard, shard->current->to.conn, words, word_count, &outcome);
+    if (outcome.error.len)
+        resp_error(x->out, buf_bytes(&outcome.error));
+    else if (outcome.change)
+        scatter_gather_start(x, &config_swap, outcome.change);
+    else
+        resp_ok(x->out);
+    buf_deinit(&outcome.error);
+}
+
+void cmd_config_set(struct exec *x) {
+    struct shard *shard = x->host;
     if (x->argc & 1) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return;
@@ -213,14 +226,7 @@ void cmd_config_set(struct exec *x) {
         scatter_gather_start_with_request(x, &config_thread);
         return;
     }
-    config_change_master(shard, shard->current, &outcome);
-    if (outcome.error.len)
-        resp_error(x->out, buf_bytes(&outcome.error));
-    else if (outcome.change)
-        scatter_gather_start(x, &config_swap, outcome.change);
-    else
-        resp_ok(x->out);
-    buf_deinit(&outcome.error);
+    cmd_config_set_directives(x, x->argv + 2, x->argc - 2);
 }
 
 /* ---- RESETSTAT ---- */

@@ -227,8 +227,7 @@ static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) 
  * task and returns false. */
 static bool check_commands(const struct shard *shard, struct slot_exporter *exporter, struct buf *commands) {
     const char *why;
-    bool lacks_modules = repl_types_lacked_modules(shard->engine.config, REPL_LEVEL_REDIS_8) != 0 ||
-                         repl_types_level_of_search(shard->engine.config) > REPL_LEVEL_REDIS_8;
+    bool lacks_modules = repl_types_lacked_modules(shard->engine.config, REPL_LEVEL_REDIS_8) != 0;
     if (exporter->is_to_basalt || (shard->engine.names == NULL && !lacks_modules))
         return true;
     const struct command *unknown = slot_export_find_unknown(&shard->engine, buf_bytes(commands), &why);

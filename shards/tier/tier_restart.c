@@ -23,7 +23,7 @@
 #define RESTART_KEYS_NAME "basalt.keys"
 
 enum {
-    RESTART_VERSION = 1, /* covers the records, the stubs, and the numbers of the types and encodings */
+    RESTART_VERSION = 2, /* covers the records, the stubs, and the numbers of the types and encodings */
     RESTART_REGIONS_PER_SHARD_MIN = 8, /* about half of them are open or in reserve */
     /* A failed start may have used the next generations (I2), so each start skips a random number of them. */
     RESTART_GENERATIONS_SKIPPED_MAX = 1 << 12,

@@ -3,7 +3,7 @@
 import pytest
 
 from extension import extension
-from support.data_types import MODULES
+from support.data_types import MODULES_OF_8_8
 from support.resp import Map
 
 DOC_FIELDS = ("since", "group", "doc_flags", "deprecated_since")
@@ -44,7 +44,7 @@ def metadata(server, module):
              sorted(keywords(doc)) if name in EXTENDED else repr(arguments(doc))] for name, doc in sorted(docs.items())]
 
 
-@pytest.mark.parametrize("peer_module", [None, *MODULES])
+@pytest.mark.parametrize("peer_module", [None, *MODULES_OF_8_8])
 def test_command_metadata_matches_redis(new_server, reference, peer_module):
     ours = metadata(new_server(), peer_module)
     names = [row[0] for row in ours]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from support.data_types import MODULES
+from support.data_types import MODULES_OF_8_8
 from support.reference import find_peer
 
 
@@ -22,7 +22,7 @@ def check_or_record(reference, names_by_peer):
     assert (path.read_text() if path.exists() else "") == text, f"the recording is out of date; run: {reference.record_command}"
 
 
-@pytest.mark.parametrize("peer_module", [None, *MODULES])
+@pytest.mark.parametrize("peer_module", [None, *MODULES_OF_8_8])
 def test_recorded_names_are_those_of_the_peers(new_server, live_reference, peer_module):
     """The file of a module has the names that loading it adds."""
     redis = names_of(new_server(program=live_reference.program))

@@ -11,6 +11,7 @@ ROW = re.compile(r'^(?:MODULE_)?TYPE\(\w+, (\w+), "([^"]+)", (\w*)', re.MULTILIN
 MODULE_ROW = re.compile(r'^MODULE\((\w+), "([^"]+)"', re.MULTILINE)
 TABLE = (ROOT / "core/types/types.def").read_text()
 MODULES = [name for module, name in MODULE_ROW.findall(TABLE) if any(row[2] == module for row in ROW.findall(TABLE))]  # those of Redis with a type
+MODULES_OF_8_8 = [name for name in MODULES if name != "search"]  # the search module that the tests compare with is older
 SIZES = (10, 400)
 COMMAND_TABLES = sorted([*ROOT.glob("core/command/table/*.def"), *ROOT.glob("core/types/*/commands.def")])
 

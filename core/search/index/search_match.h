@@ -125,3 +125,23 @@ struct search_figures {
  * ended without failing. With a key filter it returns false, and writes only the number of visible documents as the
  * root's count: the estimates would include hidden ones. */
 bool search_match_figures(const struct search_match *match, struct search_figures *figures);
+
+/* ---- the matched words of a hit ---- */
+
+struct search_matched_word {
+    bool is_matched;
+    uint32_t clause; /* a small number that tells the terms of the query apart */
+    double rarity;   /* of the term in all shards; 1 without statistics */
+};
+
+/* Selects the document for search_match_find_word, until the next call of search_match_next. It must be a hit that
+ * has not changed since it was returned. */
+void search_match_open_words(struct search_match *match, uint32_t number, struct budget *budget);
+
+/* Looks up a word from search_text_next_word, which the selected document has in the indexed TEXT field `field`. After
+ * the last word, check search_match_has_failed. */
+struct search_matched_word search_match_find_word(struct search_match *match, unsigned field,
+                                                  struct bytes word, struct budget *budget);
+
+/* Estimates the work of search_match_find_word for all words of a text. */
+int64_t search_match_words_work(const struct search_match *match, size_t text_bytes);

@@ -19,6 +19,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/search/query/search_explain.h"
+#include "core/search/results/search_excerpt.h"
 #include "core/search/results/search_rows_internal.h"
 #include "core/value/hash.h"
 
@@ -30,9 +31,14 @@ enum { HIT_WORK = 10, COLUMN_WORK = 5, FIND_WORK = 150, FIELD_WORK = 50 };
  * before it could displace a row, and hits that arrive from worst to best would all be loaded. */
 enum { PENDING_UNRESERVED = 16, FIRST_LOAD_WORK = 4000 };
 
+/* Highlighting a document takes far longer than copying it. So a step also ends when the pending rows are estimated to
+ * need this much work for it. */
+enum { PENDING_EXCERPT_WORK_MAX = 500 * 1000 };
+
 struct pending {
     struct search_row *row;
     uint32_t number; /* of the row's document */
+    int64_t excerpt_work;
 };
 
 struct search_part {
@@ -46,12 +52,15 @@ struct search_part {
     bool is_prepared;
     bool has_late_columns;
     struct DYNARRAY(struct pending) pending;
-    int64_t load_work; /* the average work of loading a pending row, in the last step that had any */
-    double score_min;  /* a hit with a lower score cannot displace any row */
+    int64_t load_work;    /* the average work of loading a pending row, in the last step that had any */
+    int64_t excerpt_work; /* the sum for all pending rows */
+    double score_min;     /* a hit with a lower score cannot displace any row */
     /* The state of the current hit: */
     struct search_hit hit;
     struct search_loader loader; /* has a NULL entry until a column needs the key */
     struct arena scratch;
+    struct buf excerpt; /* the field that has been highlighted or summarized last */
+    bool is_excerpt_too_large;
     struct buf list;                           /* the content of a hash */
     struct DYNARRAY(struct search_value) tags; /* the items of a SEARCH_SOURCE_TAGS column */
 };
@@ -87,6 +96,7 @@ void search_part_free(struct search_part *part) {
     DYNARRAY_DEINIT(&part->pending);
     DYNARRAY_DEINIT(&part->tags);
     buf_deinit(&part->list);
+    buf_deinit(&part->excerpt);
     arena_deinit(&part->scratch);
     mem_free(part);
 }
@@ -115,7 +125,8 @@ int64_t search_part_timeout_ms(const struct search_part *part) {
 
 /* The part of the memory that can grow while a row is read. */
 static size_t current_row_bytes(const struct search_part *part) {
-    return part->scratch.bytes + part->list.cap + part->tags.capacity * sizeof *part->tags.items +
+    return part->scratch.bytes + part->list.cap + part->excerpt.cap +
+           part->tags.capacity * sizeof *part->tags.items +
            (part->rows != NULL ? search_rows_bytes(part->rows) : 0);
 }
 
@@ -174,6 +185,49 @@ static struct search_value read_field(struct search_part *part, const struct sea
     return is_number ? search_value_of_number(number) : value;
 }
 
+static bool has_styles(const struct search_part *part) {
+    return part->input.styles.fields != NULL;
+}
+
+/* Returns the text of `field`, which may be NULL, in its style. The result is valid until the next call. */
+static struct bytes apply_style(struct search_part *part, const struct search_field *field,
+                                struct bytes text) {
+    const struct search_schema *schema = search_index_schema(part->options.index);
+    const struct search_styles *styles = &part->input.styles;
+    struct search_excerpt_options options = {
+        .match = part->match,
+        .schema = schema,
+        .field = field,
+        .style = field != NULL ? styles->fields[field - schema->fields] : styles->others,
+        .bytes_max = MIN_OF(part->options.limits.bytes_max, UINT32_MAX),
+        .budget = part->rows->pool.budget,
+    };
+    if (search_style_is_plain(options.style) || part->is_excerpt_too_large)
+        return text;
+    part->is_excerpt_too_large =
+        text.len > UINT32_MAX || !search_excerpt_write(&options, text, &part->excerpt);
+    return part->excerpt.len != 0 ? buf_bytes(&part->excerpt) : BYTES_LIT("");
+}
+
+static struct search_value read_excerpt(struct search_part *part, const struct search_source *source) {
+    const struct search_field *field = &search_index_schema(part->options.index)->fields[source->nth];
+    struct search_value value = read_field(part, source);
+    if (value.kind != SEARCH_VALUE_STRING)
+        return value;
+    return search_value_of_string(apply_style(part, field, bytes_of(value.text, value.len)));
+}
+
+/* The field of the schema that reads this field of a hash, preferring one of the type TEXT; NULL if there is none. */
+static const struct search_field *find_reading_field(struct search_part *part, struct bytes identifier) {
+    const struct search_schema *schema = search_index_schema(part->options.index);
+    const struct search_field *found = NULL;
+    spend(part, schema->field_count * COLUMN_WORK);
+    for (unsigned i = 0; i < schema->field_count && (found == NULL || found->kind != SEARCH_TEXT); i++)
+        if (bytes_equal(schema->fields[i].identifier, identifier))
+            found = &schema->fields[i];
+    return found;
+}
+
 static bool is_shown(const struct search_plan *plan, struct bytes name) {
     return search_plan_find_name(plan->shown_names, plan->shown_count, name, &(size_t){0});
 }
@@ -197,7 +251,8 @@ static struct search_value read_content(struct search_part *part) {
         if (is_expired || is_score || is_shown(&part->rows->plan, item.field))
             continue;
         resp_bulk(&out, item.field);
-        resp_bulk(&out, item.value);
+        resp_bulk(&out, has_styles(part) ? apply_style(part, find_reading_field(part, item.field), item.value)
+                                         : item.value);
         count++;
     }
     memcpy(part->list.ptr, &count, sizeof count);
@@ -234,6 +289,7 @@ ATTR_HOT_INLINE struct search_value read_column(struct search_part *part,
     case SEARCH_SOURCE_TAGS: return read_tags(part, source->nth);
     case SEARCH_SOURCE_FIELD:
     case SEARCH_SOURCE_NUMBER: return read_field(part, source);
+    case SEARCH_SOURCE_EXCERPT: return read_excerpt(part, source);
     case SEARCH_SOURCE_CONTENT: return read_content(part);
     }
     return (struct search_value){.kind = SEARCH_VALUE_ABSENT};
@@ -242,8 +298,14 @@ ATTR_HOT_INLINE struct search_value read_column(struct search_part *part,
 /* ---- pending rows ---- */
 
 static void add_pending(struct search_part *part, struct search_row *row) {
-    struct pending pending = {row, part->hit.number};
+    struct pending pending = {row, part->hit.number, 0};
+    if (has_styles(part)) {
+        pending.excerpt_work =
+            search_match_words_work(part->match, entry_bytes(open_document(part)->document.entry));
+        part->excerpt_work += pending.excerpt_work;
+    }
     if (row->mark != 0) { /* the row has displaced a pending row, and takes its place */
+        part->excerpt_work -= part->pending.items[row->mark - 1].excerpt_work;
         part->pending.items[row->mark - 1] = pending;
         return;
     }
@@ -258,19 +320,22 @@ static bool load_row(struct search_part *part, struct pending pending, struct bu
     part->hit.number = pending.number;
     dcheck(pending.row->mark != 0); /* I1 */
     pending.row->mark = 0;          /* I1 */
+    if (has_styles(part))
+        search_match_open_words(part->match, pending.number, part->rows->pool.budget);
     for (unsigned i = 0; i < part->width; i++) {
         if (!is_late(&part->sources[i]))
             continue;
         struct search_value value = read_column(part, &part->sources[i]);
         if (value.kind == SEARCH_VALUE_ABSENT && part->sources[i].fallback != 0)
             value = read_column(part, &part->sources[part->sources[i].fallback]);
-        if (!search_rows__check_bytes(part->rows, current_row_bytes(part) + value.len, why))
+        size_t bytes = part->is_excerpt_too_large ? SIZE_MAX : current_row_bytes(part) + value.len;
+        if (!search_rows__check_bytes(part->rows, bytes, why))
             return false;
         if (part->list.len > UINT32_MAX)
             return search_fail(why, "SEARCH_LIMIT_OVER A document is too large to be returned");
         pending.row->values[i] = search_tree_keep(&part->rows->pool, value);
     }
-    return true;
+    return !has_styles(part) || !search_match_has_failed(part->match, why);
 }
 
 static bool load_pending(struct search_part *part, struct budget *budget, struct buf *why) {
@@ -283,6 +348,7 @@ static bool load_pending(struct search_part *part, struct budget *budget, struct
         part->load_work = (budget_spent(budget) - work_before) / (int64_t)count;
     part->pending.count = 0;
     end_lap(part, SEARCH_PROFILE_LOADING, 0);
+    part->excerpt_work = 0;
     return true;
 }
 
@@ -380,7 +446,7 @@ static enum search_progress add_hits(struct search_part *part, struct budget *bu
         forget_document(part);
         if (!is_beyond_limit(part) && !add_hit(part, why))
             return SEARCH_FAILED;
-    } while (budget_has_left(budget));
+    } while (budget_has_left(budget) && part->excerpt_work < PENDING_EXCERPT_WORK_MAX);
     return SEARCH_PAUSED;
 }
 

@@ -598,6 +598,32 @@ static bool build_hybrid(struct builder *b, const struct search_request *request
     return true;
 }
 
+/* Gives each shown property with a style a new column, because a stage may need its original value. */
+static bool build_excerpts(struct builder *b, const struct search_request *request) {
+    struct search_styles *styles = &b->input->styles;
+    if (request->styles == NULL || (request->flags & SEARCH_NOCONTENT))
+        return true;
+    if (!search_style_resolve(request->styles, b->schema, request->returned.count != 0, &b->input->arena,
+                              styles))
+        return false;
+    if (styles->has_summary) /* fragments are ranked by the statistics of all shards */
+        b->input->match.scorer = request->scorer;
+    for (size_t i = 0; i < b->properties.count; i++) {
+        struct search_property *property = &b->properties.items[i];
+        const struct search_field *field = search_schema_find_field(b->schema, property->name);
+        struct search_source source = *source_of(b, property->column);
+        bool is_text = source.kind == SEARCH_SOURCE_FIELD;
+        if (!property->is_shown || !is_text || field == NULL ||
+            !bytes_equal(field->identifier, source.identifier))
+            continue;
+        source = field_source(b, field, true);
+        source.kind = SEARCH_SOURCE_EXCERPT;
+        if (!search_style_is_plain(styles->fields[source.nth]))
+            property->column = add_column(b, source);
+    }
+    return check_width(b);
+}
+
 static bool build_tag_values(struct builder *b, struct bytes name) {
     const struct search_field *field = search_schema_find_field(b->schema, name);
     if (field == NULL || field->kind != SEARCH_TAG)
@@ -670,7 +696,7 @@ bool search_plan_build(const struct search_part_options *options, struct arena *
     bool is_built = is_tag_values            ? build_tag_values(&b, request.text)
                     : request.hybrid != NULL ? build_hybrid(&b, &request)
                                              : build_query(&b, &request);
-    is_built = is_built && show_all_matches(&b);
+    is_built = is_built && show_all_matches(&b) && build_excerpts(&b, &request);
     if (is_built)
         finish(&b);
     DYNARRAY_DEINIT(&b.properties);

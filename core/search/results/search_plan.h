@@ -26,6 +26,7 @@ enum search_source_kind {
     SEARCH_SOURCE_TAGS,       /* an array of the document's tags in a field */
     SEARCH_SOURCE_FIELD,      /* a field, read from the key */
     SEARCH_SOURCE_NUMBER,     /* a field, read from the key and converted to a number if possible */
+    SEARCH_SOURCE_EXCERPT,    /* a field of the schema, read from the key and highlighted or summarized */
     SEARCH_SOURCE_CONTENT, /* a string: a uint32_t count, then as many fields and values of a hash in RESP */
 };
 
@@ -118,7 +119,8 @@ struct search_plan_input {
     struct search_match_options match;
     const struct search_query *vector_query; /* FT.HYBRID: runs after that of `match`; else NULL */
     int64_t timeout_ms;
-    int64_t begun_ns, parsed_ns;                   /* FT.PROFILE: the clock before and after parsing */
+    int64_t begun_ns, parsed_ns; /* FT.PROFILE: the clock before and after parsing */
+    struct search_styles styles;
     struct DYNARRAY(struct search_source) sources; /* one for each column */
     struct DYNARRAY(struct json_path *) paths;     /* compiled for LOAD and RETURN; owned */
     struct arena arena;

@@ -150,6 +150,22 @@ static bool parse_return(struct parser *parser) {
     return search_args_list(&parser->args, "RETURN", &parser->request->returned);
 }
 
+static bool parse_style(struct parser *parser, bool is_summary) {
+    if (parser->command != SEARCH_COMMAND_SEARCH)
+        return search_fail(parser->args.why, "SEARCH_PARSE_ARGS %s is not supported on FT.AGGREGATE",
+                           is_summary ? "SUMMARIZE" : "HIGHLIGHT");
+    parser->request->clause_count++; /* so that SEARCH_CLAUSES_MAX limits these options too */
+    return search_style_parse(&parser->args, is_summary, parser->arena, &parser->request->styles);
+}
+
+static bool parse_highlight(struct parser *parser) {
+    return parse_style(parser, false);
+}
+
+static bool parse_summarize(struct parser *parser) {
+    return parse_style(parser, true);
+}
+
 static bool parse_timeout(struct parser *parser) {
     if (parser->args.count == 0)
         return refuse(parser, "Need argument for TIMEOUT");
@@ -274,6 +290,8 @@ static const struct keyword {
     {"SORTBY", IN_SEARCH, 0, parse_sort_field},
     {"SORTBY", IN_AGGREGATE | IN_HYBRID, 0, parse_sort_list},
     {"RETURN", IN_BOTH, 0, parse_return},
+    {"HIGHLIGHT", IN_BOTH, 0, parse_highlight},
+    {"SUMMARIZE", IN_BOTH, 0, parse_summarize},
     {"NOCONTENT", IN_BOTH, SEARCH_NOCONTENT, NULL},
     {"WITHSCORES", IN_BOTH, SEARCH_WITHSCORES, NULL},
     {"WITHSORTKEYS", IN_BOTH, SEARCH_WITHSORTKEYS, NULL},
@@ -295,9 +313,7 @@ static const struct keyword {
     {"BM25STD_TANH_FACTOR", UNSUPPORTED, 0, NULL},
     {"EXPANDER", UNSUPPORTED, 0, NULL},
     {"EXPLAINSCORE", UNSUPPORTED, 0, NULL},
-    {"HIGHLIGHT", UNSUPPORTED, 0, NULL},
     {"PAYLOAD", UNSUPPORTED, 0, NULL},
-    {"SUMMARIZE", UNSUPPORTED, 0, NULL},
     {"WITHPAYLOADS", UNSUPPORTED, 0, NULL},
 };
 

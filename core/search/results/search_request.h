@@ -6,6 +6,7 @@
 
 #include "core/search/results/search_hybrid.h"
 #include "core/search/results/search_part.h"
+#include "core/search/results/search_style.h"
 #include "core/search/schema/search_args.h"
 
 enum { SEARCH_CLAUSES_MAX = 256, SEARCH_DEFAULT_LIMIT = 10 };
@@ -42,8 +43,9 @@ struct search_request {
     unsigned flags;                /* enum search_request_flag */
     struct search_clause *clauses; /* FT.SEARCH has its LOADs, and then one SORT */
     unsigned clause_count;
-    struct search_args returned; /* the arguments of RETURN; empty without it */
-    struct bytes text;           /* of the query; for FT.HYBRID, of SEARCH */
+    struct search_args returned;              /* the arguments of RETURN; empty without it */
+    const struct search_style_option *styles; /* the last HIGHLIGHT or SUMMARIZE; may be NULL */
+    struct bytes text;                        /* of the query; for FT.HYBRID, of SEARCH */
     struct search_query_options query;
     struct search_hybrid *hybrid; /* NULL for other commands */
     const struct search_scorer *scorer;

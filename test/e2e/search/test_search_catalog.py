@@ -35,7 +35,7 @@ def test_errors(client):
         "FT.ALIASDEL idx": "Alias does not exist",
         "FT._RESTOREIFNX SCHEMA 24 x": "SEARCH_UNSUPPORTED FT._RESTOREIFNX from a client is not supported",
         "FT.SYNUPDATE idx g a b": "SEARCH_UNSUPPORTED FT.SYNUPDATE is not supported",
-        "FT.SUGADD k a 1": "SEARCH_UNSUPPORTED FT.SUGADD is not supported",
+        "FT.DICTADD k a": "SEARCH_UNSUPPORTED FT.DICTADD is not supported",
         "FT._DROPINDEXIFX idx": "SEARCH_UNSUPPORTED FT._DROPINDEXIFX is not supported",
     }.items():
         assert client.do(command) == text

@@ -60,7 +60,7 @@ def test_an_alias_keeps_its_meaning_when_it_is_loaded_again(server):
 
 
 def test_unsupported_options_are_named(people):
-    for option in ["HIGHLIGHT", "SUMMARIZE", "WITHPAYLOADS", "EXPLAINSCORE", "SCORER HAMMING", "FORMAT EXPAND"]:
+    for option in ["WITHPAYLOADS", "EXPLAINSCORE", "SCORER HAMMING", "FORMAT EXPAND"]:
         assert people(f"FT.SEARCH i * {option}") == f"SEARCH_UNSUPPORTED {option} is not supported"
 
 

@@ -38,7 +38,7 @@ def test_the_category_of_a_module_type(tmp_path, category, printed):
 
 
 @pytest.mark.parametrize("header, count, limit, message", [
-    ("core/value/entry.h", "VALUE_TYPE_COUNT", 16, "types.def has more than 16 types"),
+    ("core/value/entry.h", "VALUE_TYPE_COUNT", 32, "types.def has more than 32 types"),
     ("core/command/command_category.h", "CATEGORY_COUNT", 32, "there are more than 32 ACL categories"),
 ])  # fmt: skip
 def test_one_row_too_many_does_not_compile(tmp_path, header, count, limit, message):
