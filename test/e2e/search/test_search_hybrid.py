@@ -5,9 +5,10 @@ import struct
 
 import pytest
 
+from support.cluster_twin import Twin
 from support.resp import Error
 from support.search_catalog import as_dict, run
-from support.search_hybrid import SCHEMA, RandomHybrid, random_document, without_times
+from support.search_hybrid import SCHEMA, RandomHybrid, random_document, steps_of, without_times
 
 ARGS = {"search-timeout": 0}
 PARAMS = ("PARAMS", 2, "q", struct.pack("<f", 0))
@@ -36,6 +37,28 @@ def test_it_fuses_what_two_searches_find_on_any_number_of_shards(new_server, see
             run(client, *changes)
         assert query.check(clients[0], "i") == query.check(clients[1], "i")
         changes = [random_document(rng, rng.randrange(120)), ("DEL", rng.randrange(120))]
+
+
+def test_results_and_profiles_cover_the_whole_cluster(new_server, seed):
+    rng, twin = random.Random(seed), Twin(new_server, shards=2)
+    for client in twin.single, twin.nodes[0].client:
+        run(client, f"FT.CREATE i {SCHEMA}")
+    for n in range(90):
+        twin.write(*random_document(rng, f"{'ab'[n % 3 == 0]}:{n}"))
+    for client in twin.single, *(node.client for node in twin.nodes):
+        run(client, "ACL SETUSER u on nopass ~a:* +@all")
+    for user, count in ("default", 90), ("u", 60):
+        for node in twin.nodes:
+            assert node("AUTH", user, "any") == twin.single("AUTH", user, "any") == "OK"
+            for query in [RandomHybrid(rng) for _ in range(5)]:
+                *result, _ = node("FT.PROFILE", "i", "HYBRID", "QUERY", *query.args, "LIMIT", 0, 1000)
+                assert query.check(node, "i") == query.check(twin.single, "i") == without_times(result)
+            for kind, *args in ("SEARCH", "*", "WITHSCORES", "NOCONTENT"), ("AGGREGATE", "@tag:{a|b|c}", "GROUPBY", 1, "@tag"):
+                result, (_, (shards,), _, coordinator) = node("FT.PROFILE", "i", kind, "QUERY", *args)
+                assert result == twin.single(f"FT.{kind}", "i", *args)
+                assert steps_of(shards)[0] == ("Index", count) and as_dict(coordinator)["Number of shards"] == 6
+            assert as_dict(as_dict(shards)["Iterators profile"])["Number of reading operations"] == count
+            assert node("FT.EXPLAIN", "i", "tea") == twin.single("FT.EXPLAIN", "i", "tea")
 
 
 def test_the_defaults(hybrid):
