@@ -30,8 +30,7 @@ void key_links_clear(struct entry *e);
 /* False if the two keys can never have a valid link. */
 bool key_links_can_join(const struct exec *x, struct bytes a, struct bytes b);
 
-/* Asks whether the command may open this key. Sets x->needs_retry if the result is EXEC_REACH_RETRY. A command with
- * TRAIT_FINDS_KEYS passes BYTES_NONE to ask for all keys, which fails if another node of a cluster has some. */
+/* Asks whether the command may open this key. Sets x->needs_retry if the result is EXEC_REACH_RETRY. */
 enum exec_reach key_links_try(struct exec *x, struct bytes key, bool is_write);
 
 /* Returns true if the command may open this key. Otherwise the handler must return without changing anything. Then

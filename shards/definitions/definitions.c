@@ -1,15 +1,16 @@
 /* definitions.c: starts jobs, and acts on their results.
  *
- * Besides the jobs of clients, each primary that has ever had an index runs *syncs*: jobs that only make the definitions
- * equal. One follows at once when its definitions or the cluster's members change. The pauses then double, until the
- * whole cluster runs about two syncs per second. A node that has lost everything starts none, and is found by the others. */
+ * Besides the jobs of clients, each primary that has ever had an index runs *syncs*: jobs that only make the
+ * definitions equal. One follows at once when its definitions or the cluster's members change. The pauses then double,
+ * until the whole cluster runs about two syncs per second. A node that has lost everything starts none, and is found by
+ * the others. */
 #include "shards/definitions/definitions.h"
 
-#include "core/base/bytes_prefix.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/search/catalog/cmd_ft_define.h"
+#include "core/search/schema/search_args.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/definitions/definitions_job.h"
 #include "shards/gate/gate.h"
@@ -135,7 +136,7 @@ static void on_expiry_end(struct shard *shard, struct definitions_job *job, stru
         gate_is_loading(shard->server) ? NULL : search_definitions_find_id(&shard->engine, expiry->index_id);
     if (error.len == 0 && keeps_keys)
         search_indexing_log_kept(shard, expiry->texts[EXPIRY_NAME], expiry->texts[EXPIRY_REASON]);
-    else if (definition != NULL && !keeps_keys && bytes_has_prefix(error, BYTES_LIT("NOPERM")))
+    else if (definition != NULL && !keeps_keys && search_starts_with(error, BYTES_LIT("NOPERM")))
         start_expiry(shard, definition, error);
     else if (error.len != 0)
         shard->definitions->expire_at_ms = loop_ms(shard) + EXPIRY_RETRY_MS;
@@ -166,7 +167,7 @@ static void on_sync_end(struct shard *shard, ATTR_UNUSED struct definitions_job 
     int64_t pause_ms_max = 0;
     for (unsigned i = 0; i < view->node_count; i++)
         pause_ms_max += view->nodes[i].is_primary ? SYNC_PAUSE_MS_PER_PRIMARY : 0;
-    bool is_lasting = bytes_has_prefix(error, BYTES_LIT("ERR"));
+    bool is_lasting = search_starts_with(error, BYTES_LIT("ERR"));
     if (is_lasting && !d->has_warned)
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                    "The search indexes cannot be copied between primaries: %.*s", (int)error.len, error.ptr);

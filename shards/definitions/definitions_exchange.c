@@ -1,5 +1,5 @@
-/* definitions_exchange.c: one call for each member. The status of a call outlasts its exchange, so that a job can avoid waiting
- * twice for a silent node. */
+/* definitions_exchange.c: one call for each member. The status of a call outlasts its exchange, so that a job can avoid
+ * waiting twice for a silent node. */
 #include "shards/definitions/definitions_exchange.h"
 
 #include "core/base/mem.h"
@@ -79,7 +79,7 @@ void definitions_exchange_put_error(const struct definitions_member *member, str
         buf_put_bytes(why, node_call_error(&call));
         return;
     }
-    if (call.status == NODE_CALL_ANSWERED) /* its error was in an earlier exchange */
+    if (call.status == NODE_CALL_ANSWERED) /* the node's error was in an earlier exchange */
         call.status = NODE_CALL_UNREACHABLE;
     node_call_put_failure(&call, why);
 }

@@ -1,4 +1,5 @@
-/* definitions_exchange.h: an *exchange* sends a request to some nodes of the cluster, and ends when all have replied or failed.
+/* definitions_exchange.h: an *exchange* sends a request to some nodes of the cluster, and ends when all have replied or
+ * failed.
  *
  * Thread: the shard's own. */
 #pragma once
@@ -49,8 +50,8 @@ void definitions_exchange_refresh(struct definitions_exchange *exchange);
 /* Frees the members, between exchanges. */
 void definitions_exchange_deinit(struct definitions_exchange *exchange);
 
-/* Forgets the replies of the last exchange. Then write call.request of at least one member, and call definitions_exchange_ask
- * for it. */
+/* Forgets the replies of the last exchange. Then write call.request of at least one member, and call
+ * definitions_exchange_ask for it. */
 void definitions_exchange_begin(struct definitions_exchange *exchange, enum definitions_reply expected);
 void definitions_exchange_ask(struct definitions_member *member, int64_t delay_ms);
 

@@ -20,9 +20,9 @@
  *       the first deletion until after the last. Copying definitions never deletes a key. */
 #include "shards/definitions/definitions_job.h"
 
-#include "core/base/bytes_prefix.h"
 #include "core/base/min_max.h"
 #include "core/search/catalog/cmd_ft_info.h"
+#include "core/search/schema/search_args.h"
 #include "shards/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
@@ -193,7 +193,7 @@ static void end_job(struct definitions_job *job) {
 
 /* Polls again if job->why is a passing condition, and otherwise ends the job. */
 static void retry_or_end(struct definitions_job *job) {
-    if (bytes_has_prefix(buf_bytes(&job->why), BYTES_LIT("TRYAGAIN")) &&
+    if (search_starts_with(buf_bytes(&job->why), BYTES_LIT("TRYAGAIN")) &&
         ++job->stalls <= (job->out != NULL ? STALLS_MAX : STALLS_SHORT) &&
         !atomic_load(&job->exchange.shard->server->is_stopping))
         poll_in_turn(job);
@@ -400,7 +400,7 @@ static void on_info(struct definitions_job *job) {
 static void on_counted(struct definitions_job *job) {
     struct bytes reply = buf_bytes(&job->exchange.members->call.reply), head = BYTES_LIT("*1\r\n:");
     job->has_count =
-        bytes_has_prefix(reply, head) &&
+        search_starts_with(reply, head) &&
         num_parse_uint(bytes_of(reply.ptr + head.len, reply.len - head.len - 2), &job->documents);
     if (job->has_count)
         begin_step(job, INFO);

@@ -22,7 +22,8 @@ struct definitions_job {
     uint64_t subject; /* if not 0: the job fails unless argv[1] names an index with this hash */
     struct resp_out
         *out; /* receives the reply if the job succeeds; NULL without a client, which shortens all waits */
-    /* Jobs with the same queue run one at a time, except while they delete keys. That only saves retries. May be NULL. */
+    /* Jobs with the same queue run one at a time, except while they delete keys. That only saves retries. May be
+     * NULL. */
     struct link *queue;
     /* Called once, and never inside definitions_job_start. `error` is empty after success. It may free the job. */
     void (*on_end)(struct shard *shard, struct definitions_job *job, struct bytes error);

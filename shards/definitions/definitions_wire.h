@@ -65,13 +65,13 @@ bool definitions_read_report(struct bytes reply, struct definitions_report *repo
 /* A hash of the node's ID. Never 0. */
 uint64_t definitions_hash_id(const struct cluster_view_node *node);
 
-/* Returns definitions_hash_id of the *leader*, which orders all changes: the primary with the lowest ID among those that
- * have slots and have not failed. 0 if there is none. */
+/* Returns definitions_hash_id of the *leader*, which orders all changes: the primary with the lowest ID among those
+ * that have slots and have not failed. 0 if there is none. */
 uint64_t definitions_leader(const struct cluster_view *view);
 
 /* A hash of the nodes with their addresses and roles, and of whether they have slots or have failed. */
 uint64_t definitions_hash_members(const struct cluster_view *view);
 
-/* The sum of a hash of each slot that this node owns, or with `of_all` that any node owns. The nodes' own sums add up to
- * the second kind only if they cover each slot once. */
+/* The sum of a hash of each slot that this node owns, or with `of_all` that any node owns. The nodes' own sums add up
+ * to the second kind only if they cover each slot once. */
 uint64_t definitions_sum_slots(const struct cluster_view *view, bool of_all);

@@ -7,6 +7,9 @@
 #include "core/search/schema/search_args.h"
 #include "shards/runtime/server.h"
 
+/* Names the user of a query from an internal connection, to which no ACL applies. No real name has a space. */
+#define NO_USER BYTES_LIT("internal connection")
+
 struct acl_version search_access_version(const struct shard *shard, const struct request *request,
                                          const struct search_inquiry *inquiry) {
     if (inquiry == NULL)
@@ -58,7 +61,8 @@ bool search_access_init(struct search_access *access, struct shard *shard, const
     access->version = search_access_version(shard, request, inquiry);
     access->call = (struct acl_call){request->command, request->argc, request->argv, request->db,
                                      shard->engine.db_count};
-    if (inquiry != NULL && !check_asked_user(access, shard, request, inquiry, why))
+    if (inquiry != NULL && !bytes_equal(inquiry->user, NO_USER) &&
+        !check_asked_user(access, shard, request, inquiry, why))
         return false;
     if (access->version.id == 0)
         return true;
@@ -78,9 +82,11 @@ void search_access_deinit(struct search_access *access) {
 /* A user that has been deleted meanwhile gets no patterns. Its query fails before the reply. */
 void search_access_describe(const struct search_access *access, const struct shard *shard, struct buf *name,
                             struct buf *patterns) {
-    const struct acl_users *users = shard->host.users;
-    const struct acl_user *user =
-        access->version.id != 0 ? acl_users_find_id(users, access->version.id) : acl_users_default(users);
+    if (access->version.id == 0) {
+        buf_put_bytes(name, NO_USER);
+        return;
+    }
+    const struct acl_user *user = acl_users_find_id(shard->host.users, access->version.id);
     if (user == NULL)
         return;
     buf_put_bytes(name, acl_user_name(user));

@@ -174,10 +174,6 @@ bool slot_check_may_be_elsewhere(const struct shard *shard, struct bytes key) {
            !key_exists(&shard->engine, key);
 }
 
-bool slot_check_has_all_keys(const struct shard *shard) {
-    return shard->slots == NULL || !shard->slots->lacks_keys;
-}
-
 /* ---- scripts ---- */
 
 static void put_script_error(enum redirect redirect, const struct command *command, struct buf *error) {

@@ -53,10 +53,6 @@ bool slot_check_may_stay_blocked(const struct shard *shard, const struct request
 /* On a key's owner: true if the key is missing while its slot is moved key by key, so that another node may have it. */
 bool slot_check_may_be_elsewhere(const struct shard *shard, struct bytes key);
 
-/* True if this node can have every key of the data set. False if another primary has a slot, or may have keys of
- * one. */
-bool slot_check_has_all_keys(const struct shard *shard);
-
 /* The slots that a running script may use. */
 struct slot_check_script {
     int slot; /* the slot of the script's keys so far; -1: none */

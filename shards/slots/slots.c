@@ -51,14 +51,6 @@ bool slots_parse(struct bytes text, unsigned *slot_out) {
     return is_slot;
 }
 
-static bool has_all_keys(const struct cluster_view *view) {
-    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
-        if ((view->owner[slot] != CLUSTER_VIEW_NONE && !cluster_view_holds(view, slot)) ||
-            view->migrating_to[slot] != CLUSTER_VIEW_NONE)
-            return false;
-    return true;
-}
-
 static bool are_alike(const struct cluster_view *view, unsigned a, unsigned b) {
     return view->owner[a] == view->owner[b] && view->migrating_to[a] == view->migrating_to[b] &&
            view->importing_from[a] == view->importing_from[b] &&
@@ -154,7 +146,6 @@ static void slots_apply(struct shard *shard, void *ctx) {
     slots->stable = update->stable;
     slots->sequence = update->sequence;
     slots->departures += has_lost_keys(shard, old->view);
-    slots->lacks_keys = !has_all_keys(update->view);
     slots->is_alone = !cluster_view_has_other_primary(update->view);
     for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
         if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)

@@ -119,8 +119,6 @@ enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bo
     struct shard *shard = ctx;
     if (x->host == NULL) /* loading, with all keys in one engine */
         return EXEC_REACH_HERE;
-    if (key.ptr == NULL)
-        return slot_check_has_all_keys(shard) ? EXEC_REACH_HERE : EXEC_REACH_NEVER;
     struct key_ref ref = {.name = key, .db = x->db, .owner = shard_of_key(shard->server, key)};
     enum exec_reach reach = nested_reach(shard, x, ref, is_write);
     /* A write would conclude from a key that has been migrated that the keys are no longer linked. */

@@ -7,7 +7,7 @@
 
 /* The figures of one index, summed over shards. Start with all zero. */
 struct search_totals {
-    struct search_index_info sum; /* its texts are borrowed from an index, or from the encoded figures */
+    struct search_index_info sum; /* borrows the last error from an index or from encoded figures */
     uint64_t numbers, bytes;      /* the sums of search_index_number_end and of the handles' bytes */
     uint64_t shards;
     uint64_t progress; /* of the scans, in millionths for each shard */

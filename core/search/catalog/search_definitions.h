@@ -90,8 +90,8 @@ void search_definitions_drop(struct exec *x, struct search_definition *definitio
 /* Deletes the indexed keys like search_definitions_drop, but keeps the index. */
 void search_definitions_purge(struct exec *x, struct search_definition *definition);
 
-/* False if the index was created with SKIPINITIALSCAN, and may have got the older keys since: by a scan, or from another
- * node. Its keys must then not be deleted with it. */
+/* False if the index was created with SKIPINITIALSCAN, and may have got the older keys since: by a scan, or from
+ * another node. Its keys must then not be deleted with it. */
 bool search_definitions_spares_skipped(const struct search_definition *definition);
 
 /* Removes all indexes and sets the revision, without propagating anything. */

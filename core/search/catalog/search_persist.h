@@ -32,7 +32,7 @@ bool search_persist_take_item(enum rdb_item item, const struct rdb_file_reader *
  * engine_ops.on_index_skipped. No key may be lent. */
 void search_persist_load(struct engine *engine, struct bytes image);
 
-/* Makes the definitions equal to those of an untrusted image, and propagates the changes. An index that is equal already
- * keeps its contents, and no key is deleted. Every shard must call it. Fails with false unless the whole image is valid
- * and within the limits. */
+/* Makes the definitions equal to those of an untrusted image, and propagates the changes. An index that is equal
+ * already keeps its contents, and no key is deleted. Every shard must call it. Fails with false unless the whole image
+ * is valid and within the limits. */
 bool search_persist_adopt(struct exec *x, struct bytes image, struct buf *why);

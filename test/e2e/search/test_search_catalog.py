@@ -123,7 +123,7 @@ def test_altering_a_temporary_index_needs_write_access(new_server):
     assert (reply[:6], client("DBSIZE")) == ("NOPERM", 1)
 
 
-@pytest.mark.parametrize("event", [["DEBUG RELOAD"], ["SWAPDB 0 1", "SWAPDB 0 1"]], ids=["load", "swap"])
+@pytest.mark.parametrize("event", [["SAVE", "DEBUG RELOAD NOSAVE"], ["SWAPDB 0 1", "SWAPDB 0 1"]], ids=["load", "swap"])
 def test_skipped_keys_are_not_deleted_after_a_scan(new_server, event):
     """RediSearch 8.0.2 also indexes them when it loads a snapshot, and then deletes them."""
     server = new_server(shards=3, args={"enable-debug-command": "yes"})

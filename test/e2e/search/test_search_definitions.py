@@ -142,11 +142,11 @@ def test_a_promoted_replica_that_has_missed_changes_catches_up(new_server):
 
 def test_flushes_and_nodes_that_join(new_server):
     nodes = a, b = create_cluster(new_server, 2)
-    stranger, _ = create_cluster(new_server, 2)
+    stranger, former_peer = create_cluster(new_server, 2)
     assert not [node for node in nodes if b"cluster|index" in node("CLIENT", "LIST")]
     run(a.client, CREATE)
     run(stranger.client, "FT.CREATE stale TEMPORARY 1000 SCHEMA t TAG")
-    _.server.kill()
+    former_peer.server.kill()
     changes = info(stranger, "rdb_changes_since_last_save")
     run(stranger.client, "CLUSTER RESET HARD")
     wait_until(lambda: info(stranger, "rdb_changes_since_last_save") != changes)
@@ -196,6 +196,8 @@ def test_no_key_is_deleted_or_counted_twice_while_slots_move(new_server, start_u
     gate = start_until(a, b, "SNAPSHOT-EOF")
     before = key_count(nodes)
     assert "slots are moving" in b.client.do("FT.DROPINDEX idx DD") and key_count(nodes) == before
+    for node in nodes:  # the count must not depend on the default user
+        run(node.client, "ACL SETUSER u on nopass +@all ~*", "AUTH u x", "ACL SETUSER default resetkeys")
     assert index_info(b)["num_docs"] == 1500
     gate.opened.set()
     wait_for_state(b, "completed")
