@@ -36,8 +36,11 @@ static bool is_moving_keys(const struct shard *shard) {
     unsigned peers = view->paused_for;
     for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
         peers &= view->migrating_to[slot] & view->importing_from[slot]; /* CLUSTER_VIEW_NONE has all bits */
-    return peers != CLUSTER_VIEW_NONE || slot_set_next(&view->claimed, 0) < KEYHASH_SLOT_COUNT ||
-           migration_has_task(shard->server);
+    SLOT_SET_EACH(slot, &view->claimed) { /* a claim stays for some time after the slot has arrived */
+        if (view->owner[slot] != CLUSTER_VIEW_MYSELF)
+            return true;
+    }
+    return peers != CLUSTER_VIEW_NONE || migration_has_task(shard->server);
 }
 
 static bool is_cluster_replica(const struct shard *shard) {

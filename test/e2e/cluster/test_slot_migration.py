@@ -596,7 +596,6 @@ def test_slots_that_move_during_a_deletion_keep_no_key_without_the_index(new_ser
     run(source.client, "CLIENT UNPAUSE")
     if (reply := runner.reply()) != "OK":
         assert "the index was not dropped" in reply and index_info(dest.client)["num_docs"] <= left
-        print(reply)
         assert dest("FT.DROPINDEX", "idx", "DD") == "OK"
     assert dest.client.pipeline("FT._LIST", "DBSIZE") == [[], 0]
     wait_until(lambda: source("DBSIZE") == 0)

@@ -227,6 +227,18 @@ def test_a_stock_primary_with_slots_prevents_changes(new_server, peer):
     assert "needs a current Basalt on every primary" in reply and stock.address in reply and names([a, b]) == [[], []]
 
 
+@pytest.mark.parametrize("peer", [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1])
+def test_an_import_from_redis_brings_its_indexes_to_all_primaries(new_server, start_until, peer):
+    """The peer lacks the search module, so the proxy adds a command that the module propagates."""
+    source, other = create_cluster(new_server, [peer, None])
+    dest, end = join(new_server, [source, other]), encode("CLUSTER", "SYNCSLOTS", "SNAPSHOT-EOF")
+    gate = start_until(source, dest, end.decode())
+    gate.edit = lambda data: data.replace(end, encode("_FT._CREATEIFNX", *CREATE.split()[1:]) + end)
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    wait_for_names([dest, other], "idx")
+
+
 def test_a_silent_primary_is_left_out(new_server):
     nodes = leader, other, silent = by_id(create_cluster(new_server, 3))
     run(other.client, "CONFIG SET cluster-node-timeout 1000")
