@@ -17,6 +17,9 @@ enum { SET_SLOTS_MIN = 4, SET_SLOTS_MAX = 4096, SET_FANOUT_BITS = 4, SET_FANOUT 
 enum { SET_HASH_BITS = 32, SET_DEPTH_MAX = 5, SET_TEXT_MAX = 11 };
 enum { SET_FIND_WORK = 30, SET_TAKE_WORK = 10, SET_BYTES_PER_WORK = 4 };
 
+/* A key is usually followed by the states of its group, and then by its texts. These cache lines are fetched together. */
+enum { SET_KEY_LINES = 4 };
+
 /* A string in its slot has the form SLOT_TEXT plus its length. */
 enum { SLOT_FREE, SLOT_KEY, SLOT_NUMBER, SLOT_TEXT };
 
@@ -138,6 +141,8 @@ ATTR_HOT_INLINE struct search_set_slot *open_slot(struct search_set *set, struct
         if (slot->hash != hash || slot->form != form)
             continue;
         budget_charge(pool->budget, work);
+        for (size_t line = 1; form == SLOT_KEY && line < SET_KEY_LINES; line++)
+            prefetch_line((const char *)slot->key + line * CACHE_LINE_BYTES);
         if (form == SLOT_KEY ? are_equal_keys(values, slot->key, width)
                              : are_equal_keys(values, (struct search_value[]){value_in(slot)}, 1))
             return slot;
