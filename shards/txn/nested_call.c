@@ -121,8 +121,8 @@ enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bo
         return EXEC_REACH_HERE;
     struct key_ref ref = {.name = key, .db = x->db, .owner = shard_of_key(shard->server, key)};
     enum exec_reach reach = nested_reach(shard, x, ref, is_write);
-    /* A write would conclude from a key that has been migrated that the keys are no longer linked. */
-    bool is_split = reach == EXEC_REACH_HERE && is_write && !x->is_from_primary &&
+    /* A command would conclude from a key that has been migrated that the keys are no longer linked. */
+    bool is_split = reach == EXEC_REACH_HERE && !x->is_from_primary &&
                     slot_check_may_be_elsewhere(shard->server->shards[ref.owner], key);
     return is_split ? EXEC_REACH_NEVER : reach;
 }

@@ -173,13 +173,36 @@ def test_a_query_whose_user_changes_replies_with_the_old_or_the_new_permissions(
     assert {count for _, count in client.reply()[0][-1]} in ({"10"}, {"100"})
 
 
-def test_label_queries_are_reads_while_the_cluster_is_down(new_server):
+def test_label_queries_fail_while_a_slot_has_no_owner(new_server):
     node, = create_cluster(new_server, primaries=1)
     client = node.server.client()
     load(client, 1, 10)
     before = run(client, QUERIES)
     assert node("CLUSTER", "DELSLOTS", 0) == "OK"
     wait_until(lambda: isinstance(client.do(QUERIES[0]), Error))
-    assert client.pipeline(*QUERIES) == ["CLUSTERDOWN The cluster is down"] * len(QUERIES)
-    assert node("CONFIG", "SET", "cluster-allow-reads-when-down", "yes") == "OK"
+    for allows_reads in "no", "yes":
+        assert node("CONFIG", "SET", "cluster-allow-reads-when-down", allows_reads) == "OK"
+        assert {reply.code for reply in client.pipeline(*QUERIES)} == {"CLUSTERDOWN"}
+    assert node("CLUSTER", "ADDSLOTS", 0) == "OK"
+    wait_until(lambda: not isinstance(client.do(QUERIES[0]), Error))
     assert run(client, QUERIES) == before
+
+
+@pytest.mark.parametrize("keys", [("{b}source", "{b}sum"), ("{b}sum", "{b}source")], ids=["source_first", "destination_first"])
+def test_latest_is_refused_while_migrate_has_separated_the_keys_of_a_rule(new_server, keys):
+    """The destination alone would give a reply without the open bucket."""
+    nodes = old, new = create_cluster(new_server, primaries=2)
+    slot = old("CLUSTER", "KEYSLOT", "{b}")
+    run(old.client, ["TS.CREATE {b}source", "TS.CREATE {b}sum LABELS kind a", "TS.CREATERULE {b}source {b}sum AGGREGATION sum 10",
+                     "TS.MADD {b}source 1 1 {b}source 11 2"])
+    assert new("CLUSTER", "SETSLOT", slot, "IMPORTING", old.id) == old("CLUSTER", "SETSLOT", slot, "MIGRATING", new.id) == "OK"
+    assert old("MIGRATE", "127.0.0.1", new.port, keys[0], 0, 10000) == "OK"
+    for node in nodes:
+        assert node.client.do("TS.MGET FILTER kind=a") == [[b"{b}sum", [], [0, "1"]]]
+        for query in "TS.MGET LATEST FILTER kind=a", "TS.MRANGE - + LATEST FILTER kind=a":
+            assert "TRYAGAIN The other key of a compaction rule" in node.client.do(query)
+    holder = new if keys[0] == "{b}sum" else old
+    for read in "TS.GET {b}sum LATEST", "TS.RANGE {b}sum - + LATEST", "TS.INFO {b}sum":
+        assert holder.client.pipeline("ASKING", read)[1].code == "TRYAGAIN"
+    assert old("MIGRATE", "127.0.0.1", new.port, keys[1], 0, 10000) == "OK"
+    assert [node.client.do("TS.MGET LATEST FILTER kind=a") for node in nodes] == [[[b"{b}sum", [], [10, "2"]]]] * 2

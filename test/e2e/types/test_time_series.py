@@ -444,7 +444,8 @@ def test_damaged_payloads_are_refused_or_valid(new_server, seed):
 def test_cluster_mode_keeps_rules_in_a_slot(new_server):
     nodes = create_cluster(new_server, primaries=2)
     slot = nodes[0]("CLUSTER", "KEYSLOT", "{t}")
-    owner, other = nodes if not isinstance(nodes[0]("TS.CREATE", "{t}x", "LABELS", "kind", "a"), Error) else nodes[::-1]
+    owner, other = nodes if not isinstance(nodes[0]("EXISTS", "{t}x"), Error) else nodes[::-1]
+    owner("TS.CREATE", "{t}x", "LABELS", "kind", "a")
     assert other("TS.QUERYINDEX", "kind=a") == [b"{t}x"]
     assert owner("CONFIG", "SET", "ts-compaction-policy", "sum:10m:0") == "OK"
     assert [owner("TS.ADD", "{t}s", time, 1) for time in (1, 11)] == [1, 11]
