@@ -29,6 +29,7 @@ struct search_leaf {
     struct bytes text;
     enum search_pattern pattern; /* never SEARCH_STEMMED */
     uint8_t edits;               /* SEARCH_FUZZY */
+    bool finds_empty;            /* a fuzzy word matches the empty string */
     bool skips_nostem;           /* the leaf does not match in NOSTEM fields */
     size_t first, count;         /* the range of search_match.expansions that holds its terms */
     double idf;                  /* the inverse document frequency; NaN until it is needed */

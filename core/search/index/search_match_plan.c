@@ -46,6 +46,7 @@ static void init_leaf(struct search_match *match, struct search_clause *clause,
         .text = text,
         .pattern = pattern == SEARCH_STEMMED ? SEARCH_EXACT : pattern,
         .edits = (uint8_t)clause->node->term.edits,
+        .finds_empty = clause->node->term.finds_empty,
         .first = match->term_count,
         .idf = NAN,
     };
@@ -117,6 +118,8 @@ bool search_match__is_expansion(struct search_match *match, const struct search_
         return false;
     if (leaf->pattern == SEARCH_PREFIX)
         return has_prefix(term, leaf->text);
+    if (leaf->pattern == SEARCH_FUZZY && term->len == 0)
+        return leaf->finds_empty;
     if (leaf->pattern == SEARCH_FUZZY)
         return search_match__spend(match, (EDIT_WORK + (int64_t)leaf->text.len / 2) << 2 * leaf->edits) &&
                search_text_is_near(leaf->text, search_term_text(term), leaf->edits);

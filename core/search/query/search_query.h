@@ -74,6 +74,7 @@ struct search_node {
             struct bytes text; /* may be empty */
             enum search_pattern pattern;
             unsigned edits;                   /* SEARCH_FUZZY: 1 to 3 */
+            bool finds_empty;                 /* SEARCH_FUZZY: may match the empty string */
             struct search_text_fields fields; /* WORD */
         } term;                               /* WORD, TAG */
         struct {

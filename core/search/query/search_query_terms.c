@@ -149,6 +149,7 @@ static struct clause *parse_fuzzy(struct search_parser *p) {
     struct clause *clause = new_word(p, word);
     clause->node.term.pattern = SEARCH_FUZZY;
     clause->node.term.edits = edits;
+    clause->node.term.finds_empty = p->lexer.dialect != 1 && word.len <= edits;
     for (; edits > 0; edits--)
         query__expect(p, '%');
     return clause;

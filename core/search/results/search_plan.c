@@ -476,7 +476,9 @@ static bool build_clause(struct builder *b, const struct search_clause *clause) 
 /* ---- commands ---- */
 
 static bool build_distances(struct builder *b, const struct search_query *query) {
-    for (unsigned i = 0; i < query->vector_count; i++) {
+    for (unsigned nth = 0; nth < query->vector_count; nth++) {
+        unsigned i =
+            (nth + query->vector_count - query->has_knn) % query->vector_count; /* KNN is shown first */
         struct bytes name = query->vectors[i].distance_name;
         bool is_knn = query->has_knn && i == query->vector_count - 1;
         if (name.len == 0 && !is_knn)

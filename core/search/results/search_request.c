@@ -86,13 +86,17 @@ static bool parse_sort_field(struct parser *parser) {
 
 static bool parse_sort_list(struct parser *parser) {
     struct search_args *args = &parser->args;
-    struct search_clause *sort = sort_clause(parser);
+    struct search_args list;
     int64_t max = -1;
-    if (sort->list.at != NULL)
+    if (parser->sort != NULL && parser->sort->list.at != NULL)
         return refuse(parser, "Multiple SORTBY steps are not allowed. Sort multiple fields in a single step");
-    if (!search_args_list(args, "SORTBY", &sort->list) ||
+    if (!search_args_list(args, "SORTBY", &list) ||
         (search_args_accept(args, "MAX") && !search_args_int(args, "MAX", 0, INT64_MAX, &max)))
         return false;
+    if (list.count == 0 && max <= 0) /* SORTBY 0 does not limit the rows either */
+        return true;
+    struct search_clause *sort = sort_clause(parser);
+    sort->list = list;
     if (max >= 0 && sort->count != 0) /* MAX replaces an earlier LIMIT, except LIMIT 0 0 */
         sort->count = max != 0 ? (uint64_t)max : SEARCH_DEFAULT_LIMIT;
     return true;

@@ -49,6 +49,7 @@ def test_max_replaces_an_earlier_limit_unless_that_only_counts(client, ask):
     run(client, ["FT.CREATE i SCHEMA n NUMERIC", *(f"HSET {n} n {n}" for n in range(12))])
     for limit, most, rows in [(1, 0, 10), (1, 3, 3), (0, 1, 0)]:
         assert len(ask(f"FT.AGGREGATE i * LIMIT 0 {limit} SORTBY 1 @n MAX {most}")) == 1 + rows
+    assert len(ask("FT.AGGREGATE i * SORTBY 0")) == 1 + 12  # test_aggregate_count.py
 
 
 def test_with_nofields_a_word_matches_in_any_field(client, ask):
@@ -98,12 +99,19 @@ def test_only_a_matching_branch_of_a_union_yields_its_distance(client, ask):
     assert ask("FT.SEARCH i", f"(@g:{{x}} {near})|@g:{{y}}", *options) == [2, b"x", [b"d", b"1"], b"y", []]
     assert ask("FT.SEARCH i", f"-(@g:{{x}} {near})", *options) == [1, b"y", []]
     assert ask("FT.SEARCH i", f"({near})|@g:{{y}}", *options) == [2, b"x", [b"d", b"1"], b"y", [b"d", b"1"]]
+    assert ask("FT.AGGREGATE i", f"({near})=>[KNN 1 @v $v AS k]", *options[3:]) == [1, [b"k", b"1", b"d", b"1"]]  # test_multiple_range_queries
 
 
 def test_a_fuzzy_word_forgives_a_swap_only_at_its_end(client, ask):
     """testStopwords in test_fuzzy.py"""
     run(client, ["FT.CREATE i SCHEMA t TEXT", "HSET a t fomr", "HSET b t ofrm"])
     assert ask("FT.SEARCH i %form% NOCONTENT") == [1, b"a"]
+
+
+def test_a_fuzzy_word_finds_an_empty_text_from_dialect_2_on(client, ask):
+    """iterateExpandedTerms"""
+    run(client, ["FT.CREATE i SCHEMA t TEXT INDEXEMPTY", ("HSET", "a", "t", "")])
+    assert [ask(f"FT.SEARCH i %{word}% DIALECT {dialect}")[0] for word, dialect in [("x", 1), ("x", 2), ("xy", 2)]] == [0, 1, 0]
 
 
 @pytest.mark.parametrize("dialect", [3, 4])
