@@ -128,7 +128,8 @@ static int resolve(struct builder *b, struct bytes name) {
     const struct search_field *field = b->has_group ? NULL : search_schema_find_field(b->schema, name);
     if (field == NULL)
         return -1;
-    return (int)use_column(b, put_property(b, name, add_column(b, field_source(b, field, b->loads_all))));
+    bool is_loaded = b->loads_all && (b->schema->is_json || bytes_equal(field->identifier, name));
+    return (int)use_column(b, put_property(b, name, add_column(b, field_source(b, field, is_loaded))));
 }
 
 static int resolve_operand(void *ctx, struct bytes name, struct buf *why) {

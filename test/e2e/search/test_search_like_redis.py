@@ -89,6 +89,7 @@ def test_the_name_of_a_sort_field_hides_no_stored_value(client, ask):
     run(client, ["FT.CREATE i SCHEMA title AS name TEXT SORTABLE", "HSET a title Kite name Ann", "HSET b title Lamp"])
     assert ask("FT.SEARCH i * SORTBY name RETURN 3 title AS name") == [2, b"a", [b"name", b"Kite"], b"b", [b"name", b"Lamp"]]
     assert ask("FT.SEARCH i * SORTBY name") == [2, b"a", [b"name", b"Ann", b"title", b"Kite"], b"b", [b"name", b"lamp", b"title", b"Lamp"]]
+    assert ask("FT.AGGREGATE i lamp LOAD * GROUPBY 1 @name") == [1, [b"name", b"lamp"]]  # seen in 8.0.2
 
 
 def test_only_a_matching_branch_of_a_union_yields_its_distance(client, ask):
