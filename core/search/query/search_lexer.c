@@ -36,7 +36,8 @@ static size_t digits_end(struct bytes text, size_t at) {
 
 static size_t number_end(const struct search_lexer *lexer, size_t at) {
     struct bytes text = lexer->text;
-    size_t start = at + is_one_of(text, at, lexer->dialect == 1 ? "-" : "+-");
+    const char *signs = lexer->dialect == 1 ? "-" : "+-";
+    size_t start = at + is_one_of(text, at, signs);
     if (has_at(text, start, "inf") && word_end(text, start) == start + 3)
         return start + 3;
     size_t end = digits_end(text, start);
@@ -50,7 +51,7 @@ static size_t number_end(const struct search_lexer *lexer, size_t at) {
         return at;
     if (!is_one_of(text, end, "eE"))
         return end;
-    size_t exponent = end + 1 + is_one_of(text, end + 1, "+-"), exponent_end = digits_end(text, exponent);
+    size_t exponent = end + 1 + is_one_of(text, end + 1, signs), exponent_end = digits_end(text, exponent);
     return exponent_end > exponent ? exponent_end : end;
 }
 

@@ -66,6 +66,13 @@ def test_a_comparison_has_one_operator(client, ask):
     assert ask("FT.SEARCH i", "@n >= -$p", *"NOCONTENT PARAMS 2 p 1 DIALECT 2".split()) == [1, b"k"]
 
 
+def test_an_exponent_has_no_plus_in_dialect_1(client, ask):
+    """test_v1_vs_v2"""
+    run(client, ["FT.CREATE i SCHEMA n NUMERIC"])
+    assert "Syntax error" in ask("FT.SEARCH i", "@n:[0 1e+1]")
+    assert ask("FT.SEARCH i", "@n:[0 1e+1]", "DIALECT", 2) == [0]
+
+
 def test_collecting_cursors_keeps_those_in_use(client, ask):
     """Cursors_CollectIdle"""
     run(client, ["FT.CREATE i SCHEMA n NUMERIC", "HSET a n 1", "HSET b n 2"])

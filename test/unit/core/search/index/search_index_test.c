@@ -76,7 +76,9 @@ Test(search_index, scores_are_those_of_redis) {
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         double scores[5] = {0};
         run(&f, prepare(&f, parse(&f, bytes_cstr(cases[i].query), ""), cases[i].scorer), scores);
-        cr_expect(fabs(scores[0] - cases[i].first) + fabs(scores[1] - cases[i].second) < 1e-14,
+        /* The values are those of RediSearch 8.0, whose IDF for BM25STD has the precision of a float. */
+        double error_max = strstr(cases[i].scorer, "BM25STD") != NULL ? 1e-6 : 1e-14;
+        cr_expect(fabs(scores[0] - cases[i].first) + fabs(scores[1] - cases[i].second) < error_max,
                   "%s %s: %.17g %.17g", cases[i].query, cases[i].scorer, scores[0], scores[1]);
     }
     expect(&f, "@t:\"\"", "2");
