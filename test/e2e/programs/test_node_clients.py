@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from support.cluster import create_cluster
+
 NODE = Path(__file__).parents[1] / "node"
 
 pytestmark = [
@@ -15,8 +17,8 @@ pytestmark = [
 ]
 
 
-def run_program(server, program):
-    result = subprocess.run(["node", program, str(server.port)], cwd=NODE, text=True, capture_output=True, timeout=60,
+def run_program(server, program, *args):
+    result = subprocess.run(["node", program, str(server.port), *args], cwd=NODE, text=True, capture_output=True, timeout=60,
                             check=False)
     assert result.returncode == 0, result.stdout + result.stderr
     assert ": ok\n" in result.stdout  # libraries may print more at exit
@@ -31,3 +33,9 @@ def test_node(server, program):
 @pytest.mark.parametrize("program", sorted(path.name for path in NODE.glob("search/*.test.js")))
 def test_search_library(new_server, program):
     run_program(new_server(shards=4, args={"search-timeout": 0}), f"search/{program}")
+
+
+@pytest.mark.parametrize("program", sorted(path.name for path in NODE.glob("search/*.test.js")))
+def test_search_library_on_a_cluster(new_server, program):
+    nodes = create_cluster(new_server, primaries=3, replicas=3, args={"search-timeout": 0})
+    run_program(nodes[0], f"search/{program}", "cluster")

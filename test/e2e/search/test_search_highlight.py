@@ -4,6 +4,7 @@ import struct
 
 import pytest
 
+from support.cluster import create_cluster
 from support.data_types import run
 
 FILLER = " filler" * 9 + " "
@@ -62,3 +63,11 @@ def test_tags_and_separators_count_towards_the_memory_limit(node):
 def test_json_is_refused_as_in_redis_8_8(node):
     replies = node.client().pipeline("FT.CREATE j ON JSON SCHEMA $.t TEXT", "FT.SEARCH j tea SUMMARIZE")
     assert "not supported with JSON indexes" in replies[1]
+
+
+def test_a_summary_in_a_cluster_uses_the_documents_of_all_nodes(new_server):
+    nodes = first, _, last = create_cluster(new_server, args={"search-timeout": 0})
+    run(first.client, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "{b}k", "t", f"tea{FILLER}milk"), *(f"HSET {{b}}{i} t milk" for i in range(5))])
+    run(last.client, [f"HSET {{a}}{i} t tea" for i in range(50)])
+    for asked in nodes:
+        assert asked("FT.SEARCH", "i", "tea milk", *"SUMMARIZE FRAGS 1 LEN 0 HIGHLIGHT SORTBY t".split()) == [1, b"{b}k", [b"t", b"<b>milk</b>... "]]

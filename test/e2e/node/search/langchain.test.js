@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const { FluentRedisVectorStore, Geo, Num, RedisVectorStore, Tag, Text } = require("@langchain/redis");
 const program = require("../program");
-const connect = require("./connect");
+const { connect, isCluster } = require("./connect");
 const embeddings = require("./embeddings");
 
 // In the order of their distance from "cat".
@@ -15,11 +15,16 @@ const DOCUMENTS = [
 ];
 const positions = (found) => found.map((one) => DOCUMENTS.findIndex((document) => document.pageContent === one.pageContent));
 
+// The stores write all documents of a call in one transaction, which a cluster refuses for keys of different slots.
+async function add(store, documents) {
+  for (const batch of isCluster ? documents.map((one) => [one]) : [documents]) await store.addDocuments(batch);
+}
+
 async function basicStore(redisClient) {
   const store = new RedisVectorStore(embeddings, { redisClient, indexName: "basic" });
   // The store numbers its keys by the document count of FT.INFO.
-  await store.addDocuments(DOCUMENTS.slice(2));
-  await store.addDocuments(DOCUMENTS.slice(0, 2));
+  await add(store, DOCUMENTS.slice(2));
+  await add(store, DOCUMENTS.slice(0, 2));
   const found = await store.similaritySearchWithScore("cat", 3);
   assert.deepEqual(found.map(([{ pageContent, metadata }]) => ({ pageContent, metadata })), DOCUMENTS.slice(0, 3));
   assert.deepEqual(found.map(([, distance]) => distance.toFixed(4)), ["0.0000", "0.2929", "0.4226"]);
@@ -28,16 +33,19 @@ async function basicStore(redisClient) {
   assert.deepEqual(positions(await store.asRetriever(2).invoke("cat")), [1, 2]);
   await store.delete({ deleteAll: true });
   assert.equal(await store.checkIndexExists(), false);
-  assert.equal(await redisClient.dbSize(), 0);
+  for (const node of isCluster ? redisClient.masters.map((primary) => redisClient.nodeClient(primary)) : [redisClient]) {
+    assert.equal(await (await node).dbSize(), 0);
+  }
 }
 
 async function fluentStore(redisClient, ALGORITHM) {
-  const store = await FluentRedisVectorStore.fromDocuments(DOCUMENTS, embeddings, {
+  const store = new FluentRedisVectorStore(embeddings, {
     redisClient,
     indexName: ALGORITHM,
     indexOptions: { ALGORITHM, DISTANCE_METRIC: "COSINE" },
     customSchema: Object.entries({ kind: "tag", year: "numeric", title: "text", place: "geo" }).map(([name, type]) => ({ name, type })),
   });
+  await add(store, DOCUMENTS);
   for (const [filter, expected] of [
     [undefined, [0, 1]],
     [Tag("kind").eq(["farm", "non-fiction"]), [1, 2]],

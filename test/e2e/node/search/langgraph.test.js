@@ -6,6 +6,7 @@ const { RedisSaver } = require("@langchain/langgraph-checkpoint-redis");
 const { ShallowRedisSaver } = require("@langchain/langgraph-checkpoint-redis/shallow");
 const { RedisStore } = require("@langchain/langgraph-checkpoint-redis/store");
 const program = require("../program");
+const { isCluster } = require("./connect");
 const embeddings = require("./embeddings");
 
 const thread = (id) => ({ configurable: { thread_id: id } });
@@ -44,7 +45,7 @@ async function checkpoints(url, Saver, keptSteps) {
 
 // History is sorted by a time in milliseconds, so the order of ties matters.
 async function checkpointsOfOneMillisecond(url) {
-  const saver = await RedisSaver.fromUrl(url);
+  const saver = await (isCluster ? RedisSaver.fromCluster([{ url }]) : RedisSaver.fromUrl(url));
   const { now } = Date;
   Date.now = () => 1700000000000;
   for (const step of [0, 1, 2]) await saver.put(thread("fast"), { ...emptyCheckpoint(), id: `id-${step}` }, { step }, {});
@@ -53,7 +54,8 @@ async function checkpointsOfOneMillisecond(url) {
 }
 
 async function memories(url) {
-  const store = await RedisStore.fromConnString(url, { index: { dims: embeddings.dimensions, embed: embeddings } });
+  const options = { index: { dims: embeddings.dimensions, embed: embeddings } };
+  const store = await (isCluster ? RedisStore.fromCluster([{ url }], options) : RedisStore.fromConnString(url, options));
   const ann = ["users", "ann"];
   await store.put(ann, "pet-1", { text: "has a fish" });
   await store.put(ann, "pet-1", { text: "has a cat", age: 3 });
@@ -73,8 +75,11 @@ async function memories(url) {
 
 program("LangGraph", async (port) => {
   const url = `redis://127.0.0.1:${port}`;
-  await checkpoints(url, RedisSaver, [2, 1, 0, -1]);
-  await checkpoints(url, ShallowRedisSaver, [2]);
+  // To resume a graph, both savers call keys(), which the cluster client of node-redis 4 lacks.
+  if (!isCluster) {
+    await checkpoints(url, RedisSaver, [2, 1, 0, -1]);
+    await checkpoints(url, ShallowRedisSaver, [2]);
+  }
   await checkpointsOfOneMillisecond(url);
   await memories(url);
 });

@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const { EntityId, Repository, Schema } = require("redis-om");
 const program = require("../program");
-const connect = require("./connect");
+const { connect } = require("./connect");
 
 const FIELDS = {
   owner: { type: "string" },
