@@ -450,7 +450,7 @@ bool search_match_has_failed(const struct search_match *match, struct buf *why) 
     return match->has_failed;
 }
 
-/* Returns the end of what it has written. The forms of a stemmed word are clauses but not nodes, so they are left out. */
+/* Returns the end of what it has written. The forms of a stemmed word are not nodes, so they are left out. */
 static struct search_figures *put_figures(const struct search_clause *clause,
                                           struct search_figures *figures) {
     *figures++ = (struct search_figures){clause->spent_ns, clause->read_count, clause->estimate};

@@ -121,9 +121,9 @@ struct search_figures {
     uint64_t estimate; /* for a clause: the matches that the planner has expected */
 };
 
-/* Writes the figures of each node of the query, in preorder, to a zeroed array. Call it after a matcher with a clock has
- * ended without failing. With a key filter it returns false, and writes only the number of visible documents as the
- * root's count: the estimates would include hidden ones. */
+/* Writes the figures of each node of the query, in preorder, to a zeroed array. Call it after a matcher with a clock
+ * has ended without failing. With a key filter it returns false, and writes only the number of visible documents as
+ * the root's count: the estimates would include hidden ones. */
 bool search_match_figures(const struct search_match *match, struct search_figures *figures);
 
 /* ---- the matched words of a hit ---- */

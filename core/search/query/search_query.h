@@ -104,7 +104,7 @@ struct search_attribute {
 
 /* The VSIM clause of FT.HYBRID: a vector search that is given by arguments, and not in the text of a query. */
 struct search_similarity {
-    struct bytes field, parameter; /* their names, without "@" and "$" */
+    struct bytes field, parameter; /* names, without "@" and "$" */
     bool is_range;                 /* else KNN */
     uint64_t count;
     double radius;

@@ -4,7 +4,7 @@
  *   VSIM @field $vector [KNN n options | RANGE n options] [FILTER query | FILTER n query options] [YIELD_SCORE_AS name]
  *   [COMBINE RRF n options | COMBINE LINEAR n options]
  *
- * Each n counts the arguments that follow it. Options are pairs of a name and a value, and one table describes them all.
+ * Each n counts the arguments that follow it. Options are pairs of a name and a value, and one table describes them.
  * Those that tune the vector search become the attributes that `=>[KNN ...]` has in a query. */
 #include "core/search/results/search_hybrid.h"
 
@@ -41,7 +41,7 @@ static const struct hybrid_option_row {
     unsigned sections; /* enum hybrid_section */
     enum { TAKES_TEXT, TAKES_NUMBER, TAKES_INTEGER } kind;
     double min, max, preset;
-    const char *attribute; /* its name in a query, if it is passed on as an attribute */
+    const char *attribute; /* the option's name in a query, if it is passed on as an attribute */
 } hybrid_options[OPTION_END] = {
     [OPTION_K] = {"K", OF_KNN, TAKES_INTEGER, 1, 0x1p63, 10, NULL},
     [OPTION_EF_RUNTIME] = {"EF_RUNTIME", OF_KNN, TAKES_INTEGER, 1, 0x1p63, 0, "EF_RUNTIME"},

@@ -16,7 +16,7 @@ struct profile_clause {
     const char *type;
     struct bytes term; /* a word, a tag or the name of a field; a NULL pointer if it has none */
     unsigned child_count;
-    bool is_list; /* its children form an array, even if there is only one */
+    bool is_list; /* the children form an array, even if there is only one */
     bool is_knn;
 };
 

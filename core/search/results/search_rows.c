@@ -236,7 +236,7 @@ static void merge_text_row(struct search_rows *rows) {
     struct search_tree *from = &rows->unmerged->text_list;
     struct search_row *row = search_tree_take_first(from, &rows->pool);
     if (search_tree_add(&rows->text_list, layout, &rows->pool, row->values, 1) == NULL)
-        *from = (struct search_tree){0}; /* its other rows are beyond the limit too */
+        *from = (struct search_tree){0}; /* the remaining rows are beyond the limit too */
     search_tree_release(row, layout, &rows->pool);
 }
 
