@@ -198,7 +198,7 @@ def test_a_bad_transfer_keeps_the_old_data(node, fake, mode):
     assert replica.server.start().client().do("MGET a b") == [b"old", None]
 
 
-@pytest.mark.parametrize("lines, reason", [(["MULTI", "SET a 2", "FT.DICTADD j word", "EXEC"], "FT.DICTADD"), (["LPUSH a 1"], "WRONGTYPE"),
+@pytest.mark.parametrize("lines, reason", [(["MULTI", "SET a 2", "GRAPH.QUERY j word", "EXEC"], "GRAPH.QUERY"), (["LPUSH a 1"], "WRONGTYPE"),
                                            (["MULTI", "SET b 1", "LPUSH a 1", "EXEC"], "WRONGTYPE"), (["SHUTDOWN"], "SHUTDOWN"),
                                            (["SELECT 99", "SET a 2"], "DB index")])
 def test_a_failed_command_stops_the_link_unacknowledged(node, fake, lines, reason):
@@ -248,9 +248,9 @@ def test_changes_to_the_script_cache_are_applied(node, fake):
 def test_propagation_error_behavior(node, fake):
     """With `ignore`, Redis 8.8 loses the whole transaction for an unknown command, and one command for a run-time error."""
     replica = follow_fake(node(propagation_error_behavior="ignore"), fake)
-    fake.apply("SET a 1", "FT.DICTADD j word", "MULTI", "INCR a", "NOSUCH", "EXEC", "MULTI", "LPUSH a 1", "INCR b", "EXEC")
+    fake.apply("SET a 1", "GRAPH.QUERY j word", "MULTI", "INCR a", "NOSUCH", "EXEC", "MULTI", "LPUSH a 1", "INCR b", "EXEC")
     assert (replica.do("MGET a b"), info(replica, "unexpected_error_replies")) == ([b"1", b"1"], "4")
-    assert "FT.DICTADD" in replica.server.log()
+    assert "GRAPH.QUERY" in replica.server.log()
     fake.send("SELECT 99", "INCR a")
     wait_until(lambda: info_dict(replica("INFO")).get("master_link_failures") == "1")
     assert replica.pipeline("GET a", "CONFIG SET propagation-error-behavior panic-on-replicas") == [b"1", "OK"]
