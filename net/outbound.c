@@ -20,7 +20,7 @@ struct outbound {
     bool is_closing;
     int low_water_bytes;
     struct buf queued;
-    struct buf sending; /* borrowed by the io until it can send again */
+    struct buf sending; /* see io_stream_is_borrowing */
     struct sockaddr_storage local;
     struct tls_context *tls;                       /* NULL: plain text */
     char peer[INET6_ADDRSTRLEN + sizeof ":65535"]; /* with TLS, for the log */
@@ -42,6 +42,8 @@ static void send_queued(struct io_stream *stream) {
 
 static void on_data(struct io_stream *stream, struct bytes data) {
     struct outbound *conn = of_stream(stream);
+    if (!io_stream_is_borrowing(stream)) /* an idle connection must not keep its last request */
+        buf_deinit(&conn->sending);
     if (!conn->is_closing)
         conn->set->ops->on_data(conn->ctx, data);
 }

@@ -47,6 +47,8 @@ struct exec_query_ops {
      * times between the last end_pass and the first step_reply, which fails if the bytes are malformed. The caller
      * accounts for their memory. */
     void (*add_exported)(void *query, struct buf *exported);
+    /* The memory into which step_reply has decoded the exported bytes so far. */
+    size_t (*imported_bytes)(const void *query);
     /* Appends to the same reply in each step. On failure it puts the error line in `why` and returns true; the caller
      * then discards what has been written. */
     bool (*step_reply)(void *query, struct resp_out *out, struct budget *budget, struct buf *why);

@@ -46,7 +46,8 @@ static void close_question(struct slot_question *question) {
 
 static void ask_destination(struct shard *shard, struct slot_question *question) {
     const struct cluster_view *view = slots_view(shard);
-    question->call = (struct node_call){.node = view->nodes[view->paused_for], .on_end = on_answer};
+    question->call = (struct node_call){
+        .node = view->nodes[view->paused_for], .ignores_maxclients = true, .on_end = on_answer};
     question->asked_ms = migration__now_ms(shard);
     question->is_open = true;
     struct resp_out out = slot_task_put_command(&question->call.request, "RENOUNCE",

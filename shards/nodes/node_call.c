@@ -1,19 +1,21 @@
 /* node_call.c: a pool of connections to each node, with one call at a time on each.
  *
  * Replies on one connection keep their order, so a shared connection would make every call wait for the slowest. A call
- * therefore takes a connection for itself. There are about as many as there are clients that wait for other nodes.
+ * therefore takes a connection for itself. Beyond node_call.running_max, calls wait for one in order of arrival.
  *
  * A command may take any time, so no deadline can tell a slow command from a dead node. Instead, while calls wait and
  * nothing arrives from their node, a *probe* sends PING on another connection. The calls fail if that stays unanswered.
  *
- *   I1  A started call is in `unsent`, or has a socket, or is in `ended`.
+ *   I1  A started call is in `unsent` or `waiting`, or has a socket, or is in `ended`.
  *   I2  Only node_call_run calls on_end, and not while it iterates over sockets or peers.
- *   I3  An idle socket has authenticated, and expects no reply. */
+ *   I3  An idle socket has authenticated, and expects no reply.
+ *   I4  Each socket counts towards maxclients, so that calls cannot use up the descriptors that files need. */
 #include "shards/nodes/node_call.h"
 
 #include "cluster/migration/slot_task.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/network.h"
@@ -25,7 +27,8 @@
 enum {
     IDLE_MS_MAX = 10000,
     PROBE_AFTER_MS = 200,
-    SHORT_REPLY_BYTES = 64 << 10, /* always accepted, also for AUTH and for a cancelled call */
+    SHORT_REPLY_BYTES = 64 << 10, /* always accepted, also for AUTH and for an unwanted call */
+    RESERVED_BYTES_MAX = 1 << 30,
     SHOWN_ERROR_BYTES = 200,
 };
 
@@ -36,8 +39,10 @@ struct node_peer {
     int port;
     bool is_tls;
     struct link idle, busy; /* struct node_socket, the most recently used last */
-    int64_t heard_ms;       /* when data last arrived */
-    int64_t probed_ms;      /* when the first probe since then was started; 0: none */
+    unsigned busy_count;
+    struct link waiting; /* struct node_call, held back by its running_max; oldest first */
+    int64_t heard_ms;    /* when data last arrived */
+    int64_t probed_ms;   /* when the first probe since then was started; 0: none */
     struct node_call probe;
 };
 
@@ -56,6 +61,7 @@ struct node_socket {
 struct node_calls {
     struct link unsent, ended; /* struct node_call */
     struct link peers;
+    bool has_turns; /* a waiting call may be able to start */
     struct outbound_set sockets;
     struct task alarm; /* wakes the shard for a delayed call */
 };
@@ -73,10 +79,13 @@ static void wake(struct shard *shard) {
 static void end_call(struct shard *shard, struct node_call *call, enum node_call_status status) {
     call->status = status;
     call->socket = NULL;
+    link_remove(&call->link);
     link_push_back(&shard->node_calls->ended, &call->link); /* I2 */
 }
 
 static void set_busy(struct node_socket *socket, bool is_busy) {
+    socket->peer->busy_count += (unsigned)is_busy - socket->is_busy;
+    socket->shard->node_calls->has_turns |= !is_busy && !link_is_empty(&socket->peer->waiting);
     socket->is_busy = is_busy;
     socket->since_ms = now_ms(socket->shard);
     link_remove(&socket->link);
@@ -92,10 +101,10 @@ static void release_socket(struct node_socket *socket, enum node_call_status sta
         socket->call = NULL;
     }
     buf_deinit(&socket->input);
-    if (status == NODE_CALL_ANSWERED) {
-        set_busy(socket, false);
+    set_busy(socket, false);
+    if (status == NODE_CALL_ANSWERED)
         return;
-    }
+    atomic_fetch_sub(&socket->shard->server->conn_count, 1); /* I4 */
     link_remove(&socket->link);
     outbound_close(socket->outbound);
     mem_free(socket);
@@ -116,10 +125,18 @@ static bool starts_with(struct bytes text, struct bytes prefix) {
     return text.len >= prefix.len && memcmp(text.ptr, prefix.ptr, prefix.len) == 0;
 }
 
-static bool is_unwanted(const struct node_socket *socket) {
-    struct node_call *call = socket->call;
+static bool is_unwanted(struct shard *shard, struct node_call *call) {
     return call != NULL && call->is_wanted != NULL &&
-           !call->is_wanted(socket->shard, call, socket->input.cap);
+           !call->is_wanted(shard, call, call->socket != NULL ? call->socket->input.cap : 0);
+}
+
+/* If `input` begins with the header of a bulk string of at most `bytes_max`, makes room for the whole string. */
+static void reserve_bulk(struct buf *input, size_t bytes_max) {
+    const char *end = input->len != 0 && input->ptr[0] == '$' ? memchr(input->ptr, '\r', input->len) : NULL;
+    int64_t bytes;
+    if (end != NULL && num_parse_int(bytes_of(input->ptr + 1, (size_t)(end - input->ptr) - 1), &bytes) &&
+        (uint64_t)bytes <= MIN_OF(bytes_max, (size_t)RESERVED_BYTES_MAX))
+        buf_reserve(input, (size_t)(end - input->ptr) + 2 + (size_t)bytes + 2);
 }
 
 /* Valkey and Redis 7 take the name of internal connections for that of an unknown user. */
@@ -146,7 +163,9 @@ static void on_socket_data(void *ctx, struct bytes data) {
     size_t bytes_max =
         MAX_OF(socket->call != NULL ? socket->call->reply_bytes_max : 0, (size_t)SHORT_REPLY_BYTES);
     bool has_excess = socket->is_authenticated && bytes != 0 && bytes != socket->input.len;
-    if (is_unwanted(socket)) {
+    if (bytes == 0 && socket->call != NULL)
+        reserve_bulk(&socket->input, socket->call->reserved_bytes_max);
+    if (is_unwanted(socket->shard, socket->call) && socket->input.cap > SHORT_REPLY_BYTES) {
         release_socket(socket, NODE_CALL_UNWANTED);
     } else if (!socket->is_busy || bytes == RESP_REPLY_BROKEN || has_excess ||
                socket->input.len > bytes_max) {
@@ -183,9 +202,12 @@ void node_call_put_failure(const struct node_call *call, struct buf *why) {
     };
     must(call->status != NODE_CALL_ANSWERED);
     struct bytes detail = call->status == NODE_CALL_REFUSED ? node_call_error(call) : BYTES_LIT("");
+    const char *text = call->status == NODE_CALL_REFUSED && call->reply.len == 0
+                           ? "cannot be called, because the calling node has reached maxclients"
+                           : failures[call->status].text;
     buf_printf(why, "%s The node %s:%u %s%.*s", failures[call->status].code, call->node.ip,
-               cluster_view_client_port(call->node.port, call->node.tls_port, false),
-               failures[call->status].text, (int)MIN_OF(detail.len, (size_t)SHOWN_ERROR_BYTES), detail.ptr);
+               cluster_view_client_port(call->node.port, call->node.tls_port, false), text,
+               (int)MIN_OF(detail.len, (size_t)SHOWN_ERROR_BYTES), detail.ptr);
 }
 
 /* ---- sending ---- */
@@ -202,6 +224,7 @@ static struct node_peer *open_peer(const struct shard *shard, const struct clust
     memcpy(peer->ip, node->ip, sizeof peer->ip);
     link_init_head(&peer->idle);
     link_init_head(&peer->busy);
+    link_init_head(&peer->waiting);
     link_push_back(&shard->node_calls->peers, &peer->link);
     return peer;
 }
@@ -222,6 +245,7 @@ static struct node_socket *open_socket(struct shard *shard, struct node_peer *pe
         mem_free(socket);
         return NULL;
     }
+    atomic_fetch_add(&shard->server->conn_count, 1); /* I4 */
     char secret[RUN_ID_CHARS + 1];
     struct buf auth = {0};
     shard->server->hooks->get_cluster_secret(shard->server, secret);
@@ -231,19 +255,47 @@ static struct node_socket *open_socket(struct shard *shard, struct node_peer *pe
     return socket;
 }
 
-static void send_call(struct shard *shard, struct node_call *call) {
+/* Shards may ask at the same time, so each may exceed maxclients by one socket. */
+static bool can_get_socket(const struct shard *shard, const struct node_peer *peer,
+                           const struct node_call *call) {
+    return !link_is_empty(&peer->idle) || call->ignores_maxclients ||
+           atomic_load(&shard->server->conn_count) <
+               (unsigned)config_network(shard->engine.config)->maxclients;
+}
+
+static void send_call(struct shard *shard, struct node_peer *peer, struct node_call *call) {
     link_remove(&call->link);
-    if (!atomic_load(&shard->server->is_stopping))
-        call->socket = open_socket(shard, open_peer(shard, &call->node));
+    bool has_room = can_get_socket(shard, peer, call);
+    if (has_room && !atomic_load(&shard->server->is_stopping))
+        call->socket = open_socket(shard, peer);
     if (call->socket == NULL) {
-        end_call(shard, call, NODE_CALL_UNREACHABLE);
-        wake(shard);
+        end_call(shard, call, has_room ? NODE_CALL_UNREACHABLE : NODE_CALL_REFUSED);
         return;
     }
     call->socket->call = call;
     set_busy(call->socket, true);
     outbound_write(call->socket->outbound, buf_bytes(&call->request));
     buf_deinit(&call->request);
+}
+
+/* A call waits only for a busy socket, whose end sets has_turns. */
+static void send_waiting(struct shard *shard, struct node_peer *peer) {
+    LINK_FOR_EACH_SAFE (struct node_call, call, &peer->waiting, link) {
+        if (peer->busy_count >= (can_get_socket(shard, peer, call) ? call->running_max : 1))
+            return;
+        send_call(shard, peer, call);
+    }
+}
+
+static void send_or_queue(struct shard *shard, struct node_call *call, int64_t at_ms) {
+    struct node_peer *peer = open_peer(shard, &call->node);
+    if (call->running_max == 0) {
+        send_call(shard, peer, call);
+        return;
+    }
+    call->send_at_ms = at_ms;
+    link_remove(&call->link);
+    link_push_back(&peer->waiting, &call->link);
 }
 
 void node_call_start(struct shard *shard, struct node_call *call) {
@@ -261,12 +313,19 @@ void node_call_run(struct shard *shard) {
         link_remove(&call->link);
         call->on_end(shard, call);
     }
-    if (LIKELY(link_is_empty(&calls->unsent)))
+    if (LIKELY(link_is_empty(&calls->unsent) && !calls->has_turns))
         return;
     int64_t begun_ms = now_ms(shard);
     LINK_FOR_EACH_SAFE (struct node_call, call, &calls->unsent, link)
-        if (call->send_at_ms <= begun_ms || atomic_load(&shard->server->is_stopping))
-            send_call(shard, call);
+        if (atomic_load(&shard->server->is_stopping))
+            end_call(shard, call, NODE_CALL_UNREACHABLE);
+        else if (call->send_at_ms <= begun_ms)
+            send_or_queue(shard, call, begun_ms);
+    calls->has_turns = false;
+    LINK_FOR_EACH (struct node_peer, peer, &calls->peers, link)
+        send_waiting(shard, peer);
+    if (!link_is_empty(&calls->ended))
+        wake(shard);
     outbound_flush(&calls->sockets);
     if (!link_is_empty(&calls->unsent) && !link_is_linked(&calls->alarm.link))
         task_add_delayed(shard, &calls->alarm, (begun_ms + 1) * NS_PER_MS);
@@ -294,17 +353,25 @@ static void start_probe(struct shard *shard, struct node_peer *peer) {
     node_call_start(shard, &peer->probe);
 }
 
+/* `call` is NULL if it has been cancelled. `silent_ms` is how long it has waited while a probe was unanswered. */
+static bool must_end(struct shard *shard, const struct node_peer *peer, struct node_call *call,
+                     int64_t silent_ms, enum node_call_status *status_out) {
+    *status_out = NODE_CALL_UNREACHABLE;
+    if (call == NULL || atomic_load(&shard->server->is_stopping))
+        return true;
+    *status_out = NODE_CALL_UNWANTED;
+    if (is_unwanted(shard, call))
+        return true;
+    *status_out = NODE_CALL_SILENT;
+    return peer->probed_ms != 0 && (silent_ms >= config_cluster(shard->engine.config)->cluster_node_timeout ||
+                                    (call->silence_ms != 0 && silent_ms >= call->silence_ms));
+}
+
 static void check_busy_socket(struct shard *shard, struct node_socket *socket, int64_t at_ms) {
     struct node_peer *peer = socket->peer;
-    int64_t silence_ms = config_cluster(shard->engine.config)->cluster_node_timeout;
-    if (socket->call != NULL && socket->call->silence_ms != 0)
-        silence_ms = MIN_OF(socket->call->silence_ms, silence_ms);
-    if (socket->call == NULL || atomic_load(&shard->server->is_stopping))
-        release_socket(socket, NODE_CALL_UNREACHABLE);
-    else if (is_unwanted(socket))
-        release_socket(socket, NODE_CALL_UNWANTED);
-    else if (peer->probed_ms != 0 && at_ms - MAX_OF(peer->probed_ms, socket->since_ms) >= silence_ms)
-        release_socket(socket, NODE_CALL_SILENT);
+    enum node_call_status status;
+    if (must_end(shard, peer, socket->call, at_ms - MAX_OF(peer->probed_ms, socket->since_ms), &status))
+        release_socket(socket, status);
     else if (at_ms - MAX_OF(peer->heard_ms, socket->since_ms) >= PROBE_AFTER_MS)
         start_probe(shard, peer);
 }
@@ -316,16 +383,20 @@ void node_call_tick(struct shard *shard) {
     LINK_FOR_EACH_SAFE (struct node_peer, peer, &shard->node_calls->peers, link) {
         LINK_FOR_EACH_SAFE (struct node_socket, socket, &peer->busy, link)
             check_busy_socket(shard, socket, at_ms);
+        enum node_call_status status;
+        LINK_FOR_EACH_SAFE (struct node_call, call, &peer->waiting, link)
+            if (must_end(shard, peer, call, at_ms - MAX_OF(peer->probed_ms, call->send_at_ms), &status))
+                end_call(shard, call, status);
         LINK_FOR_EACH_SAFE (struct node_socket, socket, &peer->idle, link)
             if (at_ms - socket->since_ms > IDLE_MS_MAX || atomic_load(&shard->server->is_stopping))
                 release_socket(socket, NODE_CALL_UNREACHABLE);
-        if (link_is_empty(&peer->busy) && link_is_empty(&peer->idle)) {
+        if (link_is_empty(&peer->busy) && link_is_empty(&peer->idle) && link_is_empty(&peer->waiting)) {
             node_call_deinit(&peer->probe);
             link_remove(&peer->link);
             mem_free(peer);
         }
     }
-    if (!link_is_empty(&shard->node_calls->ended))
+    if (!link_is_empty(&shard->node_calls->ended) || shard->node_calls->has_turns)
         wake(shard);
 }
 

@@ -2,7 +2,7 @@
  *
  * A *call* goes to the node's client port, on an internal connection: one that has authenticated with the cluster's
  * secret, as those of a slot migration do. It uses TLS if tls-cluster or tls-replication is on. Each shard has its own
- * connections, and reuses them. A node may call itself.
+ * connections, and reuses them. Each counts towards maxclients on both nodes. A node may call itself.
  *
  * Cluster mode only. The caller holds the shard's baton. Callbacks run on the shard's own thread, between commands. */
 #pragma once
@@ -17,7 +17,7 @@ enum node_call_status {
     NODE_CALL_ANSWERED,    /* `reply` is one complete RESP2 reply, which may be an error */
     NODE_CALL_UNREACHABLE, /* the connection has failed, or this server is stopping; the command may have run */
     NODE_CALL_SILENT,      /* the node answers nothing, not even PING; the command may still run */
-    NODE_CALL_REFUSED,     /* the node has refused the connection with the error in `reply` */
+    NODE_CALL_REFUSED, /* by the node, with the error in `reply`; if that is empty, by this node's maxclients */
     NODE_CALL_UNSUPPORTED, /* the node lacks the command: it is Redis, Valkey or an older Basalt */
     NODE_CALL_INVALID,     /* the reply is not RESP, or is longer than reply_bytes_max */
     NODE_CALL_UNWANTED,    /* is_wanted has returned false */
@@ -28,12 +28,17 @@ struct node_call {
     struct cluster_view_node node;
     struct buf request; /* one command in RESP; freed when it is sent */
     size_t reply_bytes_max;
-    int64_t delay_ms; /* before the command is sent */
+    size_t
+        reserved_bytes_max; /* a bulk string up to this size gets its memory at once, so growth never copies it */
+    /* If not 0, the call waits for its turn while the shard has this many running calls to the node. */
+    unsigned running_max;
+    bool ignores_maxclients; /* of this node; only for a caller that has one call at a time */
+    int64_t delay_ms;        /* before the command is sent */
     /* How long the node may leave a PING unanswered. 0, or more than cluster-node-timeout, means that timeout. A node
      * that answers may take any time for the command. */
     int64_t silence_ms;
     /* If not NULL, asked at each tick and whenever the reply has grown, which then takes `reply_bytes` of memory. It
-     * must not start or end a call. */
+     * must not start or end a call. Until the next tick, a short reply is accepted anyway, to keep the connection. */
     bool (*is_wanted)(struct shard *shard, struct node_call *call, size_t reply_bytes);
     /* Called once, unless node_call_deinit comes first. It may free this call, and start or end others. */
     void (*on_end)(struct shard *shard, struct node_call *call);
@@ -45,7 +50,7 @@ struct node_call {
     /* Private. */
     struct link link; /* while it waits to be sent, or for on_end */
     struct node_socket *socket;
-    int64_t send_at_ms;
+    int64_t send_at_ms; /* while it waits for its turn: since when */
 };
 
 /* Borrows the call until its on_end, which never runs inside this function. */

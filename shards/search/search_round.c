@@ -5,18 +5,24 @@
  *
  *   I1  No slot is in two calls at once (search_message_parse_answer), which also limits their number.
  *   I2  A call skips all keys that were listed on the way to it.
- *   I3  `bytes` covers the requests, the replies and the results. A failed round has no calls. */
+ *   I3  `bytes` covers the requests, the replies and the results.
+ *   I4  A failed round waits for its calls, which end with their reply or at the next tick. Otherwise a pipeline of
+ *       failing queries would have hundreds of connections, and as many running queries on each other node. */
 #include "shards/search/search_round.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/network.h"
 #include "shards/nodes/node_call.h"
+#include "shards/runtime/server.h"
 #include "shards/search/search_shared.h"
 #include "shards/slots/slots.h"
 
 enum {
     UNDELAYED_HOPS = 2,
     HOPS_MAX = 64,
+    MAXCLIENTS_DIVISOR = 4,
+    RUNNING_CALLS_MIN = 2,
     SILENCE_MS_MIN = 3000, /* a query's timeout does not count waiting, so a node gets at least this long */
 };
 
@@ -38,11 +44,6 @@ static void free_call(struct round_call *own) {
     mem_free(own);
 }
 
-static void cancel_calls(struct search_round *round) {
-    LINK_FOR_EACH_SAFE (struct round_call, own, &round->calls, link)
-        free_call(own);
-}
-
 struct search_round *search_round_new(const struct shard *shard, const struct search_input *input) {
     struct search_round *round = mem_zalloc(sizeof *round);
     round->input = input;
@@ -54,7 +55,8 @@ struct search_round *search_round_new(const struct shard *shard, const struct se
 }
 
 void search_round_free(const struct shard *shard, struct search_round *round) {
-    cancel_calls(round);
+    LINK_FOR_EACH_SAFE (struct round_call, own, &round->calls, link)
+        free_call(own);
     for (size_t i = 0; i < round->results.count; i++)
         buf_deinit(&round->results.items[i]);
     if (round->statistics != NULL)
@@ -119,6 +121,14 @@ static unsigned first_slot(struct bytes ranges) {
     return first;
 }
 
+/* One shard's share of connections to one node. If all nodes have the same maxclients, each uses at most
+ * 1/MAXCLIENTS_DIVISOR of it for the queries that it sends, and as much for those that it gets. */
+static unsigned running_calls_max(const struct shard *shard) {
+    unsigned total = (unsigned)config_network(shard->engine.config)->maxclients / MAXCLIENTS_DIVISOR;
+    return MAX_OF(total / shard->server->shard_count / slots_view(shard)->node_count,
+                  (unsigned)RUNNING_CALLS_MIN);
+}
+
 /* `from` is the call whose answer has the referral, or NULL for one of the origin. */
 static void start_call(struct shard *shard, struct search_round *round, const struct round_call *from,
                        const struct search_referral *referral, struct bytes listed) {
@@ -139,6 +149,8 @@ static void start_call(struct shard *shard, struct search_round *round, const st
     *own = (struct round_call){
         .call = {.node = *node,
                  .reply_bytes_max = SIZE_MAX, /* is_wanted applies the limits */
+                 .reserved_bytes_max = round->input->limits.bytes_max,
+                 .running_max = running_calls_max(shard),
                  .delay_ms = hops > UNDELAYED_HOPS ? hops - UNDELAYED_HOPS : round->delay_ms,
                  .is_wanted = is_call_wanted,
                  .on_end = on_call_end},
@@ -156,6 +168,8 @@ static void start_call(struct shard *shard, struct search_round *round, const st
     link_push_back(&round->calls, &own->link);
     if (search_check_memory(shard, &round->counted_bytes, round->bytes, &round->why))
         node_call_start(shard, &own->call);
+    else
+        free_call(own);
 }
 
 static void follow(struct shard *shard, struct search_round *round, const struct round_call *from,
@@ -164,8 +178,6 @@ static void follow(struct shard *shard, struct search_round *round, const struct
     for (struct search_referral referral;
          round->why.len == 0 && search_message_take_referral(&reader, &referral);)
         start_call(shard, round, from, &referral, listed);
-    if (round->why.len != 0) /* I3 */
-        cancel_calls(round);
 }
 
 void search_round_follow(struct shard *shard, struct search_round *round, struct bytes referrals,
@@ -177,10 +189,8 @@ void search_round_follow(struct shard *shard, struct search_round *round, struct
 
 void search_round_compare(struct search_round *round, uint64_t fingerprint, bool is_statistics) {
     if (round->why.len == 0 && round->has_answer &&
-        (round->fingerprint != fingerprint || round->is_statistics != is_statistics)) {
+        (round->fingerprint != fingerprint || round->is_statistics != is_statistics))
         BUF_PUT_LIT(&round->why, SEARCH_ERROR_DEFINITION);
-        cancel_calls(round);
-    }
     round->has_answer = true;
     round->fingerprint = fingerprint;
     round->is_statistics = is_statistics;
@@ -218,11 +228,25 @@ static bool add_answer(struct shard *shard, struct round_call *own) {
     return true;
 }
 
-/* Another node's error, such as a timeout, is passed on as it is: a standalone server would give the same. */
+/* Passes on another node's error. One that is about the query, such as a timeout, stays as a standalone server would
+ * give it. One that is about the node's state names that node, because the remedy must be applied there. */
+static void put_node_error(const struct round_call *own, struct buf *why) {
+    static const char *const states[] = {"BUSY ",   "CLUSTERDOWN ", "LOADING ",    "MASTERDOWN ",
+                                         "NOPERM ", "OOM ",         "UNCONFIRMED "};
+    const struct cluster_view_node *node = &own->call.node;
+    struct bytes error = node_call_error(&own->call);
+    buf_put_bytes(why, error);
+    for (size_t i = 0; i < COUNT_OF(states); i++)
+        if (error.len >= strlen(states[i]) && memcmp(error.ptr, states[i], strlen(states[i])) == 0)
+            buf_printf(why, " (from the node %s:%u; hash slot %u cannot be asked)", node->ip,
+                       cluster_view_client_port(node->port, node->tls_port, false),
+                       first_slot(buf_bytes(&own->ranges)));
+}
+
 static void take_reply(struct shard *shard, struct round_call *own) {
     struct node_call *call = &own->call;
     if (call->status == NODE_CALL_ANSWERED && node_call_error(call).len != 0)
-        buf_put_bytes(&own->round->why, node_call_error(call));
+        put_node_error(own, &own->round->why);
     else if (call->status == NODE_CALL_ANSWERED && !add_answer(shard, own))
         call->status = NODE_CALL_INVALID;
     if (call->status != NODE_CALL_ANSWERED) {
@@ -234,12 +258,9 @@ static void take_reply(struct shard *shard, struct round_call *own) {
 static void on_call_end(struct shard *shard, struct node_call *call) {
     struct round_call *own = CONTAINER_OF(call, struct round_call, call);
     struct search_round *round = own->round;
-    link_remove(&own->link); /* so that a failure does not free it yet */
     if (round->why.len == 0)
         take_reply(shard, own);
     free_call(own);
-    if (round->why.len != 0) /* I3 */
-        cancel_calls(round);
     if (search_round_has_ended(round) && round->on_ended != NULL)
         round->on_ended(shard, round->ctx);
 }

@@ -1,6 +1,6 @@
 /* search_round.h: the origin of a query asks the other nodes, and follows their referrals (ADR 228).
  *
- * A *round* ends when every referral has been answered, or at the first failure. It belongs to the query's
+ * A *round* ends when every referral has been answered, or within a tick of a failure. It belongs to the query's
  * coordinator, whose baton the caller holds. It goes on while the origin's own shards run their passes. */
 #pragma once
 
@@ -15,7 +15,7 @@ struct search_round {
     int64_t delay_ms;   /* before each call */
 
     /* The results so far. The caller may take them when the round has ended. */
-    struct buf why;                       /* not empty: the round has failed */
+    struct buf why;                       /* not empty: the round has failed; the caller may also fail it */
     struct search_statistics *statistics; /* the sum of all answers that have statistics; may be NULL */
     struct DYNARRAY(struct buf) results;  /* what the other answers have exported */
     int64_t longest_ns;                   /* the execution time of the slowest shard */

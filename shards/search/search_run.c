@@ -46,6 +46,7 @@ enum {
     RESTARTS_MIN = 4, /* a query may start again this often, and more often within search-indexing-wait */
     RESTART_DELAY_MS_MAX = 100, /* before other nodes are asked again */
     REPLY_FIRST_BYTES = 2048,
+    ANSWER_BLOB_BYTES = 256 << 10,
 };
 
 #define ERROR_CHANGING "TRYAGAIN The index or the user keeps changing during the query"
@@ -59,7 +60,7 @@ struct run_owner {
 struct run_asked {
     struct request request; /* the command within CLUSTER QUERY */
     struct search_inquiry inquiry;
-    struct buf answer;
+    struct buf answer; /* moves into blobs as it grows, so that no step copies all of it */
 };
 
 /* What follows when the coordinator has done what it can. */
@@ -366,8 +367,17 @@ static enum run_next round_collect(struct shard *shard, struct search_run *run) 
 
 static void round_on_ended(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
-    if (run_proceed(shard, run, round_collect(shard, run)))
+    if (run->why.len != 0 || run_proceed(shard, run, round_collect(shard, run)))
         run_complete(shard, run);
+}
+
+/* Waits for the round. If the query has failed, so does the round (I4 of search_round.c). */
+static enum run_next round_await(struct search_run *run) {
+    buf_put_bytes(&run->round->why, buf_bytes(&run->why));
+    run->round->timeout_ms = run->timeout_ms;
+    run->round->on_ended = round_on_ended;
+    run->round->ctx = run;
+    return RUN_WAIT;
 }
 
 /* ---- after a pass ---- */
@@ -429,10 +439,7 @@ static enum run_next attempt_end(struct shard *shard, struct search_run *run) {
     if (run->result.rows != NULL &&
         !search_check_memory(shard, &run->counted_bytes, search_rows_bytes(run->result.rows), &run->why))
         return RUN_REPLY;
-    run->round->timeout_ms = run->timeout_ms;
-    run->round->on_ended = round_on_ended;
-    run->round->ctx = run;
-    return RUN_WAIT;
+    return round_await(run);
 }
 
 /* Takes the results of a pass. */
@@ -467,6 +474,8 @@ static bool run_has_cursor(const struct search_run *run) {
 static bool reply_step_keys(struct shard *shard, struct search_run *run) {
     run->deferred->client.takes_blobs = !run->is_in_handler; /* deferred_reply_now copies plain text */
     return !search_check_time(shard, &run->input, run->spent_ns, 0, &run->why) ||
+           !search_check_memory(shard, &run->counted_bytes, run->input.ops->imported_bytes(run->input.query),
+                                &run->why) ||
            run->input.ops->step_reply(run->input.query, &run->deferred->out,
                                       BUDGET_FIXED(shard->engine.allowance), &run->why);
 }
@@ -494,7 +503,7 @@ static bool reply_step_rows(struct shard *shard, struct search_run *run) {
 static bool reply_step_answer(struct shard *shard, struct search_run *run) {
     struct buf *answer = &run->asked->answer;
     struct budget budget = budget_fixed(shard->engine.allowance);
-    size_t bytes = answer->len + (run->result.rows != NULL ? search_rows_bytes(run->result.rows) : 0);
+    size_t bytes = buf_size(answer) + (run->result.rows != NULL ? search_rows_bytes(run->result.rows) : 0);
     if (!search_check_time(shard, &run->input, run->longest_ns + run->spent_ns, run->timeout_ms, &run->why) ||
         !search_check_memory(shard, &run->counted_bytes, bytes, &run->why))
         return true;
@@ -505,8 +514,15 @@ static bool reply_step_answer(struct shard *shard, struct search_run *run) {
         search_statistics_export(run->statistics, answer);
     else
         has_ended = search_rows_export_step(run->result.rows, answer, &budget, &run->why) != SEARCH_PAUSED;
-    if (has_ended && run->why.len == 0)
-        resp_bulk(&run->deferred->out, buf_bytes(answer));
+    size_t plain_at = answer->refs != NULL ? answer->refs->items[answer->refs->count - 1].at + 1 : 0;
+    if (answer->len - plain_at >= ANSWER_BLOB_BYTES &&
+        !run->is_in_handler) /* deferred_reply_now copies plain text */
+        buf_move_to_blob(answer, plain_at);
+    if (has_ended && run->why.len == 0) {
+        buf_printf(&run->deferred->reply, "$%zu\r\n", buf_size(answer));
+        buf_put_span(&run->deferred->reply, buf_span_all(answer));
+        BUF_PUT_LIT(&run->deferred->reply, "\r\n");
+    }
     return has_ended;
 }
 
@@ -567,6 +583,10 @@ static void reply_end(const struct shard *shard, struct search_run *run) {
 static bool run_proceed(struct shard *shard, struct search_run *run, enum run_next next) {
     while (next == RUN_PASS)
         next = pass_start(shard, run) ? run_collect(shard, run) : RUN_WAIT;
+    if (next == RUN_REPLY && run->round != NULL && !search_round_has_ended(run->round)) {
+        attempt_reset(shard, run);
+        next = round_await(run);
+    }
     return next == RUN_REPLY && (run->why.len != 0 || reply_start(shard, run));
 }
 

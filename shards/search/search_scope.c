@@ -12,7 +12,8 @@
  *   I1  Each assigned slot is either in `ranges` or has been in `referrals` once.
  *   I2  All shards begin an attempt under the view that has divided the slots.
  *   I3  An attempt is valid only if no key has left a shard while it ran there. Such a key may or may not have been
- *       counted. A later view by itself does no harm: it can only send later writes elsewhere. */
+ *       counted. Nor may an open slot have been closed, because its new keys would be missing from the list. Any other
+ *       later view does no harm: it can only send later writes elsewhere. */
 #include "shards/search/search_scope.h"
 
 #include "core/base/dynarray.h"

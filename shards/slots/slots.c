@@ -133,6 +133,15 @@ static bool has_lost_keys(const struct shard *shard, const struct cluster_view *
     return old->primary != view->primary;
 }
 
+/* True if a move by MIGRATE has been called off, so that clients can add keys to its slot again. */
+static bool has_closed_own_slot(const struct cluster_view *view, const struct cluster_view *old) {
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        if (old->migrating_to[slot] != CLUSTER_VIEW_NONE && view->migrating_to[slot] == CLUSTER_VIEW_NONE &&
+            keeps_keys(view, slot))
+            return true;
+    return false;
+}
+
 /* Makes the update's view that of one shard, unless the shard has a later one. */
 static void slots_apply(struct shard *shard, void *ctx) {
     struct slots_update *update = ctx;
@@ -145,7 +154,7 @@ static void slots_apply(struct shard *shard, void *ctx) {
     slots->view = update->view;
     slots->stable = update->stable;
     slots->sequence = update->sequence;
-    slots->departures += has_lost_keys(shard, old->view);
+    slots->departures += has_lost_keys(shard, old->view) || has_closed_own_slot(update->view, old->view);
     slots->is_alone = !cluster_view_has_other_primary(update->view);
     for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
         if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)

@@ -17,9 +17,10 @@ struct slots {
     const uint64_t *stable;         /* bitmap of the slots in which `view` lets every command run */
     struct slot_counters *counters; /* by slot; NULL while slot statistics are off */
     struct slot_set reassigned; /* slots whose owner has changed; cleared by pubsub_drop_foreign_channels */
-    bool is_alone;          /* the cluster has no primary besides this node or the one that it replicates */
-    uint64_t sequence;      /* identifies `view` */
-    uint64_t departures;    /* grows whenever keys of this shard go to another node */
+    bool is_alone;     /* the cluster has no primary besides this node or the one that it replicates */
+    uint64_t sequence; /* identifies `view` */
+    uint64_t
+        departures; /* grows whenever keys of this shard go to another node, or such a move is called off */
     atomic_uint key_holds;  /* on shard 0, for any thread: see slots_hold_keys */
     uint64_t last_sequence; /* on shard 0: the number of the latest update that it has started */
 };

@@ -157,6 +157,10 @@ static void query_add_exported(void *query, struct buf *exported) {
     ts_exchange_add(&((struct label_query *)query)->exchange, exported);
 }
 
+static size_t query_imported_bytes(const void *query) {
+    return ((const struct label_query *)query)->exchange.imported_bytes;
+}
+
 static bool query_step_reply(void *query, struct resp_out *out, struct budget *budget, struct buf *why) {
     struct label_query *q = query;
     if (!ts_exchange_import_step(&q->exchange, budget))
@@ -179,6 +183,7 @@ void cmd_ts_query(struct exec *x) {
         .end_pass = query_end_pass,
         .step_export = query_step_export,
         .add_exported = query_add_exported,
+        .imported_bytes = query_imported_bytes,
         .step_reply = query_step_reply,
         .free = query_free,
     };

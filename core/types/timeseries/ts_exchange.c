@@ -125,6 +125,9 @@ static void import_match(struct ts_exchange *e, struct budget *budget) {
         match->excerpt = ts_excerpt_new();
         e->excerpt = (struct ts_excerpt_import){.excerpt = match->excerpt, .query = &e->request->query};
     }
+    e->imported_bytes += sizeof match + mem_usable(match) +
+                         (match->labels != NULL ? mem_usable(match->labels) : 0) +
+                         (e->is_in_excerpt ? ts_excerpt_bytes(match->excerpt) : 0);
     e->matches_left--;
     budget_charge(budget, EXCHANGE_MATCH_WORK + (int64_t)(before - reader->rest.len));
 }
@@ -136,7 +139,9 @@ bool ts_exchange_import_step(struct ts_exchange *e, struct budget *budget) {
         if (!e->is_in_message) {
             import_header(e);
         } else if (e->is_in_excerpt) {
+            size_t before = ts_excerpt_bytes(e->excerpt.excerpt);
             e->is_in_excerpt = !ts_excerpt_import_next(&e->excerpt, &e->reader, budget);
+            e->imported_bytes += ts_excerpt_bytes(e->excerpt.excerpt) - before;
         } else if (e->matches_left != 0) {
             import_match(e, budget);
         } else if (pack_require(&e->reader, e->reader.rest.len == 0)) {

@@ -9,6 +9,7 @@
 struct ts_exchange {
     struct ts_matches matches;     /* owned */
     const struct reply_err *error; /* NULL unless the query has failed */
+    size_t imported_bytes;         /* the memory of the matches that have been decoded */
     /* private */
     const struct ts_lookup_request *request;
     struct DYNARRAY(struct buf) messages; /* that have not been read completely; `reader` reads the last */

@@ -99,6 +99,18 @@ def test_a_slot_that_moves_between_the_answers_counts_once(new_server, seed):
     assert client.reply() == twin.single(*SCORED)
 
 
+def test_a_key_counts_once_if_its_move_is_called_off_during_the_query(new_server):
+    source, dest = create_cluster(new_server, 2, shards=1, args={"search-timeout": 0})
+    source("EVAL", "for i = 1, 3000 do redis.call('HSET', '{f}' .. i, 'v', redis.sha1hex(i)) end", 1, "{f}")
+    assert source("CLUSTER", "SETSLOT", SLOT, "MIGRATING", dest.id) == "OK"
+    client = source.server.client()
+    assert client.do("FT.CREATE hash SCHEMA t TEXT v VECTOR HNSW 8 TYPE INT8 DIM 40 DISTANCE_METRIC L2 EF_CONSTRUCTION 1000") == "OK"
+    client.send("FT.SEARCH", "hash", "new", "LIMIT", 0, 0)  # lists the slot's keys, and then waits for the indexing
+    wait_until(lambda: b"cmd=ft.search" in source("CLIENT", "LIST"))
+    assert source.client.pipeline(("CLUSTER", "SETSLOT", SLOT, "STABLE"), "HSET {b} t new") == ["OK", 1]
+    assert client.reply() in ([0], [1])
+
+
 # ---- while an operator works ----
 
 class Operator:

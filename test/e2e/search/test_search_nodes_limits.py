@@ -1,0 +1,105 @@
+"""What queries across a cluster may take from other clients and from the operator (ADR 228)."""
+
+import os
+import resource
+import signal
+
+import pytest
+
+from support.cluster import create_cluster
+from support.memory import growth_below, has_sanitizer, status_bytes
+from support.resp import info_dict
+from support.wait import suspend, wait_until
+
+LABELS = "TS.QUERYINDEX", "all=1"
+
+
+def info(node, field):
+    return int(info_dict(node("INFO", "everything"))[field])
+
+
+def test_a_burst_of_queries_leaves_descriptors_and_connections(new_server):
+    """A node that cannot open nodes.conf exits."""
+    origin, *others = create_cluster(new_server, 3, args={"maxclients": 100})
+    limit = len(os.listdir(f"/proc/{origin.server.process.pid}/fd")) + 105
+    resource.prlimit(origin.server.process.pid, resource.RLIMIT_NOFILE, (limit, limit))
+    clients = [origin.server.client() for _ in range(60)]
+    for node in others:
+        node("CLIENT", "PAUSE", 200, "ALL")
+    for client in clients:
+        client.send(*LABELS)
+    assert [client.reply() for client in clients] == [[]] * len(clients)
+    assert origin("CLUSTER", "SAVECONFIG") == "OK"
+    assert all(info(node, "connected_clients") < 25 for node in others)
+
+    origin("CONFIG", "SET", "maxclients", len(clients))
+    assert origin(*LABELS) == []  # on the open connections
+    others[0]("CLIENT", "KILL", "TYPE", "normal")
+    wait_until(lambda: "the calling node has reached maxclients" in origin(*LABELS))
+
+
+def test_queries_that_wait_for_their_turn_end_with_a_silent_node_and_at_shutdown(new_server):
+    origin, other = create_cluster(new_server, 2, shards=1, args={"maxclients": 20, "cluster-allow-reads-when-down": "yes"})
+    clients = [origin.server.client() for _ in range(8)]
+
+    def ask(timeout_ms):
+        origin("CONFIG", "SET", "cluster-node-timeout", timeout_ms)
+        for client in clients:
+            client.send(*LABELS)
+
+    suspend(other.server.process)
+    try:
+        ask(200)
+        assert all("does not answer" in client.reply() for client in clients)
+        ask(100000)
+        origin.client.send("SHUTDOWN", "NOSAVE")
+        origin.server.wait_for_exit()
+    finally:
+        other.server.process.send_signal(signal.SIGCONT)
+
+
+def test_a_pipeline_of_failing_queries_has_one_call_at_a_time(new_server):
+    origin, other = create_cluster(new_server, 2)
+    before = info(other, "total_connections_received")
+    other("CLIENT", "PAUSE", 200, "ALL")
+    assert all("such index" in reply for reply in origin.client.pipeline(*["FT.SEARCH none *"] * 200))
+    assert info(other, "total_connections_received") - before < 40
+
+
+def test_the_series_of_other_nodes_count_as_query_memory(new_server):
+    """They take several times the size of their message, and could otherwise evict the origin's keys."""
+    origin, other = create_cluster(new_server, 2)
+    other("EVAL", "for i = 1, 8000 do redis.call('TS.ADD', '{a}' .. i, 1, 1, 'CHUNK_SIZE', 48, 'LABELS', 'all', 1) end", 1, "{a}")
+    query = "TS.MRANGE", "-", "+", "FILTER", "all=1"
+    assert len(origin(*query)) == 8000
+    origin("SETRANGE", "b", 16 << 20, "x")
+    origin("CONFIG", "SET", "maxmemory", info(origin, "used_memory"))
+    assert "SEARCH_OOM" in origin(*query)[:10]
+
+
+def test_a_large_answer_is_not_copied_in_one_piece(new_server):
+    """Each such copy would stop a shard. Unlike that time, its memory can be measured on a busy machine."""
+    origin, other = create_cluster(new_server, 2, args={"search-timeout": 0})
+    assert origin.client.do("FT.CREATE i SCHEMA n NUMERIC") == "OK"
+    other("EVAL", "for i = 1, 2000 do redis.call('HSET', '{a}' .. i, 'pad', ARGV[1]) end", 1, "{a}", "x" * 10000)
+    with growth_below(other.server, 60e6), growth_below(origin.server, 50e6):
+        assert origin.client.do("FT.AGGREGATE i * LOAD 1 @pad WITHCURSOR COUNT 1")[0] == [2000, [b"pad", b"x" * 10000]]
+
+
+@pytest.mark.slow
+def test_an_idle_connection_does_not_keep_its_request(new_server):
+    origin, other = create_cluster(new_server, 2)
+    assert origin.client.do("FT.CREATE i SCHEMA n NUMERIC") == "OK"
+    before = status_bytes(origin.server, "VmRSS")
+    assert origin("FT.SEARCH", "i", "*", "PARAMS", 2, "unused", "x" * (40 << 20), "DIALECT", 2) == [0]
+    wait_until(lambda: status_bytes(origin.server, "VmRSS") - before < 20 << 20 or has_sanitizer())
+    assert b"cmd=cluster|query" in other("CLIENT", "LIST")
+
+
+def test_an_error_about_the_state_of_another_node_names_it(new_server):
+    origin, other = create_cluster(new_server, 2, args={"busy-reply-threshold": 1})
+    other.server.client().send("EVAL", "while true do end", 0)
+    wait_until(lambda: str(other("DBSIZE")).startswith("BUSY"))
+    error = origin(*LABELS)
+    assert other("SCRIPT", "KILL") == "OK"
+    assert error.startswith("BUSY") and other.address in error
