@@ -22,7 +22,7 @@ struct bytes search_text_next_word(struct bytes *rest, struct buf *scratch);
 
 /* True if the fuzzy word `query` finds `word`: at most `edits` insertions, deletions or replacements of a character
  * turn one into the other (the Levenshtein distance). As in Redis, the last character of `word` is free if `word` is
- * also that close to a prefix of `query`. So with one edit, "form" finds "fomr". Reads the words about 3^edits times. */
+ * also that close to a prefix of `query`. So with one edit, "form" finds "fomr". Takes about 3^edits passes. */
 bool search_text_is_near(struct bytes query, struct bytes word, unsigned edits);
 
 /* ---- stems ---- */
