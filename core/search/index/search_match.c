@@ -323,16 +323,38 @@ static uint32_t page_count_of(const struct search_match *match) {
     return (match->watch.end + SEARCH_BITMAP_PAGE_BITS - 1) / SEARCH_BITMAP_PAGE_BITS;
 }
 
+/* Prefetches the records in `batch` that scores will need. It lists them first, so that no unpredictable branch keeps
+ * their cache misses from overlapping. */
+static void prefetch_unwitnessed(const struct search_match *match) {
+    uint32_t numbers[COUNT_OF(match->batch)];
+    unsigned count = 0;
+    for (unsigned i = 0; i < match->batch_count; i++)
+        if (!search_bitmap_has(&match->watch.changed, match->batch[i]))
+            prefetch_line(search_summary_get(match->index, match->batch[i]));
+    for (unsigned i = 0; i < match->batch_count; i++) {
+        numbers[count] = match->batch[i];
+        count += search_match__witness(match, match->batch[i]) == SEARCH_WITNESS_UNKNOWN;
+    }
+    if (count != 0)
+        search_match__prefetch(match, numbers, count);
+}
+
 /* Refills `batch` with the next candidates from `found`. Returns false if none is left. */
 ATTR_NOINLINE static bool fill_batch(struct search_match *match) {
     bool is_reversed = match->options.is_reversed;
     uint32_t word_count = page_count_of(match) * SEARCH_BITMAP_PAGE_WORDS, cursor = match->cursor;
+    uint32_t step = is_reversed ? UINT32_MAX : 1;
     unsigned count = 0;
     while (count < SEARCH_BATCH_MIN && cursor < word_count) {
         uint32_t word = is_reversed ? word_count - 1 - cursor : cursor;
         const uint64_t *page = search_bitmap_page(&match->found, word / SEARCH_BITMAP_PAGE_WORDS);
-        uint64_t bits = page ? page[word % SEARCH_BITMAP_PAGE_WORDS] : 0;
-        cursor += page ? 1 : SEARCH_BITMAP_PAGE_WORDS;
+        if (page == NULL) {
+            cursor += SEARCH_BITMAP_PAGE_WORDS;
+            continue;
+        }
+        while (++cursor % SEARCH_BITMAP_PAGE_WORDS != 0 && page[word % SEARCH_BITMAP_PAGE_WORDS] == 0)
+            word += step;
+        uint64_t bits = page[word % SEARCH_BITMAP_PAGE_WORDS];
         for (bits = is_reversed ? num_reverse_bits(bits) : bits; bits != 0; bits &= bits - 1) {
             match->batch[count] = word * 64 + ((uint32_t)__builtin_ctzll(bits) ^ (is_reversed ? 63u : 0));
             count += match->batch[count] < match->watch.end;
@@ -341,7 +363,9 @@ ATTR_NOINLINE static bool fill_batch(struct search_match *match) {
     match->cursor = cursor;
     match->batch_count = count;
     match->batch_at = 0;
-    if (!match->options.is_counting)
+    if (match->witnesses.entries != NULL)
+        prefetch_unwitnessed(match);
+    else if (!match->options.is_counting)
         search_match__prefetch(match, match->batch, count);
     return count != 0;
 }

@@ -117,12 +117,7 @@ static bool collect_ranges(const struct task *task) {
 
 void search_match__prefetch(const struct search_match *match, const uint32_t *batch, unsigned count) {
     bool reads_slots = match->phase != SEARCH_YIELDING || !match->is_scored_by_length;
-    for (unsigned i = 0; match->witnesses.entries != NULL && i < count; i++)
-        if (!search_bitmap_has(&match->watch.changed, batch[i]))
-            prefetch_line(search_summary_get(match->index, batch[i]));
     for (unsigned i = 0; i < count; i++) {
-        if (search_match__witness(match, batch[i]) != SEARCH_WITNESS_UNKNOWN)
-            continue;
         const char *record = (const char *)search_index__record(match->index, batch[i]);
         if (record == NULL)
             continue;

@@ -21,7 +21,7 @@ struct search_witnesses {
 /* Allocates an empty table for about `posting_count` postings. */
 static inline void search_witnesses_init(struct search_witnesses *witnesses, struct arena *arena,
                                          uint64_t posting_count) {
-    enum { ENTRIES_PER_POSTING = 8, ENTRIES_MAX = 1 << 14 };
+    enum { ENTRIES_PER_POSTING = 16, ENTRIES_MAX = 1 << 15 };
     uint32_t count = 1;
     while (count < MIN_OF(ENTRIES_PER_POSTING * posting_count, ENTRIES_MAX))
         count *= 2;
