@@ -19,6 +19,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/search/query/search_explain.h"
+#include "core/search/results/search_batch.h"
 #include "core/search/results/search_excerpt.h"
 #include "core/search/results/search_rows_internal.h"
 #include "core/value/hash.h"
@@ -46,6 +47,7 @@ struct search_part {
     struct search_plan_input input;
     struct search_rows *rows; /* NULL once taken */
     struct search_match *match;
+    struct search_batch *batch; /* may be NULL; empty between steps */
     const struct search_source *sources;
     unsigned width;                  /* the number of `sources` */
     enum search_list_kind list_kind; /* the list that `match` fills */
@@ -80,6 +82,7 @@ struct search_part *search_part_new(const struct search_part_options *options, s
     }
     part->input.match.clock = part->options.is_profiled ? &part->options.clock : NULL;
     part->match = search_match_new(options->index, &part->input.match);
+    part->batch = search_batch_new(part->rows, &part->input, options->index);
     part->sources = part->input.sources.items;
     part->width = (unsigned)part->input.sources.count;
     for (unsigned i = 0; i < part->width; i++)
@@ -443,6 +446,8 @@ static enum search_progress add_hits(struct search_part *part, struct budget *bu
             part->hit.score = -part->hit.distances[0];
         if (part->hit.score < part->score_min)
             continue;
+        if (part->batch != NULL && search_batch_add(part->batch, part->hit.number))
+            continue;
         forget_document(part);
         if (!is_beyond_limit(part) && !add_hit(part, why))
             return SEARCH_FAILED;
@@ -499,6 +504,8 @@ enum search_progress search_part_step(struct search_part *part, struct budget *b
         part->options.command == SEARCH_COMMAND_TAGVALS && part->options.filter.accepts == NULL;
     if (part->is_prepared)
         progress = reads_dictionary ? add_all_tags(part, budget) : add_hits(part, budget, why);
+    if (part->batch != NULL)
+        search_batch_flush(part->batch);
     end_lap(part, SEARCH_PROFILE_KEEPING, 0);
     bool is_ok = progress != SEARCH_FAILED && load_pending(part, budget, why) && check_paths(part, why) &&
                  search_rows__check_bytes(part->rows, search_part_bytes(part), why);

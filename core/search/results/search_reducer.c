@@ -206,8 +206,8 @@ static void add_extreme(enum kind kind, struct state *state, double number) {
 }
 
 /* Reads the reducer's argument from a row. Returns false if the function skips this row. */
-static bool read_value(const struct search_reducer *reducer, const struct search_value *row,
-                       struct search_value *value_out) {
+ATTR_HOT_INLINE bool read_value(const struct search_reducer *reducer, const struct search_value *row,
+                                struct search_value *value_out) {
     enum kind kind = reducer->function->kind;
     *value_out = search_value_of_number(0);
     if (reducer->function->is_numeric)
@@ -267,6 +267,44 @@ bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
     }
     own->count++;
     return true;
+}
+
+static void add_distinct_batch(const struct search_reducer *reducer, struct search_reducer_batch batch,
+                               struct search_pool *pool) {
+    struct search_set *sets[SEARCH_SET_BATCH_MAX];
+    struct search_value values[SEARCH_SET_BATCH_MAX];
+    unsigned count = 0;
+    for (size_t i = 0; i < batch.count; i++) {
+        struct state *state = batch.states[i];
+        if (!read_value(reducer, batch.rows + i * batch.width, &values[count]))
+            continue;
+        sets[count++] = &state->set;
+        state->count++;
+    }
+    if (count != 0)
+        search_set_add_batch(sets, pool, values, count);
+}
+
+void search_reducer_add_batch(const struct search_reducer *reducer, struct search_reducer_batch batch,
+                              struct search_pool *pool) {
+    enum kind kind = reducer->function->kind;
+    budget_charge(pool->budget, (int64_t)batch.count * ADD_WORK / 2);
+    if (kind == DISTINCT) {
+        add_distinct_batch(reducer, batch, pool);
+        return;
+    }
+    for (size_t i = 0; i < batch.count; i++) {
+        struct state *state = batch.states[i];
+        const struct search_value *row = batch.rows + i * batch.width;
+        if (kind == COUNT) {
+            state->count++;
+        } else if ((kind == SUM || kind == AVERAGE) && row[reducer->columns[0]].kind == SEARCH_VALUE_NUMBER) {
+            search_sum_add(&state->sums[0], row[reducer->columns[0]].number);
+            state->count++;
+        } else {
+            must(search_reducer_add_step(reducer, state, row, pool));
+        }
+    }
 }
 
 bool search_reducer_merge_step(const struct search_reducer *reducer, void *state, void *other,
@@ -343,10 +381,26 @@ static void import_kept_row(const struct search_reducer *reducer, struct state *
         is_quantile ? values[0].kind == SEARCH_VALUE_NUMBER : values[0].kind != SEARCH_VALUE_ABSENT;
     if (!pack_require(reader, is_valid && count != 0))
         return;
-    if (reducer->function->kind == DISTINCT)
-        search_set_add(&state->set, pool, values[0]);
-    else
-        search_tree_add(&state->tree, &reducer->layout, pool, values, count);
+    search_tree_add(&state->tree, &reducer->layout, pool, values, count);
+    state->count += count;
+}
+
+/* Imports the member whose ROW_TAG has been read, and some that follow it. */
+static void import_members(struct state *state, struct search_pool *pool, struct search_pack_input *input) {
+    enum { BATCH_BYTES_MAX = 4096 };
+    struct search_set *sets[SEARCH_SET_BATCH_MAX];
+    struct search_value values[SEARCH_SET_BATCH_MAX];
+    const struct bytes *rest = &input->reader.rest;
+    unsigned count = 0;
+    for (size_t before = rest->len;; (void)pack_take_u8(&input->reader)) {
+        if (!search_pack_take(input, 1, pool, &values[count]))
+            return;
+        sets[count++] = &state->set;
+        if (count == SEARCH_SET_BATCH_MAX || before - rest->len > BATCH_BYTES_MAX || rest->len == 0 ||
+            (uint8_t)rest->ptr[0] != ROW_TAG)
+            break;
+    }
+    search_set_add_batch(sets, pool, values, count);
     state->count += count;
 }
 
@@ -358,7 +412,10 @@ bool search_reducer_import_step(const struct search_reducer *reducer, void *stat
     uint8_t tag;
     budget_charge(pool->budget, ADD_WORK);
     while ((tag = pack_take_u8(reader)) == ROW_TAG && kind >= QUANTILE) {
-        import_kept_row(reducer, own, pool, input);
+        if (kind == DISTINCT)
+            import_members(own, pool, input);
+        else
+            import_kept_row(reducer, own, pool, input);
         if (!budget_has_left(pool->budget))
             return false;
     }

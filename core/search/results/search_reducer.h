@@ -29,6 +29,17 @@ size_t search_reducer_state_bytes(const struct search_reducer *reducer);
 bool search_reducer_add_step(const struct search_reducer *reducer, void *state,
                              const struct search_value *row, struct search_pool *pool);
 
+/* Up to SEARCH_SET_BATCH_MAX rows without arrays, and the state to which each is added. */
+struct search_reducer_batch {
+    const struct search_value *rows; /* `width` values for each */
+    unsigned width, count;
+    void *const *states;
+};
+
+/* Has the effect of search_reducer_add_step for each row, and does not pause. */
+void search_reducer_add_batch(const struct search_reducer *reducer, struct search_reducer_batch batch,
+                              struct search_pool *pool);
+
 /* Adds the state `other` to `state`, and uses up `other`. The pool must have is_sharing. Call it with the same
  * arguments until it returns true. */
 bool search_reducer_merge_step(const struct search_reducer *reducer, void *state, void *other,

@@ -96,11 +96,9 @@ struct search_row *search_rows__open(struct search_rows *rows, const struct sear
     const struct search_stage *stage = &rows->plan.stages[rows->sink];
     if (stage->kind != SEARCH_STAGE_GROUP)
         return search_tree_add(&rows->output, &stage->layout, &rows->pool, values, 1);
-    struct search_value **key =
-        search_set_open_key(&rows->groups, &rows->pool, values, stage->layout.key_count);
-    if (*key == NULL)
-        *key = search_tree_append(&rows->output, &stage->layout, &rows->pool, values)->values;
-    return CONTAINER_OF(*key, struct search_row, values);
+    uint32_t hash = search_set_hash(&rows->groups, &rows->pool, values, stage->layout.key_count);
+    search_set_prefetch_keys(&rows->groups, &hash, 1);
+    return search_rows__open_group(rows, &stage->layout, values, hash);
 }
 
 void search_rows__join_group(struct search_rows *rows) {

@@ -77,6 +77,17 @@ bool search_rows__push(struct search_rows *rows, struct arena *arena, struct buf
 /* Finds or adds the row of the sink that has these keys. Returns NULL if it would be beyond the limit of a SORT. */
 struct search_row *search_rows__open(struct search_rows *rows, const struct search_value *values);
 
+/* search_rows__open for a GROUP with this layout. `hash` is from search_set_hash on `groups`. */
+static inline struct search_row *search_rows__open_group(struct search_rows *rows,
+                                                         const struct search_layout *layout,
+                                                         const struct search_value *values, uint32_t hash) {
+    struct search_value **key =
+        search_set_open_key(&rows->groups, &rows->pool, values, layout->key_count, hash);
+    if (*key == NULL)
+        *key = search_tree_append(&rows->output, layout, &rows->pool, values)->values;
+    return CONTAINER_OF(*key, struct search_row, values);
+}
+
 /* Adds the row in `values` to its next group, and lowers groups_left. If the budget ends first, the next call
  * continues with the same group. */
 void search_rows__join_group(struct search_rows *rows);

@@ -35,6 +35,9 @@ void search_sum_add(struct search_sum *sum, double term) {
         rest += one;
         scale--;
     }
+    int zeros = __builtin_ctzll(rest | one); /* without them, most integers have one digit instead of three */
+    rest >>= zeros;
+    scale += zeros;
     for (int position = scale / DIGIT_BITS, shift = scale % DIGIT_BITS; rest != 0; position++, shift = 0) {
         int64_t digit = (int64_t)((rest << shift) % DIGIT_BASE);
         add_digit(sum, position, term < 0 ? -digit : digit);

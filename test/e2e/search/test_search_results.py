@@ -216,3 +216,16 @@ def test_knn_scores_a_pattern_that_it_meets_only_after_post_filtering(new_server
         assert client("FT.SEARCH", "i", "(near|far*)=>[KNN 10 @v $q]", "DIALECT", 2, "PARAMS", 2, "q", bytes(4))[0] == 10
         client("DEL", *range(first, first + 10))
     assert all(other("CLIENT", "GETNAME") == name for other, name in named[1::2])
+
+
+def test_grouping_values_of_the_index_equals_grouping_after_another_stage(new_server):
+    """Only the former runs in batches, from which long values are left out."""
+    client = new_server(shards=2).client()
+    client.do("FT.CREATE i SCHEMA a TAG SORTABLE b TAG SORTABLE n NUMERIC")
+    for i in range(0, 2000, 500):
+        client.pipeline(*(("HSET", k, "a" if k % 13 else "x", str(k % 5) * (1, 6, 12, 300)[k % 4], "b" if k % 17 else "y", k % 1300,
+                           "n" if k % 19 else "z", k % 7 / 3) for k in range(i, i + 500)))
+    reducers = "REDUCE COUNT 0 REDUCE SUM 1 n REDUCE AVG 1 b REDUCE MIN 1 n REDUCE COUNT_DISTINCT 1 a REDUCE COUNT_DISTINCT 1 n"
+    for keys, count in ("0", 1), ("1 @a", 21), ("1 @b", 1000), ("2 @n @a", 100):
+        batched, single = (client.do(f"FT.AGGREGATE i * {stage} GROUPBY {keys} {reducers} TIMEOUT 0") for stage in ("", "FILTER 1"))
+        assert batched == single and batched[0] >= count

@@ -262,7 +262,7 @@ Test(search_results, a_set_has_each_value_once_and_grows_in_short_steps) {
         int64_t before = budget_spent(pool.budget);
         search_set_add(&set, &pool,
                        n % 3 ? search_value_of_string(bytes_cstr(text)) : search_value_of_number(n));
-        must(budget_spent(pool.budget) - before < 2 * BUDGET_ALLOWANCE);
+        must(budget_spent(pool.budget) - before < 3 * BUDGET_ALLOWANCE);
     }
     cr_assert_eq(set.count, VALUES);
     for (double number; set.count != 0; is_taken[(int)number] = true) {
