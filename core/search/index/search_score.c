@@ -29,10 +29,6 @@ struct term_count {
     uint32_t last_number; /* of the document that search_statistics_add has counted last */
 };
 
-struct exported_term {
-    uint64_t id, document_count;
-};
-
 static int compare_term_ids(const void *a, const void *b) {
     uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
     return (x > y) - (x < y);
@@ -63,12 +59,12 @@ void search_statistics_add(struct search_statistics *statistics, uint64_t id, ui
 }
 
 static uint64_t count_in_part(const struct search_statistics *part, uint64_t id) {
-    if (part->imported.len == 0) {
+    if (part->imported.count == 0) {
         const struct term_count *term = ordset_find(&part->terms, &id);
         return term != NULL ? term->document_count : 0;
     }
-    const struct exported_term *term =
-        bsearch(&id, part->imported.ptr, part->imported.len / sizeof *term, sizeof *term, compare_term_ids);
+    const struct search_term_total *term =
+        bsearch(&id, part->imported.items, part->imported.count, sizeof *term, compare_term_ids);
     return term != NULL ? term->document_count : 0;
 }
 
@@ -93,7 +89,7 @@ void search_statistics_free(struct search_statistics *statistics) {
     while (statistics != NULL) {
         struct search_statistics *next = statistics->next;
         (void)ordset_clear_step(&statistics->terms, SIZE_MAX);
-        buf_deinit(&statistics->imported);
+        DYNARRAY_DEINIT(&statistics->imported);
         mem_free(statistics);
         statistics = next;
     }
@@ -101,36 +97,35 @@ void search_statistics_free(struct search_statistics *statistics) {
 
 /* ---- other nodes ---- */
 
-/* Appends the union of two sorted arrays of struct exported_term, with the sums of their counts. */
-static void put_term_union(const struct buf *first, const struct buf *second, struct buf *out) {
-    const struct exported_term *a = (const void *)first->ptr, *b = (const void *)second->ptr;
-    size_t a_count = first->len / sizeof *a, b_count = second->len / sizeof *b;
-    for (size_t i = 0, k = 0; i < a_count || k < b_count;) {
-        struct exported_term term = k == b_count || (i < a_count && a[i].id <= b[k].id) ? a[i++] : b[k++];
-        if (k < b_count && b[k].id == term.id)
-            term.document_count += b[k++].document_count;
-        buf_put(out, &term, sizeof term);
+/* Appends the union of two sorted arrays, with the sums of their counts. */
+static void put_term_union(struct search_term_totals a, struct search_term_totals b,
+                           struct search_term_totals *out) {
+    for (size_t i = 0, k = 0; i < a.count || k < b.count;) {
+        bool takes_first = k == b.count || (i < a.count && a.items[i].id <= b.items[k].id);
+        struct search_term_total term = takes_first ? a.items[i++] : b.items[k++];
+        if (k < b.count && b.items[k].id == term.id)
+            term.document_count += b.items[k++].document_count;
+        DYNARRAY_PUSH(out, term);
     }
 }
 
 /* Appends the terms of `count` parts of a list, and returns the part after them. */
 static const struct search_statistics *put_part_terms(const struct search_statistics *part, size_t count,
-                                                      struct buf *out) {
+                                                      struct search_term_totals *out) {
     if (count == 1) {
         struct ordset_iter iter;
-        buf_put_bytes(out, buf_bytes(&part->imported));
+        for (size_t i = 0; i < part->imported.count; i++)
+            DYNARRAY_PUSH(out, part->imported.items[i]);
         for (const struct term_count *term = ordset_seek_first(&part->terms, &iter); term != NULL;
-             term = ordset_next(&iter)) {
-            pack_put_u64(out, term->id);
-            pack_put_u64(out, term->document_count);
-        }
+             term = ordset_next(&iter))
+            DYNARRAY_PUSH(out, (struct search_term_total){term->id, term->document_count});
         return part->next;
     }
-    struct buf first = {0}, second = {0};
+    struct search_term_totals first = {0}, second = {0};
     part = put_part_terms(put_part_terms(part, count / 2, &first), count - count / 2, &second);
-    put_term_union(&first, &second, out);
-    buf_deinit(&first);
-    buf_deinit(&second);
+    put_term_union(first, second, out);
+    DYNARRAY_DEINIT(&first);
+    DYNARRAY_DEINIT(&second);
     return part;
 }
 
@@ -140,26 +135,30 @@ void search_statistics_export(const struct search_statistics *statistics, struct
         count++;
     pack_put_u64(out, statistics->documents);
     pack_put_u64(out, statistics->length);
-    (void)put_part_terms(statistics, count, out);
+    struct search_term_totals terms = {0};
+    (void)put_part_terms(statistics, count, &terms);
+    for (size_t i = 0; i < terms.count; i++) {
+        pack_put_u64(out, terms.items[i].id);
+        pack_put_u64(out, terms.items[i].document_count);
+    }
+    DYNARRAY_DEINIT(&terms);
 }
 
 struct search_statistics *search_statistics_import(struct bytes exported) {
     struct pack_reader reader = {.rest = exported};
-    uint64_t documents = pack_take_up_to(&reader, IMPORTED_COUNT_MAX), length = pack_take_u64(&reader);
-    struct bytes terms = reader.rest;
-    for (uint64_t nth = 0, previous = 0; reader.rest.len != 0; nth++) {
-        uint64_t id = pack_take_u64(&reader);
-        pack_require(&reader, nth == 0 || id > previous);
-        (void)pack_take_up_to(&reader, IMPORTED_COUNT_MAX);
-        previous = id;
-    }
-    if (reader.has_failed)
-        return NULL;
     struct search_statistics *statistics = search_statistics_new();
-    statistics->documents = documents;
-    statistics->length = length;
-    buf_put_bytes(&statistics->imported, terms);
-    return statistics;
+    struct search_term_totals *terms = &statistics->imported;
+    statistics->documents = pack_take_up_to(&reader, IMPORTED_COUNT_MAX);
+    statistics->length = pack_take_u64(&reader);
+    while (reader.rest.len != 0) {
+        uint64_t id = pack_take_u64(&reader);
+        pack_require(&reader, terms->count == 0 || id > DYNARRAY_LAST(terms).id);
+        DYNARRAY_PUSH(terms, (struct search_term_total){id, pack_take_up_to(&reader, IMPORTED_COUNT_MAX)});
+    }
+    if (!reader.has_failed)
+        return statistics;
+    search_statistics_free(statistics);
+    return NULL;
 }
 
 /* ---- scorers ---- */

@@ -1,16 +1,24 @@
 /* search_score.h: the formulas of the scorers, and the statistics that they use. Thread: any. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/ds/ordset.h"
 #include "core/search/index/search_match.h"
 
+struct search_term_total {
+    uint64_t id, document_count;
+};
+
+/* Sorted by ID. */
+struct search_term_totals DYNARRAY(struct search_term_total);
+
 /* The statistics of one shard. After merging, the first of a list stands for all shards. */
 struct search_statistics {
-    uint64_t documents, length;     /* totals that include all statistics merged into this one */
-    struct search_statistics *next; /* the statistics that have been merged into this one */
-    struct ordset terms;            /* this shard's document count for each term of the query */
-    size_t term_bytes;              /* allocated by `terms` */
-    struct buf imported; /* in place of `terms`: the counts of other nodes, as they were exported */
+    uint64_t documents, length;         /* totals that include all statistics merged into this one */
+    struct search_statistics *next;     /* the statistics that have been merged into this one */
+    struct ordset terms;                /* this shard's document count for each term of the query */
+    size_t term_bytes;                  /* allocated by `terms` */
+    struct search_term_totals imported; /* in place of `terms`: the counts of other nodes */
 };
 
 /* Gives statistics without documents. */

@@ -31,7 +31,8 @@ enum search_progress search_rows_export_step(struct search_rows *rows, struct bu
                                              struct buf *why);
 
 /* Takes what another node has exported for the same command, and leaves the buffer empty. O(1). Call it any number of
- * times before the merge. The bytes are not trusted: the merge fails if they are malformed or do not fit the command. */
+ * times before the merge. The bytes are not trusted: the merge fails if they are malformed or do not fit the
+ * command. */
 void search_rows_add_exported(struct search_rows *rows, struct buf *exported);
 
 /* The options of WITHCURSOR. */

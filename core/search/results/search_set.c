@@ -1,9 +1,9 @@
 /* search_set.c: hash tables with linear probing, as the leaves of a trie.
  *
- * A query may have a set for each of a million groups, or one set of a million values. So a set begins as one tiny table
- * and doubles. A table of SET_SLOTS_MAX is instead split into SET_FANOUT tables by the next high bits of the hash, which
- * keeps each resize short. Numbers and short strings are stored in their slots, so that adding one costs a single cache
- * miss and no allocation.
+ * A query may have a set for each of a million groups, or one set of a million values. So a set begins as one tiny
+ * table and doubles. A table of SET_SLOTS_MAX is instead split into SET_FANOUT tables by the next high bits of the
+ * hash, which keeps each resize short. Numbers and short strings are stored in their slots, so that adding one costs a
+ * single cache miss and no allocation.
  *
  * Each set has its own secret seed. With a common one, moving the values of one set into another would fill its slots
  * from one end, and make the probes long.
@@ -17,7 +17,8 @@ enum { SET_SLOTS_MIN = 4, SET_SLOTS_MAX = 4096, SET_FANOUT_BITS = 4, SET_FANOUT 
 enum { SET_HASH_BITS = 32, SET_DEPTH_MAX = 5, SET_TEXT_MAX = 11 };
 enum { SET_FIND_WORK = 30, SET_TAKE_WORK = 10, SET_BYTES_PER_WORK = 4 };
 
-/* A key is usually followed by the states of its group, and then by its texts. These cache lines are fetched together. */
+/* A key is usually followed by the states of its group, and then by its texts. These cache lines are fetched
+ * together. */
 enum { SET_KEY_LINES = 3 };
 
 /* So few keys stay in the cache without prefetching. */

@@ -92,8 +92,8 @@ struct search_row *search_tree_add(struct search_tree *tree, const struct search
                                    struct search_pool *pool, const struct search_value *values,
                                    uint64_t count);
 
-/* Copies the values into a new last row in O(1), whatever its sort keys. The tree is then a plain list, to which rows can
- * only be appended. */
+/* Copies the values into a new last row in O(1), whatever its sort keys. The tree is then a plain list, to which rows
+ * can only be appended. */
 struct search_row *search_tree_append(struct search_tree *list, const struct search_layout *layout,
                                       struct search_pool *pool, const struct search_value *values);
 

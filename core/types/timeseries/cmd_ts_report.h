@@ -5,8 +5,8 @@
 
 struct cmd_ts_report;
 
-/* Gives a report that takes the matches, leaving their array empty, and borrows the request. All its empty buckets together
- * may have `empty_values_max` values. */
+/* Gives a report that takes the matches, leaving their array empty, and borrows the request. All its empty buckets
+ * together may have `empty_values_max` values. */
 struct cmd_ts_report *cmd_ts_report_new(const struct ts_lookup_request *request, struct ts_matches *matches,
                                         uint64_t empty_values_max);
 void cmd_ts_report_free(struct cmd_ts_report *report);

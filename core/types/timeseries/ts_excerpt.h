@@ -8,7 +8,8 @@
  * So hourly averages of a month take a few kilobytes, and raw samples stay compressed. All calls for one excerpt must
  * get the same query. Both stages return true when they are done, and false if their budget has ended first.
  *
- * As an exception, a copy for a reverse query may be read forwards without COUNT. Its last COUNT rows are then right. */
+ * As an exception, a copy for a reverse query may be read forwards without COUNT. Its last COUNT rows are then
+ * right. */
 #pragma once
 
 #include "core/base/pack.h"
@@ -61,7 +62,7 @@ struct ts_excerpt_import {
     int64_t row_time; /* of the last row */
 };
 
-/* Reads and checks a further piece of an exported excerpt. Call it until it returns true or the reader has failed, after
- * which the excerpt can only be freed. */
+/* Reads and checks a further piece of an exported excerpt. Call it until it returns true or the reader has failed,
+ * after which the excerpt can only be freed. */
 bool ts_excerpt_import_next(struct ts_excerpt_import *import, struct pack_reader *reader,
                             struct budget *budget);

@@ -28,8 +28,8 @@ struct ts_lookup_request {
     size_t selected_count;
     struct bytes group_name;
     enum ts_aggregator reducer; /* TS_AGGREGATOR_NONE without GROUPBY */
-    /* TS.MREVRANGE with AGGREGATION and GROUPBY aggregates forwards, as in Redis 8.8, and only reverses each group's rows.
-     * `query` then runs forwards without COUNT, and this field has its count_max. Otherwise it is 0. */
+    /* TS.MREVRANGE with AGGREGATION and GROUPBY aggregates forwards, as in Redis 8.8, and only reverses each group's
+     * rows. `query` then runs forwards without COUNT, and this field has its count_max. Otherwise it is 0. */
     uint64_t reversed_rows_max;
 };
 
