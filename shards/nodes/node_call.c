@@ -278,12 +278,20 @@ static void send_call(struct shard *shard, struct node_peer *peer, struct node_c
     buf_deinit(&call->request);
 }
 
+static bool has_running_call(const struct node_peer *peer, uint32_t user) {
+    LINK_FOR_EACH (struct node_socket, socket, &peer->busy, link)
+        if (socket->call != NULL && socket->call->user == user)
+            return true;
+    return false;
+}
+
 /* A call waits only for a busy socket, whose end sets has_turns. */
 static void send_waiting(struct shard *shard, struct node_peer *peer) {
     LINK_FOR_EACH_SAFE (struct node_call, call, &peer->waiting, link) {
         if (peer->busy_count >= (can_get_socket(shard, peer, call) ? call->running_max : 1))
             return;
-        send_call(shard, peer, call);
+        if (peer->busy_count < call->running_max / 2 || !has_running_call(peer, call->user))
+            send_call(shard, peer, call);
     }
 }
 

@@ -30,8 +30,10 @@ struct node_call {
     size_t reply_bytes_max;
     size_t
         reserved_bytes_max; /* a bulk string up to this size gets its memory at once, so growth never copies it */
-    /* If not 0, the call waits for its turn while the shard has this many running calls to the node. */
+    /* If not 0, the call waits for its turn while the shard has this many running calls to the node. Half of them
+     * are kept for users that have none, so that one user's slow calls do not delay the others. */
     unsigned running_max;
+    uint32_t user;
     bool ignores_maxclients; /* of this node; only for a caller that has one call at a time */
     int64_t delay_ms;        /* before the command is sent */
     /* How long the node may leave a PING unanswered. 0, or more than cluster-node-timeout, means that timeout. A node

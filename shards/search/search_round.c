@@ -22,7 +22,7 @@ enum {
     UNDELAYED_HOPS = 2,
     HOPS_MAX = 64,
     MAXCLIENTS_DIVISOR = 4,
-    RUNNING_CALLS_MIN = 2,
+    RUNNING_CALLS_MIN = 4,
     SILENCE_MS_MIN = 3000, /* a query's timeout does not count waiting, so a node gets at least this long */
 };
 
@@ -151,6 +151,7 @@ static void start_call(struct shard *shard, struct search_round *round, const st
                  .reply_bytes_max = SIZE_MAX, /* is_wanted applies the limits */
                  .reserved_bytes_max = round->input->limits.bytes_max,
                  .running_max = running_calls_max(shard),
+                 .user = round->input->access.version.id,
                  .delay_ms = hops > UNDELAYED_HOPS ? hops - UNDELAYED_HOPS : round->delay_ms,
                  .is_wanted = is_call_wanted,
                  .on_end = on_call_end},

@@ -248,6 +248,21 @@ def test_permissions_and_limits_apply_on_every_node(new_server, seed):
     assert origin(*large)[0] > 3000
 
 
+def test_slow_queries_of_one_user_leave_connections_for_another(new_server):
+    twin = Twin(new_server, shards=1, args={"maxclients": 48})  # four calls to each node
+    origin, other, _ = twin.nodes
+    for node in twin.nodes:
+        node("ACL", "SETUSER", "greedy", "on", "nopass", "+@all", "~*")
+    gate, clients = behind_gate(twin, other, "slow"), [origin.server.client() for _ in range(6)]
+    for client in clients:
+        client("AUTH", "greedy", "")
+        client.send("TS.QUERYINDEX", "kind=slow")
+    wait_until(lambda: origin("CLIENT", "LIST").count(b"cmd=ts.queryindex") == len(clients))
+    assert origin(*COUNT) == [0]
+    gate.opened.set()
+    assert [client.reply() for client in clients] == [[]] * len(clients)
+
+
 def test_a_silent_node_gives_an_error_and_delays_no_shutdown(new_server):
     twin = Twin(new_server, 2, args={"cluster-allow-reads-when-down": "yes"})
     origin, other = twin.nodes
