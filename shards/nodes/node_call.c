@@ -205,9 +205,13 @@ void node_call_put_failure(const struct node_call *call, struct buf *why) {
     const char *text = call->status == NODE_CALL_REFUSED && call->reply.len == 0
                            ? "cannot be called, because the calling node has reached maxclients"
                            : failures[call->status].text;
-    buf_printf(why, "%s The node %s:%u %s%.*s", failures[call->status].code, call->node.ip,
-               cluster_view_client_port(call->node.port, call->node.tls_port, false), text,
-               (int)MIN_OF(detail.len, (size_t)SHOWN_ERROR_BYTES), detail.ptr);
+    buf_printf(why, "%s The node ", failures[call->status].code);
+    if (call->node.ip[0] == '\0')
+        buf_printf(why, "%s has no known address and", call->node.id);
+    else
+        buf_printf(why, "%s:%u", call->node.ip,
+                   cluster_view_client_port(call->node.port, call->node.tls_port, false));
+    buf_printf(why, " %s%.*s", text, (int)MIN_OF(detail.len, (size_t)SHOWN_ERROR_BYTES), detail.ptr);
 }
 
 /* ---- sending ---- */

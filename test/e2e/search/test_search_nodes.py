@@ -191,6 +191,15 @@ def test_replies_stay_exact_through_failovers(new_server, seed, tiered, primarie
     wait_until(lambda: check_all(twin, errors=errors))
 
 
+def test_an_error_names_a_node_without_an_address_by_its_id(new_server):
+    asked, reset = Twin(new_server, 2, args={"cluster-node-timeout": 20000}).nodes
+    old_id = reset.id
+    assert reset("CLUSTER", "RESET", "HARD") == "OK"
+    wait_until(lambda: b"noaddr" in asked("CLUSTER", "NODES"))
+    for query in COUNT, SERIES, ("FT.INFO", "hash"):
+        wait_until(lambda: asked(*query).startswith(f"CLUSTERDOWN The node {old_id} has no known address"))
+
+
 def test_a_long_query_ends_while_migrate_runs_without_a_pause(new_server):
     twin = Twin(new_server, 2)
     source, dest = twin.nodes
