@@ -183,7 +183,7 @@ static inline size_t entry_payload_offset(const struct entry *e) {
 }
 
 /* Offset in `parts` of the wide part, or of the key when there is none. */
-static inline size_t entry_wide_offset(const struct entry *e) {
+ATTR_HOT_INLINE size_t entry_wide_offset(const struct entry *e) {
     enum { EXPIRES = ENTRY_FLAG_EXPIRES };
     static const uint8_t offsets[] = {
         [ENTRY_INT] = 8,
@@ -201,7 +201,7 @@ static inline size_t entry_wide_offset(const struct entry *e) {
 }
 
 /* Borrows the key, until the entry changes. */
-static inline struct bytes entry_key(const struct entry *e) {
+ATTR_HOT_INLINE struct bytes entry_key(const struct entry *e) {
     size_t at = entry_wide_offset(e);
     size_t len = e->key_len;
     if (UNLIKELY(e->flags & ENTRY_FLAG_WIDE)) {
@@ -216,7 +216,7 @@ static inline struct bytes entry_key(const struct entry *e) {
 }
 
 /* Length of the inline value; the payload must be ENTRY_INLINE. */
-static inline size_t entry__inline_len(const struct entry *e) {
+ATTR_HOT_INLINE size_t entry__inline_len(const struct entry *e) {
     dcheck(entry_payload(e) == ENTRY_INLINE);
     if (LIKELY(e->val_len != ENTRY_VALUE_WIDE || !(e->flags & ENTRY_FLAG_WIDE)))
         return e->val_len;
@@ -227,7 +227,7 @@ static inline size_t entry__inline_len(const struct entry *e) {
 
 /* The bytes that the entry itself uses, from the header through the inline value. The entry's block has
  * entry_block_bytes(entry_size(e)) bytes, and keeps that size for as long as the entry keeps its address. */
-static inline size_t entry_size(const struct entry *e) {
+ATTR_HOT_INLINE size_t entry_size(const struct entry *e) {
     struct bytes key = entry_key(e);
     size_t size = (size_t)(key.ptr - (const char *)e) + key.len;
     if (entry_payload(e) == ENTRY_INLINE)

@@ -170,7 +170,7 @@ static bool reclaim_is_active(const struct memory_reclaim *reclaim) {
     return reclaim->state == RECLAIM_RUNNING || reclaim->state == RECLAIM_UNFINISHED;
 }
 
-bool memory_reclaim_allows_fast_path(struct shard *shard) {
+ATTR_LINK_INLINE bool memory_reclaim_allows_fast_path(struct shard *shard) {
     return reclaim_is_active(shard->reclaim) ? eviction_has_headroom(shard, 0) : eviction_fits(shard, 0);
 }
 
