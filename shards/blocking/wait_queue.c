@@ -79,6 +79,10 @@ void wait_queue__drop_key(struct shard *shard, struct wait_queue_key *key) {
 
 /* ---- entries ---- */
 
+static bool is_move(const struct blocked_client *w) {
+    return w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key;
+}
+
 static void enqueue_entries(struct shard *shard, struct blocked_client_part *part) {
     for (unsigned i = 0; i < part->entry_count; i++) {
         struct wait_queue_entry *entry = &part->entries[i];
@@ -86,6 +90,7 @@ static void enqueue_entries(struct shard *shard, struct blocked_client_part *par
         entry->seen = entry->key->events;
         link_push_back(&entry->key->entries, &entry->link); /* I2 */
         entry->key->count++;
+        entry->key->move_count += is_move(part->client);
         if (part->client->needs_all_keys && entry->key->nokey_count++ == 0)
             shard->wait_queue->nokey_key_count++;
     }
@@ -101,6 +106,7 @@ void wait_queue__dequeue(struct shard *shard, struct blocked_client_part *part) 
             continue;
         link_remove(&entry->link);
         entry->key->count--;
+        entry->key->move_count -= is_move(part->client);
         if (part->client->needs_all_keys && --entry->key->nokey_count == 0)
             shard->wait_queue->nokey_key_count--;
         wait_queue__drop_key(shard, entry->key);
@@ -238,15 +244,17 @@ void wait_queue_check(const struct wait_queue *queue) {
     for (struct hashtable_node *n = hashtable_first(&queue->keys); n; n = hashtable_next(&queue->keys, n)) {
         const struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
         unsigned count = 0;
-        unsigned nokey = 0;
+        unsigned nokey = 0, moves = 0;
         LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
             must(entry->key == key);
             must(entry->hash == key->hash);
             count++;
+            moves += is_move(entry->part->client);
             nokey += entry->part->client->needs_all_keys;
         }
         must(count == key->count); /* I1 */
         must(nokey == key->nokey_count);
+        must(moves == key->move_count);
         must(count != 0 || key->is_busy || link_is_linked(&key->ready));
     }
 }

@@ -63,10 +63,8 @@ static inline bool wait_queue_is_due(const struct wait_queue *queue) {
 void wait_queue_serve(struct shard *shard);
 
 /* True if a request that must wait may wake a client, and could serve it at once only under the shard lock, as for
- * BLMOVE. `hashes` are those of the request's keys. With a flash tier, where commands on one shard wait too, such a
- * request takes the shard lock. */
-bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *request,
-                                 const uint64_t *hashes, unsigned count);
+ * BLMOVE. With a flash tier, where commands on one shard wait too, such a request takes the shard lock. */
+bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *request);
 
 /* Sends the replies of the served clients, given the LSN of the command that woke them. */
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn);

@@ -13,6 +13,7 @@ struct wait_queue_key {
     unsigned count;       /* entries in the queue */
     uint64_t events;      /* how often the key has become ready */
     unsigned nokey_count; /* entries that are also woken when the key is deleted */
+    unsigned move_count;  /* entries that need more keys of this shard to be served, as BLMOVE does */
     bool is_held;         /* serving is suspended until a pending retry ends */
     bool is_busy;         /* serve_key is walking the queue */
     struct link entries;  /* struct wait_queue_entry, oldest first */

@@ -34,7 +34,7 @@
 #include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
 
-enum { WAIT_QUEUE_HASHES = 64, WAIT_QUEUE_LOOKAHEAD = 8 };
+enum { WAIT_QUEUE_HASHES = 64 };
 
 /* Appends `error`, which it takes, as the reply of a claimed client. */
 static void refuse(struct shard *shard, const struct blocked_client *w, struct buf *error, struct buf *out) {
@@ -120,34 +120,28 @@ static bool has_free_keys(const struct shard *shard, const struct blocked_client
     return true;
 }
 
-/* False if each client that waits for the key can be served with that key alone. A long queue is not examined. */
-static bool may_need_other_keys(const struct shard *shard, int db, uint64_t hash) {
-    struct hashtable_node *node = hashtable_find(&shard->wait_queue->keys, keyhash_in_db(hash, db));
-    if (node == NULL)
-        return false;
-    const struct wait_queue_key *key = CONTAINER_OF(node, struct wait_queue_key, node);
-    unsigned count = 0;
-    LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
-        const struct blocked_client *w = entry->part->client;
-        if (++count > WAIT_QUEUE_LOOKAHEAD || (w->mode == BLOCKED_CLIENT_SINGLE_SHARD && !w->is_any_key))
+/* True if a client waits for one of the keys, and cannot be served with that key alone. */
+static bool has_blocked_move(const struct shard *shard, const struct key_list *keys) {
+    for (unsigned i = 0; i < keys->count; i++) {
+        uint64_t hash =
+            keyhash_in_db(keyhash_hash(keys->items[i].name, shard->engine.hash_seed), keys->items[i].db);
+        struct hashtable_node *node = hashtable_find(&shard->wait_queue->keys, hash);
+        if (node != NULL && CONTAINER_OF(node, struct wait_queue_key, node)->move_count != 0)
             return true;
     }
     return false;
 }
 
-bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r, const uint64_t *hashes,
-                                 unsigned count) {
+bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request *r) {
     if (shard->wait_queue->keys.count == 0 || !request_may_write(r))
         return false;
-    for (unsigned i = 0; r->multi != NULL && i < r->multi->keys.count; i++) {
-        const struct key_ref *key = &r->multi->keys.items[i];
-        if (may_need_other_keys(shard, key->db, keyhash_hash(key->name, shard->engine.hash_seed)))
-            return true;
-    }
-    for (unsigned i = 0; r->multi == NULL && i < count; i++)
-        if (may_need_other_keys(shard, r->db, hashes[i]))
-            return true;
-    return false;
+    if (r->multi != NULL)
+        return has_blocked_move(shard, &r->multi->keys);
+    struct key_list keys = {0};
+    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    bool is_needed = has_blocked_move(shard, &keys);
+    key_list_deinit(&keys);
+    return is_needed;
 }
 
 /* Schedules a retry for when the command's keys, or `only` if set, are unlocked. */

@@ -199,19 +199,19 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
         effect_reservation_reserve(shard, &p->reservation, &p->request);
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
-    bool is_shard_lock = lock_wait_needs_shard_lock(shard, &p->request);
+    bool is_shard_lock =
+        lock_wait_needs_shard_lock(shard, &p->request) ||
+        (shard->tier != NULL && use == LOCK_USE_ANY && wait_queue_needs_shard_lock(shard, &p->request));
     unsigned count = is_shard_lock ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
     if (count > LOCK_WAIT_HASHES) {
         hashes = mem_alloc(count * sizeof *hashes);
         request_key_hashes(shard, &p->request, hashes, count);
     }
-    if (shard->tier != NULL && use == LOCK_USE_ANY && !is_shard_lock)
-        is_shard_lock = wait_queue_needs_shard_lock(shard, &p->request, hashes, count);
     p->claim.request = &p->request;
     p->claim.on_ready = lock_wait_ready;
     p->claim.waiter.use = use;
     p->claim.waiter.passing = lock_wait_passing(&p->request);
-    keys_acquire(shard, &p->claim, hashes, is_shard_lock ? 0 : count);
+    keys_acquire(shard, &p->claim, hashes, count);
     if (hashes != few)
         mem_free(hashes);
     link_push_back(&shard->waiting_for_keys, &p->link);

@@ -95,21 +95,54 @@ def test_a_blocked_move_is_served_before_the_next_command(cold, push, destinatio
     assert blocked.reply() == b"x"
 
 
-@pytest.mark.parametrize("shards", [1])
+@pytest.mark.parametrize("db, source, push", [
+    (1, "{a}l", "MOVE {a}l 1"), (1, "{a}from", "COPY {a}l {a}from DB 1"),
+    (0, "{a}from", ("EVAL", "redis.call('RPUSH', '{a}from', redis.call('LPOP', KEYS[1]))", 1, "{a}l"))], ids=["move", "copy", "script"])
+def test_a_push_to_a_key_that_it_does_not_name_serves_a_blocked_move_at_once(cold, db, source, push):
+    client, blocked = cold.client(), cold.client()
+    blocked("SELECT", db)
+    blocked.send("BLMOVE", source, "{a}to", "LEFT", "LEFT", 0)
+    wait_for_blocked(cold, 1)
+    client.do("DEBUG FAILPOINT direct_read delay=20 1")
+    assert client.pipeline(push, ("SELECT", db), ("LPOP", source))[-1] is None
+    assert blocked.reply() == b"x"
+
+
+def test_a_cold_push_to_many_blocked_pops_holds_up_no_other_key(cold):
+    client, pusher = cold.client(), cold.client()
+    for _ in range(10):
+        cold.client().send("BLPOP", "{a}queue", 0)
+    wait_for_blocked(cold, 10)
+    client.do("DEBUG FAILPOINT direct_read hang")
+    send_and_confirm(client, pusher, "LMOVE", "{a}l", "{a}queue", "LEFT", "LEFT")
+    assert client("GET", "{a}other") is None
+    client.do("DEBUG FAILPOINT direct_read off")
+    assert pusher.reply() == b"x"
+
+
 @pytest.mark.parametrize("db, pops", [(0, 9), (1, 0)], ids=["behind-many-clients", "in-another-database"])
-def test_a_waiting_transaction_serves_a_blocked_move_before_the_next_command(cold, db, pops):
-    """With several shards, a transaction with SELECT may borrow its keys. The move then comes later, also without a tier."""
+def test_a_waiting_transaction_serves_a_blocked_move_before_the_next_command(cold, shards, db, pops):
+    """From another shard, a transaction with SELECT would borrow its keys. The move then comes later, also without a tier."""
     blocked = [cold.client() for _ in range(pops + 1)]
     for i, client in enumerate(blocked):
         client("SELECT", db)
         client.send(*("BLPOP {a}from 0" if i < pops else "BLMOVE {a}from {a}to LEFT LEFT 0").split())
         wait_for_blocked(cold, i + 1)
-    admin, pusher = cold.client(), cold.client()
+    admin, pusher = cold.client(), client_on(cold, owner("a", shards))
     admin("SELECT", db)
     pusher.pipeline("DEBUG FAILPOINT direct_read delay=100 1", "MULTI", "GET {a}s", ("SELECT", db), "RPUSH {a}from" + " x" * len(blocked))
     send_and_confirm(admin, pusher, "EXEC")
     assert admin("LLEN", "{a}from") == 0
     assert blocked[-1].reply() == b"x"
+
+
+def test_no_client_gets_between_the_commands_of_a_pipeline_that_waits_for_the_device(cold, shards):
+    client, other = (client_on(cold, owner("a", shards)) for _ in range(2))
+    client.pipeline("CONFIG SET client-turn-us 1000000", "DEBUG FAILPOINT direct_read delay=50 1")
+    client.send_raw(b"INCR {a}n\r\nAPPEND {a}s w\r\nMGET {a}n {a}s\r\nINCR {a}n\r\n")
+    assert client.reply() == 1
+    assert other.pipeline("INCR {a}n", "APPEND {a}s x") == [3, 3]
+    assert [client.reply() for _ in range(3)] == [2, [b"1", b"vw"], 2]
 
 
 def test_a_pipeline_behind_a_cold_read_runs_in_slices(new_server):
