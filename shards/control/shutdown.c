@@ -299,6 +299,7 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     if (stop->caller != NULL)
         deferred_resume(stop->caller);
     server->shutdown->wants_failover = (stop->options & CONFIG_SHUTDOWN_FAILOVER) != 0;
+    atomic_store(&server->shutdown->is_forced, (stop->options & CONFIG_SHUTDOWN_FORCE) != 0);
     if (!stop_check_safe(shard, stop) || !shutdown_may_begin(server, stop->options) ||
         !stop_check_keys_file(server, stop)) {
         stop_refuse(shard, stop);
@@ -463,6 +464,9 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
     } else if (must_wait_for_promotion(server, stop)) {
         drain_join(shard->server, stop);
     } else if (must_check_files(server, stop)) {
+        /* The request overtakes those that wait for replicas, as it does when there are no files to check. */
+        for (struct stop *older = shutdown->draining; is_waiting && older != NULL; older = older->next)
+            older->options = stop->options | CONFIG_SHUTDOWN_NOW;
         drain_join(shard->server, stop);
         drain_check_files(shard);
     } else {
@@ -487,7 +491,8 @@ static void drain_end(struct server *server) {
 static const char *drain_find_shortfall(const struct server *server, bool *may_wait_out) {
     enum replication_handover handover = replication_handover(server);
     *may_wait_out = false;
-    if (!server->shutdown->draining->has_paused_writes || handover == REPLICATION_HANDOVER_DONE)
+    if (!server->shutdown->draining->has_paused_writes || handover == REPLICATION_HANDOVER_DONE ||
+        (server->shutdown->draining->options & CONFIG_SHUTDOWN_NOW))
         return NULL;
     *may_wait_out = true;
     if (!replication_is_drained(server))

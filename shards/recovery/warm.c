@@ -4,10 +4,12 @@
  * give up on a device that hangs.
  *
  *   I1  With an AOF, the keys file holds exactly what a replay would yield, because the next run appends to that AOF.
- *   I2  The keys file never hides a snapshot or an AOF that someone else has put in place. */
+ *   I2  The keys file never hides a snapshot or an AOF that someone else has put in place.
+ *   I3  Without FORCE, the process does not exit while its memory has the only copy of the keys. */
 #include "shards/recovery/warm.h"
 
 #include "core/base/keyhash.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
@@ -22,6 +24,7 @@
 #include "shards/recovery/rdb_write.h"
 #include "shards/runtime/server.h"
 
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -31,6 +34,8 @@
 enum {
     WARM_CHUNKS_PER_FSYNC = 256, /* of about 1 MiB; one fsync of a large file would look like a stall */
     WARM_REPORT_S = 2,
+    WARM_PAUSE_MS_MIN = 100, /* between two attempts; it doubles each time */
+    WARM_PAUSE_MS_MAX = 10000,
 };
 
 /* ---- the context (I2) ---- */
@@ -90,9 +95,11 @@ struct warm_run {
     struct tier_restart *restart;
     uint64_t keys, dirty;
     struct rdb_write_file file;
-    _Atomic uint64_t chunks; /* written so far */
-    const char *failure;     /* NULL: saved */
-    bool is_lost;            /* an error has cost the only copy of the data */
+    _Atomic uint64_t chunks;     /* written so far */
+    _Atomic uint64_t saved_keys; /* file.keys, which the main thread cannot read while an attempt begins */
+    atomic_bool must_succeed;    /* I3 */
+    const char *failure;         /* NULL: saved */
+    bool is_lost;                /* an error has cost the only copy of the data */
 };
 
 struct warm_part {
@@ -105,6 +112,7 @@ struct warm_part {
 
 static enum err warm_on_chunk(void *ctx) {
     struct warm_run *run = ctx;
+    atomic_store(&run->saved_keys, atomic_load(&run->file.keys));
     bool must_sync = (atomic_fetch_add(&run->chunks, 1) + 1) % WARM_CHUNKS_PER_FSYNC == 0;
     return must_sync ? io_fs_fsync(run->file.fs, run->file.fd) : ERR_OK;
 }
@@ -166,28 +174,66 @@ static const char *warm_find_objection(const struct warm_run *run, bool is_only_
                : NULL; /* I2 */
 }
 
+/* Adds a second to the modification time of an outdated snapshot. A backup of that file which `cp -p` puts back would
+ * otherwise have the same inode, size and time (I2). */
+static void warm_mark_outdated(const char *path) {
+    struct stat s;
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    if (fstat(fd, &s) == 0) {
+        s.st_mtim.tv_sec++;
+        if (futimens(fd, (struct timespec[]){s.st_atim, s.st_mtim}) == 0)
+            (void)fsync(fd);
+    }
+    close(fd);
+}
+
+static enum err warm_try(struct warm_run *run, struct tier_restart_note *note) {
+    struct atomic_file keys;
+    enum err e = tier_restart_begin_save(run->restart, &keys);
+    if (e == ERR_OK && (e = warm_write_rdb(run, keys.fd)) == ERR_OK) {
+        note->rdb_bytes = run->file.bytes;
+        note->rdb_crc = run->file.crc;
+        e = tier_restart_end_save(run->restart, &keys, note);
+    }
+    atomic_file_close(&keys);
+    return e;
+}
+
+static enum err warm_try_until_saved(struct warm_run *run, struct tier_restart_note *note) {
+    for (int64_t pause_ms = WARM_PAUSE_MS_MIN;; pause_ms = MIN_OF(2 * pause_ms, WARM_PAUSE_MS_MAX)) {
+        enum err e = warm_try(run, note);
+        if (e == ERR_OK || !atomic_load(&run->must_succeed)) /* I3 */
+            return e;
+        logger_log(
+            &run->server->logger, LOGLEVEL_WARNING,
+            "%s cannot be saved: %s. Trying again, because no snapshot or AOF has the data. Correct the "
+            "error, or give up the data with SIGKILL",
+            tier_restart_path(run->restart), err_explain(e));
+        nanosleep(&(struct timespec){pause_ms / MS_PER_S, pause_ms % MS_PER_S * NS_PER_MS}, NULL);
+    }
+}
+
 static void *warm_main(void *ctx) {
     struct warm_run *run = ctx;
     const struct config *config = run->server->config;
-    struct tier_restart_note note = {.context = warm_context(run->server, run->options->node_id),
-                                     .dirty = run->dirty};
+    struct tier_restart_note note = {.dirty = run->dirty};
     note.is_only_copy =
         run->keys != 0 && !config_aof(config)->appendonly &&
         (run->dirty != 0 || !snapshot_path_is_latest(run->server, config_snapshots(config)->dbfilename));
     if (note.is_only_copy != 0 && note.dirty == 0)
         note.dirty = 1; /* or the next run would take an older snapshot for a copy */
-    if (note.is_only_copy != 0 && warm_has_foreign_snapshot(run->server))
+    atomic_store(&run->must_succeed, note.is_only_copy != 0 && !run->options->is_forced);
+    bool is_contested = note.is_only_copy != 0 && warm_has_foreign_snapshot(run->server);
+    if (note.is_only_copy != 0 && !is_contested)
+        warm_mark_outdated(config_snapshots(config)->dbfilename);
+    note.context = warm_context(run->server, run->options->node_id);
+    if (is_contested)
         note.context.files = 0; /* I2: the next start finds the snapshot new, and lets the operator choose */
     if ((run->failure = warm_find_objection(run, note.is_only_copy != 0)) != NULL)
         return NULL;
-    struct atomic_file keys;
-    enum err e = tier_restart_begin_save(run->restart, &keys);
-    if (e == ERR_OK && (e = warm_write_rdb(run, keys.fd)) == ERR_OK) {
-        note.rdb_bytes = run->file.bytes;
-        note.rdb_crc = run->file.crc;
-        e = tier_restart_end_save(run->restart, &keys, &note);
-    }
-    atomic_file_close(&keys);
+    enum err e = warm_try_until_saved(run, &note);
     run->failure = e != ERR_OK ? err_explain(e) : NULL;
     run->is_lost = e != ERR_OK && note.is_only_copy != 0;
     return NULL;
@@ -206,12 +252,12 @@ static void warm_await(struct warm_run *run, pthread_t thread) {
         uint64_t chunks = atomic_load(&run->chunks);
         idle_ms = chunks == seen ? idle_ms + MS_PER_S : 0;
         seen = chunks;
-        if (timeout_ms != 0 && idle_ms >= timeout_ms)
+        if (timeout_ms != 0 && idle_ms >= timeout_ms && !atomic_load(&run->must_succeed)) /* I3 */
             run->options->exit_stalled(run->server);
         if (chunks != 0 && seconds % WARM_REPORT_S == 0)
             logger_log(&run->server->logger, LOGLEVEL_NOTICE,
-                       "Saving for a warm start: %" PRIuFAST64 " of %" PRIu64 " keys",
-                       atomic_load(&run->file.keys), run->keys);
+                       "Saving for a warm start: %" PRIu64 " of %" PRIu64 " keys",
+                       atomic_load(&run->saved_keys), run->keys);
     }
 }
 

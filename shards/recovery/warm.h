@@ -14,11 +14,12 @@ struct tier_restart_context warm_context(const struct server *server, const char
 struct warm_save_options {
     const char *node_id;
     bool has_aof;            /* the AOF was loadable when the server began to stop */
+    bool is_forced;          /* give up after an error, even if that loses data */
     struct bytes repl_state; /* may be empty */
-    /* Called if the save has made no progress for disk-stall-timeout. It must end the process. */
+    /* Called if the save has made no progress for disk-stall-timeout, and may be given up. It must end the process. */
     void (*exit_stalled)(struct server *server);
 };
 
 /* Saves the data set, which must be complete, and logs the outcome. Requires a tier, and that the snapshot and the AOF
- * no longer change. Returns false if an error has lost data that neither of them has. */
+ * no longer change. If neither of them has the data, it tries until it succeeds. With is_forced, it returns false instead. */
 bool warm_save(struct server *server, const struct warm_save_options *options);

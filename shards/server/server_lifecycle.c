@@ -552,9 +552,12 @@ static bool server_save_for_restart(struct server *server, bool has_failed) {
     struct buf state = {0};
     if (has_aof || is_warm)
         replication_save_state(server, has_aof, &state);
-    bool is_kept =
-        !is_warm || warm_save(server, &(struct warm_save_options){gossip_host_node_id(server), has_aof,
-                                                                  buf_bytes(&state), shutdown_exit_stalled});
+    struct warm_save_options options = {.node_id = gossip_host_node_id(server),
+                                        .has_aof = has_aof,
+                                        .is_forced = atomic_load(&server->shutdown->is_forced),
+                                        .repl_state = buf_bytes(&state),
+                                        .exit_stalled = shutdown_exit_stalled};
+    bool is_kept = !is_warm || warm_save(server, &options);
     buf_deinit(&state);
     return is_kept;
 }

@@ -13,7 +13,7 @@
 #include "core/base/min_max.h"
 #include "core/rdb/rdb_stub.h"
 #include "shards/runtime/server.h"
-#include "shards/tier/tier_state.h"
+#include "shards/tier/tier_write.h"
 
 #include <fcntl.h>
 #include <limits.h>
@@ -347,6 +347,8 @@ enum err tier_restart_probe(const struct tier_restart *restart, uint64_t bytes) 
     const struct tier_file *file = restart->file;
     if (atomic_load(&file->faults[TIER_FAULT_WRITE]) != 0)
         return ERR_IO;
+    if (atomic_load(&file->faults[TIER_FAULT_STALL]) != 0)
+        return ERR_STALLED;
     struct atomic_file keys = {.fs = file->fs, .path = restart->path, .temporary = restart->temporary};
     enum err e = atomic_file_open(&keys);
     if (e == ERR_OK)
@@ -369,9 +371,9 @@ enum err tier_restart_begin_save(const struct tier_restart *restart, struct atom
     must(restart->table == NULL);
     *keys_out = (struct atomic_file){.fs = file->fs, .path = restart->path, .temporary = restart->temporary};
     for (unsigned i = 0; i < restart->server->shard_count; i++) {
-        const struct tier *tier = restart->server->shards[i]->tier;
-        if (!link_is_empty(&tier->write.blocks))
-            return tier->write.fault != ERR_OK ? tier->write.fault : ERR_STALLED;
+        enum err e = tier_write__finish(restart->server->shards[i]->tier);
+        if (e != ERR_OK)
+            return e;
     }
     return atomic_file_open(keys_out);
 }

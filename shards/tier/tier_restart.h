@@ -60,7 +60,8 @@ enum err tier_restart_probe(const struct tier_restart *restart, uint64_t bytes) 
 /* True if some value is known to be unreadable. */
 bool tier_restart_has_damage(const struct tier_restart *restart);
 
-/* Opens the temporary keys file, unless a record is unwritten. Call atomic_file_close whatever the result. */
+/* Writes the records that are still in RAM, and opens the temporary keys file. Call atomic_file_close whatever the
+ * result. After any error, the save may begin again. */
 enum err tier_restart_begin_save(const struct tier_restart *restart,
                                  struct atomic_file *keys_out) ATTR_MUST_USE;
 

@@ -9,6 +9,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
+#include "core/io/failpoint.h"
 #include "shards/runtime/server.h"
 
 enum {
@@ -208,6 +209,19 @@ void tier_write__submit(struct tier *tier) {
         tier->write.in_flight++;
         io_file_submit(tier->shard->io, &block->op);
     }
+}
+
+enum err tier_write__finish(struct tier *tier) {
+    tier_write__flush(tier);
+    LINK_FOR_EACH (const struct tier_block, block, &tier->write.blocks, link) {
+        enum err e = failpoint_path(FAILPOINT_DIRECT_WRITE, "");
+        if (e == ERR_OK)
+            e = io_fs_write(tier->file->fs, tier->file->fd, bytes_of(block->data, block->bytes),
+                            TIER_PAGE_BYTES + block->offset);
+        if (e != ERR_OK)
+            return e;
+    }
+    return ERR_OK;
 }
 
 /* ---- the daily limit: a token bucket ---- */

@@ -32,6 +32,9 @@ void tier_write__share_region(struct tier *tier);
 /* Starts the writes of sealed blocks. On the shard's own thread. */
 void tier_write__submit(struct tier *tier);
 
+/* Writes the blocks that a stopped shard has left, and blocks meanwhile. It frees none. Any thread. */
+enum err tier_write__finish(struct tier *tier) ATTR_MUST_USE;
+
 /* Repeats failed writes, and renews the credit of flash-write-limit. */
 void tier_write__tick(struct tier *tier);
 

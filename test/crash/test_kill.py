@@ -11,8 +11,9 @@ import time
 import pytest
 
 from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
-from write_model import PipelineWriter, Model, contents, prefix_length
-from support.resp import Client, Closed, encode, info_dict
+from flash_crashes import BUSY_TIER, crash_repeatedly
+from write_model import PipelineWriter, Model, contents, keys_with_prefix, prefix_length
+from support.resp import Client, Closed, encode
 from support.server import ServerDied
 from support.wait import let_time_pass, wait_for_info, wait_until
 
@@ -28,10 +29,6 @@ def start(new_server, policy, rng):
     rewriting = {"auto-aof-rewrite-percentage": "1", "auto-aof-rewrite-min-size": "1"}
     return new_server(shards=rng.choice(SHARDS), backend=rng.choice(BACKENDS),
                       args={"appendonly": "yes", "appendfsync": policy, **rng.choice([{}, rewriting])})
-
-
-def keys_with_prefix(found, prefix):
-    return {key: value for key, value in found.items() if key.startswith(prefix)}
 
 
 def remove_tail_tables(server):
@@ -65,35 +62,8 @@ def test_state_after_a_kill_is_consistent_with_the_history(history_program, new_
 
 @pytest.mark.slow
 def test_kills_with_a_busy_flash_tier_lose_nothing(new_server, flash_dir, seed, long):
-    """Each kill follows spills, cold reads, a collection and the start of an AOF rewrite. The old flash file stays in place."""
-    rng = random.Random(seed)
-    server = new_server(shards=2, args={"appendonly": "yes", "maxmemory": "4mb", "flash-size": "10mb", **flash_dir(),
-                                        "auto-aof-rewrite-percentage": 20, "auto-aof-rewrite-min-size": 1})
-    depths = {"{a}": 8, "{b}": 8, "c": 1, "d": 1}  # a pipeline survives as a prefix only if it has one shard
-    found = {}
-
-    def is_busy():
-        info = info_dict(client("INFO", "flash", "persistence"))
-        return all(int(info[name]) for name in ("flash_hits", "flash_collections", "aof_rewrites"))
-
-    for number in range(int(os.environ.get("BASALT_KILLS", 3 * long))):
-        client = server.client()
-        client("CONFIG", "RESETSTAT")
-        writers = [PipelineWriter(server.port, prefix, rng.random(), keys_with_prefix(found, prefix), depth, key_count=300,
-                                  padding_bytes=6000) for prefix, depth in depths.items()]
-        for writer in writers:
-            writer.start()
-        wait_until(is_busy)
-        let_time_pass(rng.uniform(0, 0.1), "the kill comes at a random moment")
-        server.kill()
-        for writer in writers:
-            writer.join()
-        server.start(shards=rng.randint(1, 4), backend=rng.choice(BACKENDS), args={"appendfsync": rng.choice(("always", "everysec"))})
-        found = contents(server.client())
-        for writer in writers:
-            assert not writer.failure and writer.error_codes <= {"ERR"}, f"kill {number}"  # RENAME may find no key
-            length = prefix_length(writer.begin, writer.sent, keys_with_prefix(found, writer.prefix))
-            assert length is not None and length >= writer.acked, f"kill {number}: {writer.acked} acknowledged, {length} recovered"
+    server = new_server(shards=2, args=BUSY_TIER | flash_dir())
+    crash_repeatedly(server, random.Random(seed), int(os.environ.get("BASALT_KILLS", 3 * long)), server.kill, ("always", "everysec"))
 
 
 def test_data_loss_is_detected(history_program, new_server, seed):

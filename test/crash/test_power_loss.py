@@ -19,6 +19,7 @@ import time
 import pytest
 
 from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
+from flash_crashes import BUSY_TIER, crash_repeatedly
 from support.mounts import Disk
 from support.placement import client_on, keys_of, owner
 from support.resp import Status
@@ -123,6 +124,50 @@ def test_state_after_a_power_cut_is_consistent_with_the_history(history_program,
             restart_randomized(server, rng)
             violation = crash_check.verify() if policy == "always" else crash_check.verify(cut_at - loss_seconds)
         assert not violation, f"after {number} cuts: {violation}"
+
+
+@pytest.mark.slow
+def test_power_cuts_with_a_busy_flash_tier_lose_nothing(disk, new_disk_server, long):
+    """A third of the cuts come during or after a shutdown, so that some starts are warm."""
+    rng = new_disk_server.rng
+    server = new_disk_server("always", shards=2, **BUSY_TIER, **{"flash-dir": "."})
+
+    def cut():
+        if rng.randrange(3) == 0:
+            server.process.terminate()
+            let_time_pass(rng.uniform(0, 0.2), "the power cut comes at a random moment")
+            server.process.kill()
+            server.process.wait()
+        disk.cut(server.process)
+        server.wait_for_exit()
+        disk.unmount()
+        disk.mount()
+
+    crash_repeatedly(server, rng, int(os.environ.get("BASALT_CUTS", long)), cut, ("always",))
+
+
+def test_a_flash_tier_keeps_the_only_copy_on_a_full_file_system(disk, new_disk_server):
+    """Hashes share their field names in RAM but not in the keys file, so the check before the second shutdown asks for too little."""
+    server = new_disk_server("no", shards=2, appendonly="no", maxmemory="4mb", **{"flash-dir": ".", "flash-size": "32mb"})
+    client, value = server.client(), new_disk_server.rng.randbytes(30_000)
+    with open(disk.data_dir / "filler", "wb") as filler:
+        with pytest.raises(OSError):
+            os.posix_fallocate(filler.fileno(), 0, 1 << 30)
+        assert {client("SET", key, value) for key in range(200)} == {"OK"}
+        fields = [word for i in range(16) for word in (f"{i:060}", 1)]
+        assert client("EVAL", "for i = 1, 8000 do redis.call('HSET', '{h}' .. i, unpack(ARGV)) end", 1, "{h}", *fields) is None
+        assert client("SHUTDOWN").code == "ERR"
+        filler.truncate(os.fstat(filler.fileno()).st_size - (6 << 20))
+        os.fsync(filler.fileno())
+        client.send("SHUTDOWN")
+        wait_until(lambda: "Trying again" in server.log() or not server.is_alive())
+        filler.truncate(0)
+    assert server.wait_for_exit() == 0 and "Trying again" in server.log()
+    disk.cut(None)
+    disk.unmount()
+    disk.mount()
+    client = server.start().client()
+    assert client("DBSIZE") == 8200 and all(client("GET", key) == value for key in range(200))
 
 
 @pytest.mark.slow

@@ -163,3 +163,7 @@ class PipelineWriter(threading.Thread):
             except Exception:  # noqa: BLE001 - incomplete reply
                 return
             self.acked += 1
+
+
+def keys_with_prefix(found, prefix):
+    return {key: value for key, value in found.items() if key.startswith(prefix)}

@@ -382,6 +382,18 @@ def test_the_operator_chooses_between_a_new_snapshot_and_the_only_copy(new_serve
         assert has(start(server, is_warm=unwanted == dump), version)
 
 
+def test_a_snapshot_that_is_put_back_with_its_old_time_is_noticed(new_server):
+    server, _ = with_old_snapshot(new_server)
+    dump = server.data_dir / "dump.rdb"
+    backup = shutil.copy2(dump, dump.with_suffix(".backup"))
+    server.terminate()
+    dump.chmod(0o660)  # as container platforms do
+    assert has(start(server), 1)
+    server.terminate()
+    shutil.copy2(backup, dump)
+    assert "move the snapshot away" in refusal(server)
+
+
 def test_an_export_refuses_an_outdated_snapshot(new_server):
     server, _ = with_old_snapshot(new_server)
     server.terminate()
@@ -409,6 +421,18 @@ def test_no_handover_to_a_replica_that_would_restart_without_the_data(new_server
     wait_until(lambda: primary("SET", "k", 1) == "OK" and primary("WAIT", 1, 0) == 1)
     primary.server.terminate()
     assert "without a handover" in primary.server.log() and not replica.is_primary()
+
+
+@pytest.mark.parametrize("point, failures", [("flash_fsync", 2), ("direct_write", 5)])
+def test_a_failed_save_of_the_only_copy_is_repeated(new_server, point, failures):
+    """The last records are still in a write buffer, so the check before the shutdown finds no fault."""
+    server = new_server(args=ARGS | {"flash-spill-all": "no", "hz": 1}, program=failpoint_program())
+    client = server.client()
+    write(client, keys=range(5))
+    client.do("CONFIG SET maxmemory 1")
+    wait_for_info(client, "flash", "flash_keys", 5)
+    assert client("DEBUG", "FAILPOINT", point, "eio", failures) == "OK"
+    assert has(restart(server), keys=range(5)) and "Trying again" in server.log()
 
 
 def test_losing_the_only_copy_is_a_failure(new_server):

@@ -387,6 +387,18 @@ def test_shutdown_pauses_writes_and_waits_for_replicas(primary, ending):
     assert ("did not catch up" in primary.log()) == (ending == "timeout")
 
 
+def test_shutdown_now_ends_the_wait_for_replicas_of_a_server_with_an_aof(new_server):
+    """As in Redis 8.8, the options of the later request apply."""
+    primary = new_server(args={"appendonly": "yes", "save": "3600 1", "shutdown-timeout": 600})
+    client, raw = primary.client(), RawReplica(primary)
+    client("SET", "a", 1)
+    client.send("SHUTDOWN")
+    raw.until(GETACK)
+    (primary.data_dir / "dump.rdb").unlink(missing_ok=True)
+    primary.client().send("SHUTDOWN", "NOW", "NOSAVE")
+    assert primary.wait_for_exit() == 0 and not (primary.data_dir / "dump.rdb").exists()
+
+
 # ---- tools ----
 
 def test_redis_cli_fetches_a_snapshot_and_follows_the_stream(primary, new_server):
